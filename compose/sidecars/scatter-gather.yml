@@ -1,6 +1,6 @@
-# scatter-gather in the network of the service `pod`, on port 8080. Mount the directory with routes.yml at
-# /etc/scatter-gather.
-# images/scatter-gather/README.md has the lines to copy, and docs/compose.md says more.
+# Runs scatter-gather on port 8080 in the network of the `pod` service. Mount the directory that contains routes.yml
+# at /etc/scatter-gather.
+# See images/scatter-gather/README.md for an example, and docs/compose.md for details.
 services:
   scatter-gather:
     image: ${SCATTER_GATHER_IMAGE:-scatter-gather:0.1.0}
@@ -10,7 +10,7 @@ services:
       SCATTER_GATHER_WATCH_INTERVAL: 2s
       SCATTER_GATHER_CONFIG: /etc/scatter-gather/routes.yml
     restart: unless-stopped
-    # Longer than the 25 seconds that the process itself may take to stop.
+    # Longer than the process's own grace period of 25 seconds.
     stop_grace_period: 30s
     healthcheck:
       test: ["CMD", "/scatter-gather", "healthcheck"]

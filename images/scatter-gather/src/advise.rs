@@ -2,7 +2,7 @@
 //! the slowest leaf.
 //!
 //! The estimate assumes that the latency of a leaf has a lognormal distribution. Two quantiles determine such a
-//! distribution. If one leaf answers within a given time with probability `p`, then `n` leaves do so with probability
+//! distribution. If one leaf responds within a given time with probability `p`, then `n` leaves do so with probability
 //! `p` to the power of `n`.
 
 use std::io::Write;

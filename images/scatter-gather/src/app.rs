@@ -26,7 +26,7 @@ use self::certificate::Certificate;
 use self::work::Work;
 use crate::config::{self, Args, Config, Route};
 use crate::load_budget::LoadBudget;
-use crate::root::{Root, reply_without_room};
+use crate::root::{Root, connection_limit_response};
 use crate::trace::Exporter;
 use crate::{IMAGE, advise, metrics, missing_shards};
 
@@ -34,11 +34,11 @@ use crate::{IMAGE, advise, metrics, missing_shards};
 const CONNECTIONS_MAX: usize = 10_000;
 /// Default for `--calls-max`: calls to leaves that are in progress at the same time.
 const CALLS_MAX: u32 = 1536;
-/// The default for `--answers-max` has room for answers of this size, even if no route allows so much.
-const ANSWERS_BYTES: u64 = 64 * 1024 * 1024;
-/// The default for `--answers-max` is this multiple of the answers, so that they can be merged too.
+/// The default for `--answers-max` has room for responses of this size, even if no route allows so much.
+const BODY_BYTES_MIN: u64 = 64 * 1024 * 1024;
+/// The default for `--answers-max` is this multiple of the responses, so that they can be merged too.
 const MERGING_FACTOR: u64 = 4;
-/// The memory is divided by this number. Calls, answers and client connections get one part each, and one part
+/// The memory is divided by this number. Calls, responses and client connections get one part each, and one part
 /// stays free for everything else.
 const MEMORY_PARTS: u64 = 4;
 /// Memory that a call to a leaf takes, measured with 500 calls.
@@ -101,7 +101,7 @@ fn summary(routes: &[Route]) -> Result<String, ConfigError> {
     Ok(format!("ok, routes: {}", descriptions.join(", ")))
 }
 
-/// Answers requests until the process is asked to stop.
+/// Handles requests until the process is asked to stop.
 fn run(loaded: &Loaded<Args>) -> Result<ExitCode> {
     let args = &loaded.args;
     let config = Config::load(loaded.shared.config.as_deref())?;
@@ -121,7 +121,7 @@ fn run(loaded: &Loaded<Args>) -> Result<ExitCode> {
 
     let mut listener = Listener::bind("requests", &args.listen.to_string(), connections_max())?;
     if certificate.is_none() {
-        listener = listener.with_refusal(reply_without_room());
+        listener = listener.with_refusal(connection_limit_response());
     }
     tracing::info!(listen = %listener.addr(), "accepting requests");
     handle.add_listener(&listener);
@@ -135,7 +135,7 @@ fn run(loaded: &Loaded<Args>) -> Result<ExitCode> {
     });
     let router = Router::new().fallback(move |request| {
         let root = Arc::clone(&root);
-        async move { root.answer(request).await }
+        async move { root.handle(request).await }
     });
     handle.spawn("requests", async move {
         let tls = || certificate.as_deref().map(Certificate::current);
@@ -156,19 +156,19 @@ fn start_exporter(handle: &Handle, args: &Args) -> Result<Option<Exporter>> {
     Ok(Some(exporter))
 }
 
-/// Limits for the calls in progress and for the memory of their answers, from the flags or from the memory of the
+/// Limits for the calls in progress and for the memory of their responses, from the flags or from the memory of the
 /// container.
 fn load_budget(args: &Args, routes: &[Route]) -> LoadBudget {
     let memory = management::memory_bytes();
     let calls_that_fit = u32::try_from(memory / MEMORY_PARTS / CALL_BYTES).unwrap_or(u32::MAX);
     let default_calls = calls_that_fit.clamp(1, CALLS_MAX);
 
-    // The largest request or answer that a route allows must fit, unless the container has too little memory for it.
+    // The largest request or response that a route allows must fit, unless the container has too little memory for it.
     let largest_body = |route: &Route| route.gather_bytes_max.max(route.request_bytes_max);
     let wanted_bytes = routes
         .iter()
         .map(largest_body)
-        .fold(ANSWERS_BYTES, u64::max);
+        .fold(BODY_BYTES_MIN, u64::max);
     let default_bytes = wanted_bytes
         .saturating_mul(MERGING_FACTOR)
         .min(memory / MEMORY_PARTS);
@@ -244,17 +244,17 @@ fn add_management(handle: &Handle, root: &Arc<Root>, listener: &Arc<Listener>) {
         listener: Arc::clone(listener),
     }));
     handle.without_saved_state(
-        "scatter-gather keeps nothing between requests that a new process would need; start \
+        "scatter-gather is stateless; start \
          another process with the same configuration",
     );
 
-    // Some routes may answer without the missing shard, so the process stays ready.
+    // Some routes may respond without the missing shard, so the process stays ready.
     let checked_root = Arc::clone(root);
     handle.check(
         "leaves",
         Critical::No,
-        missing_shards::CHECK_EVERY,
-        missing_shards::CHECKED_WITHIN,
+        missing_shards::CHECK_INTERVAL,
+        missing_shards::CHECK_TIMEOUT,
         move || {
             let served_routes = checked_root.served_routes();
             async move { missing_shards::check(&served_routes).await }

@@ -1,4 +1,4 @@
-//! Connections to one address: reused while possible, and closed when the answer is not needed.
+//! Connections to one address: reused while possible, and closed when the response is not needed.
 //!
 //! Not a general client: the caller chooses the address, and hears whether a request was sent at all.
 
@@ -22,37 +22,38 @@ use tokio_rustls::rustls::ClientConfig;
 
 use crate::config::{Protocol, Target};
 use crate::connection::Connection;
-use crate::service;
+use crate::srv;
 
 /// Connections that are kept while they have nothing to do.
 const IDLE_MAX: usize = 1024;
 /// An idle connection is used again only within this time. Some firewalls and load balancers drop older connections
 /// without a message to either side.
-const IDLE_FOR: Duration = Duration::from_secs(45);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(45);
 /// A request that must not be sent twice gets only a connection that was used within this time. A leaf may close an
 /// older connection just when the request arrives. It is then unknown whether the leaf has read the request.
 const FRESH_FOR: Duration = Duration::from_secs(1);
 /// An HTTP/2 connection is tested so often while it has nothing to do.
-const PING_EVERY: Duration = Duration::from_secs(20);
+const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// If a connection takes longer, another copy is called. The system reports only after minutes that an address does
-/// not answer.
-pub(crate) const CONNECTED_WITHIN: Duration = Duration::from_secs(1);
-/// Many leaves answer at once: the bytes that one may send before they are read.
+/// not respond.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Many leaves respond at once: the bytes that one may send before they are read.
 const BUFFER_BYTES: usize = 16 * 1024;
-/// Bytes that a leaf may send over HTTP/2 for one answer before they are read.
+/// Bytes that a leaf may send over HTTP/2 for one response before they are read.
 const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
-/// The same for all answers on a connection. It is large, so that answers that wait for memory do not stop the others.
+/// The same for all responses on a connection. It is large, so that responses that wait for memory do not stop the
+/// others.
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
-/// Errors of the system that say that this process cannot open further connections: it has no file descriptor (EMFILE),
+/// Errors of the system that say that this process cannot open more connections: it has no file descriptor (EMFILE),
 /// the machine has none (ENFILE), or no port is free (EADDRNOTAVAIL).
-const NO_ROOM: [i32; 3] = [24, 23, 99];
+const RESOURCES_EXHAUSTED: [i32; 3] = [24, 23, 99];
 
 static KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 
 /// An address, and the connections to it.
 pub(crate) struct Peer {
     pub(crate) target: Target,
-    /// What stands in `Host`.
+    /// Value of the `Host` header.
     pub(crate) host: HeaderValue,
     pub(crate) address: SocketAddr,
     name: Arc<Name>,
@@ -75,37 +76,37 @@ struct IdleConnection {
 /// Settings for connections over TLS, or the reason why this system cannot have any.
 pub(crate) type Tls = Result<Arc<ClientConfig>, http_client::Error>;
 
-/// Of one address.
+/// Traffic counters of one address.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) connections: AtomicU64,
     pub(crate) sent: AtomicU64,
-    pub(crate) answers: AtomicU64,
+    pub(crate) responses: AtomicU64,
     pub(crate) bytes_in: AtomicU64,
     pub(crate) bytes_out: AtomicU64,
     pub(crate) errors: AtomicU64,
 }
 
-/// Why there is no answer.
+/// Why there is no response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// This process cannot open further connections.
+    /// This process cannot open more connections.
     #[error("{0}")]
     Overloaded(String),
     /// The request never left.
     #[error("{0}")]
-    Unreached(String),
+    NotSent(String),
     /// It may have been carried out.
     #[error("{0}")]
     Lost(String),
 }
 
-/// The connection of an answer whose body is not read yet.
+/// The connection of a response whose body is not read yet.
 pub(crate) struct Lease(Option<Leased>);
 
 struct Leased {
     sender: http1::SendRequest<Body>,
-    /// For how long the leaf keeps the connection after this answer.
+    /// For how long the leaf keeps the connection after this response.
     idle_for: Duration,
 }
 
@@ -119,7 +120,7 @@ pub(crate) struct ConnectLimits {
 impl ConnectLimits {
     /// If DNS is down, a connection waits for up to three lookups. Together they get half of `time_left`.
     pub(crate) fn new(connect: Duration, time_left: Duration) -> Self {
-        let lookup = CONNECTED_WITHIN.min(time_left / 6);
+        let lookup = CONNECT_TIMEOUT.min(time_left / 6);
         Self { connect, lookup }
     }
 }
@@ -137,7 +138,7 @@ impl Peer {
         let host = HeaderValue::try_from(target.host());
         Self {
             host: host.unwrap_or_else(|_| HeaderValue::from_static("")),
-            name: service::name(&target.authority),
+            name: srv::name(&target.authority),
             target,
             address,
             protocol,
@@ -148,7 +149,7 @@ impl Peer {
         }
     }
 
-    /// The URI of a request to this server, for [`Peer::aim`].
+    /// The URI of a request to this server, for [`Peer::set_destination`].
     ///
     /// # Errors
     /// Path and query are too long together.
@@ -163,7 +164,7 @@ impl Peer {
     }
 
     /// Addresses a request. HTTP/2 has the host in the URI, HTTP/1.1 in a header.
-    pub(crate) fn aim(&self, request: &mut Request<Body>, uri: &Uri) {
+    pub(crate) fn set_destination(&self, request: &mut Request<Body>, uri: &Uri) {
         request.uri_mut().clone_from(uri);
         if self.protocol == Protocol::Http1 {
             request
@@ -172,7 +173,7 @@ impl Peer {
         }
     }
 
-    /// Sends a request, which `make` makes, and waits for the head of the answer. One that met a
+    /// Sends a request, which `make` makes, and waits for the head of the response. One that met a
     /// connection as it was being closed is sent again on a new one, if it cannot have been carried out or
     /// may be so twice. A new connection must be there after the time that `connect_within` returns.
     pub(crate) async fn send(
@@ -184,13 +185,13 @@ impl Peer {
         self.counters.sent.fetch_add(1, Relaxed);
         let sent = match self.protocol {
             Protocol::H2c => {
-                let answer = Box::pin(self.send_shared(make, connect_within())).await;
-                answer.map(|answer| (answer, Lease(None)))
+                let response = Box::pin(self.send_http2(make, connect_within())).await;
+                response.map(|response| (response, Lease(None)))
             }
-            Protocol::Http1 => self.send_alone(make, idempotent, connect_within).await,
+            Protocol::Http1 => self.send_http1(make, idempotent, connect_within).await,
         };
         let count = if sent.is_ok() {
-            &self.counters.answers
+            &self.counters.responses
         } else {
             &self.counters.errors
         };
@@ -203,7 +204,7 @@ impl Peer {
         self.idle.lock().len() as u64
     }
 
-    async fn send_alone(
+    async fn send_http1(
         &self,
         make: impl Fn() -> Request<Body>,
         idempotent: bool,
@@ -213,13 +214,13 @@ impl Peer {
         // An unsent one is boxed, because it is large and seldom needed.
         let mut unsent: Option<Box<Request<Body>>> = None;
         let idle_for = match idempotent {
-            true => IDLE_FOR,
+            true => IDLE_TIMEOUT,
             false => FRESH_FOR,
         };
         while let Some(mut sender) = self.idle(idle_for) {
             let request = unsent.take().map_or_else(&make, |request| *request);
             match sender.try_send_request(request).await {
-                Ok(answer) => return Ok(leased(answer, sender)),
+                Ok(response) => return Ok(leased(response, sender)),
                 Err(mut error) => match error.take_message() {
                     Some(request) => unsent = Some(Box::new(request)),
                     None if idempotent => {
@@ -234,7 +235,7 @@ impl Peer {
         let mut sender = Box::pin(self.connect(connect_within())).await?;
         let request = unsent.map_or_else(make, |request| *request);
         match sender.try_send_request(request).await {
-            Ok(answer) => Ok(leased(answer, sender)),
+            Ok(response) => Ok(leased(response, sender)),
             Err(error) => Err(self.lost(error.error())),
         }
     }
@@ -250,16 +251,16 @@ impl Peer {
                 self.name.lose(self.address);
             }
         }
-        // One whose last answer is still being put away is left for others.
+        // One whose last response is still being put away is left for others.
         let is_ready = |idle: &IdleConnection| {
             let is_fresh = now < idle.until && now.duration_since(idle.since) < idle_for;
             is_fresh && idle.sender.is_ready()
         };
-        let place = idle.iter().rposition(is_ready)?;
-        idle.remove(place).map(|idle| idle.sender)
+        let index = idle.iter().rposition(is_ready)?;
+        idle.remove(index).map(|idle| idle.sender)
     }
 
-    /// The body of an answer was read to its end.
+    /// The body of a response was read to its end.
     pub(crate) fn keep(&self, Lease(leased): Lease) {
         let mut idle = self.idle.lock();
         if let Some(leased) = leased.filter(|_| idle.len() < IDLE_MAX) {
@@ -272,7 +273,7 @@ impl Peer {
         }
     }
 
-    async fn send_shared(
+    async fn send_http2(
         &self,
         make: impl Fn() -> Request<Body>,
         connect_within: ConnectLimits,
@@ -287,10 +288,12 @@ impl Peer {
                     .timer(TokioTimer::new())
                     .initial_stream_window_size(STREAM_WINDOW_BYTES)
                     .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-                    .keep_alive_interval(PING_EVERY)
+                    .keep_alive_interval(PING_INTERVAL)
                     .keep_alive_while_idle(true)
                     .handshake(TokioIo::new(stream));
-                let (sender, connection) = handshake.await.map_err(|error| self.no_http(&error))?;
+                let (sender, connection) = handshake
+                    .await
+                    .map_err(|error| self.handshake_failed(&error))?;
                 drive(connection);
                 shared.insert(sender).clone()
             }
@@ -307,21 +310,23 @@ impl Peer {
         let handshake = http1::Builder::new()
             .max_buf_size(BUFFER_BYTES)
             .handshake(TokioIo::new(stream));
-        let (sender, connection) = handshake.await.map_err(|error| self.no_http(&error))?;
+        let (sender, connection) = handshake
+            .await
+            .map_err(|error| self.handshake_failed(&error))?;
         drive(connection);
         Ok(sender)
     }
 
-    /// The error that a request was sent, and no answer came back.
+    /// The error that a request was sent, and no response came back.
     fn lost(&self, error: &hyper::Error) -> Error {
         let address = self.address;
         self.name.lose(address);
-        Error::Lost(format!("no answer from {address}: {}", describe(error)))
+        Error::Lost(format!("no response from {address}: {}", describe(error)))
     }
 
-    fn no_http(&self, error: &hyper::Error) -> Error {
+    fn handshake_failed(&self, error: &hyper::Error) -> Error {
         let cause = describe(error);
-        Error::Unreached(format!(
+        Error::NotSent(format!(
             "starting HTTP with {} failed: {cause}",
             self.address
         ))
@@ -346,24 +351,24 @@ impl Peer {
         let connection = self.open_connection(within).await.map_err(|error| {
             if error.kind() == io::ErrorKind::TimedOut {
                 let millis = within.connect.as_millis();
-                return Error::Unreached(format!(
+                return Error::NotSent(format!(
                     "connecting to {address} took longer than {millis} ms"
                 ));
             }
-            let has_no_room = error
+            let is_exhausted = error
                 .raw_os_error()
-                .is_some_and(|code| NO_ROOM.contains(&code));
-            match has_no_room {
+                .is_some_and(|code| RESOURCES_EXHAUSTED.contains(&code));
+            match is_exhausted {
                 true => Error::Overloaded(format!(
-                    "scatter-gather cannot open further connections ({error}); raise its limit with \
+                    "scatter-gather cannot open more connections ({error}); raise its limit with \
                      `ulimit -n`, or `--ulimit nofile=65536` with docker run"
                 )),
-                false => Error::Unreached(format!("connecting to {address} failed: {error}")),
+                false => Error::NotSent(format!("connecting to {address} failed: {error}")),
             }
         })?;
         self.counters.connections.fetch_add(1, Relaxed);
         match self.target.tls {
-            true => self.encrypt(connection).await.map_err(Error::Unreached),
+            true => self.encrypt(connection).await.map_err(Error::NotSent),
             false => Ok(Box::new(connection)),
         }
     }
@@ -381,7 +386,7 @@ impl Peer {
         let connected = TlsConnector::from(Arc::clone(tls)).connect(name, stream);
         let stream = connected.await.map_err(|error| {
             if tls::speaks_no_tls(&error) {
-                format!("{host} does not speak TLS, it seems; use http:// instead of https://")
+                format!("{host} does not appear to use TLS; use http:// instead of https://")
             } else {
                 tls::in_words(format!("the TLS handshake with {host} failed: {error}"))
             }
@@ -396,16 +401,16 @@ impl Peer {
     }
 }
 
-/// An answer with its connection. Some leaves say how long they keep the connection, as in `Keep-Alive: timeout=5`.
+/// A response with its connection. Some leaves say how long they keep the connection, as in `Keep-Alive: timeout=5`.
 /// The connection is then used for one second less, because the next request needs time to reach the leaf.
 fn leased(
-    answer: Response<Incoming>,
+    response: Response<Incoming>,
     sender: http1::SendRequest<Body>,
 ) -> (Response<Incoming>, Lease) {
-    if !is_kept_alive(&answer) {
-        return (answer, Lease(None));
+    if !is_kept_alive(&response) {
+        return (response, Lease(None));
     }
-    let told = answer.headers().get(&KEEP_ALIVE);
+    let told = response.headers().get(&KEEP_ALIVE);
     let told = told.and_then(|value| value.to_str().ok());
     let seconds = told.and_then(|text| {
         let mut parameters = text.split(',').map(str::trim);
@@ -413,20 +418,20 @@ fn leased(
         timeout.parse::<u64>().ok()
     });
     let told = seconds.map(|seconds| Duration::from_secs(seconds.saturating_sub(1)));
-    let idle_for = told.unwrap_or(IDLE_FOR).min(IDLE_FOR);
-    (answer, Lease(Some(Leased { sender, idle_for })))
+    let idle_for = told.unwrap_or(IDLE_TIMEOUT).min(IDLE_TIMEOUT);
+    (response, Lease(Some(Leased { sender, idle_for })))
 }
 
 /// Whether the leaf intends to keep the connection open after this response.
-fn is_kept_alive(answer: &Response<Incoming>) -> bool {
-    match answer.headers().get(header::CONNECTION) {
+fn is_kept_alive(response: &Response<Incoming>) -> bool {
+    match response.headers().get(header::CONNECTION) {
         Some(value) => !value.as_bytes().eq_ignore_ascii_case(b"close"),
-        None => answer.version() > Version::HTTP_10,
+        None => response.version() > Version::HTTP_10,
     }
 }
 
 /// A connection moves its bytes in the background. It ends with its sender, and why is told to whoever waits
-/// for an answer.
+/// for a response.
 #[expect(
     clippy::disallowed_methods,
     reason = "the request that uses the connection notices its end"
@@ -440,13 +445,13 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// Whether only the end of the connection will say where the body ends: it may have been cut.
-pub(crate) fn may_be_cut(answer: &Response<Incoming>) -> bool {
+pub(crate) fn may_be_truncated(response: &Response<Incoming>) -> bool {
     let framed = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING];
-    answer.version() < Version::HTTP_2
-        && answer.status() != StatusCode::NO_CONTENT
+    response.version() < Version::HTTP_2
+        && response.status() != StatusCode::NO_CONTENT
         && !framed
             .iter()
-            .any(|name| answer.headers().contains_key(name))
+            .any(|name| response.headers().contains_key(name))
 }
 
 /// An error with its causes.

@@ -26,30 +26,30 @@ use crate::IMAGE;
 pub(crate) use args::Args;
 pub(crate) use leaf::Leaf;
 pub(crate) use merge::{Format, MergeConfig};
-pub(crate) use route::{ANY_SITE, Route};
+pub(crate) use route::{ANY_ORIGIN, Route};
 pub(crate) use url::{Protocol, Target};
 
 /// The configuration file of scatter-gather.
 #[derive(Deserialize, JsonSchema)]
 struct FileKeys {
-    /// The routes. Each answers the requests to one path.
+    /// The routes. Each handles the requests for one path.
     #[schemars(length(min = 1))]
     routes: Deferred<Vec<route::RouteKeys>>,
 }
 
 /// All commands and flags.
 pub(crate) fn command() -> Command {
-    let run = Command::new("run")
-        .about("Answer requests until asked to stop. This is the default command");
+    let run =
+        Command::new("run").about("Serve requests until stopped. This is the default command");
     let advise = Command::new("advise")
-        .about("Estimate how long requests take that wait for 1 to 256 leaves")
+        .about("Estimate request latency for a fan-out to between 1 and 256 leaves")
         .arg(latency_flag(
             "leaf-p50",
             "Median latency of one leaf, such as 5ms",
         ))
         .arg(latency_flag(
             "leaf-p99",
-            "99th percentile of the latency of one leaf, such as 40ms",
+            "99th percentile latency of one leaf, such as 40ms",
         ))
         .arg(
             Arg::new("json")
@@ -98,8 +98,7 @@ impl Config {
     /// There is no configuration file, or a route in it is invalid. The error names the line.
     pub(crate) fn load(path: Option<&Path>) -> Result<Self, ConfigError> {
         let Some(path) = path else {
-            let message =
-                "there are no routes to serve; name a file that has some with --config FILE";
+            let message = "no routes are configured; pass a file with routes as --config FILE";
             return Err(ConfigError::message(Location::Start, message));
         };
         read(path, &read_file(path)?)

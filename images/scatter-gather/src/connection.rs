@@ -13,9 +13,9 @@ use tokio::net::TcpStream;
 /// Load balancers and similar devices forget connections that carry nothing for some minutes. The kernel asks the
 /// other side sooner than that, which also shows when the leaf is gone.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(30);
-const KEEPALIVE_EVERY: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A connection that confirms the head of an answer at once.
+/// A connection that confirms the head of a response at once.
 ///
 /// Python's and Java's servers write head and body apart, and their system holds the body back until the head was
 /// confirmed (Nagle's algorithm). The system on this side would wait 40 ms with that, in the hope of something to
@@ -34,7 +34,7 @@ impl Connection {
         stream.set_nodelay(true)?;
         sockopt::set_socket_keepalive(&stream, true)?;
         sockopt::set_tcp_keepidle(&stream, KEEPALIVE_AFTER)?;
-        sockopt::set_tcp_keepintvl(&stream, KEEPALIVE_EVERY)?;
+        sockopt::set_tcp_keepintvl(&stream, KEEPALIVE_INTERVAL)?;
         Ok(Self(stream))
     }
 }
@@ -48,7 +48,7 @@ impl AsyncRead for Connection {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.0).poll_read(context, buffer))?;
         if buffer.filled()[before..].ends_with(b"\r\n\r\n") {
-            // Without this, the answer only comes later.
+            // Without this, the response only comes later.
             let _ = sockopt::set_tcp_quickack(&self.0, true);
         }
         Poll::Ready(Ok(()))

@@ -1,4 +1,4 @@
-//! One call to a leaf, and what its answer means.
+//! One call to a leaf, and what its response means.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, Request, Response, StatusCode, header};
 use gathering::fields::is_true;
-use gathering::gather::Answer;
+use gathering::gather::Outcome;
 use gathering::json::without_bom;
 use gathering::media::{essence, is_json_lines};
 use gathering::merge::differing;
@@ -15,14 +15,14 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::sync::Semaphore;
 
-use crate::answer_memory::{AnswerMemory, Reservation};
-use crate::client::{ConnectLimits, Error, Peer, describe, may_be_cut};
-use crate::coding::{DecodeError, codings, decoded_within};
+use crate::client::{ConnectLimits, Error, Peer, describe, may_be_truncated};
+use crate::decompress::{DecodeError, codings, decompress};
+use crate::memory_budget::{RequestMemory, Reservation};
 use crate::problem;
 
-/// Bytes of an answer that one turn to read allows.
-pub(crate) const TURN_BYTES: u64 = 64 * 1024;
-/// Shorter pieces of an answer are copied, so that they do not keep the connection's whole buffer in memory.
+/// Bytes of a response that one turn to read allows.
+pub(crate) const PERMIT_BYTES: u64 = 64 * 1024;
+/// Shorter pieces of a response are copied, so that they do not keep the connection's whole buffer in memory.
 const COPIED_BYTES_MAX: usize = 1024;
 
 static PARTIAL: HeaderName = HeaderName::from_static("scatter-partial");
@@ -31,33 +31,33 @@ static DEGRADED: HeaderName = HeaderName::from_static("scatter-degraded");
 /// The result of a call.
 #[derive(Debug)]
 pub(crate) struct Reply {
-    pub(crate) answer: Answer,
+    pub(crate) outcome: Outcome,
     pub(crate) http: Option<u16>,
     pub(crate) kind: String,
     pub(crate) body: Bytes,
     pub(crate) json: bool,
     pub(crate) error: Option<String>,
     /// See [`gathering::record::Record`].
-    pub(crate) uncached: bool,
+    pub(crate) no_store: bool,
     pub(crate) headers: HeaderMap,
 }
 
-/// How long answers may be, in bytes.
+/// How long responses may be, in bytes.
 pub(crate) struct Limits<'a> {
     pub(crate) leaf_bytes_max: u64,
     pub(crate) gather_bytes_max: u64,
-    pub(crate) answer_memory: &'a Arc<AnswerMemory>,
-    /// Bytes of all answers to this request.
+    pub(crate) memory: &'a Arc<RequestMemory>,
+    /// Bytes of all responses to this request.
     pub(crate) gathered: &'a AtomicU64,
-    /// Bodies that are read at the same time take so many of these as they have times [`TURN_BYTES`].
+    /// Bodies that are read at the same time take so many of these as they have times [`PERMIT_BYTES`].
     /// `None` if all bodies may be read at once.
-    pub(crate) turns: Option<&'a Semaphore>,
-    pub(crate) turns_max: u32,
+    pub(crate) read_permits: Option<&'a Semaphore>,
+    pub(crate) read_permits_max: u32,
 }
 
 /// The meaning of a leaf's status and headers, before its body is read.
 #[must_use]
-pub(crate) fn judge(status: StatusCode, headers: &HeaderMap) -> Answer {
+pub(crate) fn classify(status: StatusCode, headers: &HeaderMap) -> Outcome {
     let is_set = |name| {
         headers
             .get(name)
@@ -66,130 +66,130 @@ pub(crate) fn judge(status: StatusCode, headers: &HeaderMap) -> Answer {
     match status {
         status if status.is_success() => {
             // A root below says that something is missing in the same words as we do.
-            Answer::Ok {
+            Outcome::Ok {
                 partial: status == StatusCode::PARTIAL_CONTENT
                     || is_set(&PARTIAL)
                     || is_set(&DEGRADED),
             }
         }
-        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => Answer::Refused,
-        StatusCode::REQUEST_TIMEOUT => Answer::Failed,
+        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => Outcome::Busy,
+        StatusCode::REQUEST_TIMEOUT => Outcome::Failed,
         // Another copy would go the same way.
-        StatusCode::LOOP_DETECTED => Answer::Final(status.as_u16()),
-        status if status.is_server_error() => Answer::Failed,
-        status => Answer::Final(status.as_u16()),
+        StatusCode::LOOP_DETECTED => Outcome::NonRetryable(status.as_u16()),
+        status if status.is_server_error() => Outcome::Failed,
+        status => Outcome::NonRetryable(status.as_u16()),
     }
 }
 
 // === impl Limits ===
 
 impl Limits<'_> {
-    fn check_leaf_bytes(&self, bytes: u64) -> Result<(), (Answer, String)> {
+    fn check_leaf_bytes(&self, bytes: u64) -> Result<(), (Outcome, String)> {
         let max = self.leaf_bytes_max;
         if bytes <= max {
             return Ok(());
         }
         let error =
-            format!("the leaf's answer has {bytes} bytes or more, and `leaf-max` allows {max}");
-        Err((Answer::TooLarge, error))
+            format!("the leaf's response has {bytes} bytes or more, and `leaf-max` allows {max}");
+        Err((Outcome::TooLarge, error))
     }
 }
 
 // === impl Reply ===
 
 impl Reply {
-    fn failed(answer: Answer, error: String) -> Self {
+    fn failed(outcome: Outcome, error: String) -> Self {
         Self {
-            answer,
+            outcome,
             http: None,
             kind: String::new(),
             body: Bytes::new(),
             json: false,
             error: Some(error),
-            uncached: false,
+            no_store: false,
             headers: HeaderMap::new(),
         }
     }
 
     /// The client's URL became too long together with that of the leaf, which was not asked. If this is so
-    /// for all shards, the client gets it as the answer.
+    /// for all shards, the client gets it as the response.
     pub(crate) fn uncallable(error: String) -> Self {
         let status = StatusCode::URI_TOO_LONG;
         let problem = problem::document(status, "url_too_long", &error);
         Self {
             kind: problem::CONTENT_TYPE.to_owned(),
             body: problem.to_string().into(),
-            ..Self::failed(Answer::Final(status.as_u16()), error)
+            ..Self::failed(Outcome::NonRetryable(status.as_u16()), error)
         }
     }
 }
 
 /// Calls an endpoint. A new connection must be there after the time that `connect_within` returns.
-pub(crate) async fn ask(
+pub(crate) async fn call(
     peer: &Peer,
     make: impl Fn() -> Request<Body>,
     idempotent: bool,
     connect_within: impl FnOnce() -> ConnectLimits,
     limits: &Limits<'_>,
 ) -> Reply {
-    let (answer, lease) = match peer.send(make, idempotent, connect_within).await {
-        Ok(answered) => answered,
-        Err(Error::Overloaded(error)) => return Reply::failed(Answer::Overloaded, error),
-        Err(Error::Unreached(error)) => return Reply::failed(Answer::Unreached, error),
-        Err(Error::Lost(error)) => return Reply::failed(Answer::Failed, error),
+    let (response, lease) = match peer.send(make, idempotent, connect_within).await {
+        Ok(responded) => responded,
+        Err(Error::Overloaded(error)) => return Reply::failed(Outcome::Overloaded, error),
+        Err(Error::NotSent(error)) => return Reply::failed(Outcome::NotSent, error),
+        Err(Error::Lost(error)) => return Reply::failed(Outcome::Failed, error),
     };
-    let status = answer.status();
-    let kind = answer.headers().get(header::CONTENT_TYPE);
+    let status = response.status();
+    let kind = response.headers().get(header::CONTENT_TYPE);
     let kind = kind.and_then(|value| value.to_str().ok());
     let mut reply = Reply {
-        answer: judge(status, answer.headers()),
+        outcome: classify(status, response.headers()),
         http: Some(status.as_u16()),
         kind: kind.unwrap_or_default().to_owned(),
         body: Bytes::new(),
         json: false,
         error: None,
-        uncached: is_uncached(answer.headers()),
+        no_store: forbids_caching(response.headers()),
         headers: HeaderMap::new(),
     };
-    if let Some(fields) = answer.headers().get(&differing::HEADER) {
+    if let Some(fields) = response.headers().get(&differing::HEADER) {
         reply.headers.insert(&differing::HEADER, fields.clone());
     }
-    if let Answer::Final(_) = reply.answer {
+    if let Outcome::NonRetryable(_) = reply.outcome {
         for name in [header::ALLOW, header::LOCATION, header::WWW_AUTHENTICATE] {
-            if let Some(value) = answer.headers().get(&name) {
+            if let Some(value) = response.headers().get(&name) {
                 reply.headers.insert(name, value.clone());
             }
         }
     }
-    let may_be_cut = may_be_cut(&answer);
-    let codings = codings(answer.headers());
+    let may_be_truncated = may_be_truncated(&response);
+    let codings = codings(response.headers());
 
-    let declared = declared(&answer);
-    let body = match read(answer.into_body(), declared, limits).await {
+    let declared = declared(&response);
+    let body = match read(response.into_body(), declared, limits).await {
         Ok(body) => {
             peer.keep(lease);
             body
         }
-        Err((answer, error)) => {
+        Err((outcome, error)) => {
             return Reply {
                 http: reply.http,
                 kind: reply.kind,
-                ..Reply::failed(answer, error)
+                ..Reply::failed(outcome, error)
             };
         }
     };
     peer.counters.bytes_in.fetch_add(body.len() as u64, Relaxed);
 
-    match unpacked(body, codings, limits).await {
+    match decompressed(body, codings, limits).await {
         Ok(body) => reply.body = body,
-        Err((answer, error)) => {
-            reply.answer = answer;
+        Err((outcome, error)) => {
+            reply.outcome = outcome;
             reply.error = Some(error);
             return reply;
         }
     }
-    if !matches!(reply.answer, Answer::Ok { .. }) {
-        reply.error = Some(format!("the leaf answered with status {status}"));
+    if !matches!(reply.outcome, Outcome::Ok { .. }) {
+        reply.error = Some(format!("the leaf responded with status {status}"));
         return reply;
     }
 
@@ -201,8 +201,8 @@ pub(crate) async fn ask(
             // `application/stream+json` may have several values, and is then a text for the mergers.
             Err(_) if is_json_lines(&reply.kind) => {}
             Err(error) => {
-                reply.answer = Answer::Failed;
-                reply.error = Some(format!("the leaf's answer cannot be used: {error}"));
+                reply.outcome = Outcome::Failed;
+                reply.error = Some(format!("the leaf's response cannot be used: {error}"));
                 return reply;
             }
         }
@@ -211,16 +211,16 @@ pub(crate) async fn ask(
     // Of JSON only a number can be cut and still be whole.
     let last = reply.body.trim_ascii_end().last();
     let shows_its_end = is_json && !last.is_some_and(u8::is_ascii_digit);
-    if may_be_cut && (!shows_its_end || is_json_lines(&reply.kind)) {
-        reply.answer = Answer::Ok { partial: true };
-        let error = "the leaf's answer has no length, so its end may be missing";
+    if may_be_truncated && (!shows_its_end || is_json_lines(&reply.kind)) {
+        reply.outcome = Outcome::Ok { partial: true };
+        let error = "the leaf's response has neither Content-Length nor chunked encoding, so it may be truncated";
         reply.error = Some(error.to_owned());
     }
     reply
 }
 
-/// Whether a leaf forbids caches to store its answer.
-fn is_uncached(headers: &HeaderMap) -> bool {
+/// Whether a leaf forbids caches to store its response.
+fn forbids_caching(headers: &HeaderMap) -> bool {
     let rules = headers.get_all(header::CACHE_CONTROL).iter();
     let mut rules = rules.filter_map(|rule| rule.to_str().ok());
     rules.any(|rule| {
@@ -231,7 +231,7 @@ fn is_uncached(headers: &HeaderMap) -> bool {
     })
 }
 
-/// Whether an answer is JSON by its media type. Some small servers send none, and then the text tells.
+/// Whether a response is JSON by its media type. Some small servers send none, and then the text tells.
 fn is_json(kind: &str, body: &Bytes) -> bool {
     let media = essence(kind);
     if media.is_empty() {
@@ -240,40 +240,35 @@ fn is_json(kind: &str, body: &Bytes) -> bool {
     media.ends_with("/json") || media.ends_with("+json")
 }
 
-/// Decompresses an answer.
-async fn unpacked(
+/// Decompresses a response.
+async fn decompressed(
     body: Bytes,
     codings: Vec<String>,
     limits: &Limits<'_>,
-) -> Result<Bytes, (Answer, String)> {
+) -> Result<Bytes, (Outcome, String)> {
     if codings.is_empty() || body.is_empty() {
         return Ok(body);
     }
     let bytes_max = limits.leaf_bytes_max;
     // Boxed, because it is large and seldom needed.
-    let decoding = Box::pin(decoded_within(
-        limits.answer_memory,
-        body,
-        &codings,
-        bytes_max,
-    ));
+    let decoding = Box::pin(decompress(limits.memory, body, &codings, bytes_max));
     match decoding.await {
         Ok(body) => Ok(body),
         Err(DecodeError::TooLong) => {
             let error = format!(
-                "the leaf's answer has more than {bytes_max} bytes when it is decompressed, and \
+                "the leaf's response has more than {bytes_max} bytes when it is decompressed, and \
                  `leaf-max` does not allow that"
             );
-            Err((Answer::TooLarge, error))
+            Err((Outcome::TooLarge, error))
         }
-        Err(DecodeError::NoMemory(error)) => Err((Answer::Overloaded, error)),
-        Err(DecodeError::Other(error)) => Err((Answer::Failed, error)),
+        Err(DecodeError::NoMemory(error)) => Err((Outcome::Overloaded, error)),
+        Err(DecodeError::Other(error)) => Err((Outcome::Failed, error)),
     }
 }
 
-/// The length that an answer says it has.
-fn declared(answer: &Response<Incoming>) -> u64 {
-    let length = answer.headers().get(header::CONTENT_LENGTH);
+/// The length that a response says it has.
+fn declared(response: &Response<Incoming>) -> u64 {
+    let length = response.headers().get(header::CONTENT_LENGTH);
     length
         .and_then(|it| it.to_str().ok()?.parse().ok())
         .unwrap_or(0)
@@ -283,25 +278,25 @@ async fn read(
     mut body: Incoming,
     declared: u64,
     limits: &Limits<'_>,
-) -> Result<Bytes, (Answer, String)> {
+) -> Result<Bytes, (Outcome, String)> {
     let permits = declared
-        .div_ceil(TURN_BYTES)
-        .clamp(1, limits.turns_max.into());
-    let _turn = match limits.turns {
+        .div_ceil(PERMIT_BYTES)
+        .clamp(1, limits.read_permits_max.into());
+    let _permit = match limits.read_permits {
         // This semaphore is never closed.
-        Some(turns) => turns.acquire_many(permits as u32).await.ok(),
+        Some(read_permits) => read_permits.acquire_many(permits as u32).await.ok(),
         None => None,
     };
 
     limits.check_leaf_bytes(declared)?;
 
-    let mut reservation = Reservation::new(limits.answer_memory);
+    let mut reservation = Reservation::new(limits.memory);
     let mut first = Bytes::new();
     let mut whole = Vec::new();
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| {
-            let error = format!("reading the leaf's answer failed: {}", describe(&error));
-            (Answer::Failed, error)
+            let error = format!("reading the leaf's response failed: {}", describe(&error));
+            (Outcome::Failed, error)
         })?;
         let Ok(data) = frame.into_data() else {
             continue;
@@ -313,15 +308,15 @@ async fn read(
         if all > limits.gather_bytes_max {
             let max = limits.gather_bytes_max;
             let error = format!(
-                "the answers of all leaves have {all} bytes or more, and `gather-max` allows {max}"
+                "the responses of all leaves have {all} bytes or more, and `gather-max` allows {max}"
             );
-            return Err((Answer::TooLarge, error));
+            return Err((Outcome::TooLarge, error));
         }
         let reserving = reservation.grow(data.len());
         reserving
             .await
-            .map_err(|error| (Answer::Overloaded, error))?;
-        // Most answers come in one piece, which need not be copied.
+            .map_err(|error| (Outcome::Overloaded, error))?;
+        // Most responses come in one piece, which need not be copied.
         if first.is_empty() && whole.is_empty() {
             first = data;
             continue;

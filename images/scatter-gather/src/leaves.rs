@@ -1,7 +1,7 @@
 //! The leaves of a route: looks up the addresses of their host names, and keeps the connections to each address.
 //!
 //! [`resolver`] decides which addresses belong to a name. An endpoint is one address of a leaf.
-//! Calls refer to endpoints by their places in a list, so an endpoint that has disappeared keeps its place until a
+//! Calls refer to endpoints by their indices in a list, so an endpoint that has disappeared keeps its index until a
 //! new endpoint needs it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -10,26 +10,26 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use gathering::balance::{Endpoint, Fleet};
+use gathering::balance::{Balancer, Endpoint};
 use gathering::hedge::{HedgeConfig, Hedging};
 use management::{NamedMutex, lock};
 use resolver::Name;
 use tokio::task::JoinSet;
 use tracing::info;
 
-use crate::client::{CONNECTED_WITHIN, Peer, Tls};
+use crate::client::{CONNECT_TIMEOUT, Peer, Tls};
 use crate::config::{Leaf, Protocol, Target};
-use crate::service;
+use crate::srv;
 
 mod file;
 
 /// Pause between two lookups of a host name while its leaves respond.
-const LOOKUP_EVERY: Duration = Duration::from_secs(30);
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 /// Lower limit of [`short_timeout`]. A connection to another continent can take this time (RFC 8305, 5).
 const SHORT_TIMEOUT_MIN: Duration = Duration::from_millis(250);
-/// Places of disappeared endpoints are reused only when the list is this much longer than twice the configured
+/// Indices of disappeared endpoints are reused only when the list is this much longer than twice the configured
 /// leaves.
-const PLACES_SPARE: usize = 64;
+const SPARE_SLOTS: usize = 64;
 
 /// The leaves of one route, or the replicas of a merge container.
 pub(crate) struct Leaves {
@@ -41,11 +41,11 @@ pub(crate) struct Leaves {
 }
 
 struct State {
-    fleet: Fleet,
-    /// The connections to each endpoint, in the same order as [`Fleet::endpoints`].
+    balancer: Balancer,
+    /// The connections to each endpoint, in the same order as [`Balancer::endpoints`].
     peers: Vec<Arc<Peer>>,
-    /// The place of each endpoint in `peers`.
-    places: HashMap<(Target, SocketAddr), usize>,
+    /// The index of each endpoint in `peers`.
+    indices: HashMap<(Target, SocketAddr), usize>,
     /// The configured replicas of each shard.
     targets: Vec<Vec<Target>>,
     /// The addresses of each host name. A name is missing until its first lookup has succeeded.
@@ -67,9 +67,9 @@ impl Leaves {
     ) -> Arc<Self> {
         let seed = getrandom::u64().unwrap_or(1);
         let state = State {
-            fleet: Fleet::new(shards, Hedging::new(hedge), seed),
+            balancer: Balancer::new(shards, Hedging::new(hedge), seed),
             peers: Vec::new(),
-            places: HashMap::new(),
+            indices: HashMap::new(),
             targets: Vec::new(),
             addresses: BTreeMap::new(),
             names: BTreeMap::new(),
@@ -90,9 +90,9 @@ impl Leaves {
         leaves
     }
 
-    /// Runs a function with exclusive access to the fleet.
-    pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Fleet) -> T) -> T {
-        work(&mut self.state.lock().fleet)
+    /// Runs a function with exclusive access to the balancer.
+    pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Balancer) -> T) -> T {
+        work(&mut self.state.lock().balancer)
     }
 
     /// The connections to an endpoint.
@@ -115,8 +115,8 @@ impl Leaves {
 
     /// Whether a shard has a replica that is not in `tried`.
     pub(crate) fn has_other(&self, shard: usize, tried: &[usize]) -> bool {
-        self.with(|fleet| {
-            let mut replicas = fleet.shards[shard].iter();
+        self.with(|balancer| {
+            let mut replicas = balancer.shards[shard].iter();
             replicas.any(|replica| !tried.contains(replica))
         })
     }
@@ -157,7 +157,7 @@ impl Leaves {
         {
             let state = self.state.lock();
             for &shard in shards {
-                if state.fleet.shards[shard].is_empty() {
+                if state.balancer.shards[shard].is_empty() {
                     names.extend(
                         state
                             .names_of(shard)
@@ -174,15 +174,15 @@ impl Leaves {
 
     /// Whether a shard has more than one replica.
     pub(crate) fn has_replicas(&self, shard: usize) -> bool {
-        self.with(|fleet| {
-            let replicas = fleet.shards.get(shard);
+        self.with(|balancer| {
+            let replicas = balancer.shards.get(shard);
             replicas.is_some_and(|replicas| replicas.len() > 1)
         })
     }
 
     /// The first shard for which no address of a leaf is known.
     pub(crate) fn shard_without_address(&self) -> Option<usize> {
-        self.with(|fleet| fleet.shards.iter().position(Vec::is_empty))
+        self.with(|balancer| balancer.shards.iter().position(Vec::is_empty))
     }
 
     /// Says why a shard has no address, with the host names that the user has to check.
@@ -195,18 +195,18 @@ impl Leaves {
             return "the file of leaves has no URL for it".to_owned();
         }
         let names = names.join(", ");
-        format!("DNS has given no address for {names}; check the host name in the URL")
+        format!("DNS returned no address for {names}; check the host name in the URL")
     }
 
     /// The shards for which the last call to every leaf has failed, with these leaves.
     pub(crate) fn failing_shards(&self) -> Vec<(usize, Vec<Arc<Peer>>)> {
         let state = self.state.lock();
         let mut failing = Vec::new();
-        for (shard, endpoints) in state.fleet.shards.iter().enumerate() {
-            if state.fleet.all_failed(endpoints) {
+        for (shard, endpoints) in state.balancer.shards.iter().enumerate() {
+            if state.balancer.all_failed(endpoints) {
                 let peers = endpoints
                     .iter()
-                    .map(|&place| Arc::clone(&state.peers[place]));
+                    .map(|&index| Arc::clone(&state.peers[index]));
                 failing.push((shard, peers.collect()));
             }
         }
@@ -223,7 +223,7 @@ impl Leaves {
 
         let mut followers = lock(&self.followers);
         for text in names {
-            let name = service::name(&text);
+            let name = srv::name(&text);
             self.update_addresses(&name);
             let is_host_name = text.parse::<SocketAddr>().is_err();
             if is_host_name && !self.state.lock().names.contains_key(&text) {
@@ -259,7 +259,7 @@ impl Leaves {
 
 /// How long a request waits for a connection or for a lookup, if there may be another leaf to call afterwards.
 pub(crate) fn short_timeout(time_left: Duration) -> Duration {
-    (time_left / 3).clamp(SHORT_TIMEOUT_MIN, CONNECTED_WITHIN)
+    (time_left / 3).clamp(SHORT_TIMEOUT_MIN, CONNECT_TIMEOUT)
 }
 
 /// Stores the addresses of a name whenever they change.
@@ -269,7 +269,7 @@ async fn follow(leaves: Weak<Leaves>, name: Arc<Name>) {
             leaves.update_addresses(&name);
         }
     };
-    name.follow(LOOKUP_EVERY, changed).await;
+    name.follow(LOOKUP_INTERVAL, changed).await;
 }
 
 // === impl State ===
@@ -290,20 +290,20 @@ impl State {
             for target in &replicas {
                 let addresses = self.addresses.get(&target.authority).cloned();
                 for address in addresses.unwrap_or_default() {
-                    let place = self.place(target, address, protocol, tls, &assigned);
-                    assigned.insert(place);
-                    endpoints.push(place);
+                    let index = self.index(target, address, protocol, tls, &assigned);
+                    assigned.insert(index);
+                    endpoints.push(index);
                 }
             }
             self.targets.push(replicas);
             shards.push(endpoints);
         }
-        self.fleet.shards = shards;
+        self.balancer.shards = shards;
     }
 
-    /// The place of an endpoint. A new endpoint gets a free place, or one at the end of the list. `assigned` are the
-    /// places that other endpoints of this update have.
-    fn place(
+    /// The index of an endpoint. A new endpoint gets a free index, or one at the end of the list. `assigned` are the
+    /// indices that other endpoints of this update have.
+    fn index(
         &mut self,
         target: &Target,
         address: SocketAddr,
@@ -312,41 +312,41 @@ impl State {
         assigned: &BTreeSet<usize>,
     ) -> usize {
         let key = (target.clone(), address);
-        if let Some(&place) = self.places.get(&key) {
-            return place;
+        if let Some(&index) = self.indices.get(&key) {
+            return index;
         }
 
         let tls = tls.filter(|_| target.tls).cloned();
         let peer = Arc::new(Peer::new(target.clone(), address, protocol, tls));
-        let place = match self.free_place(assigned) {
-            Some(place) => {
-                let disappeared = std::mem::replace(&mut self.peers[place], peer);
-                self.places
+        let index = match self.free_index(assigned) {
+            Some(index) => {
+                let disappeared = std::mem::replace(&mut self.peers[index], peer);
+                self.indices
                     .remove(&(disappeared.target.clone(), disappeared.address));
-                self.fleet.endpoints[place] = Endpoint::default();
-                place
+                self.balancer.endpoints[index] = Endpoint::default();
+                index
             }
             None => {
                 self.peers.push(peer);
-                self.fleet.endpoints.push(Endpoint::default());
+                self.balancer.endpoints.push(Endpoint::default());
                 self.peers.len() - 1
             }
         };
-        self.places.insert(key, place);
-        place
+        self.indices.insert(key, index);
+        index
     }
 
-    /// The place of an endpoint that has disappeared and has no open calls. `None` while the list is short, so that
+    /// The index of an endpoint that has disappeared and has no open calls. `None` while the list is short, so that
     /// an endpoint that comes back soon still has its connections and statistics.
-    fn free_place(&self, assigned: &BTreeSet<usize>) -> Option<usize> {
+    fn free_index(&self, assigned: &BTreeSet<usize>) -> Option<usize> {
         let configured: usize = self.targets.iter().map(Vec::len).sum();
-        if self.peers.len() < 2 * configured + PLACES_SPARE {
+        if self.peers.len() < 2 * configured + SPARE_SLOTS {
             return None;
         }
-        let used: BTreeSet<usize> = self.fleet.shards.iter().flatten().copied().collect();
-        let is_free = |place: &usize| {
-            let is_used = used.contains(place) || assigned.contains(place);
-            !is_used && self.fleet.endpoints[*place].in_flight == 0
+        let used: BTreeSet<usize> = self.balancer.shards.iter().flatten().copied().collect();
+        let is_free = |index: &usize| {
+            let is_used = used.contains(index) || assigned.contains(index);
+            !is_used && self.balancer.endpoints[*index].in_flight == 0
         };
         (0..self.peers.len()).find(is_free)
     }
@@ -360,9 +360,9 @@ mod tests {
     fn replicas_with_new_addresses_get_distinct_endpoints() {
         let target = Target::parse("http://leaf:80/").unwrap();
         let mut state = State {
-            fleet: Fleet::new(1, Hedging::default(), 1),
+            balancer: Balancer::new(1, Hedging::default(), 1),
             peers: Vec::new(),
-            places: HashMap::new(),
+            indices: HashMap::new(),
             targets: vec![vec![target]],
             addresses: BTreeMap::new(),
             names: BTreeMap::new(),
@@ -375,7 +375,7 @@ mod tests {
                 .insert("leaf:80".to_owned(), addresses.to_vec());
             state.update_shards(Protocol::Http1, None);
 
-            let endpoints = state.fleet.shards[0].iter();
+            let endpoints = state.balancer.shards[0].iter();
             let called: Vec<SocketAddr> = endpoints.map(|&it| state.peers[it].address).collect();
             assert_eq!(called, addresses, "after {change} changes");
         }

@@ -1,4 +1,4 @@
-//! Limits the calls to leaves and the memory for request bodies and answers, for all requests together.
+//! Limits the calls to leaves and the memory for request bodies and responses, for all requests together.
 //!
 //! The number of requests says little about the load: one request can need a thousand calls. So each request reserves
 //! its calls. When they are used up, some requests wait, and the others are refused at once.
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-use crate::answer_memory::{AnswerMemory, MemoryPool, WAITING_MAX, WAITING_SHARE};
+use crate::memory_budget::{MemoryPool, RequestMemory, WAITING_MAX, WAITING_SHARE};
 
 /// The limits, and how much of them is taken.
 pub(crate) struct LoadBudget {
@@ -43,7 +43,7 @@ impl LoadBudget {
     ///
     /// # Errors
     /// Too many requests wait for memory already.
-    pub(crate) fn admit(&self, end: Instant) -> Result<Arc<AnswerMemory>, String> {
+    pub(crate) fn admit(&self, end: Instant) -> Result<Arc<RequestMemory>, String> {
         let memory = self.memory.admit(end).ok_or_else(|| self.refusal())?;
         Ok(Arc::new(memory))
     }
@@ -71,7 +71,7 @@ impl LoadBudget {
 
     fn refusal(&self) -> String {
         format!(
-            "too many calls to leaves are in progress (--calls-max {}), or requests and answers take too \
+            "too many leaf requests are in flight (--calls-max {}), or requests and responses use too \
              much memory (--answers-max {}); try again later",
             self.calls_max,
             self.memory.bytes_max()

@@ -1,4 +1,4 @@
-//! Sends the answers of the leaves to the merge container, and forwards its answer to the client.
+//! Sends the responses of the leaves to the merge container, and forwards its response to the client.
 
 use std::collections::VecDeque;
 use std::io;
@@ -9,7 +9,7 @@ use axum::body::{Body, Bytes};
 use axum::http::response::Parts;
 use axum::http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use futures_util::stream;
-use gathering::balance::Ending;
+use gathering::balance::CallResult;
 use gathering::policy::{Coverage, Status};
 use gathering::record::{ClientRequest, Record, check_json, envelope, envelope_bytes};
 use http_body_util::{BodyExt, Limited};
@@ -17,26 +17,26 @@ use hyper::body::Incoming;
 use management::lock;
 use tokio::sync::mpsc;
 
-use crate::answer_memory::{AnswerMemory, Reservation};
-use crate::client::{CONNECTED_WITHIN, ConnectLimits, Error, Lease, Peer, may_be_cut};
+use crate::client::{CONNECT_TIMEOUT, ConnectLimits, Error, Lease, Peer, may_be_truncated};
 use crate::leaves::{Leaves, short_timeout};
+use crate::memory_budget::{RequestMemory, Reservation};
 
-/// While more bytes wait until the merge container reads them, no further answers of leaves are read. A quarter of
+/// While more bytes wait until the merge container reads them, no further responses of leaves are read. A quarter of
 /// `--answers-max` applies if that is less.
 const WAITING_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// Longest answer of the merge container without a length. Such an answer is read completely before the client gets
+/// Longest response of the merge container without a length. Such a response is read completely before the client gets
 /// it.
 const UNSIZED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Highest number of replicas of the merge container that get the answers to a request.
+/// Highest number of replicas of the merge container that get the responses to a request.
 const CALLS_MAX: usize = 2;
 
-/// The merge container has not processed a request that it answers with these statuses.
+/// The merge container has not processed a request if it responds with one of these statuses.
 const RETRIED: [StatusCode; 2] = [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE];
 
-/// Streams the answers of the leaves to the merge container, as one line of JSON each (`format: ndjson`).
-pub(crate) struct Feed {
+/// Streams the responses of the leaves to the merge container, as one line of JSON each (`format: ndjson`).
+pub(crate) struct NdjsonStream {
     /// Lines that were not sent yet.
     waiting: VecDeque<Bytes>,
     /// Number of bytes in `waiting`.
@@ -44,21 +44,21 @@ pub(crate) struct Feed {
     /// Whether the merge container has closed the stream before it had read everything.
     is_closed: bool,
     lines: mpsc::Sender<io::Result<Bytes>>,
-    memory: Arc<AnswerMemory>,
+    memory: Arc<RequestMemory>,
 }
 
-/// The answers of all leaves in one request body.
+/// The responses of all leaves in one request body.
 pub(crate) struct Document {
     /// Value for `Content-Type`.
     pub(crate) kind: String,
     pub(crate) body: Bytes,
 }
 
-/// The body of the merge container's answer, while it is forwarded to the client.
+/// The body of the merge container's response, while it is forwarded to the client.
 struct ForwardedBody {
     body: Incoming,
     peer: Arc<Peer>,
-    /// The connection of the answer, which can be used again after the body was read to its end.
+    /// The connection of the response, which can be used again after the body was read to its end.
     lease: Lease,
     end: Instant,
 }
@@ -70,7 +70,7 @@ struct OpenCall<'a, Clock: Fn() -> u64> {
     endpoint: usize,
     now_us: &'a Clock,
     begun_us: u64,
-    ending: Ending,
+    result: CallResult,
 }
 
 impl<Clock: Fn() -> u64> Drop for OpenCall<'_, Clock> {
@@ -78,19 +78,19 @@ impl<Clock: Fn() -> u64> Drop for OpenCall<'_, Clock> {
         let now_us = (self.now_us)();
         let took_us = now_us - self.begun_us;
         self.container
-            .with(|fleet| fleet.end(self.endpoint, self.ending, took_us, now_us));
+            .with(|balancer| balancer.end(self.endpoint, self.result, took_us, now_us));
     }
 }
 
-// === impl Feed ===
+// === impl NdjsonStream ===
 
-impl Feed {
+impl NdjsonStream {
     /// Begins a stream with a line about the client's request. Returns it with the request body in which the lines
     /// arrive.
     pub(crate) fn new(
         request: &ClientRequest,
         shards: usize,
-        memory: &Arc<AnswerMemory>,
+        memory: &Arc<RequestMemory>,
     ) -> (Self, Body) {
         let (lines, mut receiver) = mpsc::channel(1);
         let body = Body::from_stream(stream::poll_fn(move |context| receiver.poll_recv(context)));
@@ -122,13 +122,13 @@ impl Feed {
         }
         line.push(b'\n');
         self.waiting_bytes += line.len();
-        // The line takes the place of an answer, so it need not wait for memory.
+        // The line takes the place of a response, so it need not wait for memory.
         let line = Reservation::new(&self.memory).attach(line.into());
         self.waiting.push_back(line);
     }
 
-    /// Whether further answers of leaves may be read. False while the merge container reads too slowly.
-    pub(crate) fn has_room(&self) -> bool {
+    /// Whether further responses of leaves may be read. False while the merge container reads too slowly.
+    pub(crate) fn has_capacity(&self) -> bool {
         (self.waiting_bytes as u64) < WAITING_BYTES_MAX.min(self.memory.bytes_max() / 4)
     }
 
@@ -172,7 +172,7 @@ impl Feed {
 // === impl Document ===
 
 impl Document {
-    /// Writes the request and all answers as a JSON document.
+    /// Writes the request and all responses as a JSON document.
     pub(crate) fn json(request: &ClientRequest, coverage: &Coverage, records: &[Record]) -> Self {
         Self {
             kind: "application/json".to_owned(),
@@ -180,9 +180,9 @@ impl Document {
         }
     }
 
-    /// Writes a multipart form in which each answer is a file.
+    /// Writes a multipart form in which each response is a file.
     pub(crate) fn form(request: &ClientRequest, coverage: &Coverage, records: &[Record]) -> Self {
-        // The boundary is random, because a leaf that knew it could add parts to the form with its answer.
+        // The boundary is random, because a leaf that knew it could add parts to the form with its response.
         let boundary = format!("scatter-{:016x}", getrandom::u64().unwrap_or_default());
         let meta = envelope(request, coverage, records, false);
         let mut body = Vec::with_capacity(meta.len() + envelope_bytes(records));
@@ -223,20 +223,21 @@ fn add_part(form: &mut Vec<u8>, boundary: &str, disposition: &str, kind: &str, c
     form.extend(b"\r\n");
 }
 
-/// Sends the answers to the merge container, and returns its answer. The body of the answer may still be arriving.
+/// Sends the responses to the merge container, and returns its response. The body of the response may still be
+/// arriving.
 ///
 /// If a replica of the container fails, another one is called with a new `body`. A stream can be sent only once, so
 /// `body` then returns `None`, and there is a second call only if the first one did not get a connection.
 ///
 /// # Errors
-/// No replica of the merge container gave an answer that can be used.
+/// No replica of the merge container gave a response that can be used.
 pub(crate) async fn merge(
     container: &Leaves,
     headers: &HeaderMap,
     body: impl Fn() -> Option<Body>,
     now_us: impl Fn() -> u64,
     end: Instant,
-    memory: &Arc<AnswerMemory>,
+    memory: &Arc<RequestMemory>,
 ) -> Result<Response<Body>, String> {
     let time_left = || end.saturating_duration_since(Instant::now());
     container.first_lookups(&[0], time_left()).await;
@@ -245,14 +246,14 @@ pub(crate) async fn merge(
     let mut calls = 0;
     let mut tried = Vec::new();
     let mut last_error = None;
-    while let Some(endpoint) = container.with(|fleet| fleet.choose(0, &tried, now_us())) {
+    while let Some(endpoint) = container.with(|balancer| balancer.choose(0, &tried, now_us())) {
         tried.push(endpoint);
         let mut call = OpenCall {
             container,
             endpoint,
             now_us: &now_us,
             begun_us: now_us(),
-            ending: Ending::Cancelled,
+            result: CallResult::Cancelled,
         };
         let peer = container.peer(endpoint);
         let uri = peer.uri(&peer.target.path, &peer.target.query)?;
@@ -260,45 +261,47 @@ pub(crate) async fn merge(
             let mut request = Request::new(lock(&unsent_body).take().unwrap_or_default());
             *request.method_mut() = Method::POST;
             request.headers_mut().clone_from(headers);
-            peer.aim(&mut request, &uri);
+            peer.set_destination(&mut request, &uri);
             request
         };
 
         let connect_within = if container.may_have_other(0, &tried) {
             short_timeout(time_left())
         } else {
-            CONNECTED_WITHIN
+            CONNECT_TIMEOUT
         };
         let limits = ConnectLimits::new(connect_within, time_left());
         let sent = peer.send(make_request, false, || limits).await;
-        calls += usize::from(!matches!(sent, Err(Error::Unreached(_))));
-        let is_processed = |(answer, _): &(Response<_>, _)| !RETRIED.contains(&answer.status());
+        calls += usize::from(!matches!(sent, Err(Error::NotSent(_))));
+        let is_processed = |(response, _): &(Response<_>, _)| !RETRIED.contains(&response.status());
         if !sent.as_ref().is_ok_and(is_processed) {
             let looking_up = container.look_up_after_failure(0, &tried, time_left());
             looking_up.await;
         }
 
         let result = match sent {
-            Ok((answer, lease)) => {
-                let status = answer.status();
+            Ok((response, lease)) => {
+                let status = response.status();
                 let is_retried = RETRIED.contains(&status) && container.has_other(0, &tried);
                 if is_retried || status.is_informational() {
-                    Err(format!("the merge container answered with status {status}"))
+                    Err(format!(
+                        "the merge container responded with status {status}"
+                    ))
                 } else {
-                    Ok((answer, lease))
+                    Ok((response, lease))
                 }
             }
             Err(error) => Err(error.to_string()),
         };
-        call.ending = match &result {
-            Ok((answer, _)) if answer.status().is_success() => Ending::Answered,
-            Ok(_) => Ending::Deficient,
-            Err(_) => Ending::Failed,
+        call.result = match &result {
+            Ok((response, _)) if response.status().is_success() => CallResult::Responded,
+            Ok(_) => CallResult::Incomplete,
+            Err(_) => CallResult::Failed,
         };
         drop(call);
 
         match result {
-            Ok((answer, lease)) => return forward(answer, peer, lease, end, memory).await,
+            Ok((response, lease)) => return forward(response, peer, lease, end, memory).await,
             Err(error) => last_error = Some(error),
         }
         let mut next_body = lock(&unsent_body);
@@ -313,20 +316,20 @@ pub(crate) async fn merge(
     }))
 }
 
-/// Makes the client's answer from the answer of the merge container.
+/// Makes the client's response from the response of the merge container.
 async fn forward(
-    answer: Response<Incoming>,
+    response: Response<Incoming>,
     peer: Arc<Peer>,
     lease: Lease,
     end: Instant,
-    memory: &Arc<AnswerMemory>,
+    memory: &Arc<RequestMemory>,
 ) -> Result<Response<Body>, String> {
-    let may_be_cut = may_be_cut(&answer);
-    let (mut head, body) = answer.into_parts();
+    let may_be_truncated = may_be_truncated(&response);
+    let (mut head, body) = response.into_parts();
     for name in [header::CONNECTION, header::TRANSFER_ENCODING, header::DATE] {
         head.headers.remove(name);
     }
-    if may_be_cut {
+    if may_be_truncated {
         let body = read_whole(&head, body, Reservation::new(memory)).await?;
         return Ok(Response::from_parts(head, body.into()));
     }
@@ -341,7 +344,7 @@ async fn forward(
     Ok(Response::from_parts(head, Body::from_stream(parts)))
 }
 
-/// Reads an answer that has no length and ends with its connection. If the connection breaks, such an answer looks
+/// Reads a response that has no length and ends with its connection. If the connection breaks, such a response looks
 /// complete. So JSON is checked before the client gets it.
 async fn read_whole(
     head: &Parts,
@@ -352,7 +355,7 @@ async fn read_whole(
     let mut whole = Vec::new();
     while let Some(frame) = limited.frame().await {
         let frame = frame
-            .map_err(|error| format!("reading the merge container's answer failed: {error}"))?;
+            .map_err(|error| format!("reading the merge container's response failed: {error}"))?;
         let data = frame.into_data().unwrap_or_default();
         reservation.grow(data.len()).await?;
         whole.extend_from_slice(&data);
@@ -362,9 +365,8 @@ async fn read_whole(
     let kind = head.headers.get(header::CONTENT_TYPE);
     let is_json = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
     if is_json {
-        check_json(&body).map_err(|error| {
-            format!("the end of the merge container's answer is missing: {error}")
-        })?;
+        check_json(&body)
+            .map_err(|error| format!("the merge container's response is truncated: {error}"))?;
     }
     Ok(body)
 }
@@ -372,7 +374,8 @@ async fn read_whole(
 // === impl ForwardedBody ===
 
 impl ForwardedBody {
-    /// Reads the next bytes of the body, in the form that [`stream::try_unfold`] expects. An error closes the connection.
+    /// Reads the next bytes of the body, in the form that [`stream::try_unfold`] expects. An error closes the
+    /// connection.
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
         let end = self.end.into();
         while let Some(frame) = tokio::time::timeout_at(end, self.body.frame()).await? {

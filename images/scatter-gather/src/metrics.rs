@@ -14,16 +14,16 @@ use crate::root::{Root, ServedRoute, ShardCounters};
 
 type ServedRoutes = [Arc<ServedRoute>];
 
-/// The metrics that the page on the admin port shows as charts.
+/// The metrics that the web UI shows as charts.
 pub(crate) const CHARTS: &[Chart] = &[
     Chart::new("Requests", "scatter_gather_requests_total"),
-    Chart::new("Requests in progress", "scatter_gather_in_flight"),
+    Chart::new("Requests in flight", "scatter_gather_in_flight"),
     Chart::new("Retries", "scatter_gather_retries_total"),
 ];
 
 /// The charts that are red while requests are refused.
 pub(crate) const TROUBLE_CHARTS: &[Chart] = &[Chart::new(
-    "Refused as busy",
+    "Rejected with status 429",
     "scatter_gather_refused_total",
 )];
 
@@ -43,19 +43,18 @@ pub(crate) fn read(root: &Root, families: &mut Families) {
 fn add_process(root: &Root, families: &mut Families) {
     families.gauge(
         "scatter_gather_in_flight",
-        "Requests of clients in progress",
+        "Client requests in flight",
         &*root.in_flight,
     );
     families.counter(
         "scatter_gather_refused_total",
-        "Requests that were refused with status 429, because too many other requests or \
-        calls to leaves were in progress",
+        "Requests rejected with status 429 by a concurrency or memory limit",
         &root.refused,
     );
     let zero = AtomicU64::new(0);
     families.counter(
         "scatter_gather_spans_lost_total",
-        "Trace spans that did not arrive at the collector of --otlp",
+        "Trace spans that could not be exported to --otlp",
         root.lost_spans().unwrap_or(&zero),
     );
 }
@@ -65,7 +64,7 @@ fn add_requests(served_routes: &ServedRoutes, families: &mut Families) {
     let outcomes = served_routes.iter().flat_map(|served| {
         let counters = &served.counters;
         [
-            ([path(served), "ok".to_owned()], &counters.answered),
+            ([path(served), "ok".to_owned()], &counters.succeeded),
             ([path(served), "degraded".to_owned()], &counters.degraded),
             ([path(served), "failed".to_owned()], &counters.failed),
         ]
@@ -73,10 +72,8 @@ fn add_requests(served_routes: &ServedRoutes, families: &mut Families) {
     families.counters(
         "scatter_gather_requests_total",
         &["route", "outcome"],
-        "Requests of clients for which leaves were called, by outcome: `ok` (all shards \
-        answered), `degraded` (enough shards answered, but not all, or not completely) or \
-        `failed` (too few shards answered, or all refused the request). \
-        Errors while merging are not counted here",
+        "Client requests sent to leaves, by outcome: `ok`, `degraded` (partial result) or `failed` \
+        (too few shards responded successfully). Merge errors do not count as `failed`",
         outcomes,
     );
 
@@ -89,9 +86,8 @@ fn add_requests(served_routes: &ServedRoutes, families: &mut Families) {
     families.counters(
         "scatter_gather_shards_total",
         &["route", "status"],
-        "Shards of all requests, by result: `ok`, `failed`, `timeout`, `rejected` (the leaf \
-        had too much to do, or no address), `skipped` (not called, or no longer needed) or \
-        `too_large`",
+        "Shard results: `ok`, `failed`, `timeout`, `rejected` (overloaded or no address), \
+        `skipped` (not needed) or `too_large`",
         statuses,
     );
 }
@@ -101,48 +97,46 @@ fn add_latencies(served_routes: &ServedRoutes, families: &mut Families) {
     families.histograms(
         "scatter_gather_request_duration_seconds",
         &["route"],
-        "Time from an accepted request until its response begins or its client disconnects",
+        "Time from accepting a request until its response starts or the client disconnects",
         per_route(served_routes, |served| &served.counters.request_latency),
     );
     families.histograms(
         "scatter_gather_leaf_duration_seconds",
         &["route"],
-        "Time from the first leaf call for a shard until its response, failure or timeout, \
-        including retries and hedges",
+        "Time until a shard responds, fails or times out, including retries and hedges",
         per_route(served_routes, |served| &served.counters.leaf_latency),
     );
 }
 
-/// Answers and latency of each shard.
+/// Responses and latency of each shard.
 fn add_leaves(served_routes: &ServedRoutes, families: &mut Families) {
     families.counters(
         "scatter_gather_leaf_answers_total",
         &["route", "shard"],
-        "Successful answers of leaves, by shard",
-        shards(served_routes).map(|(labels, shard)| (labels, &shard.answers)),
+        "Successful leaf responses",
+        shards(served_routes).map(|(labels, shard)| (labels, &shard.responses)),
     );
     families.counters(
         "scatter_gather_leaf_seconds_total",
         &["route", "shard"],
-        "Total time from the first call for a shard to its successful answer, in seconds. Divide \
-         it by scatter_gather_leaf_answers_total for the average latency",
+        "Total latency of successful leaf responses. Divide by scatter_gather_leaf_answers_total \
+        for the average",
         shards(served_routes).map(|(labels, shard)| (labels, seconds(&shard.took_us))),
     );
 }
 
-/// How often each shard was the last one to answer, and how much time this took.
+/// How often each shard was the last one to respond, and how much time this took.
 fn add_slowest_shards(served_routes: &ServedRoutes, families: &mut Families) {
     families.counters(
         "scatter_gather_slowest_total",
         &["route", "shard"],
-        "Requests in which this shard was the last one to answer",
+        "Requests in which this shard was the slowest",
         shards(served_routes).map(|(labels, shard)| (labels, &shard.last)),
     );
     families.counters(
         "scatter_gather_slowest_excess_seconds_total",
         &["route", "shard"],
-        "Total delay of this shard behind the median shard of the same request, in seconds. \
-        Only requests in which this shard was the last one to answer count",
+        "Total time by which this shard trailed the median shard when it was the slowest",
         shards(served_routes).map(|(labels, shard)| (labels, seconds(&shard.excess_us))),
     );
 }
@@ -150,7 +144,7 @@ fn add_slowest_shards(served_routes: &ServedRoutes, families: &mut Families) {
 /// Hedges and retries.
 fn add_hedges(served_routes: &ServedRoutes, families: &mut Families) {
     let hedges = served_routes.iter().flat_map(|served| {
-        let counters = served.leaves.with(|fleet| fleet.hedging.counters);
+        let counters = served.leaves.with(|balancer| balancer.hedging.counters);
         [
             ([path(served), "won".to_owned()], counters.won),
             ([path(served), "lost".to_owned()], counters.lost),
@@ -160,40 +154,41 @@ fn add_hedges(served_routes: &ServedRoutes, families: &mut Families) {
     families.counters(
         "scatter_gather_hedges_total",
         &["route", "result"],
-        "Second calls to another replica while the first call was late (hedges), by \
-        result: `won` (the second call was faster), `lost` (the first one was) or `denied` (put \
-        off, because of the budget or the load)",
+        "Hedged requests, by result: `won`, `lost` or `denied` (by the retry budget or the load)",
         hedges,
     );
 
-    let retries = |served: &ServedRoute| served.leaves.with(|fleet| fleet.hedging.counters.retries);
+    let retries = |served: &ServedRoute| {
+        served
+            .leaves
+            .with(|balancer| balancer.hedging.counters.retries)
+    };
     families.counters(
         "scatter_gather_retries_total",
         &["route"],
-        "Calls to leaves that failed and were repeated at another replica",
+        "Leaf requests retried on another replica",
         per_route(served_routes, retries),
     );
 }
 
-/// Size of the merged answers, the time for merging them, and how many have differing fields.
+/// Size of the merged responses, the time for merging them, and how many have differing fields.
 fn add_merging(served_routes: &ServedRoutes, families: &mut Families) {
     families.counters(
         "scatter_gather_gathered_bytes_total",
         &["route"],
-        "Bytes in the successful answers of leaves. Routes with `format: ndjson` are not counted",
+        "Bytes in successful leaf responses, except on routes with `format: ndjson`",
         per_route(served_routes, |served| &served.counters.bytes),
     );
     families.counters(
         "scatter_gather_merge_seconds_total",
         &["route"],
-        "Total time spent on merging answers, here or in the merge container, in seconds",
+        "Total time spent merging, including in merge containers",
         per_route(served_routes, |served| seconds(&served.counters.merge_us)),
     );
     families.counters(
         "scatter_gather_differing_responses_total",
         &["route"],
-        "Responses in which `group` copied a field from one shard although other shards have other \
-        values. The header `Scatter-Differing` names the fields",
+        "Responses with the header `Scatter-Differing`: `group` copied a field on which shards disagree",
         per_route(served_routes, |served| &served.counters.differing),
     );
 }
@@ -296,7 +291,7 @@ fn server_traffic(name: &str, address: SocketAddr, peers: &[&Peer]) -> Traffic {
         connections: sum(|counters| &counters.connections),
         bytes_in: sum(|counters| &counters.bytes_in),
         bytes_out: sum(|counters| &counters.bytes_out),
-        messages_in: sum(|counters| &counters.answers),
+        messages_in: sum(|counters| &counters.responses),
         messages_out: sum(|counters| &counters.sent),
         errors: sum(|counters| &counters.errors),
     }

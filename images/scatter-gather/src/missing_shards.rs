@@ -1,7 +1,7 @@
 //! The health check `leaves`: reports shards for which no leaf accepts connections.
 //!
 //! The check must not add load, so it mostly learns from the requests of clients. The check connects to the leaves
-//! of a shard only if the last call to each of them has failed. A leaf that answers with an error still accepts
+//! of a shard only if the last call to each of them has failed. A leaf that responds with an error still accepts
 //! connections, so its shard is not reported.
 
 use std::sync::Arc;
@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::client::{CONNECTED_WITHIN, ConnectLimits, Peer};
+use crate::client::{CONNECT_TIMEOUT, ConnectLimits, Peer};
 use crate::root::ServedRoute;
 
 /// Pause between two checks.
-pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(1);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Longest time for a check. All connections are opened at the same time, so the number of leaves does not matter.
-pub(crate) const CHECKED_WITHIN: Duration = Duration::from_secs(2);
+pub(crate) const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Highest number of shards that are checked and named in the error.
 const SHARDS_MAX: usize = 16;
@@ -68,7 +68,7 @@ pub(crate) async fn check(served_routes: &[Arc<ServedRoute>]) -> Result<(), Stri
 
 /// Whether no leaf of the shard accepts a connection.
 async fn is_missing(suspect: &SuspectShard) -> bool {
-    let limits = ConnectLimits::new(CONNECTED_WITHIN, CHECKED_WITHIN - CONNECTED_WITHIN);
+    let limits = ConnectLimits::new(CONNECT_TIMEOUT, CHECK_TIMEOUT - CONNECT_TIMEOUT);
     let connections = suspect
         .leaves
         .iter()

@@ -1,16 +1,16 @@
-//! The root calls the leaves for a client's request and sends back one answer.
+//! The root calls the leaves for a client's request and sends back one response.
 //!
 //! This module finds the route of a request and limits how many requests are in progress. Then `request`
-//! checks the request, `fan_out` calls the leaves, and `merging` makes one answer from the answers of the leaves.
+//! checks the request, `fan_out` calls the leaves, and `merging` makes one response from the responses of the leaves.
 
 mod builtin_merge;
 mod cors;
 mod counters;
+mod error_response;
 mod fan_out;
 mod leaf_call;
 mod leaf_request;
 mod merging;
-mod refusal;
 mod request;
 mod request_body;
 mod served_route;
@@ -35,10 +35,10 @@ use crate::load_budget::LoadBudget;
 use crate::trace::{Context, Exporter, Ids, Span};
 use cors::Cors;
 pub(crate) use counters::ShardCounters;
+pub(crate) use error_response::connection_limit_response;
+use error_response::{BUSY, ErrorResponse, LEAVES_BUSY};
 use leaf_request::Plan;
 use merging::TimeLimit;
-pub(crate) use refusal::reply_without_room;
-use refusal::{BUSY, LEAVES_BUSY, Refusal};
 pub(crate) use served_route::ServedRoute;
 
 /// All routes, and the limits that they share.
@@ -51,7 +51,7 @@ pub(crate) struct Root {
     pub(crate) refused: AtomicU64,
     /// Bytes in the bodies of the requests that were accepted.
     pub(crate) bytes_in: AtomicU64,
-    /// Bytes in the bodies of the answers to those requests.
+    /// Bytes in the bodies of the responses to those requests.
     pub(crate) bytes_out: Arc<AtomicU64>,
     is_paused: AtomicBool,
     started: Instant,
@@ -59,12 +59,12 @@ pub(crate) struct Root {
     exporter: Option<Exporter>,
 }
 
-/// Counts a request as in progress until its answer was sent.
-struct Admitted {
+/// Counts a request as in progress until its response was sent.
+struct InFlightGuard {
     in_flight: Arc<AtomicU64>,
 }
 
-impl Drop for Admitted {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         self.in_flight.fetch_sub(1, Relaxed);
     }
@@ -127,46 +127,46 @@ impl Root {
         crate::config::micros(self.started.elapsed())
     }
 
-    /// Answers a client's request.
-    pub(crate) async fn answer(&self, request: Request<Body>) -> Response<Body> {
+    /// Handles a client's request.
+    pub(crate) async fn handle(&self, request: Request<Body>) -> Response<Body> {
         let path = request.uri().path();
         let served_routes = self.served_routes();
         // Routes may overlap, such as `/` and `/search`. The longest path is the most specific one.
         let matching = served_routes.iter().filter(|served| served.takes(path));
         let Some(served) = matching.max_by_key(|served| served.route.path_length()) else {
             if self.is_paused.load(Relaxed) {
-                return Refusal::paused().into_response();
+                return ErrorResponse::paused().into_response();
             }
             let detail = format!("no route has the path {path}");
-            return Refusal::new(StatusCode::NOT_FOUND, "no_route", detail).into_response();
+            return ErrorResponse::new(StatusCode::NOT_FOUND, "no_route", detail).into_response();
         };
 
         let cors = Cors::of(&served.route.cors, request.headers());
-        if let Some(answer) = cors.as_ref().and_then(|cors| cors.preflight(&request)) {
-            return answer;
+        if let Some(response) = cors.as_ref().and_then(|cors| cors.preflight(&request)) {
+            return response;
         }
-        let mut answer = self.admit(served, request).await;
+        let mut response = self.admit(served, request).await;
         if let Some(cors) = cors {
-            cors.allow(answer.headers_mut());
+            cors.allow(response.headers_mut());
         }
-        answer
+        response
     }
 
-    /// Answers a request, unless the process is paused or too many others are in progress.
+    /// Handles a request, unless the process is paused or too many others are in progress.
     async fn admit(&self, served: &ServedRoute, request: Request<Body>) -> Response<Body> {
         if self.is_paused.load(Relaxed) {
-            return Refusal::paused().into_response();
+            return ErrorResponse::paused().into_response();
         }
         if self.in_flight.fetch_add(1, Relaxed) >= self.in_flight_max {
             self.in_flight.fetch_sub(1, Relaxed);
             let detail = format!(
-                "{} requests are in progress, and more are not accepted (--in-flight-max); try \
+                "{} requests are in flight, which is the limit (--in-flight-max); try \
                  again later",
                 self.in_flight_max
             );
             return self.refuse(detail).into_response();
         }
-        let admitted = Admitted {
+        let admitted = InFlightGuard {
             in_flight: Arc::clone(&self.in_flight),
         };
 
@@ -174,14 +174,14 @@ impl Root {
         let begun = Instant::now();
         let trace = Context::of(request.headers(), &self.ids, self.exporter.is_some());
         // In a box, because otherwise each calling function would reserve memory for this large future.
-        let answering = Box::pin(self.answer_for_route(served, request, begun, &trace));
-        let answer = answering.await.unwrap_or_else(IntoResponse::into_response);
+        let handling = Box::pin(self.handle_route(served, request, begun, &trace));
+        let response = handling.await.unwrap_or_else(IntoResponse::into_response);
         if trace.is_sampled() {
             self.export(|| {
                 trace.root(
                     &served.route.path,
                     begun.elapsed(),
-                    answer.status().as_u16(),
+                    response.status().as_u16(),
                 )
             });
         }
@@ -193,13 +193,13 @@ impl Root {
             let length = frame.data_ref().map_or(0, Bytes::len);
             bytes_out.fetch_add(length as u64, Relaxed);
         };
-        answer.map(|body| Body::new(body.inspect_frame(count_bytes)))
+        response.map(|body| Body::new(body.inspect_frame(count_bytes)))
     }
 
     /// Counts a request that is refused because this process is busy.
-    fn refuse(&self, detail: String) -> Refusal {
+    fn refuse(&self, detail: String) -> ErrorResponse {
         self.refused.fetch_add(1, Relaxed);
-        Refusal::busy(detail)
+        ErrorResponse::busy(detail)
     }
 
     /// The number of trace spans that did not arrive at the collector; `None` without a collector.
@@ -215,15 +215,15 @@ impl Root {
     }
 
     /// Checks a request, waits until the budget allows its calls, and calls the leaves.
-    async fn answer_for_route(
+    async fn handle_route(
         &self,
         served: &ServedRoute,
         request: Request<Body>,
         begun: Instant,
         trace: &Context,
-    ) -> Result<Response<Body>, Refusal> {
+    ) -> Result<Response<Body>, ErrorResponse> {
         let checked = match request::check(served, request, trace, &self.load_budget, begun).await {
-            Err(refusal) if refusal.kind == BUSY => return Err(self.refuse(refusal.detail)),
+            Err(error) if error.kind == BUSY => return Err(self.refuse(error.detail)),
             checked => checked?,
         };
         self.bytes_in.fetch_add(checked.body_bytes, Relaxed);
@@ -236,14 +236,14 @@ impl Root {
             .load_budget
             .take(checked.shards.len(), time.end().into());
         let calls = reserving.await.map_err(|detail| self.refuse(detail))?;
-        let answer_memory = checked.memory;
+        let memory = checked.memory;
 
         let has_own_scope =
             checked.shards.len() < served.route.shards || checked.policy != served.route.policy;
         let plan = Plan {
             served,
             request: &checked.request,
-            // The headers of the merged answer depend on the bodies of the leaves, so HEAD needs them too.
+            // The headers of the merged response depend on the bodies of the leaves, so HEAD needs them too.
             method: match checked.request.method {
                 Method::HEAD => Method::GET,
                 _ => checked.request.method.clone(),
@@ -255,36 +255,36 @@ impl Root {
             bodies: checked.bodies,
             path: checked.path,
             trace,
-            answer_memory: &answer_memory,
+            memory: &memory,
         };
         let merging = self.gather_and_merge(plan, checked.page_merger, time);
         let result = Box::pin(merging).await;
-        answer_memory.complete();
-        let mut answer = match result {
-            Err(refusal) if refusal.kind == LEAVES_BUSY && answer_memory.was_crowded_out() => {
-                return Err(self.refuse(refusal.detail));
+        memory.complete();
+        let mut response = match result {
+            Err(error) if error.kind == LEAVES_BUSY && memory.lost_to_contention() => {
+                return Err(self.refuse(error.detail));
             }
             result => result?,
         };
         drop(calls);
 
         if has_own_scope {
-            // A cache must not give this answer to clients that want all shards.
-            answer
+            // A cache must not give this response to clients that want all shards.
+            response
                 .headers_mut()
                 .insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
-/// An answer with status 200 and this `Content-Type`. If `kind` is empty, the answer has no such header.
+/// A response with status 200 and this `Content-Type`. If `kind` is empty, the response has no such header.
 fn typed(kind: &str, body: Bytes) -> Response<Body> {
-    let mut answer = Response::new(Body::from(body));
+    let mut response = Response::new(Body::from(body));
     if !kind.is_empty()
         && let Ok(kind) = HeaderValue::try_from(kind)
     {
-        answer.headers_mut().insert(header::CONTENT_TYPE, kind);
+        response.headers_mut().insert(header::CONTENT_TYPE, kind);
     }
-    answer
+    response
 }

@@ -17,7 +17,7 @@ use tracing::warn;
 const QUEUE: usize = 10_000;
 /// Spans in one message, which is sent so often.
 const BATCH: usize = 1_000;
-const SEND_EVERY: Duration = Duration::from_secs(2);
+const SEND_INTERVAL: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Statuses after which OTLP wants a message to be sent again.
 const TRANSIENT: [u16; 4] = [429, 502, 503, 504];
@@ -229,7 +229,7 @@ impl Exporter {
                 batch.clear();
                 // The next batch is sent at once if it is full.
                 if spans.len() < BATCH {
-                    tokio::time::sleep(SEND_EVERY).await;
+                    tokio::time::sleep(SEND_INTERVAL).await;
                 }
             }
         };

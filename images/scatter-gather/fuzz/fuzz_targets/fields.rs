@@ -10,7 +10,7 @@ fuzz_target!(|text: &str| {
     if let Ok(shards) = fields::only(text, SHARDS) {
         assert!(!shards.is_empty() && shards.iter().all(|&shard| shard < SHARDS));
     }
-    if let Ok(part) = fields::least(text) {
+    if let Ok(part) = fields::min_fraction(text) {
         assert!((0.0..=1.0).contains(&part));
     }
     // What is sent on is taken there, until there are too many.
@@ -19,6 +19,6 @@ fuzz_target!(|text: &str| {
     }
     let _ = fields::timeout(Some(text), Some(text));
     if text.contains("/../") {
-        assert!(fields::leads_up(text));
+        assert!(fields::has_path_traversal(text));
     }
 });

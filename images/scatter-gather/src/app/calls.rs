@@ -19,7 +19,7 @@ pub(super) const CALLS: &[AdminCall<Arc<Root>>] = &[
     AdminCall::get(
         "/mgmt/v1/shards",
         Scope::Read,
-        "Each shard with its replicas, their latencies and failures, and how often it was the slowest",
+        "Latencies and failures of each shard and replica",
         |method| {
             on(method, async |State(root): State<Arc<Root>>| {
                 Json(shards_json(&root))
@@ -29,18 +29,18 @@ pub(super) const CALLS: &[AdminCall<Arc<Root>>] = &[
     AdminCall::get(
         "/mgmt/v1/page",
         Scope::Read,
-        "Live page for the browser with the figures of `/mgmt/v1/shards`",
+        "Web UI for `/mgmt/v1/shards`",
         |method| on(method, async || PAGE.answer()),
     ),
     AdminCall::get(
         "/mgmt/v1/page.js",
         Scope::Read,
-        "The script of `/mgmt/v1/page`",
+        "Script of the web UI",
         |method| on(method, async || SCRIPT.answer()),
     ),
 ];
 
-/// The answer of `/mgmt/v1/shards`.
+/// The response of `/mgmt/v1/shards`.
 fn shards_json(root: &Root) -> Value {
     let now_us = root.now_us();
     let served_routes = root.served_routes();

@@ -20,19 +20,19 @@ const SHARD_COLUMNS = [
   { title: 'State', text: (shard) => shard.state },
   { title: 'Replicas', text: (shard) => shard.replicas.map((replica) => replica.address).join(', ') },
   { title: 'Latency', text: (shard) => latency(shard.ms), isNumber: true },
-  { title: 'Answers', text: (shard) => number(shard.answers), isNumber: true },
+  { title: 'Responses', text: (shard) => number(shard.answers), isNumber: true },
   { title: 'Timeouts', text: (shard) => number(shard.timeouts), isNumber: true },
   { title: 'Failures', text: (shard) => number(shard.failures), isNumber: true },
-  { title: 'Last to answer', text: (shard) => number(shard.last), isNumber: true },
+  { title: 'Times slowest', text: (shard) => number(shard.last), isNumber: true },
 ];
 
 const REPLICA_COLUMNS = [
   { title: 'Replica', text: (replica) => replica.address },
-  { title: 'State', text: (replica) => (replica.rests ? 'rests after failures' : 'gets calls') },
+  { title: 'State', text: (replica) => (replica.rests ? 'circuit open' : 'in use') },
   { title: 'Shard', text: (replica) => String(replica.shard), isNumber: true },
   { title: 'Latency', text: (replica) => latency(replica.ms || null), isNumber: true },
-  { title: 'In progress', text: (replica) => number(replica.in_flight), isNumber: true },
-  { title: 'Answers', text: (replica) => number(replica.answers), isNumber: true },
+  { title: 'In flight', text: (replica) => number(replica.in_flight), isNumber: true },
+  { title: 'Responses', text: (replica) => number(replica.answers), isNumber: true },
   { title: 'Failures', text: (replica) => number(replica.failures), isNumber: true },
 ];
 
@@ -86,13 +86,13 @@ function updateRoute({ parts, readings }, route) {
   showLevelTable(parts.replicas, REPLICA_COLUMNS, mostUrgent(replicas), ({ shard, index }) => `${shard} ${index}`);
 
   const isCut = Math.max(shards.length, replicas.length) > ROWS_MAX;
-  setText(parts.note, isCut ? `A table shows at most ${ROWS_MAX} rows. Rows with trouble come first.` : '');
+  setText(parts.note, isCut ? `Tables show at most ${ROWS_MAX} rows, with problems first.` : '');
 }
 
 function figuresOf({ answered, degraded, failed, leaf_ms: leafMs, hedges }) {
   return [
     { name: 'complete', value: number(answered) },
-    { name: 'incomplete', value: number(degraded), level: degraded > 0 ? 'warning' : 'ok' },
+    { name: 'degraded', value: number(degraded), level: degraded > 0 ? 'warning' : 'ok' },
     { name: 'failed', value: number(failed), level: failed > 0 ? 'trouble' : 'ok' },
     { name: 'median', value: latency(leafMs.p50) },
     { name: '99th percentile', value: latency(leafMs.p99) },
@@ -109,7 +109,7 @@ function updateFigure(card, { value, level = 'ok' }) {
   card.dataset.level = level;
 }
 
-/** Adds `ms` to each shard: its average latency in the last minute or, without answers in that time, since the start. */
+/** Adds `ms` to each shard: its average latency in the last minute or, without responses in that time, since the start. */
 function withLatencies(shards, readings) {
   const now = performance.now();
   readings.push({ now, totals: shards.map(({ answers, took_ms: tookMs }) => ({ answers, tookMs })) });
@@ -136,11 +136,11 @@ function judge(shards) {
 function healthOf(shard, slowMs) {
   if (shard.replicas.length === 0) return { level: 'trouble', state: 'has no known address' };
   if (shard.recent_miss) return { level: 'trouble', state: `${shard.recent_miss} in the last minute` };
-  if (shard.replicas.some((replica) => replica.rests)) return { level: 'warning', state: 'a replica fails' };
-  if (shard.answers === 0) return { level: 'warning', state: 'no answer yet' };
-  if (!shard.confirmed) return { level: 'warning', state: 'no answer since a failure' };
+  if (shard.replicas.some((replica) => replica.rests)) return { level: 'warning', state: 'a replica is failing' };
+  if (shard.answers === 0) return { level: 'warning', state: 'no response yet' };
+  if (!shard.confirmed) return { level: 'warning', state: 'no response since a failure' };
   if (shard.ms > slowMs) return { level: 'warning', state: 'slow' };
-  return { level: 'ok', state: 'answers' };
+  return { level: 'ok', state: 'responding' };
 }
 
 function mostUrgent(rows) {

@@ -1,4 +1,4 @@
-//! Describes the routes and their shards, for `ctl status`, `ctl config` and the page.
+//! Describes the routes and their shards, for `ctl status`, `ctl config` and the web UI.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -14,12 +14,12 @@ pub(super) fn describe(root: &Root, facts: &mut Facts) {
     let mut routes = Table::new(
         "Routes",
         &["Route", "State"],
-        &["Shards", "Timeout", "Complete", "Incomplete", "Failed"],
+        &["Shards", "Timeout", "Complete", "Degraded", "Failed"],
     );
     let mut shards = Table::new(
         "Shards",
         &["Shard", "State", "Route", "Replicas"],
-        &["Answers", "Timeouts", "Failures"],
+        &["Responses", "Timeouts", "Failures"],
     );
     for served in root.served_routes().iter() {
         let failing_before = shards.count(Level::Trouble);
@@ -41,7 +41,7 @@ pub(super) fn describe(root: &Root, facts: &mut Facts) {
                 &state,
                 &served.route.shards,
                 &duration::format(served.route.timeout),
-                &counters.answered.load(Relaxed),
+                &counters.succeeded.load(Relaxed),
                 &counters.degraded.load(Relaxed),
                 &counters.failed.load(Relaxed),
             ],
@@ -68,22 +68,22 @@ pub(super) fn describe(root: &Root, facts: &mut Facts) {
 }
 
 fn add_shards(served: &ServedRoute, now_us: u64, table: &mut Table) {
-    // The fleet is copied, because requests wait while it is in use here.
+    // The balancer is copied, because requests wait while it is in use here.
     let (endpoints, shards) = served
         .leaves
-        .with(|fleet| (fleet.endpoints.clone(), fleet.shards.clone()));
+        .with(|balancer| (balancer.endpoints.clone(), balancer.shards.clone()));
     let peers = served.leaves.peers();
 
-    for (number, (places, counters)) in shards.iter().zip(&served.counters.shards).enumerate() {
+    for (number, (indices, counters)) in shards.iter().zip(&served.counters.shards).enumerate() {
         let mut addresses = Vec::new();
         let mut resting = 0;
-        for &place in places {
-            addresses.push(peers[place].address.to_string());
-            resting += usize::from(!endpoints[place].is_available(now_us));
+        for &index in indices {
+            addresses.push(peers[index].address.to_string());
+            resting += usize::from(!endpoints[index].is_available(now_us));
         }
 
-        let answers = counters.answers.load(Relaxed);
-        let (level, state) = if places.is_empty() {
+        let responses = counters.responses.load(Relaxed);
+        let (level, state) = if indices.is_empty() {
             (Level::Trouble, "has no known address".to_owned())
         } else if let Some(miss) = counters.recent_miss() {
             let state = format!(
@@ -95,14 +95,14 @@ fn add_shards(served: &ServedRoute, now_us: u64, table: &mut Table) {
         } else if resting > 0 {
             (
                 Level::Warning,
-                format!("{resting} of {} replicas failing", places.len()),
+                format!("{resting} of {} replicas failing", indices.len()),
             )
-        } else if answers == 0 {
-            (Level::Warning, "no answer yet".to_owned())
+        } else if responses == 0 {
+            (Level::Warning, "no response yet".to_owned())
         } else if !counters.is_confirmed.load(Relaxed) {
-            (Level::Warning, "no answer since a failure".to_owned())
+            (Level::Warning, "no response since a failure".to_owned())
         } else {
-            (Level::Ok, "answers".to_owned())
+            (Level::Ok, "responding".to_owned())
         };
         table.add(
             level,
@@ -111,7 +111,7 @@ fn add_shards(served: &ServedRoute, now_us: u64, table: &mut Table) {
                 &state,
                 &served.route.path,
                 &addresses.join(", "),
-                &answers,
+                &responses,
                 &counters.timeouts.load(Relaxed),
                 &counters.failures.load(Relaxed),
             ],

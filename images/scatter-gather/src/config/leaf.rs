@@ -12,41 +12,40 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-use super::merge::{Place, pointers};
+use super::merge::{JsonPointer, pointers};
 use super::url::{Protocol, Target, Template, URL};
 
 /// Describes the value of `leaf`, for error messages.
 pub(super) const LEAF: &str = "the URL of the leaves, such as {url: \"http://leaf-{shard}:8000/\"}";
 const HEADER: &str = "the name of an HTTP header, such as x-tenant";
 
-/// The leaves of a route are named by one of `url`, `shard-urls`, `replica-urls` and `file`.
+/// The servers of a route. Set one of `url`, `shard-urls`, `replica-urls` and `file`.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(super) struct LeafKeys {
-    /// URL of the leaves, which may have `{shard}`, `{shards}` and `{replica}`, or a list of URLs.
+    /// URL or list of URLs, with the optional placeholders `{shard}`, `{shards}` and `{replica}`.
     url: Option<Urls>,
-    /// A URL, or a list of replicas, for each shard.
+    /// One URL or list of replicas per shard.
     shard_urls: Option<Urls>,
-    /// URLs of replicas, each of which can answer for every shard.
+    /// URLs of replicas that each serve every shard.
     replica_urls: Option<Urls>,
-    /// File with a line for each shard. The file is read again when it changes.
+    /// File with one line of URLs per shard. Reloaded when it changes.
     file: Option<FilePath>,
-    /// Number of replicas of each shard, for `{replica}` in a URL.
+    /// Number of replicas per shard, for `{replica}`.
     #[serde(default = "Replicas::of::<1>")]
     replicas: Replicas,
-    /// PEM file with the authorities that sign the leaves' certificates. The default is the list of the system.
+    /// PEM CA bundle for verifying the leaves. Defaults to the system's bundle.
     ca: Option<FilePath>,
-    /// `h2c` calls the leaves over HTTP/2 instead of HTTP/1.1: without TLS for `http://`, and over TLS for `https://`,
-    /// where the leaf must offer `h2` by ALPN.
+    /// `h2c` uses HTTP/2: in cleartext for `http://`, and negotiated by ALPN for `https://`.
     #[serde(default)]
     protocol: Protocol,
-    /// Further headers of the client that leaves get, such as `[x-tenant]`.
+    /// Additional client headers to forward, such as `[x-tenant]`.
     #[serde(default)]
     headers: Vec<Header>,
-    /// Place in a leaf's JSON answer that says whether something is missing in it, such as `/timed_out`, or a list of
-    /// such places. Anything but `false`, `null`, 0 and an empty value means yes.
+    /// JSON pointers to fields that mark a leaf response as partial, such as `/timed_out`. Any value except `false`,
+    /// `null`, 0 and empty ones counts.
     #[serde(default)]
-    partial: OneOrList<Place>,
+    partial: OneOrList<JsonPointer>,
 }
 
 type Urls = Deferred<OneOrList<OneOrList<String>>>;
@@ -66,7 +65,7 @@ pub(crate) struct Leaf {
     pub(crate) ca: Option<Arc<[CertificateDer<'static>]>>,
     /// Names of further request headers that leaves get.
     pub(crate) headers: Vec<HeaderName>,
-    /// Places in a leaf's answer that say whether something is missing in it.
+    /// Places in a leaf's response that say whether something is missing in it.
     pub(crate) partial: Vec<Pointer>,
 }
 
@@ -175,7 +174,7 @@ fn targets(
                 let warning = leaf.error(format!(
                     "`url` has as many URLs as the route has shards, so each URL is the only leaf \
                      of one shard; write `shard-urls` instead of `url` if that is meant, or \
-                     `replica-urls` if each URL can answer for all {shards} shards"
+                     `replica-urls` if each URL serves all {shards} shards"
                 ));
                 warnings.push(warning.to_string());
             }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::url::Target;
 
-/// The leaves of a route of scatter-gather. Each key is the number of a shard, from 0, and has the URLs of its replicas.
+/// The leaves of a scatter-gather route. Maps each shard number, counted from 0, to the URLs of its replicas.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(extend("minProperties" = 1, "propertyNames" = {"pattern": "^[+]?[0-9]+$"}))]
 pub(super) struct LeavesFile(Entries<Option<Replicas>>);

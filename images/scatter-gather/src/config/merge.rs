@@ -23,39 +23,39 @@ use super::url::Target;
 /// Describes the values of `merge`, for error messages.
 pub(super) const MERGE: &str = "a merger such as `concat` or {topk: {at: /hits, by: /score, n: 10}}, or \
     {url: http://merge:8000/}";
-/// Describes a place in a JSON document, for error messages.
+/// Describes a JSON pointer, for error messages.
 const POINTER: &str = "a JSON pointer such as /hits";
 
 /// Describes a list of mergers, for error messages.
 const MERGERS: &str =
-    "mergers with a place in the answer, such as [{topk: …}, {sum: {at: /total}}]";
+    "mergers that write to a JSON pointer, such as [{topk: …}, {sum: {at: /total}}]";
 const TOTAL: &str = "a JSON pointer such as /total, or `unchecked`";
 const PARAMETER: &str =
-    "the name of a parameter in the URL, such as size, or a place in the JSON body, such as /limit";
+    "a query parameter, such as size, or a JSON pointer into the body, such as /limit";
 /// Highest value for `n`, `offset` and `max`.
 const N_MAX: usize = 1_000_000;
 
-/// How the answers of the leaves become one answer.
+/// How the responses of the leaves become one response.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum MergeConfig {
-    /// A merge container gets the answers in this format, and merges them.
+    /// A merge container gets the responses in this format, and merges them.
     Remote(Target, Format),
-    /// A merger of this program merges the answers.
+    /// A merger of this program merges the responses.
     Builtin(Builtin),
     /// The client gets the results of all shards side by side.
     Raw,
 }
 
-/// The format in which the merge container gets the answers.
+/// The format in which the merge container receives the responses.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Format {
-    /// One JSON document with all answers.
+    /// One JSON document with all responses.
     #[default]
     Json,
-    /// A stream with a line of JSON for each answer.
+    /// A stream with one line of JSON per response.
     Ndjson,
-    /// A form with a file for each answer.
+    /// A multipart form with one file per response.
     Form,
 }
 
@@ -69,12 +69,12 @@ schema!(MergeValue, |generator| json_schema!({"anyOf": [
     generator.subschema_for::<ContainerKeys>(),
 ]}));
 
-/// A merge container merges the answers.
+/// Your own HTTP server merges the responses.
 #[derive(Deserialize, JsonSchema)]
 struct ContainerKeys {
     /// URL of the merge container.
     url: Url,
-    /// Format in which the merge container gets the answers.
+    /// Format of the request body that the merge container receives.
     #[serde(default)]
     format: Format,
 }
@@ -85,82 +85,82 @@ struct ContainerKeys {
 enum Merger {
     /// The entries with the highest values.
     Topk(TopKKeys),
-    /// The sum of the numbers at a place.
-    Sum(PlaceKeys),
-    /// The lowest of the numbers at a place.
-    Min(PlaceKeys),
-    /// The highest of the numbers at a place.
-    Max(PlaceKeys),
-    /// The number of entries in the lists at a place.
-    Count(PlaceKeys),
+    /// The sum of the numbers.
+    Sum(PointerKeys),
+    /// The lowest number.
+    Min(PointerKeys),
+    /// The highest number.
+    Max(PointerKeys),
+    /// The number of list entries.
+    Count(PointerKeys),
     /// The average over all shards, from their sums and counts.
     Avg(AverageKeys),
-    /// One entry for each key, with the sums, extremes and averages of its values.
+    /// One entry per key, with aggregated values, like SQL `GROUP BY`.
     Group(GroupKeys),
-    /// One object, with the sum of the numbers for each name.
-    Histogram(PlaceKeys),
-    /// Each entry of the lists once.
-    SetUnion(PlaceKeys),
-    /// The value that most shards have.
-    Vote(PlaceKeys),
+    /// One object, with the numbers summed by key.
+    Histogram(PointerKeys),
+    /// The distinct list entries.
+    SetUnion(PointerKeys),
+    /// The most common value.
+    Vote(PointerKeys),
 }
 
 #[derive(Deserialize, JsonSchema)]
-struct PlaceKeys {
-    /// Place in the answer of a leaf, as a JSON pointer such as `/total`.
-    at: Place,
+struct PointerKeys {
+    /// JSON pointer into a leaf response, such as `/total`.
+    at: JsonPointer,
 }
 
 #[derive(Deserialize, JsonSchema)]
 struct TopKKeys {
-    /// Place of the list in the answer of a leaf, such as `/hits`.
-    at: Place,
-    /// Place of the value by which an entry is sorted, such as `/score`, or a list of fields with their own orders.
+    /// JSON pointer to the list in a leaf response, such as `/hits`.
+    at: JsonPointer,
+    /// JSON pointer to the sort value within an entry, such as `/score`, or a list of sort fields.
     by: By,
-    /// Number of entries in the answer.
+    /// Number of entries to return.
     n: Number<0, N_MAX>,
     /// Number of entries to skip.
     #[serde(default = "Number::<0, N_MAX>::of::<0>")]
     offset: Number<0, N_MAX>,
-    /// `desc` chooses the highest values, and `asc` the lowest. Not allowed beside a list in `by`.
+    /// `desc` selects the highest values, and `asc` the lowest. Not allowed with a list in `by`.
     #[serde(default = "OrderWord::descending")]
     order: OrderWord,
-    /// Place in an entry, such as `/id`. Entries that repeat a value there are dropped.
-    unique: Option<Place>,
-    /// Places in `by` whose texts are compared as texts, even if they look like numbers or timestamps.
+    /// JSON pointer within an entry, such as `/id`. Entries with a duplicate value are dropped.
+    unique: Option<JsonPointer>,
+    /// Fields of `by` to compare as strings, even if they look like numbers or timestamps.
     #[serde(default)]
-    text: OneOrList<Place>,
-    /// Parameters in the URL or in the JSON body with which clients choose a page of the result.
+    text: OneOrList<JsonPointer>,
+    /// Pagination: the query parameters or body fields with which clients set `n` and `offset`.
     page: Option<PageKeys>,
-    /// Place where a leaf says how many entries it has, or `unchecked`.
-    total: Option<TotalPlace>,
+    /// JSON pointer to a leaf's total number of matches, or `unchecked`.
+    total: Option<TotalPointer>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 struct PageKeys {
-    /// Whether `n` and `offset` are places in the JSON body, and not names in the URL.
+    /// Whether `n` and `offset` are JSON pointers into the request body, instead of query parameters.
     #[serde(default)]
     body: bool,
-    /// Parameter for the number of entries: a name in the URL, such as `size`, or a place in the body, such as `/limit`.
+    /// Parameter for the page size, such as `size`, or `/limit` in the body.
     n: PageParameter,
     /// Parameter for the number of entries to skip, such as `from` or `/offset`.
     offset: Option<PageParameter>,
-    /// Position of the last entry that clients can get.
+    /// Maximum sum of offset and page size.
     #[serde(default = "Number::<1, N_MAX>::of::<1000>")]
     max: Number<1, N_MAX>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 struct AverageKeys {
-    /// Place of the sum in the answer of a leaf.
-    sum: Place,
-    /// Place of the count in the answer of a leaf.
-    count: Place,
+    /// JSON pointer to the sum in a leaf response.
+    sum: JsonPointer,
+    /// JSON pointer to the count in a leaf response.
+    count: JsonPointer,
 }
 
-scalar!(pub(super) Place(Pointer), POINTER, Pointer::parse);
+scalar!(pub(super) JsonPointer(Pointer), POINTER, Pointer::parse);
 scalar!(Url(Target), Target::parse);
-scalar!(TotalPlace(Total), TOTAL, total);
+scalar!(TotalPointer(Total), TOTAL, total);
 scalar!(PageParameter(String), PARAMETER, parameter_name);
 words!(
     MergeWord(MergeConfig),
@@ -191,40 +191,40 @@ pub(super) fn merge(field: &Field<'_>) -> Result<MergeConfig, ConfigError> {
     builtin(field).map(MergeConfig::Builtin)
 }
 
-/// Reads a list of mergers. Their results stand at different places of one answer.
+/// Reads a list of mergers, whose results are combined into one object.
 fn mergers(field: &Field<'_>, items: &[Field<'_>]) -> Result<MergeConfig, ConfigError> {
     if items.is_empty() {
         return Err(field.unexpected("an empty list", MERGERS));
     }
     let mut mergers = Vec::with_capacity(items.len());
-    let mut places: Vec<String> = Vec::new();
+    let mut pointers: Vec<String> = Vec::new();
     for item in items {
         if !item.is_mapping() {
             return Err(item.invalid_value(MERGERS));
         }
         let merger = builtin(item)?;
-        let Some(place) = result_place(&merger) else {
-            return Err(item.unexpected("a merger whose result has no place of its own", MERGERS));
+        let Some(pointer) = result_pointer(&merger) else {
+            return Err(item.unexpected("a merger whose result is a whole document", MERGERS));
         };
-        // The place of a whole document is written as `the top level`.
-        if !place.starts_with('/') {
+        // The pointer to a whole document is written as `the top level`.
+        if !pointer.starts_with('/') {
             return Err(item.unexpected("a result at the top level", MERGERS));
         }
         // With a slash at the end, /hit is not a part of /hits.
-        let place = format!("{place}/");
-        let overlaps = |other: &String| place.starts_with(other) || other.starts_with(&place);
-        if places.iter().any(overlaps) {
-            let found = format!("a second result at {}", place.trim_end_matches('/'));
-            return Err(item.unexpected(found, "a place of its own for each result"));
+        let pointer = format!("{pointer}/");
+        let overlaps = |other: &String| pointer.starts_with(other) || other.starts_with(&pointer);
+        if pointers.iter().any(overlaps) {
+            let found = format!("a second result at {}", pointer.trim_end_matches('/'));
+            return Err(item.unexpected(found, "a different JSON pointer for each result"));
         }
-        places.push(place);
+        pointers.push(pointer);
         mergers.push(merger);
     }
     Ok(MergeConfig::Builtin(Builtin::Several(mergers)))
 }
 
 /// The JSON pointer at which a merger puts its result. `None` if its result is a whole document.
-fn result_place(merger: &Builtin) -> Option<String> {
+fn result_pointer(merger: &Builtin) -> Option<String> {
     match merger {
         Builtin::TopK(TopK { at, .. })
         | Builtin::Sum(at)
@@ -248,7 +248,7 @@ fn builtin(field: &Field<'_>) -> Result<Builtin, ConfigError> {
         return Err(field.unexpected(format!("the unknown merger `{}`", key.text), MERGE));
     }
     if key.text == "topk" {
-        options.require("n", "the number of entries in the answer, such as 10")?;
+        options.require("n", "the number of entries to return, such as 10")?;
     }
 
     Ok(match field.deserialize()? {
@@ -271,7 +271,7 @@ fn builtin(field: &Field<'_>) -> Result<Builtin, ConfigError> {
 fn topk(keys: TopKKeys, options: &Field<'_>) -> Result<TopK, ConfigError> {
     if let (By::List(_), Some(order)) = (&keys.by, options.get("order")) {
         return Err(order.error(
-            "has no effect beside a list in `by`, where each field has its own `order`; remove it",
+            "has no effect with a list in `by`, where each field has its own `order`; remove it",
         ));
     }
     let mut by = keys.by.fields(keys.order.0, Texts::ByMajority, options)?;
@@ -282,14 +282,17 @@ fn topk(keys: TopKKeys, options: &Field<'_>) -> Result<TopK, ConfigError> {
         by,
         n: keys.n.0,
         offset: keys.offset.0,
-        unique: keys.unique.map(|place| place.0),
+        unique: keys.unique.map(|pointer| pointer.0),
         page: keys.page.map(|keys| page(keys, options)).transpose()?,
         total: keys.total.map(|total| total.0).unwrap_or_default(),
     })
 }
 
-pub(super) fn pointers(places: OneOrList<Place>) -> Vec<Pointer> {
-    places.into_vec().into_iter().map(|place| place.0).collect()
+pub(super) fn pointers(list: OneOrList<JsonPointer>) -> Vec<Pointer> {
+    list.into_vec()
+        .into_iter()
+        .map(|pointer| pointer.0)
+        .collect()
 }
 
 fn total(text: &str) -> Option<Total> {
@@ -306,7 +309,7 @@ fn page(keys: PageKeys, options: &Field<'_>) -> Result<Page, ConfigError> {
         }
         Pointer::parse(&name).map(Parameter::Body).ok_or_else(|| {
             options.error(format!(
-                "page: `{name}` is not a place in the JSON body; begin it with a slash, as in /limit"
+                "page: `{name}` is not a JSON pointer; begin it with a slash, as in /limit"
             ))
         })
     };

@@ -8,7 +8,7 @@ use gathering::hedge::HedgeConfig;
 use gathering::json::Pointer;
 use gathering::merge::builtin::Builtin;
 use gathering::merge::nested::EqualLists;
-use gathering::policy::{Needs, Policy};
+use gathering::policy::{Policy, Quorum};
 use management::ConfigError;
 use management::settings::values::{Bytes, Deferred, Number, OneOrList, Time};
 use management::settings::{Field, scalar, words};
@@ -16,75 +16,71 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::leaf::{LEAF, Leaf, LeafKeys};
-use super::merge::{MERGE, MergeConfig, MergeValue, Place, merge};
+use super::merge::{JsonPointer, MERGE, MergeConfig, MergeValue, merge};
 use super::micros;
 use super::url::canonical;
 
 // Descriptions of valid values, for error messages.
-const SHARE: &str = "a number from 0 to 1, such as 0.9";
+const FRACTION: &str = "a number from 0 to 1, such as 0.9";
 const PATH: &str = "a path that begins with `/` and has no `?`, such as /search";
-const SITE: &str = "the address of a site such as https://app.example, or \"*\" for all sites";
+const ORIGIN: &str = "an origin such as https://app.example, or \"*\" for any origin";
 const POLICY: &str = "all, best-effort, {min: 0.9} or {first: 1}";
 
-/// Any site may read the answers, but without the user's cookies.
-pub(crate) const ANY_SITE: &str = "*";
+/// Allows any origin, but without credentials.
+pub(crate) const ANY_ORIGIN: &str = "*";
 
 const SHARDS_DEFAULT: usize = 1;
 const SHARDS_MAX: usize = 1024;
 
-/// A route answers the requests to one path.
+/// A route handles the requests for one path.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(super) struct RouteKeys {
-    /// Path of the requests, such as `/search`. A path that ends with `/` also matches everything below it. If several
-    /// routes match, the one with the longest path answers. Clients may escape the path: `/größe` also matches
-    /// `/gr%C3%B6%C3%9Fe`.
+    /// Request path, such as `/search`. With a trailing `/`, it matches as a prefix; the longest match wins.
+    /// Percent-encoded forms match too.
     path: RoutePath,
-    /// Leaves that answer.
+    /// The servers to query.
     leaf: Deferred<LeafKeys>,
-    /// Merger that makes one answer.
+    /// How to combine their responses.
     merge: Deferred<MergeValue>,
     /// Number of shards, at most 1,024.
     #[schemars(extend("default" = SHARDS_DEFAULT))]
     shards: Option<Number<1, SHARDS_MAX>>,
-    /// Time from the request to the end of the answer. The last tenth, at most 500 ms, is reserved for merging; a merge
-    /// container gets the last fifth.
+    /// Deadline for the whole request. The last 10% (at most 500 ms) is reserved for merging, or 20% with a merge
+    /// container.
     #[serde(default)]
     timeout: Timeout,
-    /// Policy: which shards an answer needs.
+    /// How many shards must respond.
     #[schemars(extend("default" = "all"))]
     policy: Option<PolicyValue>,
-    /// Numbers of the shards that every answer needs, whatever the policy says.
+    /// Shards that must respond regardless of the policy, such as `[0]`.
     required: Option<Deferred<Vec<Number<0, { SHARDS_MAX - 1 }>>>>,
-    /// Lets clients choose how many shards they need, from this part of all shards upwards.
-    relax: Option<Share>,
-    /// Send extra calls for slow leaves: `true`, or a mapping with options.
+    /// Lowest fraction of the shards that clients may request with `Scatter-Policy`.
+    relax: Option<Fraction>,
+    /// Send hedged requests when a leaf is slow: `true`, or a mapping of options.
     #[schemars(extend("default" = false))]
     hedge: Option<HedgeValue>,
-    /// If no request with the same method was answered for this time, the first shard is called alone as a test.
+    /// Send a canary request to the first shard if no request with the same method has succeeded for this long.
     canary: Option<Time>,
-    /// Whether every call may be repeated, whatever its HTTP method is.
+    /// Allow retries and hedged requests for every HTTP method.
     #[serde(default)]
     idempotent: bool,
-    /// Sites whose web pages may read the answers, such as `https://app.example` or
-    /// `[https://a.example, https://b.example]`. `"*"` means all sites, whose pages then cannot send the user's cookies.
+    /// Allowed CORS origins, such as `https://app.example`. `"*"` allows any origin, without credentials.
     #[serde(default)]
-    cors: OneOrList<Site>,
-    /// Place of a list in the request's body, such as `/items`. Each shard gets consecutive entries of that list, and
-    /// the rest of the body unchanged. The parts differ in length by one at most: three shards get `[1,2]`, `[3,4]` and
-    /// `[5,6,7]`. A shard whose part is empty is called with `[]`.
-    split: Option<Place>,
-    /// How the merger `object` treats a list that equals that of another shard. `[5]` and `[5]` give `[5,5]` with
-    /// `join`, and `[5]` with `once`. The default is `join` in a route with `split`. In other routes it is `once`, and
-    /// the first dropped list causes a warning in the log.
+    cors: OneOrList<Origin>,
+    /// JSON pointer to a list in the request body, such as `/items`, to divide evenly among the shards: three shards
+    /// get `[1,2]`, `[3,4]` and `[5,6,7]`. Shards without entries get `[]`.
+    split: Option<JsonPointer>,
+    /// Whether the `object` merger turns identical lists `[5]` and `[5]` into `[5,5]` (`join`) or `[5]` (`once`).
+    /// Defaults to `join` with `split`, and otherwise to `once` with a logged warning.
     equal_lists: Option<Deferred<EqualListsWord>>,
-    /// Longest body of a request.
+    /// Maximum size of a request body.
     #[serde(default = "Size::mib::<1>")]
     request_max: Size,
-    /// Longest answer of a leaf.
+    /// Maximum size of one leaf response.
     #[serde(default = "Size::mib::<8>")]
     leaf_max: Size,
-    /// Longest answers of all leaves together. Not a limit with `format: ndjson`.
+    /// Maximum total size of the leaf responses to one request. Does not apply with `format: ndjson`.
     #[serde(default = "Size::mib::<64>")]
     gather_max: Size,
 }
@@ -100,12 +96,12 @@ enum PolicyValue {
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 struct PolicyKeys {
-    /// Part of all shards that an answer needs, such as 0.9.
-    min: Option<Share>,
-    /// Part of the remaining time that the other shards get, once `min` is reached.
-    #[serde(default = "Share::all")]
-    extra_wait: Share,
-    /// Number of shards that an answer needs. The calls to the others are cancelled.
+    /// Fraction of the shards that must respond, such as 0.9.
+    min: Option<Fraction>,
+    /// Fraction of the remaining time to wait for the other shards once `min` is reached.
+    #[serde(default = "Fraction::all")]
+    extra_wait: Fraction,
+    /// Number of shards that must respond. The other requests are cancelled.
     first: Option<Number<1, SHARDS_MAX>>,
 }
 
@@ -116,30 +112,30 @@ enum HedgeValue {
     Mapping(HedgeKeys),
 }
 
-/// Options for extra calls to slow leaves.
+/// Options for hedged requests.
 #[derive(Deserialize, JsonSchema)]
 #[serde(default, rename_all = "kebab-case")]
 struct HedgeKeys {
-    /// Shortest time after which an extra call is sent.
+    /// Minimum delay before a hedged request is sent.
     min_delay: Time,
-    /// Number of latencies that must be known before extra calls are sent.
+    /// Number of latency samples required before hedging starts.
     min_samples: Number<1, 1_000_000>,
-    /// Extra calls and retries that are allowed for each first call.
-    budget: Share,
-    /// Most extra calls and retries at once, after a time without any.
+    /// Retry budget: hedged requests and retries allowed per original leaf request.
+    budget: Fraction,
+    /// Maximum number of hedged requests and retries that the budget can accumulate.
     burst: Number<1, 10_000>,
-    /// No extra calls are sent while a larger part of the allowed requests is in progress.
-    max_load: Share,
+    /// Hedging pauses while more than this fraction of `--in-flight-max` is in use.
+    max_load: Fraction,
 }
 
 type Size = Bytes<1, { 1 << 40 }>;
 
 scalar!(RoutePath(String), PATH, path);
-scalar!(Site(String), SITE, site);
+scalar!(Origin(String), ORIGIN, origin);
 scalar!(
     #[derive(Serialize)]
-    Share(f64) as f64,
-    SHARE,
+    Fraction(f64) as f64,
+    FRACTION,
     share
 );
 scalar!(
@@ -148,8 +144,8 @@ scalar!(
     timeout
 );
 words!(
-    PolicyWord(Needs),
-    [("all", Needs::All), ("best-effort", Needs::BestEffort)],
+    PolicyWord(Quorum),
+    [("all", Quorum::All), ("best-effort", Quorum::BestEffort)],
     POLICY
 );
 words!(
@@ -175,17 +171,17 @@ pub(crate) struct Route {
     /// Place of a list in the request's body. The list is divided among the shards.
     pub(crate) split: Option<Pointer>,
     pub(crate) hedge: HedgeConfig,
-    /// If no request with the same method was answered for this time, the first shard is called alone as a test.
+    /// If no request with the same method was served for this time, the first shard is called alone as a test.
     pub(crate) canary: Option<Duration>,
     /// Whether every call may be repeated, whatever its HTTP method is.
     pub(crate) idempotent: bool,
-    /// Sites whose web pages may read the answers.
+    /// Allowed CORS origins.
     pub(crate) cors: Vec<String>,
     /// Longest body of a request.
     pub(crate) request_bytes_max: u64,
-    /// Longest answer of one leaf.
+    /// Longest response of one leaf.
     pub(crate) leaf_bytes_max: u64,
-    /// Highest total length of the answers to one request.
+    /// Highest total length of the responses to one request.
     pub(crate) gather_bytes_max: u64,
 }
 
@@ -224,7 +220,7 @@ impl Route {
             if let Some(chosen) = keys.equal_lists {
                 *equal_lists = chosen.read(field)?.0;
             } else if keys.split.is_some() {
-                // With `split`, each shard answers for other entries of the request.
+                // With `split`, each shard responds for other entries of the request.
                 *equal_lists = EqualLists::Joined;
             }
         } else if let Some(unused) = keys.equal_lists {
@@ -245,7 +241,7 @@ impl Route {
         field.finish()?;
 
         let needs = needs(keys.policy).ok_or_else(|| field.at("policy").invalid_value(POLICY))?;
-        let sites = keys.cors.into_vec();
+        let origins = keys.cors.into_vec();
         Ok(Self {
             escaped_path: canonical(&keys.path.0),
             path: keys.path.0,
@@ -255,11 +251,11 @@ impl Route {
             timeout: keys.timeout.0.0,
             policy: Policy { needs, required },
             relax: keys.relax.map(|share| share.0),
-            split: keys.split.map(|place| place.0),
+            split: keys.split.map(|pointer| pointer.0),
             hedge: keys.hedge.map(hedge).unwrap_or_default(),
             canary: keys.canary.map(|time| time.0),
             idempotent: keys.idempotent,
-            cors: sites.into_iter().map(|site| site.0).collect(),
+            cors: origins.into_iter().map(|origin| origin.0).collect(),
             request_bytes_max: keys.request_max.0,
             leaf_bytes_max: keys.leaf_max.0,
             gather_bytes_max: keys.gather_max.0,
@@ -280,18 +276,18 @@ fn path(text: &str) -> Option<String> {
     is_valid.then(|| text.to_owned())
 }
 
-/// Checks the name of a site in the configuration, such as `https://app.example`.
-fn site(text: &str) -> Option<String> {
-    if text == ANY_SITE {
+/// Validates a CORS origin, such as `https://app.example`.
+fn origin(text: &str) -> Option<String> {
+    if text == ANY_ORIGIN {
         return Some(text.to_owned());
     }
     let text = text.strip_suffix('/').unwrap_or(text);
     let (scheme, host) = text.split_once("://")?;
-    let is_site = ["http", "https"].contains(&scheme)
+    let is_origin = ["http", "https"].contains(&scheme)
         && !host.is_empty()
         && HeaderValue::from_str(host).is_ok()
         && !host.contains(['/', '?', '#', '@', ' ', '*']);
-    is_site.then(|| text.to_owned())
+    is_origin.then(|| text.to_owned())
 }
 
 impl Default for Timeout {
@@ -307,7 +303,7 @@ fn timeout(text: &str) -> Result<Time, String> {
     }
 }
 
-impl Share {
+impl Fraction {
     fn all() -> Self {
         Self(1.0)
     }
@@ -319,13 +315,13 @@ fn share(text: &str) -> Option<f64> {
 }
 
 /// The shards that a policy needs. `None` if a mapping has both `min` and `first`, or neither.
-fn needs(policy: Option<PolicyValue>) -> Option<Needs> {
+fn needs(policy: Option<PolicyValue>) -> Option<Quorum> {
     match policy {
-        None => Some(Needs::All),
+        None => Some(Quorum::All),
         Some(PolicyValue::Text(word)) => Some(word.0),
         Some(PolicyValue::Mapping(keys)) => match (keys.min, keys.first) {
-            (Some(min), None) => Some(Needs::Min(min.0, keys.extra_wait.0)),
-            (None, Some(first)) => Some(Needs::First(first.0)),
+            (Some(min), None) => Some(Quorum::Min(min.0, keys.extra_wait.0)),
+            (None, Some(first)) => Some(Quorum::First(first.0)),
             _ => None,
         },
     }
@@ -337,9 +333,9 @@ impl Default for HedgeKeys {
         Self {
             min_delay: Time(Duration::from_micros(default.min_delay_us)),
             min_samples: Number(default.min_samples as usize),
-            budget: Share(default.budget),
+            budget: Fraction(default.budget),
             burst: Number(default.burst as usize),
-            max_load: Share(default.max_load),
+            max_load: Fraction(default.max_load),
         }
     }
 }

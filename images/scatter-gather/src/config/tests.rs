@@ -1,7 +1,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use gathering::policy::Needs;
+use gathering::policy::Quorum;
 
 use super::{Target, read};
 
@@ -27,7 +27,7 @@ fn placeholders_tell_each_leaf_its_shard() {
     assert_eq!((targets.len(), &targets[3]), (4, &vec![expected]));
     assert_eq!(
         (route.timeout, route.policy.needs),
-        (Duration::from_secs(1), Needs::All)
+        (Duration::from_secs(1), Quorum::All)
     );
 }
 

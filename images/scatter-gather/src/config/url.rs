@@ -22,7 +22,7 @@ const PLACEHOLDERS: [&str; 3] = ["{shard}", "{shards}", "{replica}"];
 /// braces are for placeholders.
 const UNESCAPED: &str = "-._~!$&'()*+,;=:@/?{}";
 
-/// The protocol for calls to leaves.
+/// The protocol for requests to leaves.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Protocol {
@@ -205,7 +205,7 @@ impl Target {
     }
 
     /// The name that the server's certificate must contain. For a service with SRV records, this is the domain of the
-    /// service: DNS answers can be forged, so the host names in them prove nothing (RFC 4985).
+    /// service: DNS responses can be forged, so the host names in them prove nothing (RFC 4985).
     ///
     /// # Errors
     /// A certificate cannot contain this name.

@@ -11,7 +11,7 @@ use super::Leaves;
 use crate::config::leaves_file::parse;
 
 /// Pause between two looks at the file.
-const READ_EVERY: Duration = Duration::from_secs(2);
+const READ_INTERVAL: Duration = Duration::from_secs(2);
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Reads the file at once, so that the first request finds its leaves. The future then follows the changes of the file.
@@ -26,7 +26,7 @@ pub(super) fn follow(
     let leaves = Arc::downgrade(leaves);
     async move {
         loop {
-            tokio::time::sleep(READ_EVERY).await;
+            tokio::time::sleep(READ_INTERVAL).await;
             let Some(leaves) = leaves.upgrade() else {
                 return;
             };

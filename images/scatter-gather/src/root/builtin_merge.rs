@@ -1,4 +1,4 @@
-//! Runs a built-in merger for one request: at once if the answers are short, and otherwise on another thread.
+//! Runs a built-in merger for one request: at once if the responses are short, and otherwise on another thread.
 
 use std::sync::Arc;
 
@@ -6,48 +6,48 @@ use gathering::merge::builtin::Builtin;
 use gathering::merge::merged::Merged;
 use gathering::record::Record;
 
-use crate::answer_memory::Reservation;
+use crate::memory_budget::Reservation;
 
-/// Longer answers are merged by another thread, so that other requests do not wait.
+/// Longer responses are merged by another thread, so that other requests do not wait.
 const INLINE_BYTES_MAX: usize = 256 * 1024;
-/// Shorter answers are merged without an estimate of the memory, which would take about as long as the merge. Only one
-/// such merge runs at a time, and it frees its memory at once.
+/// Shorter responses are merged without an estimate of the memory, which would take about as long as the merge. Only
+/// one such merge runs at a time, and it frees its memory at once.
 const UNMEASURED_BYTES_MAX: usize = 32 * 1024;
 
-/// A merger with the answers that it merges.
+/// A merger with the responses that it merges.
 pub(super) struct BuiltinMerge {
     merger: Builtin,
     pub(super) records: Vec<Record>,
-    answer_bytes: usize,
+    response_bytes: usize,
 }
 
 impl BuiltinMerge {
     pub(super) fn new(merger: Builtin, records: Vec<Record>) -> Arc<Self> {
-        let answer_bytes = records.iter().map(|record| record.body.len()).sum();
+        let response_bytes = records.iter().map(|record| record.body.len()).sum();
         Arc::new(Self {
             merger,
             records,
-            answer_bytes,
+            response_bytes,
         })
     }
 
     /// The bytes that must be reserved for [`BuiltinMerge::merge`].
     pub(super) async fn memory_needed(self: &Arc<Self>) -> Result<usize, String> {
-        if self.answer_bytes <= UNMEASURED_BYTES_MAX {
-            return Ok(self.answer_bytes);
+        if self.response_bytes <= UNMEASURED_BYTES_MAX {
+            return Ok(self.response_bytes);
         }
         self.run(|merger, records| Ok(merger.memory_needed(records)))
             .await
     }
 
-    /// Merges the answers. A thread goes on after the request's timeout, so it owns the reservation.
+    /// Merges the responses. A thread goes on after the request's timeout, so it owns the reservation.
     pub(super) async fn merge(
         self: &Arc<Self>,
         reservation: Reservation,
     ) -> Result<Merged, String> {
         let merge = move |merger: &Builtin, records: &[Record]| {
             let mut merged = merger.merge(records)?;
-            // The result of `first` is a leaf's answer, which has its own reservation.
+            // The result of `first` is a leaf's response, which has its own reservation.
             if *merger != Builtin::First {
                 merged.body = reservation.attach(merged.body);
             }
@@ -60,7 +60,7 @@ impl BuiltinMerge {
         self: &Arc<Self>,
         work: impl FnOnce(&Builtin, &[Record]) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
-        if self.answer_bytes <= INLINE_BYTES_MAX {
+        if self.response_bytes <= INLINE_BYTES_MAX {
             return work(&self.merger, &self.records);
         }
         let merge = Arc::clone(self);

@@ -1,18 +1,18 @@
-//! Lets web pages of other sites read the answers of a route (CORS, in the Fetch standard).
+//! Lets web pages of other origins read the responses of a route (CORS, in the Fetch standard).
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 
-use crate::config::ANY_SITE;
+use crate::config::ANY_ORIGIN;
 
-/// Answer headers that scripts of the page may read.
+/// Response headers that scripts of the page may read.
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "scatter-coverage, scatter-degraded, scatter-differing, server-timing, retry-after",
 );
 /// For how many seconds browsers remember what they may send.
-const REMEMBERED_FOR: HeaderValue = HeaderValue::from_static("600");
+const PREFLIGHT_MAX_AGE: HeaderValue = HeaderValue::from_static("600");
 
-/// The sites whose pages may read the answers of a route, and the site that asks.
+/// The origins whose pages may read the responses of a route, and the origin that asks.
 pub(super) struct Cors {
     allowed: HeaderValue,
 }
@@ -20,42 +20,43 @@ pub(super) struct Cors {
 // === impl Cors ===
 
 impl Cors {
-    /// `None` if the request comes from no other site, or from one that may not read the answer.
-    pub(super) fn of(sites: &[String], headers: &HeaderMap) -> Option<Self> {
-        let origin = headers.get(header::ORIGIN)?;
-        let is_allowed = |site: &String| origin.as_bytes().eq_ignore_ascii_case(site.as_bytes());
-        let allowed = if sites.iter().any(is_allowed) {
-            origin.clone()
-        } else if sites.iter().any(|site| site == ANY_SITE) {
-            HeaderValue::from_static(ANY_SITE)
+    /// `None` if the request comes from no other origin, or from one that may not read the response.
+    pub(super) fn of(origins: &[String], headers: &HeaderMap) -> Option<Self> {
+        let requested = headers.get(header::ORIGIN)?;
+        let is_allowed =
+            |origin: &String| requested.as_bytes().eq_ignore_ascii_case(origin.as_bytes());
+        let allowed = if origins.iter().any(is_allowed) {
+            requested.clone()
+        } else if origins.iter().any(|origin| origin == ANY_ORIGIN) {
+            HeaderValue::from_static(ANY_ORIGIN)
         } else {
             return None;
         };
         Some(Self { allowed })
     }
 
-    /// The answer if a browser only asks what it may send. Leaves are not called for that.
+    /// The response if a browser only asks what it may send. Leaves are not called for that.
     pub(super) fn preflight(&self, request: &Request<Body>) -> Option<Response<Body>> {
         let headers = request.headers();
         let method = headers.get(header::ACCESS_CONTROL_REQUEST_METHOD)?;
         if request.method() != Method::OPTIONS {
             return None;
         }
-        let mut answer = Response::new(Body::empty());
-        *answer.status_mut() = StatusCode::NO_CONTENT;
-        let allowed = answer.headers_mut();
+        let mut response = Response::new(Body::empty());
+        *response.status_mut() = StatusCode::NO_CONTENT;
+        let allowed = response.headers_mut();
         allowed.insert(header::ACCESS_CONTROL_ALLOW_METHODS, method.clone());
         if let Some(names) = headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS) {
             allowed.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone());
         }
-        allowed.insert(header::ACCESS_CONTROL_MAX_AGE, REMEMBERED_FOR);
+        allowed.insert(header::ACCESS_CONTROL_MAX_AGE, PREFLIGHT_MAX_AGE);
         self.allow(allowed);
-        Some(answer)
+        Some(response)
     }
 
-    /// Allows the page to read an answer with these headers.
+    /// Allows the page to read a response with these headers.
     pub(super) fn allow(&self, headers: &mut HeaderMap) {
-        if self.allowed != ANY_SITE {
+        if self.allowed != ANY_ORIGIN {
             headers.insert(
                 header::ACCESS_CONTROL_ALLOW_CREDENTIALS,
                 HeaderValue::from_static("true"),

@@ -1,4 +1,4 @@
-//! Counts the requests of a route and the answers of its shards, for the metrics and for `/mgmt/v1/shards`.
+//! Counts the requests of a route and the responses of its shards, for the metrics and for `/mgmt/v1/shards`.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -16,15 +16,15 @@ const MISS_RECENT: Duration = Duration::from_mins(1);
 /// Numbers since the route was loaded.
 #[derive(Default)]
 pub(crate) struct Counters {
-    /// Requests that all shards have answered.
-    pub(crate) answered: AtomicU64,
-    /// Requests that were answered although data was missing.
+    /// Requests to which all shards responded.
+    pub(crate) succeeded: AtomicU64,
+    /// Requests that were served although data was missing.
     pub(crate) degraded: AtomicU64,
     /// Responses with the header `Scatter-Differing`.
     pub(crate) differing: AtomicU64,
-    /// Requests for which too few shards have answered.
+    /// Requests for which too few shards have responded.
     pub(crate) failed: AtomicU64,
-    /// Bytes in the successful answers of leaves.
+    /// Bytes in the successful responses of leaves.
     pub(crate) bytes: AtomicU64,
     pub(crate) merge_us: AtomicU64,
     pub(crate) request_latency: Latency,
@@ -37,31 +37,31 @@ pub(crate) struct Counters {
 /// Numbers of one shard.
 #[derive(Default)]
 pub(crate) struct ShardCounters {
-    pub(crate) answers: AtomicU64,
-    /// Total time until the shard's successful answers, in microseconds.
+    pub(crate) responses: AtomicU64,
+    /// Total time until the shard's successful responses, in microseconds.
     pub(crate) took_us: AtomicU64,
-    /// Requests in which this shard was the last one to answer.
+    /// Requests in which this shard was the last one to respond.
     pub(crate) last: AtomicU64,
     /// Total delay behind the median shard in these requests, in microseconds.
     pub(crate) excess_us: AtomicU64,
-    /// Requests whose timeout was over before this shard answered.
+    /// Requests whose timeout was over before this shard responded.
     pub(crate) timeouts: AtomicU64,
-    /// Requests for which no replica of this shard gave an answer that can be used.
+    /// Requests for which no replica of this shard gave a response that can be used.
     pub(crate) failures: AtomicU64,
-    /// Whether the shard has answered the last request that lacked any shard, or a later one. A request ends as soon
-    /// as it is hopeless, so the lack of a recorded failure does not show that a shard works.
+    /// Whether the shard has responded to the last request that lacked any shard, or a later one. A request ends as
+    /// soon as it is hopeless, so the lack of a recorded failure does not show that a shard works.
     pub(crate) is_confirmed: AtomicBool,
     last_miss: Mutex<Option<Miss>>,
 }
 
-/// A request that lacked the answer of a shard.
+/// A request that lacked the response of a shard.
 #[derive(Clone, Copy)]
 pub(crate) struct Miss {
     pub(crate) kind: MissKind,
     pub(crate) at: Instant,
 }
 
-/// Why the answer of a shard was missing.
+/// Why the response of a shard was missing.
 #[derive(Clone, Copy)]
 pub(crate) enum MissKind {
     Timeout,
@@ -104,7 +104,7 @@ impl ShardCounters {
         *lock(&self.last_miss) = Some(Miss { kind, at });
     }
 
-    /// The last request that lacked the answer of this shard, unless that was long ago.
+    /// The last request that lacked the response of this shard, unless that was long ago.
     pub(crate) fn recent_miss(&self) -> Option<Miss> {
         lock(&self.last_miss).filter(|miss| miss.at.elapsed() < MISS_RECENT)
     }
@@ -124,11 +124,11 @@ impl Counters {
         self.merge_us.fetch_add(micros(took), Relaxed);
     }
 
-    /// Counts a request for which enough shards have answered.
-    pub(super) fn count_answered(&self, is_degraded: bool) {
+    /// Counts a request for which enough shards have responded.
+    pub(super) fn count_served(&self, is_degraded: bool) {
         let outcome = match is_degraded {
             true => &self.degraded,
-            false => &self.answered,
+            false => &self.succeeded,
         };
         outcome.fetch_add(1, Relaxed);
     }
@@ -138,20 +138,20 @@ impl Counters {
         let mut latencies = Vec::with_capacity(records.len());
         let has_miss = records.iter().any(|record| MissKind::of(record).is_some());
         for record in records {
-            let has_answered = record.status == Status::Ok;
-            if has_answered || has_miss {
+            let has_responded = record.status == Status::Ok;
+            if has_responded || has_miss {
                 self.shards[record.shard]
                     .is_confirmed
-                    .store(has_answered, Relaxed);
+                    .store(has_responded, Relaxed);
             }
             self.statuses[record.status as usize].fetch_add(1, Relaxed);
             if record.attempts > 0 && record.status != Status::Skipped {
                 self.leaf_latency
                     .observe(Duration::from_micros(record.took_us));
             }
-            if has_answered {
+            if has_responded {
                 let shard = &self.shards[record.shard];
-                shard.answers.fetch_add(1, Relaxed);
+                shard.responses.fetch_add(1, Relaxed);
                 shard.took_us.fetch_add(record.took_us, Relaxed);
                 self.bytes.fetch_add(record.body.len() as u64, Relaxed);
                 latencies.push((record.took_us, record.shard));
@@ -162,7 +162,7 @@ impl Counters {
         self.count_slowest(latencies);
     }
 
-    /// Counts the shard that was the last one to answer, and its delay behind the median shard.
+    /// Counts the shard that was the last one to respond, and its delay behind the median shard.
     fn count_slowest(&self, mut latencies: Vec<(u64, usize)>) {
         let Some(&(slowest_us, slowest)) = latencies.iter().max() else {
             return;

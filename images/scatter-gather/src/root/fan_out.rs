@@ -1,4 +1,4 @@
-//! Gathers the answers of the leaves for one request.
+//! Gathers the responses of the leaves for one request.
 //!
 //! [`Gather`] decides which leaves are called and when the request is finished. This module carries that out: it
 //! makes the calls, runs the timer, and reports to [`Gather`] what has happened.
@@ -10,8 +10,8 @@ use axum::body::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::{AbortHandle, Abortable};
 use futures_util::stream::FuturesUnordered;
-use gathering::balance::{Fleet, Kind};
-use gathering::gather::{Answer, Gather, Step};
+use gathering::balance::{Balancer, Kind};
+use gathering::gather::{Gather, Outcome, Step};
 use gathering::merge::builtin::Builtin;
 use gathering::policy::{Coverage, Status, Verdict};
 use gathering::record::Record;
@@ -21,18 +21,18 @@ use super::Root;
 use super::leaf_call::{Caller, FinishedCall};
 use super::leaf_request::{CallId, Plan};
 use crate::config::{MergeConfig, micros};
-use crate::leaf::{Limits, TURN_BYTES};
-use crate::merge_container::Feed;
+use crate::leaf::{Limits, PERMIT_BYTES};
+use crate::merge_container::NdjsonStream;
 
-/// Highest number of turns to read answers. One turn is for [`TURN_BYTES`].
-const TURNS_MAX: u64 = 1 << 20;
+/// Highest number of turns to read responses. One turn is for [`PERMIT_BYTES`].
+const READ_PERMITS_MAX: u64 = 1 << 20;
 
-/// The answers to a request.
+/// The responses to a request.
 pub(super) struct Gathered {
     /// One record for each shard that was wanted, in the order of the shards' numbers.
     pub(super) records: Vec<Record>,
     pub(super) coverage: Coverage,
-    /// Whether the answers are enough for the policy.
+    /// Whether the responses are enough for the policy.
     pub(super) enough: bool,
     /// Whether the first shard was called alone as a test, and failed.
     pub(super) canary: bool,
@@ -53,8 +53,8 @@ struct OpenRequest<'a> {
     records: Vec<Record>,
     /// For each shard, the handles that abort its calls.
     aborts: Vec<Vec<AbortHandle>>,
-    /// Streams each answer to the merge container.
-    feed: Option<Feed>,
+    /// Streams each response to the merge container.
+    stream: Option<NdjsonStream>,
 }
 
 /// The state of a request after something has happened.
@@ -67,13 +67,13 @@ enum Progress {
 }
 
 impl Root {
-    /// Calls the leaves until there are enough answers, or until there cannot be enough. With a `feed`, the merge
-    /// container gets each answer as soon as it arrives.
+    /// Calls the leaves until there are enough responses, or until there cannot be enough. With a `stream`, the merge
+    /// container gets each response as soon as it arrives.
     pub(super) async fn gather(
         &self,
         plan: Plan<'_>,
         end: Instant,
-        feed: Option<Feed>,
+        stream: Option<NdjsonStream>,
     ) -> Gathered {
         let time_left = end.saturating_duration_since(Instant::now());
         let end_us = self.now_us() + micros(time_left);
@@ -82,14 +82,18 @@ impl Root {
             .first_lookups(&plan.shards, time_left)
             .await;
 
-        // Streamed answers stay in memory only for a short time. So their total size has no limit, but only a part of
+        // Streamed responses stay in memory only for a short time. So their total size has no limit, but only a part of
         // them is read at the same time.
         let bytes_max = plan.served.route.gather_bytes_max;
-        let gather_bytes_max = if feed.is_some() { u64::MAX } else { bytes_max };
-        let memory_bytes = bytes_max.min(plan.answer_memory.bytes_max());
-        let turns_max = (memory_bytes / 16 / TURN_BYTES).clamp(1, TURNS_MAX);
+        let gather_bytes_max = if stream.is_some() {
+            u64::MAX
+        } else {
+            bytes_max
+        };
+        let memory_bytes = bytes_max.min(plan.memory.bytes_max());
+        let read_permits_max = (memory_bytes / 16 / PERMIT_BYTES).clamp(1, READ_PERMITS_MAX);
         let gathered_bytes = AtomicU64::new(0);
-        let turns = Semaphore::new(turns_max as usize);
+        let read_permits = Semaphore::new(read_permits_max as usize);
         let caller = Caller {
             root: self,
             plan: &plan,
@@ -97,16 +101,16 @@ impl Root {
             limits: Limits {
                 leaf_bytes_max: plan.served.route.leaf_bytes_max,
                 gather_bytes_max,
-                answer_memory: plan.answer_memory,
+                memory: plan.memory,
                 gathered: &gathered_bytes,
-                turns: feed.is_some().then_some(&turns),
-                turns_max: turns_max as u32,
+                read_permits: stream.is_some().then_some(&read_permits),
+                read_permits_max: read_permits_max as u32,
             },
             is_idempotent: plan.is_idempotent(),
             end_us,
         };
 
-        let mut request = OpenRequest::new(self, &plan, end_us, feed);
+        let mut request = OpenRequest::new(self, &plan, end_us, stream);
         let mut calls = FuturesUnordered::new();
         let mut timer = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
         let mut timer_us = 0;
@@ -115,16 +119,16 @@ impl Root {
             let progress = request.progress();
             for step in std::mem::take(&mut request.steps) {
                 match step {
-                    Step::Call(place, attempt) => {
+                    Step::Call(index, attempt) => {
                         let (abort, registration) = AbortHandle::new_pair();
-                        request.aborts[place].push(abort);
-                        let shard_calls = &request.gather.shards()[place].calls;
+                        request.aborts[index].push(abort);
+                        let shard_calls = &request.gather.shards()[index].calls;
                         let tried = shard_calls.iter().map(|call| call.endpoint).collect();
-                        let id = CallId { place, attempt };
+                        let id = CallId { index, attempt };
                         let calling = caller.call(id, shard_calls[attempt], tried);
                         calls.push(Abortable::new(calling, registration));
                     }
-                    Step::Cancel(place, attempt) => request.aborts[place][attempt].abort(),
+                    Step::Cancel(index, attempt) => request.aborts[index][attempt].abort(),
                 }
             }
 
@@ -138,9 +142,12 @@ impl Root {
                 timer_us = due_us;
             }
 
-            // While the merge container reads slowly, no answers are read. The timer waits too, because the leaves
+            // While the merge container reads slowly, no responses are read. The timer waits too, because the leaves
             // are not to blame for that delay.
-            let may_read = request.feed.as_ref().is_none_or(Feed::has_room);
+            let may_read = request
+                .stream
+                .as_ref()
+                .is_none_or(NdjsonStream::has_capacity);
             tokio::select! {
                 Some(finished) = calls.next(), if may_read && !calls.is_empty() => {
                     // An aborted call needs no further work, because `gather` has asked for the abort.
@@ -152,7 +159,7 @@ impl Root {
                     timer_us = 0;
                     request.with(Gather::wake);
                 }
-                () = send_next_line(&mut request.feed) => {}
+                () = send_next_line(&mut request.stream) => {}
             }
         };
         request.finish(enough).await
@@ -160,9 +167,9 @@ impl Root {
 }
 
 /// Sends a line to the merge container. Never returns if there is no stream.
-async fn send_next_line(feed: &mut Option<Feed>) {
-    match feed {
-        Some(feed) => feed.send().await,
+async fn send_next_line(stream: &mut Option<NdjsonStream>) {
+    match stream {
+        Some(stream) => stream.send().await,
         None => std::future::pending().await,
     }
 }
@@ -170,7 +177,7 @@ async fn send_next_line(feed: &mut Option<Feed>) {
 // === impl OpenRequest ===
 
 impl<'a> OpenRequest<'a> {
-    fn new(root: &'a Root, plan: &'a Plan<'a>, end_us: u64, feed: Option<Feed>) -> Self {
+    fn new(root: &'a Root, plan: &'a Plan<'a>, end_us: u64, stream: Option<NdjsonStream>) -> Self {
         let mut gather = Gather::new(
             plan.shards.iter().copied(),
             plan.policy.clone(),
@@ -178,7 +185,7 @@ impl<'a> OpenRequest<'a> {
             plan.served.needs_canary(&plan.request.method),
             end_us,
         );
-        // The merger `first` returns a single answer, so an empty one must not end the request.
+        // The merger `first` returns a single response, so an empty one must not end the request.
         gather.set_lacks_content(matches!(
             plan.served.route.merge,
             MergeConfig::Builtin(Builtin::First)
@@ -195,60 +202,60 @@ impl<'a> OpenRequest<'a> {
             steps: Vec::new(),
             records: plan.shards.iter().map(record).collect(),
             aborts: vec![Vec::new(); plan.shards.len()],
-            feed,
+            stream,
         }
     }
 
     /// Runs a function of [`Gather`] with the leaves of the route and the current time.
     fn with<T>(
         &mut self,
-        work: impl FnOnce(&mut Gather, &mut Fleet, u64, &mut Vec<Step>) -> T,
+        work: impl FnOnce(&mut Gather, &mut Balancer, u64, &mut Vec<Step>) -> T,
     ) -> T {
         let now_us = self.root.now_us();
         let leaves = &self.plan.served.leaves;
-        leaves.with(|fleet| work(&mut self.gather, fleet, now_us, &mut self.steps))
+        leaves.with(|balancer| work(&mut self.gather, balancer, now_us, &mut self.steps))
     }
 
     /// Decides on the first calls.
     fn begin(&mut self) {
         let in_flight = self.root.in_flight.load(Relaxed) as f64;
         let load = in_flight / self.root.in_flight_max as f64;
-        self.with(|gather, fleet, now_us, steps| {
-            fleet.hedging.observe_request(load, now_us);
-            gather.begin(fleet, now_us, steps);
+        self.with(|gather, balancer, now_us, steps| {
+            balancer.hedging.observe_request(load, now_us);
+            gather.begin(balancer, now_us, steps);
         });
     }
 
     fn progress(&mut self) -> Progress {
         self.with(
-            |gather, fleet, now_us, steps| match gather.finish(fleet, now_us, steps) {
+            |gather, balancer, now_us, steps| match gather.finish(balancer, now_us, steps) {
                 Some(enough) => Progress::Finished { enough },
-                None => Progress::WaitUntil(gather.due_us(fleet)),
+                None => Progress::WaitUntil(gather.due_us(balancer)),
             },
         )
     }
 
-    /// Reports the end of a call to [`Gather`], and records the answer.
+    /// Reports the end of a call to [`Gather`], and records the response.
     fn add_reply(&mut self, finished: FinishedCall) {
         let FinishedCall { id, peer, reply } = finished;
-        let answer = reply.answer;
-        let was_pending = self.gather.shards()[id.place].status == Status::Pending;
-        let is_success = was_pending && matches!(answer, Answer::Ok { .. });
-        self.with(|gather, fleet, now_us, steps| {
+        let outcome = reply.outcome;
+        let was_pending = self.gather.shards()[id.index].status == Status::Pending;
+        let is_success = was_pending && matches!(outcome, Outcome::Ok { .. });
+        self.with(|gather, balancer, now_us, steps| {
             // Kinds serve only to compare replicas.
-            let shard = &gather.shards()[id.place];
-            if is_success && fleet.shards[shard.number].len() > 1 {
+            let shard = &gather.shards()[id.index];
+            if is_success && balancer.shards[shard.number].len() > 1 {
                 let kind = Kind::of(&reply.kind, &reply.body, reply.json);
-                fleet.add_kind(shard.calls[id.attempt].endpoint, kind);
+                balancer.add_kind(shard.calls[id.attempt].endpoint, kind);
             }
-            gather.answered(id.place, id.attempt, answer, fleet, now_us, steps);
+            gather.call_ended(id.index, id.attempt, outcome, balancer, now_us, steps);
         });
         if !was_pending {
             return;
         }
 
-        let shard = &self.gather.shards()[id.place];
-        let record = &mut self.records[id.place];
+        let shard = &self.gather.shards()[id.index];
+        let record = &mut self.records[id.index];
         *record = Record {
             shard: shard.number,
             status: shard.status,
@@ -256,27 +263,27 @@ impl<'a> OpenRequest<'a> {
             kind: reply.kind,
             body: reply.body,
             json: reply.json,
-            partial: answer == Answer::Ok { partial: true },
+            partial: outcome == Outcome::Ok { partial: true },
             took_us: self.root.now_us() - shard.calls[0].begun_us,
             attempts: shard.calls.len(),
             hedged: shard.calls[id.attempt].hedged,
             endpoint: Some(peer.address),
             error: reply.error,
-            uncached: reply.uncached,
+            no_store: reply.no_store,
             headers: reply.headers,
         };
         if record.has_content() {
             self.gather.set_lacks_content(false);
         }
-        if let Some(feed) = &mut self.feed
+        if let Some(stream) = &mut self.stream
             && record.status != Status::Pending
         {
-            feed.add(record);
+            stream.add(record);
             record.body = Bytes::new();
         }
     }
 
-    /// Completes the result: records the shards that have not answered, ends the stream to the merge container, and
+    /// Completes the result: records the shards that have not responded, ends the stream to the merge container, and
     /// updates the statistics of the route.
     async fn finish(mut self, mut enough: bool) -> Gathered {
         self.record_missing_shards();
@@ -285,11 +292,11 @@ impl<'a> OpenRequest<'a> {
         let mut coverage = self.gather.coverage();
 
         let mut has_container_read_all = true;
-        match self.feed.take() {
-            Some(feed) if enough => has_container_read_all = feed.end(&coverage).await,
-            Some(feed) => feed.abort().await,
+        match self.stream.take() {
+            Some(stream) if enough => has_container_read_all = stream.end(&coverage).await,
+            Some(stream) => stream.abort().await,
             None => {
-                enough = enough && self.is_enough_without_misfits(&mut records, &mut coverage);
+                enough = enough && self.is_enough_without_incompatible(&mut records, &mut coverage);
             }
         }
 
@@ -309,7 +316,7 @@ impl<'a> OpenRequest<'a> {
         }
     }
 
-    /// Completes the records of the shards that were given up before they answered.
+    /// Completes the records of the shards that were given up before they responded.
     fn record_missing_shards(&mut self) {
         let now_us = self.root.now_us();
         for (record, shard) in self.records.iter_mut().zip(self.gather.shards()) {
@@ -321,7 +328,7 @@ impl<'a> OpenRequest<'a> {
             record.attempts = shard.calls.len();
             record.took_us = now_us - begun_us;
             record.error = match shard.status {
-                Status::Timeout => Some(format!("no answer within {} ms", record.took_us / 1000)),
+                Status::Timeout => Some(format!("no response within {} ms", record.took_us / 1000)),
                 Status::Rejected => {
                     let reason = self.plan.served.leaves.why_no_address(shard.number);
                     Some(format!(
@@ -330,30 +337,34 @@ impl<'a> OpenRequest<'a> {
                 }
                 _ => None,
             };
-            if let Some(feed) = &mut self.feed {
-                feed.add(record);
+            if let Some(stream) = &mut self.stream {
+                stream.add(record);
             }
         }
     }
 
-    /// Counts answers that cannot be merged with the others as failed. Returns whether the remaining answers are
+    /// Counts responses that cannot be merged with the others as failed. Returns whether the remaining responses are
     /// enough for the policy.
-    fn is_enough_without_misfits(&self, records: &mut [Record], coverage: &mut Coverage) -> bool {
+    fn is_enough_without_incompatible(
+        &self,
+        records: &mut [Record],
+        coverage: &mut Coverage,
+    ) -> bool {
         let MergeConfig::Builtin(builtin) = &self.plan.served.route.merge else {
             return true;
         };
-        let misfits = builtin.misfits(records);
-        if misfits.is_empty() {
+        let incompatible = builtin.incompatible(records);
+        if incompatible.is_empty() {
             return true;
         }
-        for (place, error) in misfits {
-            let record = &mut records[place];
+        for (index, error) in incompatible {
+            let record = &mut records[index];
             coverage.revoke(record.partial);
             record.status = Status::Failed;
             record.error = Some(error);
-            if let Some(endpoint) = self.gather.shards()[place].answered_by {
+            if let Some(endpoint) = self.gather.shards()[index].responded_by {
                 let leaves = &self.plan.served.leaves;
-                leaves.with(|fleet| fleet.discard_answer(endpoint));
+                leaves.with(|balancer| balancer.discard_response(endpoint));
             }
         }
 
@@ -362,14 +373,14 @@ impl<'a> OpenRequest<'a> {
             let record = records.iter().find(|record| record.shard == shard);
             record.map_or(Status::Ok, |record| record.status)
         };
-        self.plan.policy.judge(coverage, status) != Verdict::Hopeless
+        self.plan.policy.judge(coverage, status) != Verdict::Unsatisfiable
     }
 }
 
 impl Drop for OpenRequest<'_> {
     fn drop(&mut self) {
-        self.with(|gather, fleet, now_us, steps| {
-            gather.settle_pending(Status::Skipped, fleet, now_us, steps);
+        self.with(|gather, balancer, now_us, steps| {
+            gather.settle_pending(Status::Skipped, balancer, now_us, steps);
         });
     }
 }

@@ -1,11 +1,11 @@
 //! Calls one leaf for one shard: sends the request, follows redirects on the same server, and checks whether the
-//! answer can be merged.
+//! response can be merged.
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use axum::http::{HeaderMap, Method, Uri, header};
-use gathering::gather::{Answer, Call};
+use gathering::gather::{Call, Outcome};
 use gathering::json::{Pointer, is_truthy};
 use gathering::media::is_json_lines;
 use gathering::merge::builtin::Builtin;
@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 
 use super::Root;
 use super::leaf_request::{CallId, Plan};
-use crate::client::{CONNECTED_WITHIN, ConnectLimits, Peer};
+use crate::client::{CONNECT_TIMEOUT, ConnectLimits, Peer};
 use crate::config::{MergeConfig, micros};
 use crate::leaf::{self, Limits, Reply};
 use crate::leaves::short_timeout;
@@ -52,7 +52,7 @@ struct ConnectTimeout {
     is_short: bool,
 }
 
-/// A call that has ended, with an answer or with an error.
+/// A call that has ended, with a response or with an error.
 pub(super) struct FinishedCall {
     pub(super) id: CallId,
     pub(super) peer: Arc<Peer>,
@@ -90,7 +90,7 @@ impl Caller<'_> {
         FinishedCall { id, peer, reply }
     }
 
-    /// Calls a leaf, follows its redirects, and checks its answer.
+    /// Calls a leaf, follows its redirects, and checks its response.
     async fn call_uri(&self, attempt: &Attempt<'_>, mut uri: Uri) -> Reply {
         let mut redirects = 0;
         let mut reply = loop {
@@ -105,10 +105,11 @@ impl Caller<'_> {
         reply
     }
 
-    /// Sends a request. After a failure, gives the shard the chance to get new addresses before the failure is reported.
+    /// Sends a request. After a failure, gives the shard the chance to get new addresses before the failure is
+    /// reported.
     async fn send_or_look_up(&self, attempt: &Attempt<'_>, uri: &Uri) -> Reply {
         let leaves = &self.plan.served.leaves;
-        let shard = self.plan.shards[attempt.id.place];
+        let shard = self.plan.shards[attempt.id.index];
         let mut is_first_try = true;
         loop {
             // Most calls find an open connection, so the timeout is chosen only when it is needed.
@@ -117,13 +118,13 @@ impl Caller<'_> {
             let connect_within =
                 || ConnectLimits::new(timeout.get_or_init(choose_timeout).length, self.time_left());
             let reply = self.send(attempt, uri, connect_within).await;
-            if !reply.answer.is_failure() {
+            if !reply.outcome.is_failure() {
                 return reply;
             }
             let was_too_short =
                 |it: &ConnectTimeout| it.is_short && it.begun.elapsed() >= it.length;
             let has_timed_out =
-                reply.answer == Answer::Unreached && timeout.get().is_some_and(was_too_short);
+                reply.outcome == Outcome::NotSent && timeout.get().is_some_and(was_too_short);
 
             let looking_up = leaves.look_up_after_failure(shard, attempt.tried, self.time_left());
             // Boxed, because it is large and seldom needed.
@@ -139,13 +140,13 @@ impl Caller<'_> {
 
     fn connect_timeout(&self, attempt: &Attempt<'_>, is_first_try: bool) -> ConnectTimeout {
         let leaves = &self.plan.served.leaves;
-        let shard = self.plan.shards[attempt.id.place];
+        let shard = self.plan.shards[attempt.id.index];
         // The address of a pod that was removed often does not even refuse connections.
         let is_short = is_first_try && leaves.may_have_other(shard, attempt.tried);
         let length = if is_short {
             short_timeout(self.time_left())
         } else if leaves.has_replicas(shard) {
-            CONNECTED_WITHIN
+            CONNECT_TIMEOUT
         } else {
             self.time_left()
         };
@@ -173,12 +174,12 @@ impl Caller<'_> {
         let plan = self.plan;
         let time_left_us = micros(self.time_left());
         let make_request = move || {
-            let mut request = plan.leaf_request(&self.shared_headers, id.place);
-            peer.aim(&mut request, uri);
+            let mut request = plan.leaf_request(&self.shared_headers, id.index);
+            peer.set_destination(&mut request, uri);
             plan.add_call_headers(&mut request, id, is_hedge, time_left_us, span);
             request
         };
-        leaf::ask(
+        leaf::call(
             peer,
             make_request,
             self.is_idempotent,
@@ -191,11 +192,11 @@ impl Caller<'_> {
         Duration::from_micros(self.end_us.saturating_sub(self.root.now_us()))
     }
 
-    /// Turns a successful answer into a failed one if the merger of the route cannot use it. Also notices answers
+    /// Turns a successful response into a failed one if the merger of the route cannot use it. Also notices responses
     /// whose JSON says that something is missing.
     fn check_mergeable(&self, reply: &mut Reply) {
         let route = &self.plan.served.route;
-        let Answer::Ok { partial } = &mut reply.answer else {
+        let Outcome::Ok { partial } = &mut reply.outcome else {
             return;
         };
         if reply.json && says_partial(&route.leaf.partial, &reply.body) {
@@ -210,28 +211,28 @@ impl Caller<'_> {
         if let MergeConfig::Builtin(builtin) = &route.merge
             && let Err(error) = builtin.check(&reply.body, reply.json)
         {
-            reply.answer = Answer::Failed;
+            reply.outcome = Outcome::Failed;
             reply.error = Some(error);
         }
     }
 }
 
-/// Whether an answer has a value such as `true` at one of the places that the route lists in `partial`.
-fn says_partial(places: &[Pointer], body: &[u8]) -> bool {
-    if places.is_empty() {
+/// Whether a response has a value such as `true` at one of the pointers that the route lists in `partial`.
+fn says_partial(indices: &[Pointer], body: &[u8]) -> bool {
+    if indices.is_empty() {
         return false;
     }
     let Ok(document) = serde_json::from_slice::<&RawValue>(body) else {
         return false;
     };
-    let mut values = places.iter().filter_map(|place| place.of(document));
+    let mut values = indices.iter().filter_map(|index| index.of(document));
     values.any(is_truthy)
 }
 
 /// The URI to which a leaf redirects a call, if it is on the same server. The root must follow such redirects
-/// itself: a client that followed one would get the answer of a single shard.
+/// itself: a client that followed one would get the response of a single shard.
 fn redirect_target(reply: &Reply, peer: &Peer, uri: &Uri, method: &Method) -> Option<Uri> {
-    let Answer::Final(status) = reply.answer else {
+    let Outcome::NonRetryable(status) = reply.outcome else {
         return None;
     };
     let keeps_method = match status {

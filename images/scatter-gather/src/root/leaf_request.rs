@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
-use gathering::gather::Answer;
+use gathering::gather::Outcome;
 use gathering::policy::Policy;
 use gathering::query;
 use gathering::record::ClientRequest;
 
 use super::ServedRoute;
 use super::shard_headers::path_header;
-use crate::answer_memory::AnswerMemory;
 use crate::client::Peer;
 use crate::config::Target;
 use crate::leaf::Reply;
+use crate::memory_budget::RequestMemory;
 use crate::trace::{Attribute, Context, STATUS_CODE, Span};
 
 // These headers are the same in all calls for a request.
@@ -48,15 +48,15 @@ pub(super) struct Plan<'a> {
     /// The header `Scatter-Path` of the client's request, which lists the roots that the request came through.
     pub(super) path: Option<String>,
     pub(super) trace: &'a Context,
-    /// Counts the memory that the answers of the leaves take.
-    pub(super) answer_memory: &'a Arc<AnswerMemory>,
+    /// Counts the memory that the responses of the leaves take.
+    pub(super) memory: &'a Arc<RequestMemory>,
 }
 
 /// One of the calls for a request.
 #[derive(Clone, Copy)]
 pub(super) struct CallId {
-    /// Place of the shard in [`Plan::shards`].
-    pub(super) place: usize,
+    /// Index of the shard in [`Plan::shards`].
+    pub(super) index: usize,
     /// How many calls for this shard came before it.
     pub(super) attempt: usize,
 }
@@ -81,7 +81,7 @@ impl Plan<'_> {
         let mut headers = self.request.headers.clone();
         headers.remove(header::CONTENT_LENGTH);
         if headers.contains_key(header::ACCEPT_ENCODING) {
-            // The root reads the answers itself, so the encodings that the client accepts do not matter.
+            // The root reads the responses itself, so the encodings that the client accepts do not matter.
             headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         }
         if let Ok(id) = HeaderValue::try_from(&self.request.id) {
@@ -132,8 +132,8 @@ impl Plan<'_> {
     }
 
     /// A request for a shard, still without URI and without the headers of [`Plan::add_call_headers`].
-    pub(super) fn leaf_request(&self, shared_headers: &HeaderMap, place: usize) -> Request<Body> {
-        let body = self.bodies.get(place).or_else(|| self.bodies.first());
+    pub(super) fn leaf_request(&self, shared_headers: &HeaderMap, index: usize) -> Request<Body> {
+        let body = self.bodies.get(index).or_else(|| self.bodies.first());
         let body = body.filter(|body| !body.is_empty()).cloned();
         let mut request = Request::new(body.map_or_else(Body::empty, Body::from));
         request.method_mut().clone_from(&self.method);
@@ -141,7 +141,7 @@ impl Plan<'_> {
         request
     }
 
-    /// Adds the headers that tell a leaf which shard is wanted, and how long the root waits for the answer.
+    /// Adds the headers that tell a leaf which shard is wanted, and how long the root waits for the response.
     pub(super) fn add_call_headers(
         &self,
         request: &mut Request<Body>,
@@ -150,7 +150,7 @@ impl Plan<'_> {
         time_left_us: u64,
         span: u64,
     ) {
-        let shard = self.shards[call.place];
+        let shard = self.shards[call.index];
         let headers = request.headers_mut();
         let shard_headers = &self.served.shard_headers[shard];
         headers.insert(SHARD, shard_headers.shard.clone());
@@ -180,7 +180,7 @@ impl Plan<'_> {
         peer: &Peer,
         reply: &Reply,
     ) -> Span {
-        let shard = self.shards[call.place];
+        let shard = self.shards[call.index];
         let mut attributes = vec![
             ("scatter.shard", Attribute::Number(shard as u64)),
             ("scatter.attempt", Attribute::Number(call.attempt as u64)),
@@ -189,7 +189,7 @@ impl Plan<'_> {
         if let Some(status) = reply.http {
             attributes.push((STATUS_CODE, Attribute::Number(status.into())));
         }
-        let has_failed = !matches!(reply.answer, Answer::Ok { .. });
+        let has_failed = !matches!(reply.outcome, Outcome::Ok { .. });
         let name = format!("shard {shard}");
         self.trace.call(id, &name, took, attributes, has_failed)
     }

@@ -1,4 +1,4 @@
-//! Gathers the answers of the leaves for a request, and merges them into one: with a merger of this program, or in
+//! Gathers the responses of the leaves for a request, and merges them into one: with a merger of this program, or in
 //! the merge container.
 
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,25 +10,25 @@ use axum::http::{HeaderMap, HeaderValue, Response, header};
 use gathering::json::Pointer;
 use gathering::merge::builtin::Builtin;
 use gathering::merge::differing;
-use gathering::merge::finding::Finding;
+use gathering::merge::warning::MergeWarning;
 use gathering::policy::{Coverage, Status};
 use gathering::record::{Record, envelope, envelope_bytes};
 use management::lock;
 
 use super::builtin_merge::BuiltinMerge;
+use super::error_response::{ErrorResponse, add_coverage_headers, mark_degraded, within};
 use super::fan_out::Gathered;
 use super::leaf_request::Plan;
-use super::refusal::{Refusal, mark_degraded, tell_coverage, within};
 use super::{Root, ServedRoute, typed};
-use crate::answer_memory::{AnswerMemory, Reservation};
 use crate::config::{Format, MergeConfig};
 use crate::leaves::Leaves;
-use crate::merge_container::{self, Document, Feed};
+use crate::memory_budget::{RequestMemory, Reservation};
+use crate::merge_container::{self, Document, NdjsonStream};
 
 /// Share of the timeout that is reserved for the merge container.
 const CONTAINER_SHARE: f64 = 0.2;
 /// Share of the timeout that is reserved for merging in this process, up to [`BUILTIN_TIME_MAX`]. Without it, a leaf
-/// that never answers would use up the timeout, and the answers of all other leaves would be lost.
+/// that never responds would use up the timeout, and the responses of all other leaves would be lost.
 const BUILTIN_SHARE: f64 = 0.1;
 const BUILTIN_TIME_MAX: Duration = Duration::from_millis(500);
 
@@ -39,11 +39,11 @@ pub(super) struct TimeLimit {
     pub(super) timeout: Duration,
 }
 
-/// Describes an answer while it is being merged, for the headers that the client gets with it.
+/// Describes a response while it is being merged, for the headers that the client gets with it.
 struct Summary<'s> {
     served: &'s ServedRoute,
     coverage: Coverage,
-    /// Whether the answers of the leaves are enough for the policy.
+    /// Whether the responses of the leaves are enough for the policy.
     is_enough: bool,
     /// Whether a leaf may have left out entries that belong into the result.
     may_lack_entries: bool,
@@ -64,7 +64,7 @@ impl TimeLimit {
         self.end().saturating_duration_since(Instant::now())
     }
 
-    /// The time until which leaves are waited for, if the merge container merges the answers.
+    /// The time until which leaves are waited for, if the merge container merges the responses.
     fn end_for_leaves(self) -> Instant {
         self.begun + self.timeout.mul_f64(1.0 - CONTAINER_SHARE)
     }
@@ -73,14 +73,14 @@ impl TimeLimit {
 // === impl Root ===
 
 impl Root {
-    /// Calls the leaves, and merges their answers. `page_merger` replaces the merger of the route if the client asks
+    /// Calls the leaves, and merges their responses. `page_merger` replaces the merger of the route if the client asks
     /// for a page of the result.
     pub(super) async fn gather_and_merge(
         &self,
         plan: Plan<'_>,
         page_merger: Option<Builtin>,
         time: TimeLimit,
-    ) -> Result<Response<Body>, Refusal> {
+    ) -> Result<Response<Body>, ErrorResponse> {
         let served = plan.served;
         let Some(container) = &served.merge else {
             return self.merge_here(plan, page_merger, time).await;
@@ -90,21 +90,21 @@ impl Root {
         }
         let streaming = self.stream_to_container(plan, container, time);
         match tokio::time::timeout_at(time.end().into(), streaming).await {
-            Ok(answer) => answer,
-            Err(_) => Err(Refusal::merge_late()),
+            Ok(response) => response,
+            Err(_) => Err(ErrorResponse::merge_timeout()),
         }
     }
 
-    /// Merges with a merger of this program, or returns all answers side by side for `merge: raw`.
+    /// Merges with a merger of this program, or returns all responses side by side for `merge: raw`.
     async fn merge_here(
         &self,
         plan: Plan<'_>,
         page_merger: Option<Builtin>,
         time: TimeLimit,
-    ) -> Result<Response<Body>, Refusal> {
+    ) -> Result<Response<Body>, ErrorResponse> {
         let served = plan.served;
         let request = plan.request;
-        let memory = plan.answer_memory;
+        let memory = plan.memory;
         let merge_time = time.timeout.mul_f64(BUILTIN_SHARE).min(BUILTIN_TIME_MAX);
         let gathered = self.gather(plan, time.end() - merge_time, None).await;
 
@@ -113,8 +113,8 @@ impl Root {
         let MergeConfig::Builtin(route_merger) = &served.route.merge else {
             let reservation = self.reserve(memory, envelope_bytes(&records)).await?;
             let document = envelope(request, &summary.coverage, &records, true);
-            let answer = typed("application/json", reservation.attach(document.into()));
-            return Ok(summary.finish(answer, &records));
+            let response = typed("application/json", reservation.attach(document.into()));
+            return Ok(summary.finish(response, &records));
         };
 
         let merger = page_merger.unwrap_or_else(|| route_merger.clone());
@@ -122,34 +122,34 @@ impl Root {
         let bytes = within(time.end(), summary.coverage, merge.memory_needed()).await?;
         let reservation = self.reserve(memory, bytes).await?;
         let merged = within(time.end(), summary.coverage, merge.merge(reservation)).await?;
-        summary.add_findings(&merged.findings);
+        summary.add_warnings(&merged.warnings);
         Ok(summary.finish(typed(&merged.kind, merged.body), &merge.records))
     }
 
     /// Reserves the memory for merging, which is the last that a request waits for.
     async fn reserve(
         &self,
-        memory: &Arc<AnswerMemory>,
+        memory: &Arc<RequestMemory>,
         bytes: usize,
-    ) -> Result<Reservation, Refusal> {
+    ) -> Result<Reservation, ErrorResponse> {
         let mut reservation = Reservation::new(memory);
         if let Err(error) = reservation.grow(bytes).await {
-            return Err(self.refuse(format!("not enough memory to merge the answers: {error}")));
+            return Err(self.refuse(format!("not enough memory to merge the responses: {error}")));
         }
         memory.complete();
         Ok(reservation)
     }
 
-    /// Waits for the answers of the leaves, and sends all of them to the merge container in one document.
+    /// Waits for the responses of the leaves, and sends all of them to the merge container in one document.
     async fn merge_in_container(
         &self,
         plan: Plan<'_>,
         container: &Leaves,
         time: TimeLimit,
-    ) -> Result<Response<Body>, Refusal> {
+    ) -> Result<Response<Body>, ErrorResponse> {
         let served = plan.served;
         let request = plan.request;
-        let memory = plan.answer_memory;
+        let memory = plan.memory;
         let mut headers = container_headers(&plan);
         let gathered = self.gather(plan, time.end_for_leaves(), None).await;
 
@@ -164,28 +164,28 @@ impl Root {
         };
         document.body = reservation.attach(document.body);
         describe_request(&mut headers, &document.kind, time);
-        tell_coverage(&mut headers, &summary.coverage);
+        add_coverage_headers(&mut headers, &summary.coverage);
 
         let body = || Some(Body::from(document.body.clone()));
         let now_us = || self.now_us();
         let merging = merge_container::merge(container, &headers, body, now_us, time.end(), memory);
-        let answer = within(time.end(), summary.coverage, merging).await?;
-        Ok(summary.finish(answer, &records))
+        let response = within(time.end(), summary.coverage, merging).await?;
+        Ok(summary.finish(response, &records))
     }
 
-    /// Streams each answer to the merge container as soon as it arrives. The client gets the container's answer only
-    /// after all shards are finished, because until then the leaves may still turn out to be too few.
+    /// Streams each response to the merge container as soon as it arrives. The client gets the container's response
+    /// only after all shards are finished, because until then the leaves may still turn out to be too few.
     async fn stream_to_container(
         &self,
         plan: Plan<'_>,
         container: &Leaves,
         time: TimeLimit,
-    ) -> Result<Response<Body>, Refusal> {
+    ) -> Result<Response<Body>, ErrorResponse> {
         let served = plan.served;
         let mut headers = container_headers(&plan);
         describe_request(&mut headers, "application/x-ndjson", time);
-        let memory = plan.answer_memory;
-        let (feed, body) = Feed::new(plan.request, plan.shards.len(), memory);
+        let memory = plan.memory;
+        let (stream, body) = NdjsonStream::new(plan.request, plan.shards.len(), memory);
 
         // The body can be sent only once, because it is a stream.
         let body = Mutex::new(Some(body));
@@ -194,33 +194,35 @@ impl Root {
         let merging =
             merge_container::merge(container, &headers, take_body, now_us, time.end(), memory);
         let mut merging = std::pin::pin!(merging);
-        let gathering = self.gather(plan, time.end_for_leaves(), Some(feed));
+        let gathering = self.gather(plan, time.end_for_leaves(), Some(stream));
         let mut gathering = std::pin::pin!(gathering);
-        let (gathered, early_answer) = tokio::select! {
+        let (gathered, early_response) = tokio::select! {
             gathered = &mut gathering => (gathered, None),
-            early_answer = &mut merging => (gathering.await, Some(early_answer)),
+            early_response = &mut merging => (gathering.await, Some(early_response)),
         };
 
         memory.complete();
         let has_read_all = gathered.has_container_read_all;
-        let is_early = early_answer.is_some();
+        let is_early = early_response.is_some();
         let summary = Summary::new(served, &gathered, time);
         let records = gathered.check()?;
-        let answer = match early_answer {
-            Some(answer) => answer,
+        let response = match early_response {
+            Some(response) => response,
             None => merging.await,
         };
-        let answer = answer.map_err(|error| Refusal::merge_failed(&error, summary.coverage))?;
+        let response =
+            response.map_err(|error| ErrorResponse::merge_failed(&error, summary.coverage))?;
 
-        // An early answer may be the beginning of a stream that grows with the input. One that already knows its
-        // length is complete, so it cannot depend on the answers that came later.
-        let was_complete_early = is_early && answer.headers().contains_key(header::CONTENT_LENGTH);
+        // An early response may be the beginning of a stream that grows with the input. One that already knows its
+        // length is complete, so it cannot depend on the responses that came later.
+        let was_complete_early =
+            is_early && response.headers().contains_key(header::CONTENT_LENGTH);
         if !has_read_all || was_complete_early {
             let reason =
-                "the merge container answered before it had read the answers of all shards";
-            return Err(Refusal::merge_failed(reason, summary.coverage));
+                "the merge container responded before it had read the responses of all shards";
+            return Err(ErrorResponse::merge_failed(reason, summary.coverage));
         }
-        Ok(summary.finish(answer, &records))
+        Ok(summary.finish(response, &records))
     }
 }
 
@@ -248,7 +250,7 @@ fn describe_request(headers: &mut HeaderMap, kind: &str, time: TimeLimit) {
 // === impl Summary ===
 
 impl<'s> Summary<'s> {
-    /// The leaves have answered, and merging begins.
+    /// The leaves have responded, and merging begins.
     fn new(served: &'s ServedRoute, gathered: &Gathered, time: TimeLimit) -> Self {
         Self {
             served,
@@ -261,23 +263,23 @@ impl<'s> Summary<'s> {
         }
     }
 
-    fn add_findings(&mut self, findings: &[Finding]) {
-        for finding in findings {
-            self.served.log_once(finding);
-            self.may_lack_entries |= finding.degrades();
-            if let Finding::DifferentValues { places } = finding {
-                self.differing_fields.extend_from_slice(places);
+    fn add_warnings(&mut self, warnings: &[MergeWarning]) {
+        for warning in warnings {
+            self.served.log_once(warning);
+            self.may_lack_entries |= warning.degrades();
+            if let MergeWarning::DifferentValues { pointers } = warning {
+                self.differing_fields.extend_from_slice(pointers);
             }
         }
     }
 
     /// Adds the headers that tell the client which shards are missing and how long each step took.
-    fn finish(self, mut answer: Response<Body>, records: &[Record]) -> Response<Body> {
+    fn finish(self, mut response: Response<Body>, records: &[Record]) -> Response<Body> {
         let merging_took = self.merging_begun.elapsed();
         self.served.counters.add_merging(merging_took);
 
-        let headers = answer.headers_mut();
-        tell_coverage(headers, &self.coverage);
+        let headers = response.headers_mut();
+        add_coverage_headers(headers, &self.coverage);
         if self.may_lack_entries {
             mark_degraded(headers);
         }
@@ -288,14 +290,14 @@ impl<'s> Summary<'s> {
             headers.insert(&differing::HEADER, fields);
             self.served.counters.differing.fetch_add(1, Relaxed);
         }
-        if records.iter().any(|record| record.uncached) {
+        if records.iter().any(|record| record.no_store) {
             headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         }
         let timing = server_timing(self.gathering_took, merging_took, records);
         if let Ok(timing) = HeaderValue::try_from(timing) {
             headers.append("server-timing", timing);
         }
-        answer
+        response
     }
 }
 
@@ -304,7 +306,7 @@ impl Drop for Summary<'_> {
     fn drop(&mut self) {
         if self.is_enough {
             let is_degraded = self.may_lack_entries || self.coverage.is_degraded();
-            self.served.counters.count_answered(is_degraded);
+            self.served.counters.count_served(is_degraded);
         }
     }
 }
@@ -312,8 +314,8 @@ impl Drop for Summary<'_> {
 /// The value of the header `Server-Timing`, which browsers show in their developer tools.
 fn server_timing(gathering: Duration, merging: Duration, records: &[Record]) -> String {
     let mut timing = format!("gather;dur={:.1}", gathering.as_secs_f64() * 1e3);
-    let answered = records.iter().filter(|record| record.status == Status::Ok);
-    if let Some(slowest) = answered.max_by_key(|record| record.took_us) {
+    let responded = records.iter().filter(|record| record.status == Status::Ok);
+    if let Some(slowest) = responded.max_by_key(|record| record.took_us) {
         let shard = slowest.shard;
         let millis = slowest.took_us as f64 / 1e3;
         timing.push_str(&format!(", last;desc=\"shard {shard}\";dur={millis:.1}"));

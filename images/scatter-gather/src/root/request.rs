@@ -7,15 +7,15 @@ use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, Request, StatusCode, header};
 use gathering::fields;
 use gathering::merge::builtin::Builtin;
-use gathering::policy::{Needs, Policy};
+use gathering::policy::{Policy, Quorum};
 use gathering::record::ClientRequest;
 
-use super::refusal::{BUSY, Refusal};
+use super::error_response::{BUSY, ErrorResponse};
 use super::upload::{Upload, reserve};
 use super::{ServedRoute, request_body, split};
-use crate::answer_memory::{AnswerMemory, Reservation};
 use crate::config::{MergeConfig, Route};
 use crate::load_budget::LoadBudget;
+use crate::memory_budget::{RequestMemory, Reservation};
 use crate::trace::Context;
 
 /// Request headers that leaves always get. The merge container gets those that do not describe the body.
@@ -54,7 +54,7 @@ pub(super) struct CheckedRequest {
     /// Names of the parameters with which clients choose a page.
     pub(super) page_names: Vec<String>,
     /// Counts the memory of this request.
-    pub(super) memory: Arc<AnswerMemory>,
+    pub(super) memory: Arc<RequestMemory>,
     /// The memory of those `bodies` that differ from the client's body.
     _copies: Reservation,
 }
@@ -70,16 +70,16 @@ pub(super) async fn check(
     trace: &Context,
     budget: &LoadBudget,
     begun: Instant,
-) -> Result<CheckedRequest, Refusal> {
+) -> Result<CheckedRequest, ErrorResponse> {
     let route = &served.route;
     let (head, body) = request.into_parts();
     let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
 
     let client_timeout = fields::timeout(header("scatter-timeout-ms"), header("grpc-timeout"));
-    let client_timeout = client_timeout.map_err(Refusal::bad)?;
+    let client_timeout = client_timeout.map_err(ErrorResponse::bad_request)?;
     let timeout = client_timeout.unwrap_or(Duration::MAX).min(route.timeout);
-    if fields::leads_up(head.uri.path()) {
-        return Err(Refusal::bad(
+    if fields::has_path_traversal(head.uri.path()) {
+        return Err(ErrorResponse::bad_request(
             "the path of the URL contains `..`, which is not allowed",
         ));
     }
@@ -87,7 +87,7 @@ pub(super) async fn check(
     let policy = wanted_policy(route, header("scatter-policy"))?;
     let path = header("scatter-path");
     fields::path(path, 0, 1)
-        .map_err(|detail| Refusal::new(StatusCode::LOOP_DETECTED, "loop", detail))?;
+        .map_err(|detail| ErrorResponse::new(StatusCode::LOOP_DETECTED, "loop", detail))?;
 
     let (memory, body) = read_body(Upload::new(route, body), budget, begun, timeout).await?;
     let mut request = ClientRequest {
@@ -118,7 +118,7 @@ pub(super) async fn check(
     let page = match builtin {
         Some(builtin) => builtin
             .paged(&request.query, &request.body)
-            .map_err(Refusal::bad)?,
+            .map_err(ErrorResponse::bad_request)?,
         None => None,
     };
     let paged_body = page.as_ref().and_then(|page| page.body.as_ref());
@@ -150,14 +150,14 @@ pub(super) async fn check(
 }
 
 /// The shards that a client wants, by the value of its header `Scatter-Only`.
-fn wanted_shards(route: &Route, only: Option<&str>) -> Result<Vec<usize>, Refusal> {
+fn wanted_shards(route: &Route, only: Option<&str>) -> Result<Vec<usize>, ErrorResponse> {
     let Some(only) = only else {
         return Ok((0..route.shards).collect());
     };
-    let shards = fields::only(only, route.shards).map_err(Refusal::bad)?;
+    let shards = fields::only(only, route.shards).map_err(ErrorResponse::bad_request)?;
     let mut required = route.policy.required.iter();
     if let Some(missing) = required.find(|shard| !shards.contains(shard)) {
-        return Err(Refusal::bad(format!(
+        return Err(ErrorResponse::bad_request(format!(
             "invalid header Scatter-Only: shard {missing} is missing, and this route requires it"
         )));
     }
@@ -166,21 +166,21 @@ fn wanted_shards(route: &Route, only: Option<&str>) -> Result<Vec<usize>, Refusa
 
 /// The policy for a request. A client may relax the policy of the route with the header `Scatter-Policy`, if the
 /// route allows that.
-fn wanted_policy(route: &Route, wanted: Option<&str>) -> Result<Policy, Refusal> {
+fn wanted_policy(route: &Route, wanted: Option<&str>) -> Result<Policy, ErrorResponse> {
     let mut policy = route.policy.clone();
     let Some(wanted) = wanted else {
         return Ok(policy);
     };
-    let min = fields::least(wanted).map_err(Refusal::bad)?;
+    let min = fields::min_fraction(wanted).map_err(ErrorResponse::bad_request)?;
     match route.relax {
         Some(relax) if min >= relax => {
-            policy.needs = Needs::Min(min, 1.0);
+            policy.needs = Quorum::Min(min, 1.0);
             Ok(policy)
         }
-        Some(relax) => Err(Refusal::bad(format!(
+        Some(relax) => Err(ErrorResponse::bad_request(format!(
             "invalid header Scatter-Policy: this route accepts min={relax} or more"
         ))),
-        None => Err(Refusal::bad(
+        None => Err(ErrorResponse::bad_request(
             "this route does not accept the header Scatter-Policy, because its configuration has no \
              `relax`",
         )),
@@ -209,18 +209,18 @@ async fn read_body(
     budget: &LoadBudget,
     begun: Instant,
     timeout: Duration,
-) -> Result<(Arc<AnswerMemory>, Bytes), Refusal> {
-    let refusal = match budget.admit((begun + timeout).into()) {
+) -> Result<(Arc<RequestMemory>, Bytes), ErrorResponse> {
+    let error = match budget.admit((begun + timeout).into()) {
         Ok(memory) => match upload.read(&memory, timeout).await {
             Ok(body) => return Ok((memory, body)),
-            Err(refusal) => refusal,
+            Err(error) => error,
         },
-        Err(detail) => Refusal::busy(detail),
+        Err(detail) => ErrorResponse::busy(detail),
     };
-    if refusal.kind == BUSY {
+    if error.kind == BUSY {
         upload
             .discard(timeout.saturating_sub(begun.elapsed()))
             .await;
     }
-    Err(refusal)
+    Err(error)
 }

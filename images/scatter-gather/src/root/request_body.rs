@@ -14,9 +14,9 @@ use gathering::{media, query};
 use serde_json::value::RawValue;
 
 use super::ServedRoute;
-use super::refusal::Refusal;
-use crate::answer_memory::AnswerMemory;
-use crate::coding::{DecodeError, codings, decoded_within};
+use super::error_response::ErrorResponse;
+use crate::decompress::{DecodeError, codings, decompress};
+use crate::memory_budget::RequestMemory;
 
 const FORM: &str = "application/x-www-form-urlencoded";
 const MULTIPART_FORM: &str = "multipart/form-data";
@@ -28,21 +28,21 @@ const MULTIPART_FORM: &str = "multipart/form-data";
 pub(super) async fn decompressed(
     served: &ServedRoute,
     request: &ClientRequest,
-    memory: &Arc<AnswerMemory>,
-) -> Result<Bytes, Refusal> {
+    memory: &Arc<RequestMemory>,
+) -> Result<Bytes, ErrorResponse> {
     let codings = codings(&request.headers);
     let bytes_max = served.route.request_bytes_max;
-    let decoding = decoded_within(memory, request.body.clone(), &codings, bytes_max);
+    let decoding = decompress(memory, request.body.clone(), &codings, bytes_max);
     decoding.await.map_err(|error| match error {
         DecodeError::TooLong => {
             let detail = format!(
                 "the decompressed body of the request is longer than {bytes_max} bytes, the \
                  `request-max` of this route"
             );
-            Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
+            ErrorResponse::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
         }
-        DecodeError::NoMemory(error) => Refusal::no_memory_for_body(&error),
-        DecodeError::Other(_) => Refusal::bad(format!(
+        DecodeError::NoMemory(error) => ErrorResponse::no_memory_for_body(&error),
+        DecodeError::Other(_) => ErrorResponse::bad_request(format!(
             "this route has to read the body of the request, and decompressing it ({}) failed; send \
              it with gzip, deflate or no compression",
             codings.join(", ")
@@ -58,9 +58,9 @@ pub(super) async fn decompressed(
 pub(super) async fn check_parameters(
     served: &ServedRoute,
     request: &ClientRequest,
-    memory: &Arc<AnswerMemory>,
+    memory: &Arc<RequestMemory>,
     page_names: &[String],
-) -> Result<(), Refusal> {
+) -> Result<(), ErrorResponse> {
     if request.body.is_empty() {
         return Ok(());
     }
@@ -78,7 +78,7 @@ pub(super) async fn check_parameters(
     let body = decompressed(served, request, memory).await?;
     let mut fields = form_fields(&kind, &body);
     if let Some(name) = fields.iter().find(|it| query::is_among(it, &shard_names)) {
-        return Err(Refusal::bad(format!(
+        return Err(ErrorResponse::bad_request(format!(
             "the form in the body of the request has the field `{name}`, with which this route \
              tells each leaf its shard; remove that field"
         )));
@@ -89,7 +89,7 @@ pub(super) async fn check_parameters(
         fields.extend(numeric_members(&body));
     }
     if let Some(name) = fields.iter().find(|it| query::is_among(it, page_names)) {
-        return Err(Refusal::bad(format!(
+        return Err(ErrorResponse::bad_request(format!(
             "the body of the request has the parameter `{name}`, and this route reads the page only \
              from the URL; move the parameter there, as in ?{name}=10"
         )));

@@ -9,7 +9,7 @@ use std::time::Instant;
 use axum::http::Method;
 use gathering::balance::Endpoint;
 use gathering::hedge::HedgeConfig;
-use gathering::merge::finding::Finding;
+use gathering::merge::warning::MergeWarning;
 use management::lock;
 use serde_json::{Value, json};
 use tracing::warn;
@@ -30,10 +30,10 @@ pub(crate) struct ServedRoute {
     pub(crate) leaves: Arc<Leaves>,
     /// The replicas of the merge container, if the route has one.
     pub(crate) merge: Option<Arc<Leaves>>,
-    /// For each HTTP method, when a request was last answered.
+    /// For each HTTP method, when a request was last served.
     last_successes: Mutex<BTreeMap<String, Instant>>,
-    /// The kinds of findings that were logged for this route.
-    logged_findings: Mutex<HashSet<Discriminant<Finding>>>,
+    /// The kinds of warnings that were logged for this route.
+    logged_warnings: Mutex<HashSet<Discriminant<MergeWarning>>>,
     /// The headers for each shard. Writing them for each call would take longer.
     pub(super) shard_headers: Vec<ShardHeaders>,
     pub(crate) counters: Counters,
@@ -59,7 +59,7 @@ impl ServedRoute {
             leaves,
             merge,
             last_successes: Mutex::default(),
-            logged_findings: Mutex::default(),
+            logged_warnings: Mutex::default(),
             shard_headers: ShardHeaders::for_all(route.shards),
             counters: Counters::new(route.shards),
             route,
@@ -71,21 +71,21 @@ impl ServedRoute {
         self.route.below(path).is_some()
     }
 
-    /// Logs the first finding of each kind. Most requests of the route would repeat it.
-    pub(super) fn log_once(&self, finding: &Finding) {
-        let is_first = lock(&self.logged_findings).insert(discriminant(finding));
+    /// Logs the first warning of each kind. Most requests of the route would repeat it.
+    pub(super) fn log_once(&self, warning: &MergeWarning) {
+        let is_first = lock(&self.logged_warnings).insert(discriminant(warning));
         if is_first {
             // Users filter the log by this target.
             warn!(
                 target: "scatter_gather::root::site",
                 route = self.route.path,
-                reason = %finding,
-                "a merged answer may be wrong; further answers with this cause are not logged"
+                reason = %warning,
+                "a merged response may be wrong; this cause is logged only once per route"
             );
         }
     }
 
-    /// Whether the first shard must be called alone as a test, because no request with this method was answered for
+    /// Whether the first shard must be called alone as a test, because no request with this method was served for
     /// the time that the route sets in `canary`.
     pub(super) fn needs_canary(&self, method: &Method) -> bool {
         let Some(remembered_for) = self.route.canary else {
@@ -96,7 +96,7 @@ impl ServedRoute {
         !last_successes.contains_key(method.as_str())
     }
 
-    /// Remembers that a request with this method was answered, so that the next ones need no canary.
+    /// Remembers that a request with this method was served, so that the next ones need no canary.
     pub(super) fn remember_success(&self, method: &Method) {
         if self.route.canary.is_none() {
             return;
@@ -109,13 +109,13 @@ impl ServedRoute {
 
     /// Describes the route with its shards and their replicas, for `/mgmt/v1/shards`.
     pub(crate) fn to_json(&self, now_us: u64) -> Value {
-        // The fleet is copied, because requests wait while it is in use here.
-        let (endpoints, shards, hedges, latencies) = self.leaves.with(|fleet| {
-            let hedging = &fleet.hedging;
+        // The balancer is copied, because requests wait while it is in use here.
+        let (endpoints, shards, hedges, latencies) = self.leaves.with(|balancer| {
+            let hedging = &balancer.hedging;
             let latencies = [0.5, 0.95, 0.99].map(|quantile| hedging.rough_latency_us(quantile));
             (
-                fleet.endpoints.clone(),
-                fleet.shards.clone(),
+                balancer.endpoints.clone(),
+                balancer.shards.clone(),
                 hedging.counters,
                 latencies,
             )
@@ -125,13 +125,13 @@ impl ServedRoute {
         let peers = self.leaves.peers();
         let mut shards_json = Vec::with_capacity(shards.len());
         for (number, (replicas, counters)) in shards.iter().zip(&self.counters.shards).enumerate() {
-            let replicas = replicas.iter().map(|&place| {
-                let address = peers[place].address.to_string();
-                replica_json(address, &endpoints[place], now_us)
+            let replicas = replicas.iter().map(|&index| {
+                let address = peers[index].address.to_string();
+                replica_json(address, &endpoints[index], now_us)
             });
             shards_json.push(json!({
                 "shard": number,
-                "answers": counters.answers.load(Relaxed),
+                "answers": counters.responses.load(Relaxed),
                 "took_ms": counters.took_us.load(Relaxed) as f64 / 1e3,
                 "timeouts": counters.timeouts.load(Relaxed),
                 "failures": counters.failures.load(Relaxed),
@@ -144,7 +144,7 @@ impl ServedRoute {
         }
         json!({
             "path": self.route.path,
-            "answered": self.counters.answered.load(Relaxed),
+            "answered": self.counters.succeeded.load(Relaxed),
             "degraded": self.counters.degraded.load(Relaxed),
             "failed": self.counters.failed.load(Relaxed),
             "leaf_ms": {"p50": p50, "p95": p95, "p99": p99},
@@ -160,7 +160,7 @@ fn replica_json(address: String, endpoint: &Endpoint, now_us: u64) -> Value {
         "address": address,
         "in_flight": endpoint.in_flight,
         "ms": endpoint.latency_us / 1e3,
-        "answers": endpoint.answers,
+        "answers": endpoint.responses,
         "failures": endpoint.failures,
         "rests": !endpoint.is_available(now_us),
     })

@@ -5,9 +5,9 @@ use gathering::json::{Pointer, joined, list, without_bom};
 use gathering::record::check_json;
 use serde_json::value::RawValue;
 
-use super::refusal::Refusal;
+use super::error_response::ErrorResponse;
 use super::upload::reserve;
-use crate::answer_memory::Reservation;
+use crate::memory_budget::Reservation;
 
 /// Returns `count` bodies, each with its part of the list at `pointer`. Their memory is added to `reservation`.
 ///
@@ -18,9 +18,9 @@ pub(super) async fn bodies(
     body: &Bytes,
     count: usize,
     reservation: &mut Reservation,
-) -> Result<Vec<Bytes>, Refusal> {
+) -> Result<Vec<Bytes>, ErrorResponse> {
     let refuse = |reason: &str| {
-        Refusal::bad(format!(
+        ErrorResponse::bad_request(format!(
             "this route divides the list at {pointer} in the body of a request, and {reason}"
         ))
     };
@@ -39,10 +39,10 @@ pub(super) async fn bodies(
 
     let items = list(value).ok_or_else(no_list)?;
     let mut bodies = Vec::with_capacity(count);
-    for place in 0..count {
+    for index in 0..count {
         // The lengths of these parts differ by at most one.
-        let begin = items.len() * place / count;
-        let end = items.len() * (place + 1) / count;
+        let begin = items.len() * index / count;
+        let end = items.len() * (index + 1) / count;
         let part = joined(&items[begin..end]);
         bodies.push([before, &part, after].concat().into());
     }

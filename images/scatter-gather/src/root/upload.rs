@@ -8,9 +8,9 @@ use axum::body::{Body, Bytes, HttpBody};
 use axum::http::StatusCode;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 
-use super::refusal::Refusal;
-use crate::answer_memory::{AnswerMemory, Reservation};
+use super::error_response::ErrorResponse;
 use crate::config::Route;
+use crate::memory_budget::{RequestMemory, Reservation};
 
 /// The buffer for a body of unknown length grows by this factor. The allocator keeps outgrown buffers for a while, so
 /// few large steps take less memory than many small ones.
@@ -36,9 +36,9 @@ impl Upload {
     /// The body is too long, does not arrive in time, or does not fit into the memory budget.
     pub(super) async fn read(
         &mut self,
-        memory: &Arc<AnswerMemory>,
+        memory: &Arc<RequestMemory>,
         timeout: Duration,
-    ) -> Result<Bytes, Refusal> {
+    ) -> Result<Bytes, ErrorResponse> {
         if self.body.is_end_stream() {
             return Ok(Bytes::new());
         }
@@ -48,7 +48,11 @@ impl Upload {
                 "the body of the request did not arrive within {} ms",
                 timeout.as_millis()
             );
-            Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "late", detail))
+            Err(ErrorResponse::new(
+                StatusCode::REQUEST_TIMEOUT,
+                "late",
+                detail,
+            ))
         })
     }
 
@@ -61,7 +65,7 @@ impl Upload {
         let _ = tokio::time::timeout(timeout, discarding).await;
     }
 
-    async fn collect(&mut self, memory: &Arc<AnswerMemory>) -> Result<Bytes, Refusal> {
+    async fn collect(&mut self, memory: &Arc<RequestMemory>) -> Result<Bytes, ErrorResponse> {
         // A declared length is reserved at once, so that the memory does not fill with incomplete bodies.
         let declared_bytes = self.body.size_hint().lower() as usize;
         let mut reservation = Reservation::new(memory);
@@ -69,7 +73,7 @@ impl Upload {
 
         let mut whole = Vec::with_capacity(declared_bytes);
         while let Some(frame) = self.body.frame().await {
-            let frame = frame.map_err(|error| self.refusal(&error))?;
+            let frame = frame.map_err(|error| self.error(&error))?;
             let Ok(data) = frame.into_data() else {
                 continue;
             };
@@ -85,15 +89,17 @@ impl Upload {
         Ok(reservation.attach(whole.into()))
     }
 
-    fn refusal(&self, error: &BoxError) -> Refusal {
+    fn error(&self, error: &BoxError) -> ErrorResponse {
         if !error.is::<LengthLimitError>() {
-            return Refusal::bad(format!("reading the body of the request failed: {error}"));
+            return ErrorResponse::bad_request(format!(
+                "reading the body of the request failed: {error}"
+            ));
         }
         let detail = format!(
             "the body of the request is longer than {} bytes, the `request-max` of this route",
             self.bytes_max
         );
-        Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
+        ErrorResponse::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
     }
 }
 
@@ -101,9 +107,12 @@ impl Upload {
 ///
 /// # Errors
 /// The bytes do not fit into the memory budget.
-pub(super) async fn reserve(reservation: &mut Reservation, bytes: usize) -> Result<(), Refusal> {
+pub(super) async fn reserve(
+    reservation: &mut Reservation,
+    bytes: usize,
+) -> Result<(), ErrorResponse> {
     let reserving = reservation.grow(bytes);
     reserving
         .await
-        .map_err(|error| Refusal::no_memory_for_body(&error))
+        .map_err(|error| ErrorResponse::no_memory_for_body(&error))
 }

@@ -12,8 +12,8 @@ fn errors_in_the_configuration_file_are_as_recorded() {
 
 #[test]
 fn errors_in_a_file_of_leaves_are_as_recorded() {
-    let folder = tempfile::tempdir().unwrap();
-    let routes = folder.path().join("routes.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let routes = dir.path().join("routes.yml");
     // Messages name the file by this path, which is the same in each run.
     let text = "routes: [{path: /, merge: raw, shards: 2, leaf: {file: /proc/self/cwd/c.yml}}]";
     std::fs::write(&routes, text).unwrap();

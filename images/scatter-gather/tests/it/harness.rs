@@ -12,7 +12,7 @@ pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_scatter-gather");
 
 /// A running root.
 pub(crate) struct Root {
-    pub(crate) folder: TempDir,
+    pub(crate) dir: TempDir,
     pub(crate) child: Child,
     pub(crate) at: SocketAddr,
     pub(crate) probe: SocketAddr,
@@ -31,9 +31,9 @@ impl Root {
         flags: &[&str],
         around: impl FnOnce(Command) -> Command,
     ) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let [at, probe, admin] = [free_address(), free_address(), free_address()];
-        let config = folder.path().join("routes.yml");
+        let config = dir.path().join("routes.yml");
         write(&config, routes);
         let [listen, probe_addr, admin_addr] = [at, probe, admin].map(|it| it.to_string());
         let mut command = child::command(
@@ -52,7 +52,7 @@ impl Root {
         command.args(flags);
         let child = Child::start(around(command));
         let root = Self {
-            folder,
+            dir,
             child,
             at,
             probe,
@@ -97,7 +97,7 @@ impl Root {
 
     /// Other routes, and a reload.
     pub(crate) fn reload(&self, routes: &[&str]) {
-        write(&self.folder.path().join("routes.yml"), routes);
+        write(&self.dir.path().join("routes.yml"), routes);
         self.child.signal(testing::Signal::SIGHUP);
         self.child.logged("configuration reloaded");
     }
@@ -127,10 +127,10 @@ pub(crate) fn listening(port: u16) {
 }
 
 /// Writes a self-signed certificate for localhost, `own.pem`, and its key, `own.key`.
-pub(crate) fn certify(folder: &std::path::Path) {
+pub(crate) fn certify(dir: &std::path::Path) {
     let own = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
-    std::fs::write(folder.join("own.pem"), own.cert.pem()).unwrap();
-    std::fs::write(folder.join("own.key"), own.signing_key.serialize_pem()).unwrap();
+    std::fs::write(dir.join("own.pem"), own.cert.pem()).unwrap();
+    std::fs::write(dir.join("own.key"), own.signing_key.serialize_pem()).unwrap();
 }
 
 /// What a leaf says of JSON.

@@ -5,11 +5,10 @@
     reason = "a test that cannot go on should stop there"
 )]
 
-mod answers;
 mod behaviour;
 mod config_errors;
 mod contract;
-mod doubts;
+mod degraded;
 mod harness;
 mod load;
 mod management;
@@ -22,6 +21,7 @@ mod operation;
 mod peers;
 mod policies;
 mod readme;
+mod responses;
 mod rollout;
 mod sql;
 mod status;

@@ -22,8 +22,8 @@ fn subject() -> Subject {
     }
 }
 
-fn setup(folder: &Path, host: &str) -> Setup {
-    let (file, requests) = (folder.join("routes.yml"), free_address());
+fn setup(dir: &Path, host: &str) -> Setup {
+    let (file, requests) = (dir.join("routes.yml"), free_address());
     // Both shards are on one server, whose metrics must still appear once.
     let leaf = format!("{{url: 'http://{host}:1?part={{shard}}'}}");
     let route = format!("{{path: /search, shards: 2, leaf: {leaf}, merge: raw}}");
@@ -45,9 +45,9 @@ fn setup(folder: &Path, host: &str) -> Setup {
 
 #[test]
 fn own_page_in_a_browser() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let leaf_host = free_address().ip().to_string();
-    let setup = setup(folder.path(), &leaf_host);
+    let setup = setup(dir.path(), &leaf_host);
     let probe = free_address();
     let admin = free_address();
     let args = format!("--probe-addr {probe} --admin-addr {admin} {}", setup.args);

@@ -46,10 +46,6 @@ fn rows() -> [Vec<u8>; 4] {
 }
 
 /// A root with these further keys in its route. Its leaf is slow, so that requests pile up.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the delay is the latency of the leaf"
-)]
 #[expect(clippy::disallowed_methods, reason = "the leaf is slow on purpose")]
 fn start_for_bodies(keys: &str) -> (Root, Server) {
     let leaf = Server::streaming(|_, stream| {

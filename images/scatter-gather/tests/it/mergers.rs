@@ -131,7 +131,10 @@ fn mergers_ignore_null_values() {
 #[test]
 fn errors_say_what_was_found_in_place_of_a_number() {
     for (body, expected) in [
-        (r#"{"n":"404"}"#, r#"no number at /n: found the text "404""#),
+        (
+            r#"{"n":"404"}"#,
+            r#"no number at /n: found the string "404""#,
+        ),
         ("{}", "no number at /n: found nothing"),
     ] {
         assert_error(&merge("{sum: {at: /n}}", &[body]), 502, expected);
@@ -209,7 +212,7 @@ fn concat_does_not_mix_charsets() {
     assert_error(
         &mixed,
         502,
-        "shard 1: the leaf's answer has the charset iso-8859-1",
+        "shard 1: the leaf's response has the charset iso-8859-1",
     );
     assert_error(
         &concat(&[("text/plain; charset=utf-16le", b"a\0")]),
@@ -371,6 +374,6 @@ fn an_error_names_each_way_in_which_shards_have_failed() {
     assert_error(
         &answer,
         502,
-        "404 Not Found; shard 2: the leaf answered with status 500",
+        "404 Not Found; shard 2: the leaf responded with status 500",
     );
 }

@@ -43,6 +43,6 @@ fn changed_authorities_certificates_and_routes_are_used_without_a_request() {
     until_status("the new certificate is served", 200);
 
     let routes = format!("routes: [{{path: /new, {plain}}}]");
-    mount(client.folder.path(), &[("routes.yml", &routes)]);
+    mount(client.dir.path(), &[("routes.yml", &routes)]);
     until_status("the old route is gone", 404);
 }

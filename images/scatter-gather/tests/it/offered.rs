@@ -38,8 +38,8 @@ fn answers_offered_by_released_versions() {
     offered.add_json_lines("advise", &advice.stdout);
 
     let [root, probe, admin, leaf] = std::array::from_fn(|_| free_address());
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("routes.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("routes.yml");
     let routes =
         format!("routes: [{{path: /search, leaf: {{url: 'http://{leaf}'}}, merge: raw}}]\n");
     std::fs::write(&file, routes).unwrap();

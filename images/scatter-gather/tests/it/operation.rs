@@ -84,15 +84,15 @@ fn each_chart_names_a_metric() {
 
 #[test]
 fn check_reports_the_routes_that_it_found() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("routes.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let config = dir.path().join("routes.yml");
     let routes = "routes:
 - {path: /a, shards: 3, merge: raw, leaf: {url: 'http://127.0.0.1:1/{shard}'}}
 - {path: /b, shards: 1, merge: raw, leaf: {file: leaves.yml}}
 ";
     std::fs::write(&config, routes).unwrap();
     let leaves = "0: [http://127.0.0.1:1, http://127.0.0.1:2]\n";
-    std::fs::write(folder.path().join("leaves.yml"), leaves).unwrap();
+    std::fs::write(dir.path().join("leaves.yml"), leaves).unwrap();
 
     let args = ["check", "--config", config.to_str().unwrap()];
     let output = child::command(PROGRAM, &args).output().unwrap();

@@ -9,7 +9,7 @@ use testing::{Child, Rng, child, free_port, wait};
 
 use crate::harness::{Root, certify, leaf, listening};
 
-/// Configuration of nginx, which keeps all its files in a folder of the test.
+/// Configuration of nginx, which keeps all its files in a directory of the test.
 const NGINX: &str = "
 daemon off; master_process off; pid FOLDER/pid; error_log stderr error;
 events {}
@@ -64,11 +64,11 @@ connection.request('GET', '/http2')
 print(connection.getresponse().read().decode())
 ";
 
-fn start_nginx(folder: &Path, servers: &str) -> Child {
+fn start_nginx(dir: &Path, servers: &str) -> Child {
     let text = NGINX
         .replace("SERVERS", servers)
-        .replace("FOLDER", folder.to_str().unwrap());
-    let file = folder.join("nginx.conf");
+        .replace("FOLDER", dir.to_str().unwrap());
+    let file = dir.join("nginx.conf");
     std::fs::write(&file, text).unwrap();
     let arguments = ["-e", "stderr", "-c", file.to_str().unwrap()];
     Child::start(child::command("/usr/sbin/nginx", &arguments))
@@ -76,14 +76,14 @@ fn start_nginx(folder: &Path, servers: &str) -> Child {
 
 #[test]
 fn leaves_and_clients_speak_tls_and_leaves_http2() {
-    let folder = tempfile::tempdir().unwrap();
-    let place = folder.path().to_str().unwrap();
-    certify(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().to_str().unwrap();
+    certify(dir.path());
     let [plain, secure] = [free_port(), free_port()];
     let servers = TLS_SERVERS
         .replace("PLAIN", &plain.to_string())
         .replace("SECURE", &secure.to_string());
-    let _nginx = start_nginx(folder.path(), &servers);
+    let _nginx = start_nginx(dir.path(), &servers);
     [plain, secure].into_iter().for_each(listening);
     let (authority, key) = (format!("{place}/own.pem"), format!("{place}/own.key"));
     let ca = format!("ca: '{authority}'");
@@ -128,8 +128,8 @@ fn leaves_and_clients_speak_tls_and_leaves_http2() {
 
 #[test]
 fn a_leaf_in_java_answers_in_chunks() {
-    let folder = tempfile::tempdir().unwrap();
-    let (file, port) = (folder.path().join("Leaf.java"), free_port());
+    let dir = tempfile::tempdir().unwrap();
+    let (file, port) = (dir.path().join("Leaf.java"), free_port());
     std::fs::write(&file, JAVA).unwrap();
     let mut java = Command::new("java");
     java.arg(file).arg(port.to_string());
@@ -165,11 +165,11 @@ fn srv_records_are_looked_up_again_when_no_leaf_answers() {
 /// Two servers of Prometheus, whose values are numbers written as text.
 #[test]
 fn the_highest_values_of_two_prometheus_servers() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("prometheus.yml"), "scrape_configs: []\n").unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("prometheus.yml"), "scrape_configs: []\n").unwrap();
     let start = |name: &str| {
         let port = free_port();
-        let place = folder.path().display();
+        let place = dir.path().display();
         let mut prometheus = Command::new("prometheus");
         prometheus.args([
             format!("--config.file={place}/prometheus.yml"),
@@ -202,10 +202,10 @@ fn the_highest_values_of_two_prometheus_servers() {
 
 #[test]
 fn nginx_compresses_its_answers() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let port = free_port();
     let servers = ZIPPING_SERVER.replace("PORT", &port.to_string());
-    let _nginx = start_nginx(folder.path(), &servers);
+    let _nginx = start_nginx(dir.path(), &servers);
     listening(port);
 
     let root = Root::start(&[&format!(

@@ -35,6 +35,6 @@ fn commands_of_the_manual_print_what_it_shows() {
     );
     examples[0].commands.insert_str(0, &prepare);
 
-    let folder = tempfile::tempdir().unwrap();
-    run_in_one_shell(&examples, PROGRAM, folder.path()).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    run_in_one_shell(&examples, PROGRAM, dir.path()).unwrap();
 }

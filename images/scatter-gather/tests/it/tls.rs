@@ -12,8 +12,8 @@ use crate::harness::{PROGRAM, Root, certify, leaf, listening};
 
 /// Answers over TLS with the protocol by which it was asked, and speaks HTTP/2 alone.
 const NODE: &str = "
-const [port, folder] = process.argv.slice(1);
-const read = name => require('fs').readFileSync(folder + '/' + name);
+const [port, dir] = process.argv.slice(1);
+const read = name => require('fs').readFileSync(dir + '/' + name);
 const server = require('http2').createSecureServer({key: read('own.key'), cert: read('own.pem')});
 server.on('stream', (stream, headers) => {
     stream.respond({':status': 200, 'content-type': 'application/json'});
@@ -25,9 +25,9 @@ server.listen(Number(port), '127.0.0.1');
 
 #[test]
 fn https_with_http2_is_http2_over_tls() {
-    let folder = tempfile::tempdir().unwrap();
-    certify(folder.path());
-    let (port, place) = (free_port(), folder.path().to_str().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    certify(dir.path());
+    let (port, place) = (free_port(), dir.path().to_str().unwrap());
     let _node = Child::start(child::command(
         "/usr/bin/env",
         &["node", "-e", NODE, &port.to_string(), place],
@@ -181,8 +181,8 @@ fn without_ca_certificates_only_calls_over_tls_fail_and_say_what_to_do() {
 
 #[test]
 fn a_collector_with_tls_needs_ca_certificates() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("routes.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let config = dir.path().join("routes.yml");
     let route = "{path: /, leaf: {url: 'http://127.0.0.1:1'}, merge: first}";
     std::fs::write(&config, format!("routes: [{route}]\n")).unwrap();
     let [listen, probe, admin] = std::array::from_fn(|_| free_address().to_string());

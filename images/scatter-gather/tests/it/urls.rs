@@ -52,11 +52,11 @@ fn echo() -> Server {
 #[test]
 fn leaves_are_called_as_written() {
     let leaf = echo();
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mut routes = Vec::new();
     for (nth, (written, _)) in CALLED.iter().enumerate() {
         let url = format!("http://{}{written}", leaf.address);
-        let list = folder.path().join(nth.to_string());
+        let list = dir.path().join(nth.to_string());
         std::fs::write(&list, format!("0: ['{url}']\n")).unwrap();
         let list = list.display();
         routes.push(format!(
@@ -200,8 +200,8 @@ const REFUSED: [(&str, &str); 25] = [
 ];
 
 /// `check` of a file with this text. Gives its exit code and what it prints.
-fn check(folder: &Path, text: &str) -> (Option<i32>, String) {
-    let config = folder.join("routes.yml");
+fn check(dir: &Path, text: &str) -> (Option<i32>, String) {
+    let config = dir.join("routes.yml");
     std::fs::write(&config, text).unwrap();
     let args = ["check", "--config", config.to_str().unwrap()];
     let output = child::command(PROGRAM, &args).output().unwrap();
@@ -211,8 +211,8 @@ fn check(folder: &Path, text: &str) -> (Option<i32>, String) {
 
 #[test]
 fn check_refuses_urls_that_cannot_be_called() {
-    let folder = tempfile::tempdir().unwrap();
-    let list = folder.path().join("leaves.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let list = dir.path().join("leaves.yml");
     let quoted = |url: &str| serde_json::Value::from(url).to_string();
     for (written, remedy) in REFUSED {
         let url = quoted(&written.replace("HOST", "127.0.0.1:1"));
@@ -223,7 +223,7 @@ fn check_refuses_urls_that_cannot_be_called() {
         let of_merge =
             format!("routes:\n- path: /\n  leaf: {{url: http://a}}\n  merge:\n    url: {url}\n");
         for (text, line) in [(of_leaf, 5), (of_list, 7), (of_merge, 5)] {
-            let (code, said) = check(folder.path(), &text);
+            let (code, said) = check(dir.path(), &text);
             let place = format!("routes.yml:{line}: ");
             assert_eq!(code, Some(2), "{text}\n{said}");
             assert!(
@@ -235,7 +235,7 @@ fn check_refuses_urls_that_cannot_be_called() {
 
         std::fs::write(&list, format!("0:\n- http://a\n- {url}\n")).unwrap();
         let of_file = "routes: [{path: /, merge: concat, leaf: {file: leaves.yml}}]\n";
-        let (code, said) = check(folder.path(), of_file);
+        let (code, said) = check(dir.path(), of_file);
         assert_eq!(code, Some(2), "{written}\n{said}");
         assert!(
             said.contains("leaves.yml:3: ") && said.contains(remedy),
@@ -267,17 +267,14 @@ fn spans_go_to_the_url_of_the_collector() {
         assert_eq!(paths.recv_timeout(Duration::from_secs(60)).unwrap(), called);
     }
 
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for (url, remedy) in [
         ("127.0.0.1:4318", "http://"),
         ("http://a/#b", "%23"),
         ("ftp://a", "http://"),
     ] {
         let route = "{path: /, leaf: {url: http://a}, merge: concat}";
-        let (code, said) = check(
-            folder.path(),
-            &format!("routes: [{route}]\notlp: '{url}'\n"),
-        );
+        let (code, said) = check(dir.path(), &format!("routes: [{route}]\notlp: '{url}'\n"));
         assert_eq!(code, Some(2), "{said}");
         assert!(
             said.contains("routes.yml:2: ") && said.contains(remedy),
@@ -288,11 +285,11 @@ fn spans_go_to_the_url_of_the_collector() {
 
 #[test]
 fn check_looks_at_the_url_of_each_shard() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let check = |shards: usize, leaf: &str| {
         let text =
             format!("routes:\n- path: /\n  shards: {shards}\n  merge: concat\n  leaf: {leaf}\n");
-        check(folder.path(), &text)
+        check(dir.path(), &text)
     };
     let ports = "{url: 'http://a:65{shard}'}";
     assert_eq!(check(536, ports).0, Some(0));
@@ -312,19 +309,19 @@ fn check_looks_at_the_url_of_each_shard() {
 
     // Somebody else may write the list later.
     assert_eq!(check(1, "{file: later.yml}").0, Some(0));
-    std::fs::write(folder.path().join("later.yml"), "\n").unwrap();
+    std::fs::write(dir.path().join("later.yml"), "\n").unwrap();
     assert_eq!(check(1, "{file: later.yml}").0, Some(0));
-    std::fs::write(folder.path().join("later.yml"), "1: http://a\n").unwrap();
+    std::fs::write(dir.path().join("later.yml"), "1: http://a\n").unwrap();
     let (code, said) = check(1, "{file: later.yml}");
     assert!(code == Some(2) && said.contains("later.yml:1: "), "{said}");
 }
 
 #[test]
 fn settings_without_effect_are_accepted_with_a_warning() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let leaf = "{url: 'http://a', file: later.yml}";
     let text = format!("routes:\n- path: /\n  merge: concat\n  leaf: {leaf}\notlp: ''\n");
-    let (code, printed) = check(folder.path(), &text);
+    let (code, printed) = check(dir.path(), &text);
     assert_eq!(code, Some(0), "{printed}");
     assert!(
         printed.starts_with("warning: ")

@@ -5,12 +5,12 @@
 //! several times in a row gets no calls for a while, and is then tested with a single call. All times are in
 //! microseconds of the caller's clock, which never goes backwards.
 //!
-//! A broken leaf often answers at once, for example with status 404, and so looks idle and fast. Such a status may
+//! A broken leaf often responds at once, for example with status 404, and so looks idle and fast. Such a status may
 //! also be the client's fault, so it pauses no leaf. Instead, replicas are compared: the one with the larger share of
 //! bad calls passes calls on to the other one.
 //!
-//! A leaf that has lost its data answers at once too, and with success. So speed and load count only between replicas
-//! whose answers are of the same kinds. Otherwise it is unknown which replica is right, and each gets an equal share.
+//! A leaf that has lost its data responds at once too, and with success. So speed and load count only between replicas
+//! whose responses are of the same kinds. Otherwise it is unknown which replica is right, and each gets an equal share.
 
 mod kinds;
 
@@ -32,7 +32,7 @@ const PAUSES: RetryPolicy = RetryPolicy {
 /// Weight of the newest latency in the average latency of a leaf.
 const NEWEST_WEIGHT: f64 = 0.3;
 /// The latency of a leaf counts as smaller by this factor for each call that a faster replica gets instead. So the
-/// leaf is measured again, and one slow answer does not exclude it for ever.
+/// leaf is measured again, and one slow response does not exclude it for ever.
 const PASSED_OVER_FACTOR: f64 = 0.96;
 /// Weight of the newest call in the share of bad calls of a leaf.
 const NEWEST_CALL_WEIGHT: f64 = 1.0 / 16.0;
@@ -40,42 +40,42 @@ const NEWEST_CALL_WEIGHT: f64 = 1.0 / 16.0;
 const PASS_ON_FACTOR: f64 = 2.0;
 /// Highest chance that a leaf passes a call on. The remaining calls show when the leaf works again.
 const PASS_ON_CHANCE_MAX: f64 = 15.0 / 16.0;
-/// Load and speed are ignored if the share of a kind of answers differs by this amount between two replicas.
+/// Load and speed are ignored if the share of a kind of responses differs by this amount between two replicas.
 const KINDS_EXCESS_MAX: f64 = 1.0 / 3.0;
-/// A leaf is frozen if it does not answer within this multiple of the usual latency, plus [`FROZEN_US`].
+/// A leaf is frozen if it does not respond within this multiple of the usual latency, plus [`FROZEN_US`].
 const FROZEN_FACTOR: f64 = 4.0;
 const FROZEN_US: f64 = 10_000.0;
 
 /// The leaves of a route, with their load and latency.
 #[derive(Debug)]
-pub struct Fleet {
-    /// All leaves. A leaf keeps its place in this list as long as calls to it are open.
+pub struct Balancer {
+    /// All leaves. A leaf keeps its index in this list as long as calls to it are open.
     pub endpoints: Vec<Endpoint>,
-    /// For each shard, the places of its replicas in [`Fleet::endpoints`].
+    /// For each shard, the indices of its replicas in [`Balancer::endpoints`].
     pub shards: Vec<Vec<usize>>,
     /// Decides when a second replica is called.
     pub hedging: Hedging,
     random: u64,
 }
 
-/// The load and the latency of one leaf. A leaf may answer for several shards.
+/// The load and the latency of one leaf. A leaf may respond for several shards.
 #[derive(Clone, Debug, Default)]
 pub struct Endpoint {
     /// Number of calls in progress.
     pub in_flight: u32,
-    /// Average latency, in which newer answers count more than older ones.
+    /// Average latency, in which newer responses count more than older ones.
     pub latency_us: f64,
     /// How many calls a faster replica got instead, since the last call to this leaf ended.
     passed_over: u16,
-    /// Number of answered calls.
-    pub answers: u64,
+    /// Number of calls that got a response.
+    pub responses: u64,
     /// Number of failed calls.
     pub failures: u64,
-    /// Share of the recent calls that failed or were [`Ending::Deficient`].
+    /// Share of the recent calls that failed or were [`CallResult::Incomplete`].
     bad_share: f64,
-    /// The kinds of the recent successful answers.
+    /// The kinds of the recent successful responses.
     kinds: Kinds,
-    /// Number of failed calls since the last answer.
+    /// Number of failed calls since the last response.
     failures_in_a_row: u32,
     /// Until this time, the leaf is called only if all replicas of the shard are paused.
     paused_until_us: u64,
@@ -83,21 +83,21 @@ pub struct Endpoint {
 
 /// How a call ended, for the statistics of the leaf.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Ending {
-    /// The leaf has answered.
-    Answered,
-    /// The leaf has answered without the whole result: with a status such as 404, in part, or at too great a length.
-    Deficient,
+pub enum CallResult {
+    /// The leaf has responded.
+    Responded,
+    /// The leaf has responded without the whole result: with a status such as 404, in part, or at too great a length.
+    Incomplete,
     /// The leaf has failed, or was busy.
     Failed,
-    /// The call was given up before the leaf answered.
+    /// The call was given up before the leaf responded.
     Cancelled,
 }
 
-// === impl Fleet ===
+// === impl Balancer ===
 
-impl Fleet {
-    /// A fleet without leaves. `seed` is for the random choice between replicas.
+impl Balancer {
+    /// A balancer without leaves. `seed` is for the random choice between replicas.
     #[must_use]
     pub fn new(shards: usize, hedging: Hedging, seed: u64) -> Self {
         Self {
@@ -151,7 +151,7 @@ impl Fleet {
         }
     }
 
-    /// Two random leaves, the less loaded one first. The more their answers differ in kind, the more often the
+    /// Two random leaves, the less loaded one first. The more their responses differ in kind, the more often the
     /// random order stays.
     fn by_preference(&mut self, first: usize, second: usize) -> (usize, usize) {
         let (lighter, heavier) = self.by_load(first, second);
@@ -202,9 +202,9 @@ impl Fleet {
         !endpoints.is_empty() && endpoints.iter().all(has_failed)
     }
 
-    /// Whether a leaf of this shard that has not answered for this time has probably stopped working. A short timeout
-    /// of a client does not show that. The fastest replica sets the usual latency, because a single slow answer raises
-    /// the average of a leaf, and a frozen leaf sends no answer that lowers it.
+    /// Whether a leaf of this shard that has not responded for this time has probably stopped working. A short timeout
+    /// of a client does not show that. The fastest replica sets the usual latency, because a single slow response
+    /// raises the average of a leaf, and a frozen leaf sends no response that lowers it.
     #[must_use]
     pub(crate) fn is_frozen(&self, shard: usize, waited_us: u64) -> bool {
         let replicas = self.shards[shard].iter();
@@ -215,30 +215,30 @@ impl Fleet {
     }
 
     /// Updates the statistics of a leaf after a call that took `took_us`.
-    pub fn end(&mut self, endpoint: usize, ending: Ending, took_us: u64, now_us: u64) {
+    pub fn end(&mut self, endpoint: usize, result: CallResult, took_us: u64, now_us: u64) {
         let Some(endpoint) = self.endpoints.get_mut(endpoint) else {
             return;
         };
         endpoint.in_flight = endpoint.in_flight.saturating_sub(1);
-        match ending {
-            Ending::Answered => endpoint.add_answer(took_us as f64),
-            Ending::Deficient => endpoint.add_deficient_answer(took_us as f64),
-            // The answer would have taken at least this time.
-            Ending::Cancelled => endpoint.latency_us = endpoint.latency_us.max(took_us as f64),
-            Ending::Failed => endpoint.add_failure(now_us),
+        match result {
+            CallResult::Responded => endpoint.add_response(took_us as f64),
+            CallResult::Incomplete => endpoint.add_deficient_response(took_us as f64),
+            // The response would have taken at least this time.
+            CallResult::Cancelled => endpoint.latency_us = endpoint.latency_us.max(took_us as f64),
+            CallResult::Failed => endpoint.add_failure(now_us),
         }
         endpoint.passed_over = 0;
     }
 
-    /// Records the kind of a leaf's successful answer.
+    /// Records the kind of a leaf's successful response.
     pub fn add_kind(&mut self, endpoint: usize, kind: Kind) {
         if let Some(endpoint) = self.endpoints.get_mut(endpoint) {
             endpoint.kinds.add(kind);
         }
     }
 
-    /// Counts an answer as bad afterwards, because it cannot be merged with those of the other shards.
-    pub fn discard_answer(&mut self, endpoint: usize) {
+    /// Counts a response as bad afterwards, because it cannot be merged with those of the other shards.
+    pub fn discard_response(&mut self, endpoint: usize) {
         if let Some(endpoint) = self.endpoints.get_mut(endpoint) {
             endpoint.bad_share = (endpoint.bad_share + NEWEST_CALL_WEIGHT).min(1.0);
         }
@@ -274,15 +274,15 @@ impl Endpoint {
         self.latency_us * PASSED_OVER_FACTOR.powi(self.passed_over.into())
     }
 
-    fn add_answer(&mut self, took_us: f64) {
+    fn add_response(&mut self, took_us: f64) {
         self.latency_us = self.expected_latency_us();
-        self.count_answer(took_us);
+        self.count_response(took_us);
         self.update_bad_share(false);
     }
 
-    fn add_deficient_answer(&mut self, took_us: f64) {
+    fn add_deficient_response(&mut self, took_us: f64) {
         // A quick refusal does not show that the leaf does its work quickly.
-        self.count_answer(took_us.max(self.latency_us));
+        self.count_response(took_us.max(self.latency_us));
         self.update_bad_share(true);
     }
 
@@ -290,12 +290,12 @@ impl Endpoint {
         self.bad_share += NEWEST_CALL_WEIGHT * (f64::from(is_bad) - self.bad_share);
     }
 
-    /// Counts an answer that took this time, and ends a pause.
-    fn count_answer(&mut self, took_us: f64) {
-        self.answers += 1;
+    /// Counts a response that took this time, and ends a pause.
+    fn count_response(&mut self, took_us: f64) {
+        self.responses += 1;
         self.failures_in_a_row = 0;
         self.paused_until_us = 0;
-        if self.answers == 1 {
+        if self.responses == 1 {
             self.latency_us = took_us;
         } else {
             self.latency_us += NEWEST_WEIGHT * (took_us - self.latency_us);
@@ -322,59 +322,63 @@ mod tests {
 
     use super::*;
 
-    fn fleet(replicas: usize) -> Fleet {
-        let mut fleet = Fleet::new(1, Hedging::default(), 7);
-        fleet.endpoints = vec![Endpoint::default(); replicas];
-        fleet.shards = vec![(0..replicas).collect()];
-        fleet
+    fn balancer(replicas: usize) -> Balancer {
+        let mut balancer = Balancer::new(1, Hedging::default(), 7);
+        balancer.endpoints = vec![Endpoint::default(); replicas];
+        balancer.shards = vec![(0..replicas).collect()];
+        balancer
     }
 
     #[test]
     fn the_replica_with_fewer_calls_is_chosen_and_none_twice() {
-        let mut fleet = fleet(2);
-        let first = fleet.choose(0, &[], 0).unwrap();
-        let second = fleet.choose(0, &[], 0).unwrap();
+        let mut balancer = balancer(2);
+        let first = balancer.choose(0, &[], 0).unwrap();
+        let second = balancer.choose(0, &[], 0).unwrap();
         assert_ne!(first, second);
-        assert_eq!(fleet.choose(0, &[first], 0), Some(second));
-        assert_eq!(fleet.choose(0, &[0, 1], 0), None);
+        assert_eq!(balancer.choose(0, &[first], 0), Some(second));
+        assert_eq!(balancer.choose(0, &[0, 1], 0), None);
     }
 
     /// Makes six calls and returns how many of them went to the first leaf.
-    fn calls_to_first(fleet: &mut Fleet, now_us: u64) -> usize {
+    fn calls_to_first(balancer: &mut Balancer, now_us: u64) -> usize {
         let chosen: Vec<usize> = (0..6)
-            .filter_map(|_| fleet.choose(0, &[], now_us))
+            .filter_map(|_| balancer.choose(0, &[], now_us))
             .collect();
         for &endpoint in &chosen {
-            fleet.end(endpoint, Ending::Cancelled, 0, now_us);
+            balancer.end(endpoint, CallResult::Cancelled, 0, now_us);
         }
         chosen.iter().filter(|&&endpoint| endpoint == 0).count()
     }
 
     #[test]
     fn a_failing_leaf_is_paused_and_then_tested_with_one_call() {
-        let mut fleet = fleet(2);
+        let mut balancer = balancer(2);
         for _ in 0..FAILURES_MAX {
-            fleet.endpoints[0].in_flight += 1;
-            fleet.end(0, Ending::Failed, 10, 100);
+            balancer.endpoints[0].in_flight += 1;
+            balancer.end(0, CallResult::Failed, 10, 100);
         }
-        assert_eq!(calls_to_first(&mut fleet, 200), 0);
-        assert_eq!(calls_to_first(&mut fleet, 100 + PAUSES.pause_us(0)), 1);
+        assert_eq!(calls_to_first(&mut balancer, 200), 0);
+        assert_eq!(calls_to_first(&mut balancer, 100 + PAUSES.pause_us(0)), 1);
 
         // A paused leaf is called if there is no other replica.
-        assert_eq!(fleet.choose(0, &[1], 200), Some(0));
-        fleet.end(0, Ending::Answered, 10, 300);
-        assert!(fleet.endpoints[0].is_available(300));
+        assert_eq!(balancer.choose(0, &[1], 200), Some(0));
+        balancer.end(0, CallResult::Responded, 10, 300);
+        assert!(balancer.endpoints[0].is_available(300));
     }
 
     /// Makes 1,000 calls, of which `clients` are in progress at a time, and returns how many went to each leaf. The
-    /// first leaf ends its calls at once, as `ending` says for the number of the call. All others answer slowly.
-    fn shares(fleet: &mut Fleet, clients: usize, ending: impl Fn(usize) -> Ending) -> Vec<usize> {
-        let mut calls = vec![0; fleet.endpoints.len()];
+    /// first leaf ends its calls at once, as `result` says for the number of the call. All others respond slowly.
+    fn shares(
+        balancer: &mut Balancer,
+        clients: usize,
+        result: impl Fn(usize) -> CallResult,
+    ) -> Vec<usize> {
+        let mut calls = vec![0; balancer.endpoints.len()];
         let mut open = VecDeque::new();
         for _ in 0..1000 {
-            match fleet.choose(0, &[], 0).unwrap() {
+            match balancer.choose(0, &[], 0).unwrap() {
                 0 => {
-                    fleet.end(0, ending(calls[0]), 10, 0);
+                    balancer.end(0, result(calls[0]), 10, 0);
                     calls[0] += 1;
                 }
                 slow => {
@@ -383,11 +387,11 @@ mod tests {
                 }
             }
             if open.len() == clients {
-                fleet.end(open.pop_front().unwrap(), Ending::Answered, 30_000, 0);
+                balancer.end(open.pop_front().unwrap(), CallResult::Responded, 30_000, 0);
             }
         }
         for slow in open {
-            fleet.end(slow, Ending::Answered, 30_000, 0);
+            balancer.end(slow, CallResult::Responded, 30_000, 0);
         }
         calls
     }
@@ -396,12 +400,12 @@ mod tests {
     fn a_leaf_that_is_fast_because_it_is_broken_gets_less_than_its_share() {
         for (replicas, clients) in [(2, 1), (2, 8), (4, 1), (4, 8)] {
             let share = 1000 / replicas;
-            let refusing = shares(&mut fleet(replicas), clients, |_| Ending::Deficient);
+            let refusing = shares(&mut balancer(replicas), clients, |_| CallResult::Incomplete);
             assert!(refusing[0] < share / 3, "{clients} clients: {refusing:?}");
 
-            for bad in [Ending::Deficient, Ending::Failed] {
-                let every_other = |call| [bad, Ending::Answered][call % 2];
-                let calls = shares(&mut fleet(replicas), clients, every_other);
+            for bad in [CallResult::Incomplete, CallResult::Failed] {
+                let every_other = |call| [bad, CallResult::Responded][call % 2];
+                let calls = shares(&mut balancer(replicas), clients, every_other);
                 assert!(calls[0] < share, "{clients} clients, {bad:?}: {calls:?}");
             }
         }
@@ -410,13 +414,13 @@ mod tests {
     /// Makes 1,000 calls, one at a time, and returns how many went to the first leaf, which is the fastest. `kind`
     /// gets the leaf and the number of the call.
     fn calls_to_fastest(replicas: usize, kind: impl Fn(usize, usize) -> Kind) -> usize {
-        let mut fleet = fleet(replicas);
+        let mut balancer = balancer(replicas);
         let mut calls = 0;
         for call in 0..1000 {
-            let leaf = fleet.choose(0, &[], 0).unwrap();
+            let leaf = balancer.choose(0, &[], 0).unwrap();
             let took_us = if leaf == 0 { 10 } else { 30_000 };
-            fleet.add_kind(leaf, kind(leaf, call));
-            fleet.end(leaf, Ending::Answered, took_us, 0);
+            balancer.add_kind(leaf, kind(leaf, call));
+            balancer.end(leaf, CallResult::Responded, took_us, 0);
             calls += usize::from(leaf == 0);
         }
         calls
@@ -427,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fast_leaf_whose_answers_differ_in_kind_gets_about_its_share() {
+    fn a_fast_leaf_whose_responses_differ_in_kind_gets_about_its_share() {
         for replicas in [2, 4] {
             let calls = [
                 calls_to_fastest(replicas, |leaf, _| empty_if(leaf == 0)),
@@ -442,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fast_leaf_whose_answers_are_like_those_of_its_peer_is_preferred() {
+    fn a_fast_leaf_whose_responses_are_like_those_of_its_peer_is_preferred() {
         assert!(calls_to_fastest(2, |_, _| Kind::TEXT) > 990);
         for period in [1, 3] {
             let calls = calls_to_fastest(2, |_, call| empty_if(call % period == 0));
@@ -451,68 +455,68 @@ mod tests {
     }
 
     #[test]
-    fn one_slow_answer_does_not_exclude_a_leaf() {
-        let mut fleet = fleet(2);
-        fleet.end(0, Ending::Answered, 1_000_000, 0);
+    fn one_slow_response_does_not_exclude_a_leaf() {
+        let mut balancer = balancer(2);
+        balancer.end(0, CallResult::Responded, 1_000_000, 0);
         let mut calls = [0; 2];
         for _ in 0..300 {
-            let leaf = fleet.choose(0, &[], 0).unwrap();
-            fleet.end(leaf, Ending::Answered, [10_000, 20_000][leaf], 0);
+            let leaf = balancer.choose(0, &[], 0).unwrap();
+            balancer.end(leaf, CallResult::Responded, [10_000, 20_000][leaf], 0);
             calls[leaf] += 1;
         }
         assert!(calls[0] > calls[1], "{calls:?}");
     }
 
     #[test]
-    fn one_slow_answer_does_not_hide_that_a_leaf_is_frozen() {
-        let mut fleet = fleet(2);
-        fleet.end(0, Ending::Answered, 800_000, 0);
-        assert!(!fleet.is_frozen(0, 900_000));
-        fleet.end(1, Ending::Answered, 5_000, 0);
-        assert!(fleet.is_frozen(0, 900_000));
+    fn one_slow_response_does_not_hide_that_a_leaf_is_frozen() {
+        let mut balancer = balancer(2);
+        balancer.end(0, CallResult::Responded, 800_000, 0);
+        assert!(!balancer.is_frozen(0, 900_000));
+        balancer.end(1, CallResult::Responded, 5_000, 0);
+        assert!(balancer.is_frozen(0, 900_000));
     }
 
     #[test]
     fn a_burst_of_failures_causes_only_the_first_pause() {
-        let mut fleet = fleet(2);
+        let mut balancer = balancer(2);
         for _ in 0..100 {
-            fleet.end(0, Ending::Failed, 10, 0);
+            balancer.end(0, CallResult::Failed, 10, 0);
         }
         let test_us = PAUSES.pause_us(0);
-        assert!(fleet.endpoints[0].is_available(test_us));
+        assert!(balancer.endpoints[0].is_available(test_us));
 
-        fleet.end(0, Ending::Failed, 10, test_us);
-        assert!(!fleet.endpoints[0].is_available(2 * test_us));
+        balancer.end(0, CallResult::Failed, 10, test_us);
+        assert!(!balancer.endpoints[0].is_available(2 * test_us));
     }
 
     #[test]
     fn a_repaired_leaf_gets_its_calls_back() {
-        let mut fleet = fleet(2);
-        shares(&mut fleet, 1, |_| Ending::Deficient);
-        let calls = shares(&mut fleet, 1, |_| Ending::Answered);
+        let mut balancer = balancer(2);
+        shares(&mut balancer, 1, |_| CallResult::Incomplete);
+        let calls = shares(&mut balancer, 1, |_| CallResult::Responded);
         assert!(calls[0] > 500, "{calls:?}");
     }
 
     #[test]
     fn requests_that_all_leaves_refuse_pause_no_leaf() {
-        let mut fleet = fleet(2);
+        let mut balancer = balancer(2);
         for _ in 0..100 {
-            fleet.end(0, Ending::Deficient, 10, 0);
-            fleet.end(1, Ending::Deficient, 10, 0);
+            balancer.end(0, CallResult::Incomplete, 10, 0);
+            balancer.end(1, CallResult::Incomplete, 10, 0);
         }
-        assert_eq!(calls_to_first(&mut fleet, 0), 3);
+        assert_eq!(calls_to_first(&mut balancer, 0), 3);
     }
 
     #[test]
     fn a_shard_has_failed_when_each_of_its_leaves_has() {
-        let mut fleet = fleet(2);
-        assert!(!fleet.all_failed(&[0, 1]), "no call has failed yet");
-        assert!(!fleet.all_failed(&[]), "no address is another problem");
-        fleet.end(0, Ending::Failed, 10, 100);
-        assert!(!fleet.all_failed(&[0, 1]));
-        fleet.end(1, Ending::Failed, 10, 100);
-        assert!(fleet.all_failed(&[0, 1]));
-        fleet.end(0, Ending::Answered, 10, 200);
-        assert!(!fleet.all_failed(&[0, 1]));
+        let mut balancer = balancer(2);
+        assert!(!balancer.all_failed(&[0, 1]), "no call has failed yet");
+        assert!(!balancer.all_failed(&[]), "no address is another problem");
+        balancer.end(0, CallResult::Failed, 10, 100);
+        assert!(!balancer.all_failed(&[0, 1]));
+        balancer.end(1, CallResult::Failed, 10, 100);
+        assert!(balancer.all_failed(&[0, 1]));
+        balancer.end(0, CallResult::Responded, 10, 200);
+        assert!(!balancer.all_failed(&[0, 1]));
     }
 }

@@ -33,7 +33,7 @@ pub fn only(text: &str, shards: usize) -> Result<Vec<usize>, String> {
 ///
 /// # Errors
 /// The value is invalid. The error says what is expected.
-pub fn least(text: &str) -> Result<f64, String> {
+pub fn min_fraction(text: &str) -> Result<f64, String> {
     let share = text.trim().strip_prefix("min=");
     let share: Option<f64> = share.and_then(|share| share.parse().ok());
     match share {
@@ -58,7 +58,7 @@ pub fn path(received: Option<&str>, shard: usize, shards: usize) -> Result<Strin
     if received.split(',').count() >= DEPTH_MAX {
         return Err(format!(
             "the request has passed through {DEPTH_MAX} scatter-gather processes, which is the \
-             limit; check whether their routes call each other in a circle"
+             limit; check whether their routes call each other in a cycle"
         ));
     }
     Ok(format!("{received},{shard}/{shards}"))
@@ -67,7 +67,7 @@ pub fn path(received: Option<&str>, shard: usize, shards: usize) -> Result<Strin
 /// Whether a path contains `..`, also in escaped form. Such a path could reach files or routes outside of the leaf's
 /// URL.
 #[must_use]
-pub fn leads_up(path: &str) -> bool {
+pub fn has_path_traversal(path: &str) -> bool {
     let path = path.to_ascii_lowercase();
     let unescaped = path.replace("%2e", ".").replace("%2f", "/");
     unescaped.split('/').any(|part| part == "..")
@@ -135,9 +135,9 @@ mod tests {
 
     #[test]
     fn a_policy_is_a_share_from_0_to_1() {
-        assert_eq!(least("min=0.5"), Ok(0.5));
-        assert!(least("min=NaN").is_err());
-        assert!(least("all").is_err());
+        assert_eq!(min_fraction("min=0.5"), Ok(0.5));
+        assert!(min_fraction("min=NaN").is_err());
+        assert!(min_fraction("all").is_err());
     }
 
     #[test]

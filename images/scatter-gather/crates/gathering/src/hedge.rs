@@ -64,9 +64,9 @@ pub struct Hedging {
 /// Results of hedges and retries since the route was loaded.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Counters {
-    /// Hedges that were answered before the first call.
+    /// Hedges that got a response before the first call.
     pub won: u64,
-    /// Hedges that were sent, but the first call was answered earlier.
+    /// Hedges that were sent, but the first call got its response earlier.
     pub lost: u64,
     /// Hedges that were not sent, because of the budget or the load.
     pub denied: u64,
@@ -141,7 +141,7 @@ impl Hedging {
         self.windows[0].saturating_record(took_us);
         self.samples += 1;
 
-        // Computing a percentile takes longer than handling an answer, so the delay is updated only now and then.
+        // Computing a percentile takes longer than handling a response, so the delay is updated only now and then.
         let is_due =
             self.delay_us.is_none() || self.windows[0].len().is_multiple_of(WINDOW_SAMPLES_MIN);
         if is_due && self.samples >= self.config.min_samples {
@@ -158,7 +158,7 @@ impl Hedging {
         self.delay_us = p95_us.map(|p95_us| p95_us.max(self.config.min_delay_us));
     }
 
-    /// A quantile of the latency of first calls, for operators. `None` before the first answer.
+    /// A quantile of the latency of first calls, for operators. `None` before the first response.
     #[must_use]
     pub fn rough_latency_us(&self, quantile: f64) -> Option<u64> {
         let window = self.fuller_window();

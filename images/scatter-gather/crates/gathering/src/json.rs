@@ -170,8 +170,8 @@ pub fn describe(value: Option<&RawValue>) -> String {
     match text.as_bytes().first() {
         Some(b'{') => "an object".to_owned(),
         Some(b'[') => "a list".to_owned(),
-        Some(b'"') if is_long => "a text".to_owned(),
-        Some(b'"') => format!("the text {text}"),
+        Some(b'"') if is_long => "a string".to_owned(),
+        Some(b'"') => format!("the string {text}"),
         _ if is_long => "a number".to_owned(),
         _ => text.to_owned(),
     }
@@ -246,22 +246,22 @@ mod tests {
     fn cutting_out_a_value_keeps_the_text_around_it() {
         let text = r#" {"a~/b": [1.10, {"é\u0041": 1E+2 }], "z":12345678901234567890123,"a":0 } "#;
         let document: &RawValue = serde_json::from_str(text).unwrap();
-        for (place, expected) in [
+        for (pointer, expected) in [
             ("", text.trim()),
             ("/a~0~1b/0", "1.10"),
             ("/a~0~1b/1/éA", "1E+2"),
             ("/z", "12345678901234567890123"),
         ] {
-            let (before, value, after) = Pointer::parse(place).unwrap().cut(document).unwrap();
-            assert_eq!(value.get(), expected, "{place}");
-            assert_eq!([before, expected, after].concat(), text.trim(), "{place}");
+            let (before, value, after) = Pointer::parse(pointer).unwrap().cut(document).unwrap();
+            assert_eq!(value.get(), expected, "{pointer}");
+            assert_eq!([before, expected, after].concat(), text.trim(), "{pointer}");
         }
         assert!(Pointer::parse("/a~0~1b/2").unwrap().cut(document).is_none());
     }
 
     #[test]
     fn setting_a_value_adds_missing_objects_and_keeps_all_other_text() {
-        for (place, text, expected) in [
+        for (pointer, text, expected) in [
             ("/a", r#"{"a": 1, "b":1.10}"#, Some(r#"{"a": 7, "b":1.10}"#)),
             ("/a", "{ }", Some(r#"{ "a":7}"#)),
             (
@@ -275,7 +275,7 @@ mod tests {
             ("/1", "[{}]", None),
         ] {
             let document = serde_json::from_str(text).unwrap();
-            let result = Pointer::parse(place).unwrap().set(document, "7");
+            let result = Pointer::parse(pointer).unwrap().set(document, "7");
             assert_eq!(result.as_deref().map(RawValue::get), expected, "{text}");
         }
     }

@@ -1,13 +1,13 @@
-//! Decides which leaves are called for a request, and merges their answers into one: the core of scatter-gather.
+//! Decides which leaves are called for a request, and merges their responses into one: the core of scatter-gather.
 //!
-//! Connections, tasks, clocks and seeds belong to the caller, so a simulation can replay any order of answers, failures
-//! and timeouts.
+//! Connections, tasks, clocks and seeds belong to the caller, so a simulation can replay any order of responses,
+//! failures and timeouts.
 //!
 //! The modules, in the order in which they are easiest to read:
 //!
 //! | module | job |
 //! | --- | --- |
-//! | [`policy`] | decides whether enough shards have answered |
+//! | [`policy`] | decides whether enough shards have responded |
 //! | [`balance`], [`hedge`] | choose the replica of a shard, and limit the extra calls |
 //! | [`gather`] | the state of one request, which connects these three |
 //! | [`fields`], [`media`], [`query`] | read headers and the query of a URL |

@@ -1,10 +1,10 @@
-//! Makes one answer of the answers of many shards. [`builtin`] lists the mergers, and the other modules are their parts.
+//! Makes one response of the responses of many shards. [`builtin`] lists the mergers, and the other modules are their
+//! parts.
 
 pub mod builtin;
 mod concat;
 pub mod differing;
 mod documents;
-pub mod finding;
 pub mod group;
 mod instant;
 mod memory;
@@ -17,3 +17,4 @@ mod partition;
 pub mod ranking;
 pub mod topk;
 pub mod total;
+pub mod warning;

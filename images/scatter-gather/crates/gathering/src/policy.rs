@@ -1,4 +1,4 @@
-//! Decides whether the shards that have answered are enough for an answer to the client.
+//! Decides whether the shards that have responded are enough for a response to the client.
 
 use std::fmt;
 
@@ -8,20 +8,20 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Status {
-    /// The shard has not answered, and is waited for.
+    /// The shard has not responded, and is waited for.
     #[default]
     Pending,
-    /// The shard has answered.
+    /// The shard has responded.
     Ok,
-    /// No replica of the shard gave an answer that can be used.
+    /// No replica of the shard gave a response that can be used.
     Failed,
-    /// The timeout was over before the shard answered.
+    /// The timeout was over before the shard responded.
     Timeout,
     /// The replicas of the shard were busy, or none has a known address.
     Rejected,
-    /// The shard was not called, or was given up because the other answers had decided the request.
+    /// The shard was not called, or was given up because the other responses had decided the request.
     Skipped,
-    /// The answer was longer than allowed.
+    /// The response was longer than allowed.
     TooLarge,
 }
 
@@ -35,33 +35,33 @@ pub const OUTCOMES: [(&str, Status); 6] = [
     ("too_large", Status::TooLarge),
 ];
 
-/// How many shards of a request have answered, failed, and so on.
+/// How many shards of a request have responded, failed, and so on.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Coverage {
     /// Number of shards that were wanted.
     pub total: usize,
     /// Number of shards with each [`Status`].
     counts: [usize; 7],
-    /// Number of shards that have answered, but said that something is missing in their answer.
+    /// Number of shards that have responded, but said that something is missing in their response.
     pub partial: usize,
 }
 
-/// Which shards are needed for an answer.
+/// Which shards are needed for a response.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Policy {
-    /// How many shards must answer.
-    pub needs: Needs,
-    /// Numbers of the shards that must answer in any case.
+    /// How many shards must respond.
+    pub needs: Quorum,
+    /// Numbers of the shards that must respond in any case.
     pub required: Vec<usize>,
 }
 
-/// How many shards must answer.
+/// How many shards must respond.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub enum Needs {
+pub enum Quorum {
     /// All shards.
     #[default]
     All,
-    /// At least this share of the shards, such as 0.9. When they have answered, the other shards are waited for
+    /// At least this share of the shards, such as 0.9. When they have responded, the other shards are waited for
     /// during the second number's share of the remaining time.
     Min(f64, f64),
     /// At least one shard. All others are waited for until the timeout.
@@ -70,23 +70,23 @@ pub enum Needs {
     First(usize),
 }
 
-/// The consequence for a request of the answers that have arrived.
+/// The consequence for a request of the responses that have arrived.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Verdict {
-    /// More answers are needed.
+    /// More responses are needed.
     Wait,
-    /// The answers are enough, but further shards may still answer.
+    /// The responses are enough, but further shards may still respond.
     Enough,
-    /// The answers are enough, and no others are expected or wanted.
+    /// The responses are enough, and no others are expected or wanted.
     Done,
-    /// So many shards have failed that the answers cannot be enough.
-    Hopeless,
+    /// So many shards have failed that the responses cannot be enough.
+    Unsatisfiable,
 }
 
 // === impl Coverage ===
 
 impl Coverage {
-    /// The coverage before any of these shards has answered.
+    /// The coverage before any of these shards has responded.
     #[must_use]
     pub fn new(total: usize) -> Self {
         let mut counts = [0; 7];
@@ -104,7 +104,7 @@ impl Coverage {
         self.counts[status as usize]
     }
 
-    /// Counts a shard as failed that was counted as ok, because its answer cannot be merged with the others.
+    /// Counts a shard as failed that was counted as ok, because its response cannot be merged with the others.
     pub fn revoke(&mut self, was_partial: bool) {
         self.counts[Status::Ok as usize] -= 1;
         self.counts[Status::Failed as usize] += 1;
@@ -117,7 +117,7 @@ impl Coverage {
         self.counts[status as usize] += 1;
     }
 
-    /// Whether a shard is missing, or has only a part of its answer.
+    /// Whether a shard is missing, or has only a part of its response.
     #[must_use]
     pub fn is_degraded(&self) -> bool {
         self.count(Status::Ok) < self.total || self.partial > 0
@@ -165,18 +165,18 @@ impl fmt::Display for Coverage {
 // === impl Policy ===
 
 impl Policy {
-    /// Judges the answers that have arrived. `status` returns the status of a shard by its number.
+    /// Judges the responses that have arrived. `status` returns the status of a shard by its number.
     #[must_use]
     pub fn judge(&self, coverage: &Coverage, status: impl Fn(usize) -> Status) -> Verdict {
         let ok = coverage.count(Status::Ok);
         let pending = coverage.count(Status::Pending);
         let needed = match self.needs {
-            Needs::All => coverage.total,
-            Needs::Min(share, _) => shards_for_share(coverage.total, share),
-            Needs::BestEffort => 1,
-            Needs::First(count) => count.min(coverage.total),
+            Quorum::All => coverage.total,
+            Quorum::Min(share, _) => shards_for_share(coverage.total, share),
+            Quorum::BestEffort => 1,
+            Quorum::First(count) => count.min(coverage.total),
         };
-        // Without any answer there is nothing to merge.
+        // Without any response there is nothing to merge.
         let needed = needed.max(1);
 
         let mut has_all_required = true;
@@ -184,16 +184,16 @@ impl Policy {
             match status(shard) {
                 Status::Ok => {}
                 Status::Pending => has_all_required = false,
-                _ => return Verdict::Hopeless,
+                _ => return Verdict::Unsatisfiable,
             }
         }
         if ok + pending < needed {
-            return Verdict::Hopeless;
+            return Verdict::Unsatisfiable;
         }
         if ok < needed || !has_all_required {
             return Verdict::Wait;
         }
-        let waits_for_others = !matches!(self.needs, Needs::First(_));
+        let waits_for_others = !matches!(self.needs, Quorum::First(_));
         if pending > 0 && waits_for_others {
             Verdict::Enough
         } else {
@@ -214,44 +214,49 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_policy_decides_when_answers_are_enough() {
+    fn each_policy_decides_when_responses_are_enough() {
         use Status::{Failed, Ok, Pending, Timeout};
-        let min = Needs::Min(0.5, 1.0);
+        let min = Quorum::Min(0.5, 1.0);
         for (needs, required, statuses, expected) in [
-            (Needs::All, vec![], [Ok, Ok, Ok, Pending], Verdict::Wait),
-            (Needs::All, vec![], [Ok, Ok, Ok, Ok], Verdict::Done),
+            (Quorum::All, vec![], [Ok, Ok, Ok, Pending], Verdict::Wait),
+            (Quorum::All, vec![], [Ok, Ok, Ok, Ok], Verdict::Done),
             (
-                Needs::All,
+                Quorum::All,
                 vec![],
                 [Ok, Failed, Pending, Pending],
-                Verdict::Hopeless,
+                Verdict::Unsatisfiable,
             ),
             (min, vec![], [Ok, Failed, Pending, Pending], Verdict::Wait),
             (min, vec![], [Ok, Ok, Pending, Failed], Verdict::Enough),
             (min, vec![], [Ok, Ok, Timeout, Failed], Verdict::Done),
-            (min, vec![3], [Ok, Ok, Ok, Failed], Verdict::Hopeless),
+            (min, vec![3], [Ok, Ok, Ok, Failed], Verdict::Unsatisfiable),
             (min, vec![3], [Ok, Ok, Ok, Pending], Verdict::Wait),
-            (min, vec![], [Ok, Failed, Failed, Failed], Verdict::Hopeless),
             (
-                Needs::BestEffort,
+                min,
                 vec![],
-                [Failed, Failed, Failed, Failed],
-                Verdict::Hopeless,
+                [Ok, Failed, Failed, Failed],
+                Verdict::Unsatisfiable,
             ),
             (
-                Needs::BestEffort,
+                Quorum::BestEffort,
+                vec![],
+                [Failed, Failed, Failed, Failed],
+                Verdict::Unsatisfiable,
+            ),
+            (
+                Quorum::BestEffort,
                 vec![],
                 [Failed, Failed, Timeout, Ok],
                 Verdict::Done,
             ),
             (
-                Needs::First(1),
+                Quorum::First(1),
                 vec![],
                 [Pending, Ok, Pending, Pending],
                 Verdict::Done,
             ),
             (
-                Needs::First(9),
+                Quorum::First(9),
                 vec![],
                 [Ok, Ok, Ok, Pending],
                 Verdict::Wait,

@@ -1,4 +1,4 @@
-//! Writes the client's request and the answers of the leaves as JSON, for the merge container and for `merge: raw`.
+//! Writes the client's request and the responses of the leaves as JSON, for the merge container and for `merge: raw`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,35 +18,35 @@ const DEPTH_MAX: usize = 128;
 /// Usual length of a record as JSON, without the body.
 const METADATA_BYTES: usize = 256;
 
-/// The result of one shard: the answer of its leaf, or the reason why the answer is missing.
+/// The result of one shard: the response of its leaf, or the reason why the response is missing.
 #[derive(Clone, Debug, Default)]
 pub struct Record {
     /// Number of the shard in its route.
     pub shard: usize,
-    /// Whether the shard has answered, or why not.
+    /// Whether the shard has responded, or why not.
     pub status: Status,
-    /// HTTP status of the answer, if the leaf answered.
+    /// HTTP status of the response, if the leaf responded.
     pub http: Option<u16>,
-    /// Value of the answer's `Content-Type`.
+    /// Value of the response's `Content-Type`.
     pub kind: String,
-    /// Body of the answer, decompressed.
+    /// Body of the response, decompressed.
     pub body: Bytes,
     /// Whether the body is valid JSON.
     pub json: bool,
-    /// Whether the leaf says that something is missing in its answer.
+    /// Whether the leaf says that something is missing in its response.
     pub partial: bool,
-    /// Time from the first call for this shard to the answer, in microseconds.
+    /// Time from the first call for this shard to the response, in microseconds.
     pub took_us: u64,
     /// Number of calls for this shard.
     pub attempts: usize,
-    /// Whether the answer comes from a hedge, a second call that was sent because the first one was slow.
+    /// Whether the response comes from a hedge, a second call that was sent because the first one was slow.
     pub hedged: bool,
     /// Address of the leaf that the result comes from.
     pub endpoint: Option<SocketAddr>,
-    /// Why the answer is missing, for people.
+    /// Why the response is missing, for people.
     pub error: Option<String>,
-    /// Whether the leaf forbids caches to store its answer. The merged answer then forbids it too.
-    pub uncached: bool,
+    /// Whether the leaf forbids caches to store its response. The merged response then forbids it too.
+    pub no_store: bool,
     /// Headers of the leaf that are passed on: `Scatter-Differing`, and those of a refusal, such as `Location`.
     pub headers: HeaderMap,
 }
@@ -120,7 +120,7 @@ enum Body<'a> {
 // === impl Record ===
 
 impl Record {
-    /// The media type that [`Record::content_kind`] returns for every JSON answer.
+    /// The media type that [`Record::content_kind`] returns for every JSON response.
     pub(crate) const JSON_KIND: &str = "application/json";
 
     /// Whether the shard has responded successfully, and with a body.
@@ -129,7 +129,7 @@ impl Record {
         self.status == Status::Ok && !self.body.is_empty()
     }
 
-    /// The media type of the answer, without parameters such as the encoding.
+    /// The media type of the response, without parameters such as the encoding.
     pub(crate) fn content_kind(&self) -> String {
         if self.json {
             return Self::JSON_KIND.to_owned();
@@ -137,7 +137,7 @@ impl Record {
         media::essence(&self.kind)
     }
 
-    /// Writes the record as a JSON object, with the body of the answer or without it.
+    /// Writes the record as a JSON object, with the body of the response or without it.
     pub fn to_json(&self, with_body: bool) -> String {
         // Writing texts and numbers as JSON cannot fail.
         serde_json::to_string(&self.as_json(with_body)).unwrap_or_default()
@@ -260,7 +260,7 @@ impl ClientRequest {
 }
 
 /// Writes the request, the coverage and the results of all shards as one JSON document. `with_bodies` says whether
-/// the document has the bodies of the answers.
+/// the document has the bodies of the responses.
 pub fn envelope(
     request: &ClientRequest,
     coverage: &Coverage,

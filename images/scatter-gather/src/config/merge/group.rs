@@ -10,48 +10,48 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::sorting::{By, mark_texts};
-use super::{N_MAX, Place, TotalPlace, pointers};
+use super::{JsonPointer, N_MAX, TotalPointer, pointers};
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct GroupKeys {
-    /// Place of the list in the answer of a leaf, such as `/rows`.
-    at: Place,
-    /// Place of the key in an entry, such as `/name`, or a list of places. With `[]`, all entries are one group.
-    key: OneOrList<Place>,
-    /// Places of the numbers in an entry that are added up, such as `[/revenue]`.
+    /// JSON pointer to the list of rows in a leaf response, such as `/rows`.
+    at: JsonPointer,
+    /// Columns to group by, as JSON pointers within a row, such as `/name`. `[]` puts all rows into one group.
+    key: OneOrList<JsonPointer>,
+    /// Columns to sum, such as `[/revenue]`.
     #[serde(default)]
-    sum: OneOrList<Place>,
-    /// Places where an entry has the count of its shard, such as `[/orders]`. The counts are added up.
+    sum: OneOrList<JsonPointer>,
+    /// Columns with per-shard counts to add up, such as `[/orders]`.
     #[serde(default)]
-    count: OneOrList<Place>,
-    /// Places in an entry where a group gets the lowest value.
+    count: OneOrList<JsonPointer>,
+    /// Columns of which each group keeps the lowest value.
     #[serde(default)]
-    min: OneOrList<Place>,
-    /// Places in an entry where a group gets the highest value.
+    min: OneOrList<JsonPointer>,
+    /// Columns of which each group keeps the highest value.
     #[serde(default)]
-    max: OneOrList<Place>,
-    /// Averages that each group gets, from the sums and counts of its entries.
+    max: OneOrList<JsonPointer>,
+    /// Averages to compute for each group, from a sum and a count.
     #[serde(default)]
     avg: Vec<GroupAverageKeys>,
-    /// Place by which the merged groups are sorted, the highest value first, or a list of fields with their own orders.
+    /// Column by which the merged groups are sorted, in descending order, or a list of sort fields.
     by: Option<By>,
-    /// Number of groups in the answer. Needs `by`.
+    /// Number of groups to return. Requires `by`.
     n: Option<Number<1, N_MAX>>,
-    /// Places in `by`, `min` or `max` whose texts are compared as texts, even if they look like numbers or timestamps.
+    /// Columns of `by`, `min` or `max` to compare as strings, even if they look like numbers or timestamps.
     #[serde(default)]
-    text: OneOrList<Place>,
-    /// Place where a leaf says how many groups it has, or `unchecked`.
-    total: Option<TotalPlace>,
+    text: OneOrList<JsonPointer>,
+    /// JSON pointer to a leaf's total number of groups, or `unchecked`.
+    total: Option<TotalPointer>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 struct GroupAverageKeys {
-    /// Place in an entry where the average is written, such as `/mean`.
-    at: Place,
-    /// Place of the sum in an entry.
-    sum: Place,
-    /// Place of the number of values in that sum.
-    count: Place,
+    /// Column to write the average to, such as `/mean`.
+    at: JsonPointer,
+    /// Column with the sum.
+    sum: JsonPointer,
+    /// Column with the number of values in that sum.
+    count: JsonPointer,
 }
 
 impl GroupKeys {
@@ -60,7 +60,7 @@ impl GroupKeys {
         if self.n.is_some() {
             options.require(
                 "by",
-                "the place by which the `n` groups are chosen, such as /revenue",
+                "the column by which the top `n` groups are chosen, such as /revenue",
             )?;
         }
         let mut by = match self.by {
@@ -85,17 +85,17 @@ impl GroupKeys {
 
         let mut taken = [keys.as_slice(), &sums].concat();
         let mut extremes = Vec::new();
-        for (name, places, order) in [
+        for (name, columns, order) in [
             ("min", self.min, Order::Ascending),
             ("max", self.max, Order::Descending),
         ] {
-            for place in pointers(places) {
-                take_place(&mut taken, &place, &options.at(name))?;
-                extremes.push(SortField::new(place, order, Texts::ByColumn));
+            for pointer in pointers(columns) {
+                claim_pointer(&mut taken, &pointer, &options.at(name))?;
+                extremes.push(SortField::new(pointer, order, Texts::ByColumn));
             }
         }
         for average in &averages {
-            take_place(&mut taken, &average.at, &options.at("avg"))?;
+            claim_pointer(&mut taken, &average.at, &options.at("avg"))?;
         }
         mark_texts(&mut [&mut by, &mut extremes], self.text, options)?;
 
@@ -113,15 +113,15 @@ impl GroupKeys {
 }
 
 /// Adds a place to those that are `taken`. A result must overwrite neither a key nor another result.
-fn take_place(
+fn claim_pointer(
     taken: &mut Vec<Pointer>,
-    place: &Pointer,
+    pointer: &Pointer,
     field: &Field<'_>,
 ) -> Result<(), ConfigError> {
-    if taken.iter().any(|other| other.overlaps(place)) {
-        let found = format!("a second use of {place}");
-        return Err(field.unexpected(found, "a place of its own for each key and each result"));
+    if taken.iter().any(|other| other.overlaps(pointer)) {
+        let found = format!("a second use of {pointer}");
+        return Err(field.unexpected(found, "a different column for each key and each result"));
     }
-    taken.push(place.clone());
+    taken.push(pointer.clone());
     Ok(())
 }

@@ -7,26 +7,26 @@ use management::settings::{Field, schema, words};
 use schemars::{JsonSchema, json_schema};
 use serde::Deserialize;
 
-use super::{Place, pointers};
+use super::{JsonPointer, pointers};
 
 /// The value of `by`.
 #[derive(Deserialize)]
 pub(super) enum By {
     /// A single place.
-    Text(Place),
+    Text(JsonPointer),
     /// Fields, the most important one first.
     List(Vec<SortFieldKeys>),
 }
 
 schema!(By, |generator| json_schema!({"anyOf": [
-    generator.subschema_for::<Place>(),
+    generator.subschema_for::<JsonPointer>(),
     generator.subschema_for::<Vec<SortFieldKeys>>(),
 ]}));
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct SortFieldKeys {
-    /// Place of the value in an entry, such as `/score`.
-    at: Place,
+    /// JSON pointer to the value within an entry, such as `/score`.
+    at: JsonPointer,
     /// `desc` puts the highest value first, and `asc` the lowest.
     order: OrderWord,
     /// Whether entries without a value come `first` or `last`.
@@ -64,7 +64,7 @@ impl By {
         options: &Field<'_>,
     ) -> Result<Vec<SortField>, ConfigError> {
         let list = match self {
-            Self::Text(place) => return Ok(vec![SortField::new(place.0, order, texts)]),
+            Self::Text(pointer) => return Ok(vec![SortField::new(pointer.0, order, texts)]),
             Self::List(list) => list,
         };
         if list.is_empty() {
@@ -85,19 +85,19 @@ impl By {
 /// Applies the key `text` of a merger to all its lists of fields.
 pub(super) fn mark_texts(
     lists: &mut [&mut Vec<SortField>],
-    text: OneOrList<Place>,
+    text: OneOrList<JsonPointer>,
     options: &Field<'_>,
 ) -> Result<(), ConfigError> {
-    for place in pointers(text) {
+    for pointer in pointers(text) {
         let mut is_used = false;
         let fields = lists.iter_mut().flat_map(|fields| fields.iter_mut());
-        for field in fields.filter(|field| field.at == place) {
+        for field in fields.filter(|field| field.at == pointer) {
             field.texts = Texts::Plain;
             is_used = true;
         }
         if !is_used {
-            let expected = "a place that this merger names in `by`, `min` or `max`";
-            return Err(options.at("text").unexpected(place.to_string(), expected));
+            let expected = "a field that this merger uses in `by`, `min` or `max`";
+            return Err(options.at("text").unexpected(pointer.to_string(), expected));
         }
     }
     Ok(())

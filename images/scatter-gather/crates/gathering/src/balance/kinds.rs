@@ -1,28 +1,28 @@
-//! Sorts successful answers into a few kinds, so that replicas can be compared without knowing what is right.
+//! Sorts successful responses into a few kinds, so that replicas can be compared without knowing what is right.
 //!
 //! Equal replicas send each kind about equally often. A replica that has lost its data does not.
 
 use crate::media::essence;
 
-/// Only this many bytes at the beginning of an answer decide its kind.
+/// Only this many bytes at the beginning of a response decide its kind.
 const SCANNED_BYTES_MAX: usize = 4096;
 /// Values in JSON that are nested more deeply count as this deep.
 const DEPTH_MAX: usize = 7;
 /// Each depth has two kinds: with numbers and without.
 const KINDS: usize = Kind::FIRST_JSON + 2 * (DEPTH_MAX + 1);
-/// The shares are averages of about this many recent answers.
-const RECENT_ANSWERS: u32 = 64;
+/// The shares are averages of about this many recent responses.
+const RECENT_RESPONSES: u32 = 64;
 
-/// The rough form of an answer: empty, HTML, other text, or JSON of a certain depth, with or without numbers.
+/// The rough form of a response: empty, HTML, other text, or JSON of a certain depth, with or without numbers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Kind(usize);
 
-/// The share of each kind among the recent answers of a leaf.
+/// The share of each kind among the recent responses of a leaf.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Kinds {
     shares: [f64; KINDS],
-    /// Number of answers in the shares, up to [`RECENT_ANSWERS`].
-    answers: u32,
+    /// Number of responses in the shares, up to [`RECENT_RESPONSES`].
+    responses: u32,
 }
 
 // === impl Kind ===
@@ -34,7 +34,7 @@ impl Kind {
     pub(super) const TEXT: Self = Self(2);
     const FIRST_JSON: usize = 3;
 
-    /// The kind of an answer with this `Content-Type` and body. `is_json` says whether the body is valid JSON.
+    /// The kind of a response with this `Content-Type` and body. `is_json` says whether the body is valid JSON.
     pub fn of(content_type: &str, body: &[u8], is_json: bool) -> Self {
         let beginning = &body[..body.len().min(SCANNED_BYTES_MAX)];
         if is_json {
@@ -92,23 +92,23 @@ fn after_string(mut text: &[u8]) -> &[u8] {
 
 impl Kinds {
     pub(super) fn add(&mut self, kind: Kind) {
-        self.answers = (self.answers + 1).min(RECENT_ANSWERS);
-        let weight = 1.0 / f64::from(self.answers);
+        self.responses = (self.responses + 1).min(RECENT_RESPONSES);
+        let weight = 1.0 / f64::from(self.responses);
         for (index, share) in self.shares.iter_mut().enumerate() {
             *share += weight * (f64::from(index == kind.0) - *share);
         }
     }
 
-    /// The largest amount by which the share of a kind may exceed its share at a `peer`. 0 until both have answered.
+    /// The largest amount by which the share of a kind may exceed its share at a `peer`. 0 until both have responded.
     pub(super) fn excess_over(&self, peer: &Self) -> f64 {
-        if peer.answers == 0 {
+        if peer.responses == 0 {
             return 0.0;
         }
         let pairs = self.shares.iter().zip(&peer.shares);
         let excesses = pairs.map(|(share, peer_share)| share - peer_share);
 
         // The first few requests may have had no matches, so they do not show that the peer is just as empty.
-        let doubt = self.shares[Kind::EMPTY.0] / f64::from(peer.answers);
+        let doubt = self.shares[Kind::EMPTY.0] / f64::from(peer.responses);
         excesses.fold(doubt, f64::max)
     }
 }
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_without_data_differ_in_kind_from_answers_with_data() {
+    fn responses_without_data_differ_in_kind_from_responses_with_data() {
         assert_eq!(Kind::of("", b"", false), Kind::EMPTY);
         assert_eq!(kind(r#"{"hits": [], "p95" : 0}"#), Kind::EMPTY);
         for (without_data, with_data) in [

@@ -1,11 +1,11 @@
-//! Runs many requests at the same time against leaves that answer, fail or stay silent at random, and checks rules
+//! Runs many requests at the same time against leaves that respond, fail or stay silent at random, and checks rules
 //! that must always hold.
 
 use std::collections::BTreeSet;
 
 use testing::Rng;
 
-use super::tests::fleet;
+use super::tests::balancer;
 use super::*;
 use crate::hedge::HedgeConfig;
 
@@ -22,24 +22,24 @@ struct Request {
 
 fn random_policy(shards: usize, rng: &mut Rng) -> Policy {
     let needs = match rng.below(4) {
-        0 => Needs::All,
-        1 => Needs::Min(rng.below(11) as f64 / 10.0, rng.below(3) as f64 / 2.0),
-        2 => Needs::First(1 + rng.below(shards)),
-        _ => Needs::BestEffort,
+        0 => Quorum::All,
+        1 => Quorum::Min(rng.below(11) as f64 / 10.0, rng.below(3) as f64 / 2.0),
+        2 => Quorum::First(1 + rng.below(shards)),
+        _ => Quorum::BestEffort,
     };
     let required = (0..shards).filter(|_| rng.one_in(8)).collect();
     Policy { needs, required }
 }
 
-fn random_answer(rng: &mut Rng) -> Answer {
+fn random_outcome(rng: &mut Rng) -> Outcome {
     match rng.below(12) {
-        0 => Answer::Refused,
-        1 => Answer::Unreached,
-        2 => Answer::Failed,
-        3 => Answer::Final(400),
-        4 => Answer::TooLarge,
-        5 => Answer::Ok { partial: true },
-        _ => Answer::Ok { partial: false },
+        0 => Outcome::Busy,
+        1 => Outcome::NotSent,
+        2 => Outcome::Failed,
+        3 => Outcome::NonRetryable(400),
+        4 => Outcome::TooLarge,
+        5 => Outcome::Ok { partial: true },
+        _ => Outcome::Ok { partial: false },
     }
 }
 
@@ -47,7 +47,7 @@ fn random_answer(rng: &mut Rng) -> Answer {
 
 impl Request {
     fn begin(
-        fleet: &mut Fleet,
+        balancer: &mut Balancer,
         shards: usize,
         now_us: u64,
         rng: &mut Rng,
@@ -58,7 +58,7 @@ impl Request {
         let has_canary = rng.one_in(4);
         let deadline_us = now_us + TIMEOUT_US;
         let mut gather = Gather::new(0..shards, policy, is_idempotent, has_canary, deadline_us);
-        gather.begin(fleet, now_us, steps);
+        gather.begin(balancer, now_us, steps);
         Self {
             gather,
             calls: BTreeSet::new(),
@@ -67,15 +67,15 @@ impl Request {
     }
 
     /// Carries out the steps, and checks them. Returns whether the request is finished.
-    fn proceed(&mut self, fleet: &mut Fleet, now_us: u64, mut steps: Vec<Step>) -> bool {
-        let result = self.gather.finish(fleet, now_us, &mut steps);
+    fn proceed(&mut self, balancer: &mut Balancer, now_us: u64, mut steps: Vec<Step>) -> bool {
+        let result = self.gather.finish(balancer, now_us, &mut steps);
         for step in steps {
             match step {
-                Step::Call(place, attempt) => {
-                    self.check_call(place, attempt);
-                    assert!(self.calls.insert((place, attempt)));
+                Step::Call(index, attempt) => {
+                    self.check_call(index, attempt);
+                    assert!(self.calls.insert((index, attempt)));
                 }
-                Step::Cancel(place, attempt) => assert!(self.calls.remove(&(place, attempt))),
+                Step::Cancel(index, attempt) => assert!(self.calls.remove(&(index, attempt))),
             }
         }
         match result {
@@ -90,13 +90,13 @@ impl Request {
     }
 
     /// No leaf is called twice for the same shard.
-    fn check_call(&self, place: usize, attempt: usize) {
-        let calls = &self.gather.shards()[place].calls;
+    fn check_call(&self, index: usize, attempt: usize) {
+        let calls = &self.gather.shards()[index].calls;
         let endpoint = calls[attempt].endpoint;
         let is_repeated = calls[..attempt]
             .iter()
             .any(|call| call.endpoint == endpoint);
-        let reached = attempt - self.gather.shards()[place].unreached;
+        let reached = attempt - self.gather.shards()[index].unreached;
         assert!(reached < CALLS_MAX && !is_repeated, "{calls:?}");
     }
 
@@ -106,17 +106,17 @@ impl Request {
 
         let shards = self.gather.shards();
         let coverage = self.gather.coverage();
-        let has_answered = |shard: &&Shard| shard.status == Status::Ok;
-        let answered = shards.iter().filter(has_answered).count();
-        assert_eq!(coverage.count(Status::Ok), answered);
+        let has_responded = |shard: &&Shard| shard.status == Status::Ok;
+        let succeeded = shards.iter().filter(has_responded).count();
+        assert_eq!(coverage.count(Status::Ok), succeeded);
         assert_eq!(coverage.count(Status::Pending), 0);
         if !enough {
             return;
         }
 
         let policy = &self.gather.policy;
-        assert!(answered > 0);
-        if policy.needs == Needs::All {
+        assert!(succeeded > 0);
+        if policy.needs == Quorum::All {
             assert!(!coverage.is_degraded() || coverage.partial > 0);
         }
         for &shard in &policy.required {
@@ -135,7 +135,7 @@ fn run(seed: u64) {
         budget: 0.5,
         ..HedgeConfig::default()
     };
-    let mut fleet = fleet(shards, replicas, hedge);
+    let mut balancer = balancer(shards, replicas, hedge);
     let mut now_us = 0;
     let mut requests_left = REQUESTS;
     let mut open: Vec<Request> = Vec::new();
@@ -145,22 +145,22 @@ fn run(seed: u64) {
         // A new request comes.
         if requests_left > 0 && (open.is_empty() || rng.one_in(4)) {
             requests_left -= 1;
-            let mut request = Request::begin(&mut fleet, shards, now_us, &mut rng, &mut steps);
-            if !request.proceed(&mut fleet, now_us, steps) {
+            let mut request = Request::begin(&mut balancer, shards, now_us, &mut rng, &mut steps);
+            if !request.proceed(&mut balancer, now_us, steps) {
                 open.push(request);
             }
             continue;
         }
 
         // The next timer expires.
-        let due_us = |request: &Request| request.gather.due_us(&fleet);
+        let due_us = |request: &Request| request.gather.due_us(&balancer);
         let next = (0..open.len()).min_by_key(|&at| due_us(&open[at]));
         let next = next.unwrap_or_default();
         let next_due_us = due_us(&open[next]).max(now_us);
         if rng.one_in(3) {
             now_us = next_due_us;
-            open[next].gather.wake(&mut fleet, now_us, &mut steps);
-            if open[next].proceed(&mut fleet, now_us, steps) {
+            open[next].gather.wake(&mut balancer, now_us, &mut steps);
+            if open[next].proceed(&mut balancer, now_us, steps) {
                 open.remove(next);
             }
             continue;
@@ -172,23 +172,23 @@ fn run(seed: u64) {
         let request = &mut open[at];
         if rng.one_in(20) {
             let gather = &mut request.gather;
-            gather.settle_pending(Status::Skipped, &mut fleet, now_us, &mut steps);
+            gather.settle_pending(Status::Skipped, &mut balancer, now_us, &mut steps);
             open.remove(at);
             continue;
         }
 
         // Or a call ends.
         let calls: Vec<(usize, usize)> = request.calls.iter().copied().collect();
-        let (place, attempt) = calls[rng.below(calls.len())];
-        request.calls.remove(&(place, attempt));
-        let answer = random_answer(&mut rng);
+        let (index, attempt) = calls[rng.below(calls.len())];
+        request.calls.remove(&(index, attempt));
+        let outcome = random_outcome(&mut rng);
         let gather = &mut request.gather;
-        gather.answered(place, attempt, answer, &mut fleet, now_us, &mut steps);
-        if request.proceed(&mut fleet, now_us, steps) {
+        gather.call_ended(index, attempt, outcome, &mut balancer, now_us, &mut steps);
+        if request.proceed(&mut balancer, now_us, steps) {
             open.remove(at);
         }
     }
-    for endpoint in &fleet.endpoints {
+    for endpoint in &balancer.endpoints {
         assert_eq!(endpoint.in_flight, 0);
     }
 }

@@ -10,7 +10,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use testing::Rng;
 use testing::rng::amount;
 
-use super::tests::fleet;
+use super::tests::balancer;
 use super::*;
 use crate::hedge::HedgeConfig;
 
@@ -62,7 +62,7 @@ enum Event {
     Wake(usize),
 }
 
-/// The number of a request, the place of a shard in it, and the place of a call for that shard.
+/// The number of a request, the index of a shard in it, and the index of a call for that shard.
 type CallId = (usize, usize, usize);
 
 #[derive(Default)]
@@ -98,7 +98,7 @@ struct Simulation {
     /// The limits that hedges must keep.
     hedge: HedgeConfig,
     now_us: u64,
-    fleet: Fleet,
+    balancer: Balancer,
     leaves: Vec<Leaf>,
     events: BinaryHeap<Reverse<(u64, Event)>>,
     /// When each request began, and its state until it is finished.
@@ -121,7 +121,7 @@ fn run(world: World, hedge: HedgeConfig, seed: u64) -> Result<Figures, String> {
         world,
         seed,
         now_us: 0,
-        fleet: fleet(SHARDS, REPLICAS, fleet_hedge),
+        balancer: balancer(SHARDS, REPLICAS, fleet_hedge),
         hedge,
         leaves: (0..SHARDS * REPLICAS).map(|_| Leaf::default()).collect(),
         events: BinaryHeap::new(),
@@ -184,16 +184,16 @@ impl Simulation {
                     self.events.push(Reverse((stalled_until_us, event)));
                     return None;
                 }
-                let (request, place, attempt) = self.leaves[leaf].working.remove(&work)?;
+                let (request, index, attempt) = self.leaves[leaf].working.remove(&work)?;
                 self.work(leaf);
                 let gather = self.requests[request].1.as_mut()?;
-                let answer = Answer::Ok { partial: false };
-                gather.answered(place, attempt, answer, &mut self.fleet, now_us, steps);
+                let outcome = Outcome::Ok { partial: false };
+                gather.call_ended(index, attempt, outcome, &mut self.balancer, now_us, steps);
                 Some(request)
             }
             Event::Wake(request) => {
                 let gather = self.requests[request].1.as_mut()?;
-                gather.wake(&mut self.fleet, now_us, steps);
+                gather.wake(&mut self.balancer, now_us, steps);
                 Some(request)
             }
             _ => None,
@@ -207,7 +207,7 @@ impl Simulation {
         self.schedule(pause_us, Event::Arrival, usize::MAX);
 
         let load = self.in_flight as f64 / IN_FLIGHT_MAX;
-        self.fleet.hedging.observe_request(load, self.now_us);
+        self.balancer.hedging.observe_request(load, self.now_us);
         self.in_flight += 1;
         let timeout_us = match self.world.bug {
             Some(Bug::DeadlineWithoutQueue) => 10 * TIMEOUT_US,
@@ -215,7 +215,7 @@ impl Simulation {
         };
         let deadline_us = self.now_us + timeout_us;
         let mut gather = Gather::new(0..SHARDS, Policy::default(), true, false, deadline_us);
-        gather.begin(&mut self.fleet, self.now_us, steps);
+        gather.begin(&mut self.balancer, self.now_us, steps);
         self.requests.push((self.now_us, Some(gather)));
         self.requests.len() - 1
     }
@@ -226,12 +226,12 @@ impl Simulation {
         let Some(mut gather) = self.requests[request].1.take() else {
             return Ok(());
         };
-        let result = gather.finish(&mut self.fleet, self.now_us, &mut steps);
+        let result = gather.finish(&mut self.balancer, self.now_us, &mut steps);
         for step in steps {
             self.carry_out(step, request, &gather)?;
         }
         if result.is_none() {
-            let due_us = gather.due_us(&self.fleet);
+            let due_us = gather.due_us(&self.balancer);
             self.events.push(Reverse((due_us, Event::Wake(request))));
             self.requests[request].1 = Some(gather);
             return Ok(());
@@ -241,19 +241,19 @@ impl Simulation {
         let took_us = self.now_us - begun_us;
         self.tenths[request * 10 / self.world.requests].push(took_us);
         if took_us > TIMEOUT_US {
-            return Err(format!("an answer came after {took_us} µs"));
+            return Err(format!("a response came after {took_us} µs"));
         }
         Ok(())
     }
 
     fn carry_out(&mut self, step: Step, request: usize, gather: &Gather) -> Result<(), String> {
-        let (Step::Call(place, attempt) | Step::Cancel(place, attempt)) = step;
-        let calls = &gather.shards()[place].calls;
+        let (Step::Call(index, attempt) | Step::Cancel(index, attempt)) = step;
+        let calls = &gather.shards()[index].calls;
         let endpoint = match self.world.bug {
             Some(Bug::HedgeToTheSame) => calls[0].endpoint,
             _ => calls[attempt].endpoint,
         };
-        let call = (request, place, attempt);
+        let call = (request, index, attempt);
         if let Step::Call(..) = step {
             if attempt > 0 && endpoint == calls[0].endpoint {
                 return Err("the same leaf was called twice for a shard".to_owned());
@@ -328,7 +328,7 @@ fn measure(world: World, hedge: &HedgeConfig, seed: u64) -> (f64, f64) {
 }
 
 #[test]
-fn hedges_halve_the_slowest_answers_within_their_budget() {
+fn hedges_halve_the_slowest_responses_within_their_budget() {
     for seed in testing::rng::seeds(1) {
         let (slow, _) = measure(CALM, &without_hedges(), seed);
         for &cancels in amount(&[true][..], &[true, false]) {

@@ -2,20 +2,20 @@ use super::*;
 use crate::balance::Endpoint;
 use crate::hedge::{HedgeConfig, Hedging};
 
-const WHOLE: Answer = Answer::Ok { partial: false };
+const WHOLE: Outcome = Outcome::Ok { partial: false };
 
-/// A fleet in which each shard has replicas of its own.
-pub(super) fn fleet(shards: usize, replicas: usize, hedge: HedgeConfig) -> Fleet {
-    let mut fleet = Fleet::new(shards, Hedging::new(hedge), 42);
-    fleet.endpoints = vec![Endpoint::default(); shards * replicas];
-    fleet.shards = (0..shards)
+/// A balancer in which each shard has replicas of its own.
+pub(super) fn balancer(shards: usize, replicas: usize, hedge: HedgeConfig) -> Balancer {
+    let mut balancer = Balancer::new(shards, Hedging::new(hedge), 42);
+    balancer.endpoints = vec![Endpoint::default(); shards * replicas];
+    balancer.shards = (0..shards)
         .map(|shard| (shard * replicas..(shard + 1) * replicas).collect())
         .collect();
-    fleet
+    balancer
 }
 
 /// An idempotent request to all shards with a timeout of 1000 µs.
-fn gather(shards: usize, needs: Needs) -> Gather {
+fn gather(shards: usize, needs: Quorum) -> Gather {
     let policy = Policy {
         needs,
         required: Vec::new(),
@@ -25,28 +25,28 @@ fn gather(shards: usize, needs: Needs) -> Gather {
 
 #[test]
 fn a_failed_call_is_repeated_at_another_replica() {
-    let mut fleet = fleet(2, 2, HedgeConfig::default());
+    let mut balancer = balancer(2, 2, HedgeConfig::default());
     let mut steps = Vec::new();
-    let mut gather = gather(2, Needs::All);
-    gather.begin(&mut fleet, 0, &mut steps);
+    let mut gather = gather(2, Quorum::All);
+    gather.begin(&mut balancer, 0, &mut steps);
     assert_eq!(steps, [Step::Call(0, 0), Step::Call(1, 0)]);
 
     steps.clear();
-    gather.answered(0, 0, Answer::Failed, &mut fleet, 10, &mut steps);
+    gather.call_ended(0, 0, Outcome::Failed, &mut balancer, 10, &mut steps);
     assert_eq!(steps, [Step::Call(0, 1)]);
     let calls = &gather.shards()[0].calls;
     assert_ne!(calls[0].endpoint, calls[1].endpoint);
 
-    gather.answered(0, 1, WHOLE, &mut fleet, 20, &mut steps);
+    gather.call_ended(0, 1, WHOLE, &mut balancer, 20, &mut steps);
     // A second report for the same call changes nothing.
-    gather.answered(0, 1, WHOLE, &mut fleet, 20, &mut steps);
-    assert_eq!(gather.finish(&mut fleet, 20, &mut steps), None);
+    gather.call_ended(0, 1, WHOLE, &mut balancer, 20, &mut steps);
+    assert_eq!(gather.finish(&mut balancer, 20, &mut steps), None);
 
-    gather.answered(1, 0, Answer::Refused, &mut fleet, 30, &mut steps);
-    gather.answered(1, 1, Answer::Refused, &mut fleet, 40, &mut steps);
-    assert_eq!(gather.finish(&mut fleet, 40, &mut steps), Some(false));
+    gather.call_ended(1, 0, Outcome::Busy, &mut balancer, 30, &mut steps);
+    gather.call_ended(1, 1, Outcome::Busy, &mut balancer, 40, &mut steps);
+    assert_eq!(gather.finish(&mut balancer, 40, &mut steps), Some(false));
     assert_eq!(gather.coverage().count(Status::Rejected), 1);
-    for endpoint in &fleet.endpoints {
+    for endpoint in &balancer.endpoints {
         assert_eq!(endpoint.in_flight, 0);
     }
 }
@@ -57,15 +57,15 @@ fn replicas_that_are_gone_use_up_neither_the_budget_nor_the_calls_of_a_shard() {
         burst: 0.0,
         ..HedgeConfig::default()
     };
-    let mut fleet = fleet(1, 6, no_budget);
+    let mut balancer = balancer(1, 6, no_budget);
     let mut steps = Vec::new();
-    let mut gather = gather(1, Needs::All);
-    gather.begin(&mut fleet, 0, &mut steps);
+    let mut gather = gather(1, Quorum::All);
+    gather.begin(&mut balancer, 0, &mut steps);
     for attempt in 0..5 {
-        gather.answered(0, attempt, Answer::Unreached, &mut fleet, 10, &mut steps);
+        gather.call_ended(0, attempt, Outcome::NotSent, &mut balancer, 10, &mut steps);
     }
-    gather.answered(0, 5, WHOLE, &mut fleet, 20, &mut steps);
-    assert_eq!(gather.finish(&mut fleet, 20, &mut steps), Some(true));
+    gather.call_ended(0, 5, WHOLE, &mut balancer, 20, &mut steps);
+    assert_eq!(gather.finish(&mut balancer, 20, &mut steps), Some(true));
 }
 
 #[test]
@@ -74,83 +74,83 @@ fn a_failing_shard_without_replicas_leaves_the_budget_to_other_shards() {
         burst: 1.0,
         ..HedgeConfig::default()
     };
-    let mut fleet = fleet(2, 2, one_retry);
-    fleet.shards[0].pop();
+    let mut balancer = balancer(2, 2, one_retry);
+    balancer.shards[0].pop();
     let mut steps = Vec::new();
-    let mut gather = gather(2, Needs::BestEffort);
-    gather.begin(&mut fleet, 0, &mut steps);
+    let mut gather = gather(2, Quorum::BestEffort);
+    gather.begin(&mut balancer, 0, &mut steps);
 
     steps.clear();
-    gather.answered(0, 0, Answer::Failed, &mut fleet, 10, &mut steps);
-    gather.answered(1, 0, Answer::Failed, &mut fleet, 10, &mut steps);
+    gather.call_ended(0, 0, Outcome::Failed, &mut balancer, 10, &mut steps);
+    gather.call_ended(1, 0, Outcome::Failed, &mut balancer, 10, &mut steps);
     assert_eq!(steps, [Step::Call(1, 1)]);
 }
 
 #[test]
 fn late_calls_are_cancelled_and_unsafe_calls_are_not_repeated() {
-    let mut fleet = fleet(3, 2, HedgeConfig::default());
+    let mut balancer = balancer(3, 2, HedgeConfig::default());
     let mut steps = Vec::new();
-    let mut gather = gather(3, Needs::BestEffort);
+    let mut gather = gather(3, Quorum::BestEffort);
     gather.idempotent = false;
-    gather.begin(&mut fleet, 0, &mut steps);
+    gather.begin(&mut balancer, 0, &mut steps);
 
     steps.clear();
-    gather.answered(0, 0, Answer::Failed, &mut fleet, 10, &mut steps);
+    gather.call_ended(0, 0, Outcome::Failed, &mut balancer, 10, &mut steps);
     assert_eq!(steps, [], "the leaf may have carried out the request");
 
-    let partial = Answer::Ok { partial: true };
-    gather.answered(1, 0, partial, &mut fleet, 10, &mut steps);
-    assert_eq!(gather.due_us(&fleet), 1_000);
-    gather.wake(&mut fleet, 1_000, &mut steps);
+    let partial = Outcome::Ok { partial: true };
+    gather.call_ended(1, 0, partial, &mut balancer, 10, &mut steps);
+    assert_eq!(gather.due_us(&balancer), 1_000);
+    gather.wake(&mut balancer, 1_000, &mut steps);
     assert_eq!(steps, [Step::Cancel(2, 0)]);
-    assert_eq!(gather.finish(&mut fleet, 1_000, &mut steps), Some(true));
+    assert_eq!(gather.finish(&mut balancer, 1_000, &mut steps), Some(true));
     let coverage = "total=3, ok=1, failed=1, timeout=1, rejected=0, skipped=0, partial=1";
     assert_eq!(gather.coverage().to_string(), coverage);
 }
 
 #[test]
-fn further_answers_are_waited_for_during_a_share_of_the_remaining_time() {
-    let mut fleet = fleet(4, 1, HedgeConfig::default());
+fn further_responses_are_waited_for_during_a_share_of_the_remaining_time() {
+    let mut balancer = balancer(4, 1, HedgeConfig::default());
     let mut steps = Vec::new();
-    let mut gather = gather(4, Needs::Min(0.5, 0.25));
-    gather.begin(&mut fleet, 0, &mut steps);
+    let mut gather = gather(4, Quorum::Min(0.5, 0.25));
+    gather.begin(&mut balancer, 0, &mut steps);
     for shard in 0..2 {
-        gather.answered(shard, 0, WHOLE, &mut fleet, 200, &mut steps);
-        assert_eq!(gather.finish(&mut fleet, 200, &mut steps), None);
+        gather.call_ended(shard, 0, WHOLE, &mut balancer, 200, &mut steps);
+        assert_eq!(gather.finish(&mut balancer, 200, &mut steps), None);
     }
 
     // At 200 µs, 800 µs are left, and a quarter of them is 200 µs.
-    assert_eq!(gather.due_us(&fleet), 400);
+    assert_eq!(gather.due_us(&balancer), 400);
     steps.clear();
-    assert_eq!(gather.finish(&mut fleet, 400, &mut steps), Some(true));
+    assert_eq!(gather.finish(&mut balancer, 400, &mut steps), Some(true));
     assert_eq!(steps, [Step::Cancel(2, 0), Step::Cancel(3, 0)]);
     assert_eq!(gather.coverage().count(Status::Skipped), 2);
 }
 
 #[test]
 fn a_request_that_crashes_its_leaf_reaches_only_one() {
-    for (answer, calls, result) in [(WHOLE, 4, None), (Answer::Failed, 1, Some(false))] {
-        let mut fleet = fleet(4, 1, HedgeConfig::default());
+    for (outcome, calls, result) in [(WHOLE, 4, None), (Outcome::Failed, 1, Some(false))] {
+        let mut balancer = balancer(4, 1, HedgeConfig::default());
         let mut steps = Vec::new();
         let mut gather = Gather::new(0..4, Policy::default(), true, true, 1_000);
-        gather.begin(&mut fleet, 0, &mut steps);
+        gather.begin(&mut balancer, 0, &mut steps);
         assert_eq!(steps, [Step::Call(0, 0)]);
 
-        gather.answered(0, 0, answer, &mut fleet, 10, &mut steps);
+        gather.call_ended(0, 0, outcome, &mut balancer, 10, &mut steps);
         assert_eq!(steps.len(), calls);
-        assert_eq!(gather.finish(&mut fleet, 10, &mut steps), result);
+        assert_eq!(gather.finish(&mut balancer, 10, &mut steps), result);
         assert_eq!(gather.is_stopped_by_canary(), result.is_some());
     }
 }
 
 #[test]
-fn a_shard_without_leaves_is_missing_in_the_answer() {
-    let mut fleet = fleet(2, 1, HedgeConfig::default());
-    fleet.shards[1].clear();
+fn a_shard_without_leaves_is_missing_in_the_response() {
+    let mut balancer = balancer(2, 1, HedgeConfig::default());
+    balancer.shards[1].clear();
     let mut steps = Vec::new();
-    let mut gather = gather(2, Needs::BestEffort);
-    gather.begin(&mut fleet, 0, &mut steps);
-    gather.answered(0, 0, WHOLE, &mut fleet, 5, &mut steps);
-    assert_eq!(gather.finish(&mut fleet, 5, &mut steps), Some(true));
+    let mut gather = gather(2, Quorum::BestEffort);
+    gather.begin(&mut balancer, 0, &mut steps);
+    gather.call_ended(0, 0, WHOLE, &mut balancer, 5, &mut steps);
+    assert_eq!(gather.finish(&mut balancer, 5, &mut steps), Some(true));
     assert!(gather.coverage().is_degraded());
 }

@@ -1,6 +1,6 @@
 //! Mergers for what most routes need.
 //!
-//! Answers are merged in the order of the shards' numbers, whichever came first, so the same answers always make
+//! Responses are merged in the order of the shards' numbers, whichever came first, so the same responses always make
 //! the same result. Values that are not computed stay as the leaf has written them, and computed ones are exact.
 
 use std::borrow::Cow;
@@ -10,22 +10,22 @@ use serde_json::value::RawValue;
 
 use super::concat;
 use super::documents::{
-    Document, addend_at, all_entries, answers, check_average, documents, entries_and_lengths,
-    list_at, number_at,
+    Document, addend_at, all_entries, check_average, documents, entries_and_lengths, list_at,
+    number_at, responses,
 };
-use super::finding::Finding;
 use super::group::Group;
 use super::merged::Merged;
 use super::nested::{EqualLists, nest};
 use super::partition::{Members, Partition};
 use super::topk::TopK;
 use super::total::Total;
+use super::warning::MergeWarning;
 use crate::decimal::{Decimal, average, sum};
 use crate::json::{Pointer, canonical, describe, entries, is_null, members, object, write_list};
 use crate::policy::Status;
 use crate::record::Record;
 
-/// A way to merge answers. Pointers say where the values are in an answer.
+/// A way to merge responses. Pointers say where the values are in a response.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Builtin {
     /// The lists of all shards as one list, or their texts one after the other.
@@ -44,9 +44,9 @@ pub enum Builtin {
     Count(Pointer),
     /// The average over all shards, from their sums and counts. An average of averages would be wrong.
     Average {
-        /// Where an answer has its sum.
+        /// Where a response has its sum.
         sum: Pointer,
-        /// Where an answer has the number of values in its sum.
+        /// Where a response has the number of values in its sum.
         count: Pointer,
     },
     /// One entry for each key, with the sums, extremes and averages of its values.
@@ -57,7 +57,7 @@ pub enum Builtin {
     Union(Pointer),
     /// The value that most shards have.
     Vote(Pointer),
-    /// The first answer that has a body.
+    /// The first response that has a body.
     First,
     /// The results of several mergers in one object.
     Several(Vec<Builtin>),
@@ -66,7 +66,7 @@ pub enum Builtin {
 // === impl Builtin ===
 
 impl Builtin {
-    /// Whether a leaf's answer has the values that this merger needs. If not, the call has failed, whatever its
+    /// Whether a leaf's response has the values that this merger needs. If not, the call has failed, whatever its
     /// status.
     ///
     /// # Errors
@@ -80,8 +80,8 @@ impl Builtin {
         }
         if !is_json {
             return Err(
-                "the route's merger needs JSON, and the leaf's answer has another Content-Type \
-                 than application/json"
+                "the route's merger needs JSON, and the Content-Type of the leaf's response is \
+                 not application/json"
                     .to_owned(),
             );
         }
@@ -94,16 +94,16 @@ impl Builtin {
         match self {
             Self::First | Self::Concat => Ok(()),
             Self::Object(_) if document.get().starts_with('{') || is_null(document) => Ok(()),
-            Self::Object(_) => Err("the leaf's answer is not a JSON object".to_owned()),
+            Self::Object(_) => Err("the leaf's response is not a JSON object".to_owned()),
             Self::TopK(TopK { at, .. }) | Self::Count(at) | Self::Union(at) => {
                 list_at(document, at).map(drop)
             }
             Self::Min(at) | Self::Max(at) => {
-                number_at("the leaf's answer", document, at, Decimal::of).map(drop)
+                number_at("the leaf's response", document, at, Decimal::of).map(drop)
             }
-            Self::Sum(at) => addend_at("the leaf's answer", document, at, Decimal::of).map(drop),
+            Self::Sum(at) => addend_at("the leaf's response", document, at, Decimal::of).map(drop),
             Self::Average { sum, count } => {
-                check_average("the leaf's answer", document, sum, count, Decimal::of)
+                check_average("the leaf's response", document, sum, count, Decimal::of)
             }
             Self::Group(group) => {
                 let list = list_at(document, &group.at)?;
@@ -112,7 +112,7 @@ impl Builtin {
             Self::Histogram(at) => check_histogram(document, at),
             Self::Vote(at) => match at.of(document) {
                 Some(_) => Ok(()),
-                None => Err(format!("the leaf's answer has no value at {at}")),
+                None => Err(format!("the leaf's response has no value at {at}")),
             },
             Self::Several(mergers) => mergers
                 .iter()
@@ -120,25 +120,25 @@ impl Builtin {
         }
     }
 
-    /// The answers that do not fit to the others, by their places among the records, with the reason: `concat`
+    /// The responses that do not fit to the others, by their places among the records, with the reason: `concat`
     /// makes one list or one text, so an HTML page among lists counts as a failed shard.
-    pub fn misfits(&self, records: &[Record]) -> Vec<(usize, String)> {
+    pub fn incompatible(&self, records: &[Record]) -> Vec<(usize, String)> {
         if *self != Self::Concat {
             return Vec::new();
         }
-        concat::misfits(records)
+        concat::incompatible(records)
     }
 
-    /// Makes one answer of several, which were all checked.
+    /// Makes one response of several, which were all checked.
     ///
     /// # Errors
-    /// The answers contradict each other, or a result is too large.
+    /// The responses contradict each other, or a result is too large.
     pub fn merge(&self, records: &[Record]) -> Result<Merged, String> {
         let is_ok = |record: &&Record| record.status == Status::Ok;
         if *self == Self::First {
-            let answers = records.iter().filter(is_ok);
-            let first = answers.min_by_key(|record| (record.body.is_empty(), record.took_us));
-            let first = first.ok_or("no shard has answered")?;
+            let responses = records.iter().filter(is_ok);
+            let first = responses.min_by_key(|record| (record.body.is_empty(), record.took_us));
+            let first = first.ok_or("no shard has responded")?;
             // An empty body with the type of JSON would be invalid for the client.
             let kind = match first.body.is_empty() {
                 true => String::new(),
@@ -147,27 +147,27 @@ impl Builtin {
             return Ok(Merged {
                 kind,
                 body: first.body.clone(),
-                findings: Vec::new(),
+                warnings: Vec::new(),
             });
         }
 
-        if *self == Self::Concat && !answers(records).all(|record| record.json) {
-            let answers: Vec<&Record> = answers(records).collect();
-            return Ok(concat::joined_bodies(&answers));
+        if *self == Self::Concat && !responses(records).all(|record| record.json) {
+            let responses: Vec<&Record> = responses(records).collect();
+            return Ok(concat::joined_bodies(&responses));
         }
         let documents = documents(records)?;
-        let mut findings = Vec::new();
+        let mut warnings = Vec::new();
         Ok(Merged {
             kind: "application/json".to_owned(),
-            body: self.combine(&documents, &mut findings)?.into(),
-            findings,
+            body: self.combine(&documents, &mut warnings)?.into(),
+            warnings,
         })
     }
 
     fn combine(
         &self,
         documents: &[Document<'_>],
-        findings: &mut Vec<Finding>,
+        warnings: &mut Vec<MergeWarning>,
     ) -> Result<String, String> {
         Ok(match self {
             // This merger takes no document apart.
@@ -178,13 +178,13 @@ impl Builtin {
                 write_list(&mut text, all_entries(documents, &Pointer::default()));
                 text
             }
-            Self::Object(equal_lists) => nest(documents, *equal_lists, findings)?,
-            Self::TopK(topk) => topk.merge(documents, findings)?,
+            Self::Object(equal_lists) => nest(documents, *equal_lists, warnings)?,
+            Self::TopK(topk) => topk.merge(documents, warnings)?,
             Self::Sum(at) => at.document(&sum(numbers(documents, at))?),
             Self::Min(at) => at.document(extreme(&numbers(documents, at), Ordering::Less)),
             Self::Max(at) => at.document(extreme(&numbers(documents, at), Ordering::Greater)),
             Self::Count(at) => {
-                findings.extend(truncated_list(documents, at));
+                warnings.extend(truncated_list(documents, at));
                 at.document(&all_entries(documents, at).count().to_string())
             }
             Self::Average { sum: at, count } => {
@@ -194,14 +194,14 @@ impl Builtin {
                 let average = average.as_deref().unwrap_or("null");
                 format!("{{\"avg\":{average},\"count\":{count},\"sum\":{total}}}")
             }
-            Self::Group(group) => group.merge(documents, findings)?,
+            Self::Group(group) => group.merge(documents, warnings)?,
             Self::Histogram(at) => at.document(&histogram(documents, at)?),
             Self::Union(at) => {
-                findings.extend(truncated_list(documents, at));
+                warnings.extend(truncated_list(documents, at));
                 union(documents, at)?
             }
             Self::Vote(at) => vote(documents, at),
-            Self::Several(mergers) => several(mergers, documents, findings)?,
+            Self::Several(mergers) => several(mergers, documents, warnings)?,
         })
     }
 }
@@ -212,7 +212,7 @@ fn check_concat(body: &[u8], is_json: bool) -> Result<(), String> {
     if !is_json || body.starts_with(b"[") || body == b"null" {
         return Ok(());
     }
-    Err("the leaf's answer is JSON and not a list, as `concat` needs".to_owned())
+    Err("the leaf's response is JSON and not a list, as `concat` needs".to_owned())
 }
 
 fn check_histogram(document: &RawValue, at: &Pointer) -> Result<(), String> {
@@ -220,14 +220,14 @@ fn check_histogram(document: &RawValue, at: &Pointer) -> Result<(), String> {
     let counts = found.filter(|value| value.get().starts_with('{') || is_null(value));
     let counts = counts.ok_or_else(|| {
         format!(
-            "the leaf's answer has no object of numbers at {at}: found {}",
+            "the leaf's response has no object of numbers at {at}: found {}",
             describe(found)
         )
     })?;
     for (name, count) in members(counts) {
         if !is_null(count) && !Decimal::of(count).is_some_and(|count| count.can_be_added()) {
             return Err(format!(
-                "{name:?} in the object at {at} of the leaf's answer is not a number, or is too \
+                "{name:?} in the object at {at} of the leaf's response is not a number, or is too \
                  large to be added up: found {}",
                 describe(Some(count))
             ));
@@ -236,13 +236,13 @@ fn check_histogram(document: &RawValue, at: &Pointer) -> Result<(), String> {
     Ok(())
 }
 
-/// Finds a shard whose answer says, with a flag or a link, that further entries follow its list.
-fn truncated_list(documents: &[Document<'_>], at: &Pointer) -> Option<Finding> {
+/// Finds a shard whose response says, with a flag or a link, that further entries follow its list.
+fn truncated_list(documents: &[Document<'_>], at: &Pointer) -> Option<MergeWarning> {
     let has_more = |document| Total::Usual.has_more_without_usual_numbers(document, at, 0);
     let mut documents = documents.iter();
     let &(shard, _) = documents.find(|(_, document)| has_more(document) == Some(true))?;
     let at = at.clone();
-    Some(Finding::TruncatedList { shard, at })
+    Some(MergeWarning::TruncatedList { shard, at })
 }
 
 fn union(documents: &[Document<'_>], at: &Pointer) -> Result<String, String> {
@@ -311,19 +311,19 @@ fn vote(documents: &[Document<'_>], at: &Pointer) -> String {
 fn several(
     mergers: &[Builtin],
     documents: &[Document<'_>],
-    findings: &mut Vec<Finding>,
+    warnings: &mut Vec<MergeWarning>,
 ) -> Result<String, String> {
     let mut results = Vec::with_capacity(mergers.len());
     for merger in mergers {
-        let result = RawValue::from_string(merger.combine(documents, findings)?);
+        let result = RawValue::from_string(merger.combine(documents, warnings)?);
         results.push(result.map_err(|error| error.to_string())?);
     }
     let results: Vec<Document<'_>> = results
         .iter()
         .enumerate()
-        .map(|(place, result)| (place, result.as_ref()))
+        .map(|(pointer, result)| (pointer, result.as_ref()))
         .collect();
-    nest(&results, EqualLists::Once, findings)
+    nest(&results, EqualLists::Once, warnings)
         .map_err(|_| "two mergers of this route have results at the same place".to_owned())
 }
 

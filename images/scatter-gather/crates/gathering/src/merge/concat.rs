@@ -1,4 +1,4 @@
-//! Decides which answers the merger `concat` can join, and joins those that are not JSON: texts and binary data.
+//! Decides which responses the merger `concat` can join, and joins those that are not JSON: texts and binary data.
 
 use std::cmp::Reverse;
 
@@ -9,47 +9,47 @@ use crate::json::without_bom;
 use crate::media::{essence, is_json_lines, parameter};
 use crate::record::Record;
 
-/// An answer with its place among the records of a request.
-type Placed<'r> = (usize, &'r Record);
+/// A response with its index among the records of a request.
+type Indexed<'r> = (usize, &'r Record);
 
-/// The answers that cannot be joined with the others, by their places among the records, each with the reason.
-pub(super) fn misfits(records: &[Record]) -> Vec<(usize, String)> {
-    let mut answers: Vec<Placed<'_>> = records.iter().enumerate().collect();
-    answers.retain(|(_, record)| record.has_content());
-    if answers.iter().all(|(_, record)| record.json) {
+/// The responses that cannot be joined with the others, by their indices among the records, each with the reason.
+pub(super) fn incompatible(records: &[Record]) -> Vec<(usize, String)> {
+    let mut responses: Vec<Indexed<'_>> = records.iter().enumerate().collect();
+    responses.retain(|(_, record)| record.has_content());
+    if responses.iter().all(|(_, record)| record.json) {
         return Vec::new();
     }
 
-    // A scatter-gather process whose leaves have nothing to add answers `[]`, because it cannot know their type.
-    // Beside nothing but error pages, `[]` is the real answer and keeps its vote.
-    if answers.iter().any(|(_, record)| is_other_data(record)) {
-        answers.retain(|(_, record)| !is_empty_list(record));
+    // A scatter-gather process whose leaves have nothing to add responses `[]`, because it cannot know their type.
+    // Beside nothing but error pages, `[]` is the real response and keeps its vote.
+    if responses.iter().any(|(_, record)| is_other_data(record)) {
+        responses.retain(|(_, record)| !is_empty_list(record));
     }
 
-    let mut misfits = Vec::new();
-    answers.retain(|(place, record)| match defect(record) {
+    let mut incompatible = Vec::new();
+    responses.retain(|(index, record)| match defect(record) {
         Some(reason) => {
-            misfits.push((*place, reason.to_owned()));
+            incompatible.push((*index, reason.to_owned()));
             false
         }
         None => true,
     });
     let media_type = |record: &Record| Some(record.content_kind());
-    keep_majority(&mut answers, &mut misfits, "type", media_type);
-    keep_majority(&mut answers, &mut misfits, "charset", charset);
-    misfits
+    keep_majority(&mut responses, &mut incompatible, "type", media_type);
+    keep_majority(&mut responses, &mut incompatible, "charset", charset);
+    incompatible
 }
 
-/// Moves the answers that differ from most others in a property to `misfits`. An answer without the property fits
-/// to all others.
+/// Moves the responses that differ from most others in a property to `incompatible`. A response without the property
+/// fits to all others.
 fn keep_majority(
-    answers: &mut Vec<Placed<'_>>,
-    misfits: &mut Vec<(usize, String)>,
+    responses: &mut Vec<Indexed<'_>>,
+    incompatible: &mut Vec<(usize, String)>,
     property: &str,
     value_of: impl Fn(&Record) -> Option<String>,
 ) {
     let mut counts: Vec<(String, usize)> = Vec::new();
-    for value in answers.iter().filter_map(|(_, record)| value_of(record)) {
+    for value in responses.iter().filter_map(|(_, record)| value_of(record)) {
         match counts.iter_mut().find(|(known, _)| *known == value) {
             Some((_, count)) => *count += 1,
             None => counts.push((value, 1)),
@@ -64,19 +64,19 @@ fn keep_majority(
         return;
     };
 
-    answers.retain(|(place, record)| match value_of(record) {
+    responses.retain(|(index, record)| match value_of(record) {
         Some(value) if value != *usual => {
             let reason = format!(
-                "the leaf's answer has the {property} {value}, and the answers of other shards have {usual}"
+                "the leaf's response has the {property} {value}, and the responses of other shards have {usual}"
             );
-            misfits.push((*place, reason));
+            incompatible.push((*index, reason));
             false
         }
         _ => true,
     });
 }
 
-/// Whether an answer is neither JSON nor of a type that servers and proxies use for error pages.
+/// Whether a response is neither JSON nor of a type that servers and proxies use for error pages.
 fn is_other_data(record: &Record) -> bool {
     const ERROR_PAGES: [&str; 5] = ["", "text/html", "text/plain", "text/xml", "application/xml"];
     !record.json && !ERROR_PAGES.contains(&essence(&record.kind).as_str())
@@ -87,25 +87,25 @@ fn is_empty_list(record: &Record) -> bool {
     record.json && (visible.clone().eq(b"[]") || visible.eq(b"null"))
 }
 
-/// The reason why an answer cannot be joined with any other, if there is one.
+/// The reason why a response cannot be joined with any other, if there is one.
 fn defect(record: &Record) -> Option<&'static str> {
     let is_wide = |charset: String| charset.starts_with("utf-16") || charset.starts_with("utf-32");
     if !record.json && declared_charset(record).is_some_and(is_wide) {
         return Some(
-            "the leaf's answer is in UTF-16 or UTF-32, which `concat` cannot join; let the leaf send UTF-8",
+            "the leaf's response is in UTF-16 or UTF-32, which `concat` cannot join; let the leaf send UTF-8",
         );
     }
     if is_json_lines(&record.kind) && !record.body.ends_with(b"\n") {
         let body = without_bom(&record.body);
         let mut values = serde_json::Deserializer::from_slice(&body).into_iter::<IgnoredAny>();
         if values.any(|value| value.is_err_and(|error| error.is_eof())) {
-            return Some("the leaf's answer ends in the middle of a JSON value");
+            return Some("the leaf's response ends in the middle of a JSON value");
         }
     }
     None
 }
 
-/// Whether an answer consists of lines of text. Other answers are binary, and no byte may be added to them.
+/// Whether a response consists of lines of text. Other responses are binary, and no byte may be added to them.
 fn is_text(record: &Record) -> bool {
     const ENDINGS: [&str; 7] = [
         "xml",
@@ -131,7 +131,7 @@ fn is_text(record: &Record) -> bool {
         || declared_charset(record).is_some_and(|charset| charset != "binary")
 }
 
-/// The charset that the `Content-Type` of an answer names, in its usual spelling.
+/// The charset that the `Content-Type` of a response names, in its usual spelling.
 fn declared_charset(record: &Record) -> Option<String> {
     let charset = parameter(&record.kind, "charset")?.to_ascii_lowercase();
     Some(match charset.as_str() {
@@ -152,39 +152,39 @@ fn charset(record: &Record) -> Option<String> {
     })
 }
 
-/// Joins answers that are not JSON, after [`misfits`] were removed. JSON answers among them are empty lists, and
-/// are left out.
-pub(super) fn joined_bodies(answers: &[&Record]) -> Merged {
-    let mut answers = answers.to_vec();
-    answers.retain(|record| !record.json);
-    let body = match answers.iter().all(|record| is_text(record)) {
-        true => joined_texts(&answers),
+/// Joins responses that are not JSON, after [`incompatible`] were removed. JSON responses among them are empty lists,
+/// and are left out.
+pub(super) fn joined_bodies(responses: &[&Record]) -> Merged {
+    let mut responses = responses.to_vec();
+    responses.retain(|record| !record.json);
+    let body = match responses.iter().all(|record| is_text(record)) {
+        true => joined_texts(&responses),
         false => {
-            let bodies: Vec<&[u8]> = answers.iter().map(|record| &record.body[..]).collect();
+            let bodies: Vec<&[u8]> = responses.iter().map(|record| &record.body[..]).collect();
             bodies.concat()
         }
     };
 
     // The label must come from a text whose charset matters, if there is one.
-    let labelled = answers
+    let labelled = responses
         .iter()
         .min_by_key(|record| (record.body.is_ascii(), declared_charset(record).is_none()));
     Merged {
         kind: labelled.map(|it| it.kind.clone()).unwrap_or_default(),
         body: body.into(),
-        findings: Vec::new(),
+        warnings: Vec::new(),
     }
 }
 
-fn joined_texts(answers: &[&Record]) -> Vec<u8> {
-    let Some((first, others)) = answers.split_first() else {
+fn joined_texts(responses: &[&Record]) -> Vec<u8> {
+    let Some((first, others)) = responses.split_first() else {
         return Vec::new();
     };
     let first_text = without_bom(&first.body);
     let header = may_have_header(first).then(|| split_first_row(&first_text).0);
 
     // Only the first text keeps its byte-order mark.
-    let bytes = answers.iter().map(|record| record.body.len() + 1);
+    let bytes = responses.iter().map(|record| record.body.len() + 1);
     let mut body = Vec::with_capacity(bytes.sum());
     body.extend_from_slice(&first.body);
     end_line(&mut body);
@@ -209,7 +209,7 @@ fn end_line(body: &mut Vec<u8>) {
     }
 }
 
-/// Whether an answer is a table whose first row may name the columns (RFC 4180, 3).
+/// Whether a response is a table whose first row may name the columns (RFC 4180, 3).
 fn may_have_header(record: &Record) -> bool {
     const TABLES: [&str; 3] = ["text/csv", "application/csv", "text/tab-separated-values"];
     let header = parameter(&record.kind, "header");

@@ -45,8 +45,8 @@ impl DifferingFields {
         self.found.into_iter().collect()
     }
 
-    fn compare_at(&mut self, place: Pointer, first: Option<&RawValue>, other: Option<&RawValue>) {
-        let is_settled = self.aggregated.contains(&place) || self.found.contains(&place);
+    fn compare_at(&mut self, pointer: Pointer, first: Option<&RawValue>, other: Option<&RawValue>) {
+        let is_settled = self.aggregated.contains(&pointer) || self.found.contains(&pointer);
         if is_settled || self.found.len() == FIELDS_MAX {
             return;
         }
@@ -58,28 +58,28 @@ impl DifferingFields {
             })
         };
         if let Some((first, other)) = of_type('{') {
-            self.compare_members(&place, first, other);
+            self.compare_members(&pointer, first, other);
         } else if let Some((first, other)) = of_type('[')
-            && self.has_columns(&place)
+            && self.has_columns(&pointer)
         {
-            self.compare_columns(&place, first, other);
+            self.compare_columns(&pointer, first, other);
         } else if first.map(canonical) != other.map(canonical) {
-            self.found.insert(place);
+            self.found.insert(pointer);
         }
     }
 
     /// Whether the items of a list are separate fields, as in a row. Any other list is a single value.
-    fn has_columns(&self, place: &Pointer) -> bool {
-        place.as_str().is_empty() || self.aggregated.iter().any(|field| field.overlaps(place))
+    fn has_columns(&self, pointer: &Pointer) -> bool {
+        pointer.as_str().is_empty() || self.aggregated.iter().any(|field| field.overlaps(pointer))
     }
 
-    fn compare_members(&mut self, place: &Pointer, first: &RawValue, other: &RawValue) {
+    fn compare_members(&mut self, pointer: &Pointer, first: &RawValue, other: &RawValue) {
         let first = object(first).unwrap_or_default();
         let other = object(other).unwrap_or_default();
         let only_in_other = other.keys().filter(|name| !first.contains_key(*name));
         for name in first.keys().chain(only_in_other) {
             self.compare_child(
-                place,
+                pointer,
                 name,
                 first.get(name).copied(),
                 other.get(name).copied(),
@@ -87,13 +87,13 @@ impl DifferingFields {
         }
     }
 
-    fn compare_columns(&mut self, place: &Pointer, first: &RawValue, other: &RawValue) {
+    fn compare_columns(&mut self, pointer: &Pointer, first: &RawValue, other: &RawValue) {
         let first = list(first).unwrap_or_default();
         let other = list(other).unwrap_or_default();
         for index in 0..first.len().max(other.len()) {
             let name = index.to_string();
             self.compare_child(
-                place,
+                pointer,
                 &name,
                 first.get(index).copied(),
                 other.get(index).copied(),

@@ -6,23 +6,23 @@ use crate::decimal::Decimal;
 use crate::json::{Pointer, describe, entries, is_null};
 use crate::record::Record;
 
-/// The answer of a shard.
+/// The response of a shard.
 pub(super) type Document<'v> = (usize, &'v RawValue);
 
 /// Reads a number from a value: [`Decimal::of`], or [`Decimal::of_quoted`] where quotes are allowed.
 type ReadNumber<'v> = fn(&'v RawValue) -> Option<Decimal<'v>>;
 
-/// The successful answers that have a body. A leaf may have nothing to contribute.
-pub(super) fn answers(records: &[Record]) -> impl Iterator<Item = &Record> {
+/// The successful responses that have a body. A leaf may have nothing to contribute.
+pub(super) fn responses(records: &[Record]) -> impl Iterator<Item = &Record> {
     records.iter().filter(|record| record.has_content())
 }
 
-/// The JSON of all answers.
+/// The JSON of all responses.
 pub(super) fn documents(records: &[Record]) -> Result<Vec<Document<'_>>, String> {
     let mut documents = Vec::with_capacity(records.len());
-    for Record { shard, body, .. } in answers(records) {
+    for Record { shard, body, .. } in responses(records) {
         let document = serde_json::from_slice(body)
-            .map_err(|error| format!("the answer of shard {shard} is not valid JSON: {error}"))?;
+            .map_err(|error| format!("the response of shard {shard} is not valid JSON: {error}"))?;
         documents.push((*shard, document));
     }
     Ok(documents)
@@ -34,7 +34,7 @@ pub(super) fn list_at<'v>(document: &'v RawValue, at: &Pointer) -> Result<&'v Ra
     let list = found.filter(|value| value.get().starts_with('[') || is_null(value));
     list.ok_or_else(|| {
         format!(
-            "the leaf's answer has no list at {at}: found {}",
+            "the leaf's response has no list at {at}: found {}",
             describe(found)
         )
     })

@@ -10,19 +10,19 @@ use serde_json::value::RawValue;
 
 use super::differing::DifferingFields;
 use super::documents::{Document, addend_at, check_average, entries_and_lengths};
-use super::finding::Finding;
 use super::partition::{Members, Partition};
 use super::ranking::{Ranking, SortField};
 use super::total::{Total, apparent_limit};
+use super::warning::MergeWarning;
 use crate::decimal::{Decimal, average, non_finite, sum};
 use crate::json::{Pointer, canonical, describe, unquoted};
 
-const ENTRY: &str = "an entry of the leaf's answer";
+const ENTRY: &str = "an entry of the leaf's response";
 
 /// The options of the merger `group`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Group {
-    /// Where an answer has its list of entries.
+    /// Where a response has its list of entries.
     pub at: Pointer,
     /// Where an entry has the parts of its key. Without any, all entries are one group.
     pub keys: Vec<Pointer>,
@@ -36,7 +36,7 @@ pub struct Group {
     pub by: Vec<SortField>,
     /// Number of groups in the result. `None` keeps all.
     pub n: Option<usize>,
-    /// Where an answer says how many groups its leaf has.
+    /// Where a response says how many groups its leaf has.
     pub total: Total,
 }
 
@@ -88,13 +88,13 @@ impl Group {
     pub(super) fn merge(
         &self,
         documents: &[Document<'_>],
-        findings: &mut Vec<Finding>,
+        warnings: &mut Vec<MergeWarning>,
     ) -> Result<String, String> {
         let (entries, lengths) = entries_and_lengths(documents, &self.at);
         self.check_keys(&entries)?;
         let partition = Partition::new(&entries, |entry| self.key(entry))?;
-        findings.extend(self.missing_groups(documents, &lengths, partition.groups().count()));
-        findings.extend(self.different_values(&partition));
+        warnings.extend(self.missing_groups(documents, &lengths, partition.groups().count()));
+        warnings.extend(self.different_values(&partition));
 
         // The entries of all groups show together whether texts stand for numbers.
         let mut extremes = Vec::with_capacity(self.extremes.len());
@@ -106,7 +106,7 @@ impl Group {
             extremes.push(ranking);
         }
 
-        // Sorted rows are made twice, because storing all of them would need more memory than the answers.
+        // Sorted rows are made twice, because storing all of them would need more memory than the responses.
         let rows = || {
             partition
                 .groups()
@@ -117,7 +117,7 @@ impl Group {
             for row in rows() {
                 ranking.count(&row?);
             }
-            ranking.check_places(0)?;
+            ranking.check_pointers(0)?;
         }
 
         let mut failure = None;
@@ -135,7 +135,7 @@ impl Group {
         for key in &self.keys {
             if !entries.is_empty() && entries.iter().all(|entry| key.of(entry).is_none()) {
                 return Err(format!(
-                    "no entry has a key at {key}; compare `key` of `group` with an answer of a leaf"
+                    "no entry has a key at {key}; compare `key` of `group` with a response of a leaf"
                 ));
             }
         }
@@ -187,7 +187,7 @@ impl Group {
         documents: &[Document<'_>],
         lengths: &[usize],
         group_count: usize,
-    ) -> Option<Finding> {
+    ) -> Option<MergeWarning> {
         // The usual mistake is to give the leaves the LIMIT that is meant for the result.
         let longest = lengths.iter().copied().max();
         let limit = if longest == self.n {
@@ -198,10 +198,10 @@ impl Group {
 
         for (&(shard, document), &sent) in documents.iter().zip(lengths) {
             let has_more = if self.n.is_some() {
-                let looks_cut = Some(sent) == limit && sent < group_count;
+                let looks_truncated = Some(sent) == limit && sent < group_count;
                 self.total
                     .has_more(document, &self.at, sent)
-                    .unwrap_or(looks_cut)
+                    .unwrap_or(looks_truncated)
             } else {
                 // Beside a list of all groups, `total` and `count` mostly count rows or money.
                 self.total
@@ -210,14 +210,14 @@ impl Group {
             };
             if has_more {
                 let at = self.at.clone();
-                return Some(Finding::MissingGroups { shard, at, sent });
+                return Some(MergeWarning::MissingGroups { shard, at, sent });
             }
         }
         None
     }
 
     /// Finds the fields that are copied from the first entry of a group, although another entry has another value.
-    fn different_values(&self, partition: &Partition<'_, '_>) -> Option<Finding> {
+    fn different_values(&self, partition: &Partition<'_, '_>) -> Option<MergeWarning> {
         let mut merged = self.sums.clone();
         merged.extend(self.extremes.iter().map(|field| field.at.clone()));
         merged.extend(self.averages.iter().map(|average| average.at.clone()));
@@ -228,8 +228,8 @@ impl Group {
                 fields.compare(members.first(), other);
             }
         }
-        let places = fields.into_sorted();
-        (!places.is_empty()).then_some(Finding::DifferentValues { places })
+        let pointers = fields.into_sorted();
+        (!pointers.is_empty()).then_some(MergeWarning::DifferentValues { pointers })
     }
 }
 
@@ -284,7 +284,7 @@ fn quoted_non_finite(value: &RawValue) -> Option<f64> {
 
 fn set(row: &mut Cow<'_, RawValue>, at: &Pointer, value: &str) -> Result<(), String> {
     let changed = at.set(row, value).ok_or_else(|| {
-        format!("an entry has no place for the result at {at}; let the leaves send `null` there")
+        format!("cannot write the result to {at} in an entry; let the leaves send `null` there")
     })?;
     *row = Cow::Owned(changed);
     Ok(())

@@ -1,4 +1,5 @@
-//! Estimates the memory that a merge needs beside the answers, so that the caller can reserve it or refuse the request.
+//! Estimates the memory that a merge needs beside the responses, so that the caller can reserve it or refuse the
+//! request.
 //!
 //! The estimates follow the data structures of the mergers, and assume the worst case, such as that all keys differ.
 
@@ -111,8 +112,8 @@ impl Builtin {
 
 fn topk_need(topk: &TopK, documents: &[Document<'_>]) -> Need {
     let fields = topk.by.iter().map(|field| &field.at);
-    let places: Vec<&Pointer> = fields.chain(&topk.unique).collect();
-    let lists = Lists::measure(documents, &topk.at, &places);
+    let pointers: Vec<&Pointer> = fields.chain(&topk.unique).collect();
+    let lists = Lists::measure(documents, &topk.at, &pointers);
     Need {
         working: lists.candidates.of(candidates_max(topk.needed())),
         result: lists.texts.of(topk.n),
@@ -121,8 +122,8 @@ fn topk_need(topk: &TopK, documents: &[Document<'_>]) -> Need {
 
 fn group_need(group: &Group, documents: &[Document<'_>]) -> Need {
     let fields = group.by.iter().chain(&group.extremes);
-    let places: Vec<&Pointer> = fields.map(|field| &field.at).collect();
-    let lists = Lists::measure(documents, &group.at, &places);
+    let pointers: Vec<&Pointer> = fields.map(|field| &field.at).collect();
+    let lists = Lists::measure(documents, &group.at, &pointers);
 
     // A row is no longer than the entries of its group together, apart from its averages.
     let averages = group.averages.iter();
@@ -168,10 +169,10 @@ fn nested_bytes(value: &RawValue) -> usize {
 
 impl Lists {
     /// Measures the lists at `at`, whose entries are sorted by their values at `places`.
-    fn measure(documents: &[Document<'_>], at: &Pointer, places: &[&Pointer]) -> Self {
+    fn measure(documents: &[Document<'_>], at: &Pointer, pointers: &[&Pointer]) -> Self {
         let mut lists = Self::default();
         for entry in all_entries(documents, at) {
-            let values = places.iter().map(|place| place.of(entry));
+            let values = pointers.iter().map(|pointer| pointer.of(entry));
             let value_bytes: usize = values.map(|it| it.map_or(VALUE_BYTES, parsed_bytes)).sum();
             lists.candidates.add(CANDIDATE_BYTES + value_bytes);
             lists.texts.add(entry.get().len() + 1);

@@ -2,15 +2,15 @@
 
 use bytes::Bytes;
 
-use super::finding::Finding;
+use super::warning::MergeWarning;
 
-/// An answer with its media type.
+/// A response with its media type.
 #[derive(Debug)]
 pub struct Merged {
-    /// Value for the header `Content-Type`. Empty if the answer has none.
+    /// Value for the header `Content-Type`. Empty if the response has none.
     pub kind: String,
-    /// Body of the answer.
+    /// Body of the response.
     pub body: Bytes,
     /// Reasons why the result may be wrong or unexpected.
-    pub findings: Vec<Finding>,
+    pub warnings: Vec<MergeWarning>,
 }

@@ -183,7 +183,7 @@ fn mergers_agree_with_exact_numbers() {
 #[test]
 fn sums_agree_with_exact_numbers() {
     let mut rng = Rng::from_environment();
-    let [key, number] = ["/k", "/n"].map(|place| Pointer::parse(place).unwrap());
+    let [key, number] = ["/k", "/n"].map(|pointer| Pointer::parse(pointer).unwrap());
     for _ in 0..3000 {
         let rows: Vec<(String, i128)> = (0..1 + rng.below(8))
             .map(|_| {

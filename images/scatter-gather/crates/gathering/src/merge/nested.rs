@@ -7,7 +7,7 @@ use std::fmt::{self, Write};
 
 use serde_json::value::RawValue;
 
-use super::finding::Finding;
+use super::warning::MergeWarning;
 use crate::json::{canonical, entries, is_null, is_truthy, object, write_list};
 
 /// Decides how the merger `object` treats a list that several shards have at the same place.
@@ -15,9 +15,9 @@ use crate::json::{canonical, entries, is_null, is_truthy, object, write_list};
 pub enum EqualLists {
     /// The list appears once, because the shards describe the same thing, such as a pair of coordinates.
     Once,
-    /// The route does not say. The list appears once, and that is reported as a [`Finding`].
+    /// The route does not say. The list appears once, and that is reported as a [`MergeWarning`].
     Unspecified,
-    /// The lists are joined, because each shard has answered for its own part of the data or of the request.
+    /// The lists are joined, because each shard has responded for its own part of the data or of the request.
     Joined,
 }
 
@@ -37,23 +37,23 @@ enum Node<'v> {
 pub(super) fn nest(
     documents: &[(usize, &RawValue)],
     equal_lists: EqualLists,
-    findings: &mut Vec<Finding>,
+    warnings: &mut Vec<MergeWarning>,
 ) -> Result<String, String> {
     let mut all = Node::Object(BTreeMap::new());
     let mut dropped_at = None;
     for (shard, document) in documents {
         all.add(document, "", equal_lists, &mut dropped_at)
-            .map_err(|place| {
-                let place = if place.is_empty() {
+            .map_err(|pointer| {
+                let pointer = if pointer.is_empty() {
                     "the top level"
                 } else {
-                    &place
+                    &pointer
                 };
-                format!("shard {shard} and a shard before it have different values at {place}")
+                format!("shard {shard} and a shard before it have different values at {pointer}")
             })?;
     }
     if equal_lists == EqualLists::Unspecified {
-        findings.extend(dropped_at.map(|place| Finding::DroppedList { place }));
+        warnings.extend(dropped_at.map(|pointer| MergeWarning::DroppedList { pointer }));
     }
 
     let bytes = documents.iter().map(|(_, document)| document.get().len());
@@ -71,7 +71,7 @@ impl<'v> Node<'v> {
     fn add(
         &mut self,
         value: &'v RawValue,
-        place: &str,
+        pointer: &str,
         equal_lists: EqualLists,
         dropped_at: &mut Option<String>,
     ) -> Result<(), String> {
@@ -84,7 +84,7 @@ impl<'v> Node<'v> {
                 return Ok(());
             }
             if known.get().starts_with('{') {
-                let members = object(known).ok_or_else(|| place.to_owned())?;
+                let members = object(known).ok_or_else(|| pointer.to_owned())?;
                 let members = members.into_iter();
                 *self = Self::Object(members.map(|(name, it)| (name, Self::Raw(it))).collect());
             } else if known.get().starts_with('[') {
@@ -92,15 +92,15 @@ impl<'v> Node<'v> {
             } else if canonical(known) == canonical(value) {
                 return Ok(());
             } else {
-                return Err(place.to_owned());
+                return Err(pointer.to_owned());
             }
         }
         match self {
             Self::Object(members) => {
-                for (name, value) in object(value).ok_or_else(|| place.to_owned())? {
-                    let place = format!("{place}/{name}");
+                for (name, value) in object(value).ok_or_else(|| pointer.to_owned())? {
+                    let pointer = format!("{pointer}/{name}");
                     match members.get_mut(&name) {
-                        Some(known) => known.add(value, &place, equal_lists, dropped_at)?,
+                        Some(known) => known.add(value, &pointer, equal_lists, dropped_at)?,
                         None => {
                             members.insert(name, Self::Raw(value));
                         }
@@ -109,7 +109,7 @@ impl<'v> Node<'v> {
             }
             Self::Lists(lists) => {
                 if !value.get().starts_with('[') {
-                    return Err(place.to_owned());
+                    return Err(pointer.to_owned());
                 }
                 let is_known = |known: &&RawValue| {
                     let known_entries = entries(known).map(canonical);
@@ -118,7 +118,7 @@ impl<'v> Node<'v> {
                 if equal_lists == EqualLists::Joined || !lists.iter().any(is_known) {
                     lists.push(value);
                 } else if dropped_at.is_none() && is_truthy(value) {
-                    *dropped_at = Some(place.to_owned());
+                    *dropped_at = Some(pointer.to_owned());
                 }
             }
             Self::Raw(_) => {}

@@ -1,7 +1,7 @@
 //! Divides entries into groups with equal keys, in 8 bytes for each entry.
 //!
-//! A map from keys to groups would need several times the memory of the entries themselves. So the entries are sorted by
-//! a hash of their key, and only keys with equal hashes are in memory together.
+//! A map from keys to groups would need several times the memory of the entries themselves. So the entries are sorted
+//! by a hash of their key, and only keys with equal hashes are in memory together.
 
 use std::borrow::Cow;
 use std::collections::HashMap;

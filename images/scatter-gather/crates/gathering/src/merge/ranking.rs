@@ -194,11 +194,11 @@ impl<'f> Ranking<'f> {
 
     /// Fails if some of the entries must be chosen, and none has a place of `by`, which is then probably misspelt. If
     /// all entries fit into the result, or have `null` there, they may simply lack an optional value.
-    pub(super) fn check_places(&self, chosen: usize) -> Result<(), String> {
+    pub(super) fn check_pointers(&self, chosen: usize) -> Result<(), String> {
         for (SortField { at, .. }, column) in self.by.iter().zip(&self.columns) {
             if self.entry_count > chosen && !column.is_present {
                 return Err(format!(
-                    "no entry has a value to sort by at {at}; compare `by` in `merge` with an answer of a \
+                    "no entry has a value to sort by at {at}; compare `by` in `merge` with a response of a \
                      leaf"
                 ));
             }

@@ -9,15 +9,15 @@ use std::borrow::Cow;
 use serde_json::value::RawValue;
 
 use super::documents::{Document, lists};
-use super::finding::Finding;
 use super::ranking::{Candidate, Ranking, SortField};
 use super::total::{Total, apparent_limit};
+use super::warning::MergeWarning;
 use crate::json::{Pointer, entries};
 
 /// The options of the merger `topk`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopK {
-    /// Where an answer has its list of entries.
+    /// Where a response has its list of entries.
     pub at: Pointer,
     /// The fields by which entries are sorted, the most important one first.
     pub by: Vec<SortField>,
@@ -29,7 +29,7 @@ pub struct TopK {
     pub unique: Option<Pointer>,
     /// Lets clients choose `n` and `offset`.
     pub page: Option<Page>,
-    /// Where an answer says how many entries its leaf has.
+    /// Where a response says how many entries its leaf has.
     pub total: Total,
 }
 
@@ -68,7 +68,7 @@ impl TopK {
     pub(super) fn merge(
         &self,
         documents: &[Document<'_>],
-        findings: &mut Vec<Finding>,
+        warnings: &mut Vec<MergeWarning>,
     ) -> Result<String, String> {
         let mut ranking = Ranking::new(&self.by);
         let mut shard_lists = Vec::with_capacity(documents.len());
@@ -87,13 +87,13 @@ impl TopK {
             let length = index - first_index;
             shard_lists.push(ShardList { list, length, last });
         }
-        ranking.check_places(self.n)?;
+        ranking.check_pointers(self.n)?;
 
         let all = shard_lists.iter().flat_map(|shard| entries(shard.list));
         let best = ranking.best(all.map(Cow::Borrowed), self.needed(), self.unique.as_ref());
         if self.n > 0 {
             let end = best.get(self.needed() - 1);
-            findings.extend(self.missing_entries(documents, &shard_lists, &ranking, end));
+            warnings.extend(self.missing_entries(documents, &shard_lists, &ranking, end));
         }
 
         let chosen = best.iter().skip(self.offset);
@@ -114,7 +114,7 @@ impl TopK {
         shard_lists: &[ShardList<'_>],
         ranking: &Ranking<'_>,
         end: Option<&Candidate<'_>>,
-    ) -> Option<Finding> {
+    ) -> Option<MergeWarning> {
         let lengths: Vec<usize> = shard_lists.iter().map(|list| list.length).collect();
         let limit = apparent_limit(&lengths);
 
@@ -135,13 +135,13 @@ impl TopK {
 
             // With `page`, the leaf was asked for a number of entries. If it has sent just so many and they do not
             // reach the end, `unique` has dropped some.
-            let looks_cut = sent == self.needed() || Some(sent) == limit;
-            let is_short = self.page.is_some() && looks_cut && !reaches_end;
+            let looks_truncated = sent == self.needed() || Some(sent) == limit;
+            let is_short = self.page.is_some() && looks_truncated && !reaches_end;
             // A leaf that sorts in another way, such as with `null` first, has chosen other entries than the route.
             let has_other_order = sent == self.needed() && !is_sorted;
             let has_more = self.total.has_more(document, &self.at, sent);
             if has_more.unwrap_or(is_short || has_other_order) {
-                return Some(Finding::MissingEntries {
+                return Some(MergeWarning::MissingEntries {
                     shard,
                     at: self.at.clone(),
                     sent,

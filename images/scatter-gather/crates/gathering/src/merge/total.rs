@@ -1,4 +1,4 @@
-//! Reads from a leaf's answer whether the leaf has more entries than its list holds.
+//! Reads from a leaf's response whether the leaf has more entries than its list holds.
 //!
 //! All names in this file are in lower case, with only their letters and digits.
 
@@ -63,7 +63,7 @@ const METADATA_NAMES: &[&str] = &[
     "paging",
 ];
 
-/// Where the answer of a leaf says how many entries the leaf has.
+/// Where the response of a leaf says how many entries the leaf has.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Total {
     /// Under the usual names, in the objects around the list.
@@ -75,12 +75,12 @@ pub enum Total {
     Unchecked,
 }
 
-/// A statement of an answer about further entries. If an answer has several, the later variant counts.
+/// A statement of a response about further entries. If a response has several, the later variant counts.
 #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
 enum Claim {
     /// The total is the length of the list, or the link to the next page is empty.
     Complete,
-    /// The answer has a link to the next page. Some servers send one on the last page too, beside a flag.
+    /// The response has a link to the next page. Some servers send one on the last page too, beside a flag.
     NextPage,
     /// A flag says that no entries follow.
     LastPage,
@@ -91,7 +91,7 @@ enum Claim {
 // === impl Total ===
 
 impl Total {
-    /// Whether the leaf has more than the `sent` entries of its list at `list_at`. `None` if the answer does not say.
+    /// Whether the leaf has more than the `sent` entries of its list at `list_at`. `None` if the response does not say.
     pub(super) fn has_more(
         &self,
         document: &RawValue,
@@ -100,13 +100,17 @@ impl Total {
     ) -> Option<bool> {
         match self {
             Self::Unchecked => Some(false),
-            Self::At(place) => {
+            Self::At(pointer) => {
                 // Without the promised number, the list cannot be known to be complete.
-                let claim = place.of(document).and_then(|total| Claim::of(total, sent));
+                let claim = pointer
+                    .of(document)
+                    .and_then(|total| Claim::of(total, sent));
                 Some(claim.is_none_or(Claim::has_more))
             }
             Self::Usual => {
-                let outer_values = list_at.ancestors().filter_map(|place| place.of(document));
+                let outer_values = list_at
+                    .ancestors()
+                    .filter_map(|pointer| pointer.of(document));
                 let claims = outer_values.filter_map(|outer| Claim::of_members(outer, sent));
                 claims.max().map(Claim::has_more)
             }

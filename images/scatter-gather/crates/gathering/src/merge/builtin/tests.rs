@@ -1,4 +1,4 @@
-//! Each merger with answers that are right, odd or wrong.
+//! Each merger with responses that are right, odd or wrong.
 
 use super::*;
 use crate::merge::ranking::{Order, SortField, Texts};

@@ -1,34 +1,34 @@
-//! A result of `group` is right, or has a finding.
+//! A result of `group` is right, or has a warning.
 
 use super::*;
 use crate::json::list;
 use crate::merge::ranking::{Order, Texts};
 
-fn at(place: &str) -> Pointer {
-    Pointer::parse(place).unwrap()
+fn at(pointer: &str) -> Pointer {
+    Pointer::parse(pointer).unwrap()
 }
 
 /// A merger for lists at the top level whose entries have their key at `/k`.
 fn group(sums: &[&str]) -> Group {
     Group {
         keys: vec![at("/k")],
-        sums: sums.iter().map(|place| at(place)).collect(),
+        sums: sums.iter().map(|pointer| at(pointer)).collect(),
         ..Group::default()
     }
 }
 
-/// Checks and merges the answers. Returns the result with its last finding.
-fn merge(group: &Group, answers: &[&str]) -> Result<(String, Option<Finding>), String> {
-    let documents = answers
+/// Checks and merges the responses. Returns the result with its last warning.
+fn merge(group: &Group, responses: &[&str]) -> Result<(String, Option<MergeWarning>), String> {
+    let documents = responses
         .iter()
         .map(|text| serde_json::from_str(text).unwrap());
     let documents: Vec<Document<'_>> = documents.enumerate().collect();
     for entry in entries_and_lengths(&documents, &group.at).0 {
         group.check(entry)?;
     }
-    let mut findings = Vec::new();
-    let result = group.merge(&documents, &mut findings)?;
-    Ok((result, findings.pop()))
+    let mut warnings = Vec::new();
+    let result = group.merge(&documents, &mut warnings)?;
+    Ok((result, warnings.pop()))
 }
 
 #[test]
@@ -56,12 +56,12 @@ fn copied_fields_of_any_type_that_differ_are_reported() {
         let text = format!(
             r#"[{{{sums},"k":1,{first}}},{{{sums},"k":2,"max":0}},{{{sums},"k":1.0,{second}}}]"#
         );
-        let (_, finding) = merge(&group(&["/n", "/a~1b/0"]), &[&text]).unwrap();
+        let (_, warning) = merge(&group(&["/n", "/a~1b/0"]), &[&text]).unwrap();
 
-        let expected = expected.map(|places| Finding::DifferentValues {
-            places: places.split(' ').map(at).collect(),
+        let expected = expected.map(|pointers| MergeWarning::DifferentValues {
+            pointers: pointers.split(' ').map(at).collect(),
         });
-        assert_eq!(finding, expected, "{text}");
+        assert_eq!(warning, expected, "{text}");
     }
 }
 
@@ -108,10 +108,10 @@ fn the_highest_value_follows_the_type_of_its_column() {
         let mut group = group(&[]);
         group.extremes = vec![SortField::new(at("/v"), Order::Descending, texts)];
         let values = list(serde_json::from_str(values).unwrap()).unwrap();
-        let answer = |value: &str| format!(r#"[{{"k":1,"v":{value}}}]"#);
-        let answers: Vec<String> = values.iter().map(|value| answer(value.get())).collect();
-        let answers: Vec<&str> = answers.iter().map(String::as_str).collect();
-        assert_eq!(merge(&group, &answers), Ok((answer(expected), None)));
+        let response = |value: &str| format!(r#"[{{"k":1,"v":{value}}}]"#);
+        let responses: Vec<String> = values.iter().map(|value| response(value.get())).collect();
+        let responses: Vec<&str> = responses.iter().map(String::as_str).collect();
+        assert_eq!(merge(&group, &responses), Ok((response(expected), None)));
     }
 }
 
@@ -142,7 +142,7 @@ fn values_that_cannot_be_merged_are_errors() {
         (r#""sum":1,"count":1,"min":{}"#, "at /min: found an object"),
         (
             r#""sum":1,"count":1,"min":1,"avg":1"#,
-            "no place for the result at /avg/all",
+            "cannot write the result to /avg/all",
         ),
         (r#""sum":1,"count":1,"min":1"#, "to sort by at /rank"),
     ] {
@@ -172,8 +172,8 @@ fn shards_that_may_have_left_out_groups_are_reported() {
             ..group(&[])
         };
         let first = format!(r#"{{"rows":[{{"k":1}},{{"k":2}}],{members}}}"#);
-        let (_, finding) = merge(&group, &[&first, r#"{"rows":[{"k":3}],"groups":1}"#]).unwrap();
-        assert_eq!(finding.is_some(), expected, "{n:?} {total:?} {members}");
+        let (_, warning) = merge(&group, &[&first, r#"{"rows":[{"k":3}],"groups":1}"#]).unwrap();
+        assert_eq!(warning.is_some(), expected, "{n:?} {total:?} {members}");
     }
 }
 
@@ -192,11 +192,11 @@ fn nan_and_infinity_affect_only_the_sum_and_average_of_their_group() {
         ("+Inf", "-Inf", "NaN"),
         ("NaN", "+Inf", "NaN"),
     ] {
-        let answer = |sum| format!(r#"[{{"k":1,"s":"{sum}","c":1}},{{"k":2,"s":"2","c":1}}]"#);
+        let response = |sum| format!(r#"[{{"k":1,"s":"{sum}","c":1}},{{"k":2,"s":"2","c":1}}]"#);
         let expected = format!(
             r#"[{{"k":1,"s":"{expected}","c":2,"a":"{expected}"}},{{"k":2,"s":"4","c":2,"a":2.0}}]"#
         );
-        let result = merge(&group, &[&answer(one), &answer(other)]);
+        let result = merge(&group, &[&response(one), &response(other)]);
         assert_eq!(result, Ok((expected, None)));
     }
 }

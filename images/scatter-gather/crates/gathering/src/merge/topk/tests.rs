@@ -1,4 +1,4 @@
-//! A result of `topk` is right, or has a finding.
+//! A result of `topk` is right, or has a warning.
 
 use std::cmp::Reverse;
 
@@ -29,18 +29,18 @@ fn page(offset: usize, n: usize) -> TopK {
     }
 }
 
-/// Returns the result, and whether it has a finding.
-fn merge(topk: &TopK, answers: &[Value]) -> (Value, bool) {
-    let texts: Vec<String> = answers.iter().map(Value::to_string).collect();
+/// Returns the result, and whether it has a warning.
+fn merge(topk: &TopK, responses: &[Value]) -> (Value, bool) {
+    let texts: Vec<String> = responses.iter().map(Value::to_string).collect();
     let documents = texts.iter().map(|text| serde_json::from_str(text).unwrap());
     let documents: Vec<Document<'_>> = documents.enumerate().collect();
-    let mut findings = Vec::new();
-    let result = topk.merge(&documents, &mut findings).unwrap();
-    (serde_json::from_str(&result).unwrap(), !findings.is_empty())
+    let mut warnings = Vec::new();
+    let result = topk.merge(&documents, &mut warnings).unwrap();
+    (serde_json::from_str(&result).unwrap(), !warnings.is_empty())
 }
 
-fn has_finding(topk: &TopK, answers: &[Value]) -> bool {
-    merge(topk, answers).1
+fn has_warning(topk: &TopK, responses: &[Value]) -> bool {
+    merge(topk, responses).1
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn leaves_with_a_limit_cause_no_wrong_result_without_a_finding() {
         topk.page = topk.page.filter(|_| rng.one_in(2));
 
         let mut all = Vec::new();
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         let mut is_any_cut_early = false;
         for _ in 0..=rng.below(4) {
             let mut hits: Vec<usize> = (0..rng.below(20)).map(|_| rng.below(40)).collect();
@@ -62,7 +62,7 @@ fn leaves_with_a_limit_cause_no_wrong_result_without_a_finding() {
             let total = hits.len();
             hits.truncate(topk.needed().min(rng.below(30)));
             is_any_cut_early |= hits.len() < total.min(topk.needed());
-            answers.push(json!({"hits": hits, "total": total}));
+            responses.push(json!({"hits": hits, "total": total}));
         }
         all.sort_by_key(|&hit| Reverse(hit));
         if topk.unique.is_some() {
@@ -70,13 +70,13 @@ fn leaves_with_a_limit_cause_no_wrong_result_without_a_finding() {
         }
         let expected: Vec<usize> = all.into_iter().skip(topk.offset).take(topk.n).collect();
 
-        let (result, has_finding) = merge(&topk, &answers);
+        let (result, has_warning) = merge(&topk, &responses);
         if result["hits"] != json!(expected) {
             wrong_results += 1;
-            assert!(has_finding, "{topk:?} {answers:?}");
+            assert!(has_warning, "{topk:?} {responses:?}");
         }
         if !is_any_cut_early && topk.unique.is_none() {
-            assert!(!has_finding, "{topk:?} {answers:?}");
+            assert!(!has_warning, "{topk:?} {responses:?}");
         }
     }
     assert!(wrong_results > 100, "{wrong_results}");
@@ -84,7 +84,7 @@ fn leaves_with_a_limit_cause_no_wrong_result_without_a_finding() {
 
 #[test]
 fn a_total_is_found_under_its_usual_names() {
-    for (answer, expected) in [
+    for (response, expected) in [
         (json!({"hits": [2, 1], "total": 2}), false),
         (json!({"hits": [2, 1], "total": 3}), true),
         (json!({"hits": [2, 1], "count": 2, "totalHits": "3"}), true),
@@ -95,21 +95,25 @@ fn a_total_is_found_under_its_usual_names() {
         (json!({"hits": [2, 1], "took": 30, "total": 9.95}), false),
         (json!({"hits": null, "numFound": 3}), true),
     ] {
-        let answers = [answer];
-        assert_eq!(has_finding(&page(0, 5), &answers), expected, "{answers:?}");
+        let responses = [response];
+        assert_eq!(
+            has_warning(&page(0, 5), &responses),
+            expected,
+            "{responses:?}"
+        );
     }
 
     let mut nested = page(0, 5);
     nested.at = Pointer::parse("/data/hits").unwrap();
     let beside = json!({"data": {"hits": [1], "total": 3}});
     let outside = json!({"data": {"hits": [1]}, "total": 3});
-    assert!(has_finding(&nested, &[beside]));
-    assert!(has_finding(&nested, &[outside]));
+    assert!(has_warning(&nested, &[beside]));
+    assert!(has_warning(&nested, &[outside]));
 }
 
 #[test]
 fn the_strongest_sign_of_further_entries_counts() {
-    for (mut answer, expected) in [
+    for (mut response, expected) in [
         (json!({"count": 2}), false),
         (json!({"count": 2, "totalRecords": 3}), true),
         (json!({"@odata.count": 3}), true),
@@ -119,15 +123,19 @@ fn the_strongest_sign_of_further_entries_counts() {
         (json!({"next": null, "nextPageToken": ""}), false),
         (json!({"next_cursor": "x", "has_more": false}), false),
     ] {
-        answer["hits"] = json!([2, 1]);
-        let answers = [answer];
-        assert_eq!(has_finding(&page(0, 5), &answers), expected, "{answers:?}");
+        response["hits"] = json!([2, 1]);
+        let responses = [response];
+        assert_eq!(
+            has_warning(&page(0, 5), &responses),
+            expected,
+            "{responses:?}"
+        );
     }
 
     let mut nested = page(0, 5);
     nested.at = Pointer::parse("/data/hits").unwrap();
-    let answer = json!({"data": {"hits": [1], "total": 1}, "total": 3});
-    assert!(has_finding(&nested, &[answer]));
+    let response = json!({"data": {"hits": [1], "total": 1}, "total": 3});
+    assert!(has_warning(&nested, &[response]));
 }
 
 #[test]
@@ -140,8 +148,12 @@ fn only_an_exact_total_prevents_a_finding_for_lists_that_look_truncated() {
         ("total", json!(20), false),
         ("next", json!(null), false),
     ] {
-        let answers = vec![json!({"hits": hits, name: value}); 2];
-        assert_eq!(has_finding(&page(40, 5), &answers), expected, "{answers:?}");
+        let responses = vec![json!({"hits": hits, name: value}); 2];
+        assert_eq!(
+            has_warning(&page(40, 5), &responses),
+            expected,
+            "{responses:?}"
+        );
     }
 }
 
@@ -149,13 +161,13 @@ fn only_an_exact_total_prevents_a_finding_for_lists_that_look_truncated() {
 fn the_route_can_say_where_the_total_is() {
     let mut topk = page(0, 5);
     topk.total = Total::At(Pointer::parse("/n").unwrap());
-    assert!(has_finding(&topk, &[json!({"hits": [1], "n": 2})]));
-    assert!(has_finding(&topk, &[json!({"hits": [1]})]));
+    assert!(has_warning(&topk, &[json!({"hits": [1], "n": 2})]));
+    assert!(has_warning(&topk, &[json!({"hits": [1]})]));
     let other_total = [json!({"hits": [1], "n": 1, "total": 500})];
-    assert!(!has_finding(&topk, &other_total));
+    assert!(!has_warning(&topk, &other_total));
 
     topk.total = Total::Unchecked;
-    assert!(!has_finding(&topk, &other_total));
+    assert!(!has_warning(&topk, &other_total));
 }
 
 #[test]
@@ -164,24 +176,24 @@ fn without_a_total_only_lists_that_look_truncated_cause_a_finding() {
         let hits: Vec<usize> = (0..length).map(|rank| best - rank).collect();
         json!({"hits": hits})
     };
-    assert!(has_finding(&page(20, 5), &[hits(200, 20), hits(100, 20)]));
-    assert!(!has_finding(&page(15, 5), &[hits(200, 20), hits(100, 20)]));
-    assert!(!has_finding(&page(20, 5), &[hits(200, 20), hits(100, 7)]));
-    assert!(!has_finding(&page(20, 5), &[hits(200, 13), hits(100, 13)]));
+    assert!(has_warning(&page(20, 5), &[hits(200, 20), hits(100, 20)]));
+    assert!(!has_warning(&page(15, 5), &[hits(200, 20), hits(100, 20)]));
+    assert!(!has_warning(&page(20, 5), &[hits(200, 20), hits(100, 7)]));
+    assert!(!has_warning(&page(20, 5), &[hits(200, 13), hits(100, 13)]));
 
     let mut unique = page(0, 3);
     unique.unique = Some(Pointer::default());
     let repeated = [json!({"hits": [9, 9, 8]}), json!({"hits": [1]})];
-    assert!(has_finding(&unique, &repeated));
+    assert!(has_warning(&unique, &repeated));
 }
 
 #[test]
 fn an_incomplete_list_in_another_order_causes_a_finding() {
-    assert!(has_finding(
+    assert!(has_warning(
         &page(0, 2),
         &[json!({"hits": [1, 2], "total": 9})]
     ));
-    assert!(!has_finding(
+    assert!(!has_warning(
         &page(0, 2),
         &[json!({"hits": [1, 2], "total": 2})]
     ));
@@ -192,10 +204,10 @@ fn a_list_of_just_the_needed_length_in_another_order_causes_a_finding() {
     let mut topk = page(0, 3);
     topk.page = None;
     // PostgreSQL sorts so with DESC, and LIMIT has then cut off the third number.
-    assert!(has_finding(&topk, &[json!({"hits": [null, 9, 8]})]));
-    assert!(!has_finding(&topk, &[json!({"hits": [9, 8, null]})]));
-    assert!(!has_finding(&topk, &[json!({"hits": [null, 9]})]));
-    assert!(!has_finding(&topk, &[json!({"hits": [null, 9, 8, 10]})]));
+    assert!(has_warning(&topk, &[json!({"hits": [null, 9, 8]})]));
+    assert!(!has_warning(&topk, &[json!({"hits": [9, 8, null]})]));
+    assert!(!has_warning(&topk, &[json!({"hits": [null, 9]})]));
+    assert!(!has_warning(&topk, &[json!({"hits": [null, 9, 8, 10]})]));
 }
 
 #[test]
@@ -208,12 +220,12 @@ fn long_lists_give_the_result_of_sorting_all_entries() {
         // An entry has a score, an ID, and its position, which shows the order of ties.
         let entry = |position| [rng.below(50), rng.below(900), position];
         let mut all: Vec<[usize; 3]> = (0..2000).map(entry).collect();
-        let answers: Vec<Value> = all.chunks(700).map(|hits| json!({"hits": hits})).collect();
+        let responses: Vec<Value> = all.chunks(700).map(|hits| json!({"hits": hits})).collect();
 
         all.sort_by_key(|&[score, ..]| Reverse(score));
         let mut seen = std::collections::HashSet::new();
         all.retain(|&[_, id, _]| topk.unique.is_none() || seen.insert(id));
         let expected = &all[topk.offset..topk.needed()];
-        assert_eq!(merge(&topk, &answers).0["hits"], json!(expected));
+        assert_eq!(merge(&topk, &responses).0["hits"], json!(expected));
     }
 }

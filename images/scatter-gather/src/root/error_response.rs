@@ -20,32 +20,32 @@ pub(super) const BUSY: &str = "busy";
 /// The error that shards are missing because their leaves, or this process, had too much to do.
 pub(super) const LEAVES_BUSY: &str = "leaves_busy";
 
-/// Why there is no answer.
-pub(super) struct Refusal {
+/// Why there is no response.
+pub(super) struct ErrorResponse {
     pub(super) status: StatusCode,
     /// A word for programs.
     pub(super) kind: &'static str,
     pub(super) detail: String,
     pub(super) coverage: Option<Box<Coverage>>,
-    /// The answer of a leaf, if all of them refuse the request. The client gets it instead of ours.
-    pub(super) leaf_answer: Option<Box<Response<Body>>>,
+    /// The response of a leaf, if all of them refuse the request. The client gets it instead of ours.
+    pub(super) leaf_response: Option<Box<Response<Body>>>,
 }
 
-// === impl Refusal ===
+// === impl ErrorResponse ===
 
-impl Refusal {
+impl ErrorResponse {
     pub(super) fn new(status: StatusCode, kind: &'static str, detail: impl Into<String>) -> Self {
         Self {
             status,
             kind,
             detail: detail.into(),
             coverage: None,
-            leaf_answer: None,
+            leaf_response: None,
         }
     }
 
     /// The client has to change its request.
-    pub(super) fn bad(detail: impl Into<String>) -> Self {
+    pub(super) fn bad_request(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", detail)
     }
 
@@ -67,20 +67,20 @@ impl Refusal {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "paused", detail)
     }
 
-    /// The answers of the leaves could not be merged.
+    /// The responses of the leaves could not be merged.
     pub(super) fn merge_failed(error: &str, coverage: Coverage) -> Self {
-        let detail = format!("merging the answers of the leaves failed: {error}");
-        let refusal = Self::new(StatusCode::BAD_GATEWAY, "merge_failed", detail);
-        refusal.with(coverage)
+        let detail = format!("merging the leaf responses failed: {error}");
+        let error = Self::new(StatusCode::BAD_GATEWAY, "merge_failed", detail);
+        error.with(coverage)
     }
 
     /// Merging took too long.
-    pub(super) fn merge_late() -> Self {
-        let late = "the timeout was over before the answers of the leaves were merged";
+    pub(super) fn merge_timeout() -> Self {
+        let late = "the timeout expired while merging the leaf responses";
         Self::new(StatusCode::GATEWAY_TIMEOUT, "merge_timeout", late)
     }
 
-    /// The body of the answer.
+    /// The body of the response.
     fn problem(&self) -> Value {
         let mut problem = problem::document(self.status, self.kind, &self.detail);
         if let Some(coverage) = &self.coverage {
@@ -97,18 +97,18 @@ impl Refusal {
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for ErrorResponse {
     fn into_response(self) -> Response<Body> {
         let problem = self.problem();
         let mut headers = HeaderMap::new();
         if let Some(coverage) = &self.coverage {
-            tell_coverage(&mut headers, coverage);
+            add_coverage_headers(&mut headers, coverage);
         }
         if matches!(self.status.as_u16(), 429 | 503) {
             headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         }
-        if let Some(answer) = self.leaf_answer {
-            return (self.status, headers, *answer).into_response();
+        if let Some(response) = self.leaf_response {
+            return (self.status, headers, *response).into_response();
         }
         headers.insert(
             header::CONTENT_TYPE,
@@ -119,9 +119,9 @@ impl IntoResponse for Refusal {
 }
 
 /// The HTTP reply to clients that are refused because too many are connected.
-pub(crate) fn reply_without_room() -> String {
-    let refusal = Refusal::busy("too many clients are connected; try again later");
-    let problem = refusal.problem().to_string();
+pub(crate) fn connection_limit_response() -> String {
+    let error = ErrorResponse::busy("too many clients are connected; try again later");
+    let problem = error.problem().to_string();
     let length = problem.len();
     format!(
         "HTTP/1.1 429 Too Many Requests\r\ncontent-type: application/problem+json\r\nretry-after: 1\r\n\
@@ -130,7 +130,7 @@ pub(crate) fn reply_without_room() -> String {
 }
 
 /// Adds the headers that say which shards are missing.
-pub(super) fn tell_coverage(headers: &mut HeaderMap, coverage: &Coverage) {
+pub(super) fn add_coverage_headers(headers: &mut HeaderMap, coverage: &Coverage) {
     if let Ok(value) = HeaderValue::try_from(coverage.to_string()) {
         headers.insert("scatter-coverage", value);
     }
@@ -139,7 +139,7 @@ pub(super) fn tell_coverage(headers: &mut HeaderMap, coverage: &Coverage) {
     }
 }
 
-/// Adds the headers of an answer that is incomplete, or that may be wrong.
+/// Adds the headers of a response that is incomplete, or that may be wrong.
 pub(super) fn mark_degraded(headers: &mut HeaderMap) {
     headers.insert("scatter-degraded", HeaderValue::from_static("?1"));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
@@ -150,18 +150,18 @@ pub(super) async fn within<T>(
     end: Instant,
     coverage: Coverage,
     merging: impl Future<Output = Result<T, String>>,
-) -> Result<T, Refusal> {
+) -> Result<T, ErrorResponse> {
     match tokio::time::timeout_at(end.into(), merging).await {
-        Ok(answer) => answer.map_err(|error| Refusal::merge_failed(&error, coverage)),
-        Err(_) => Err(Refusal::merge_late().with(coverage)),
+        Ok(response) => response.map_err(|error| ErrorResponse::merge_failed(&error, coverage)),
+        Err(_) => Err(ErrorResponse::merge_timeout().with(coverage)),
     }
 }
 
 // === impl Gathered ===
 
 impl Gathered {
-    /// The records, if they are enough for an answer.
-    pub(super) fn check(self) -> Result<Vec<Record>, Refusal> {
+    /// The records, if they are enough for a response.
+    pub(super) fn check(self) -> Result<Vec<Record>, ErrorResponse> {
         if self.enough {
             return Ok(self.records);
         }
@@ -170,12 +170,12 @@ impl Gathered {
             && self.has_one_location()
         {
             let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_REQUEST);
-            let mut answer = typed(&first.kind, first.body.clone());
-            answer.headers_mut().extend(first.headers.clone());
-            let refusal = Refusal::new(status, "declined", "all leaves refused the request");
-            return Err(Refusal {
-                leaf_answer: Some(Box::new(answer)),
-                ..refusal.with(self.coverage)
+            let mut response = typed(&first.kind, first.body.clone());
+            response.headers_mut().extend(first.headers.clone());
+            let error = ErrorResponse::new(status, "declined", "all leaves refused the request");
+            return Err(ErrorResponse {
+                leaf_response: Some(Box::new(response)),
+                ..error.with(self.coverage)
             });
         }
         Err(self.not_enough())
@@ -206,8 +206,8 @@ impl Gathered {
         examples
     }
 
-    /// The error that too few shards have answered.
-    fn not_enough(self) -> Refusal {
+    /// The error that too few shards have responded.
+    fn not_enough(self) -> ErrorResponse {
         let count = |status| self.coverage.count(status);
         // A shard is rejected without any call only if it has no address.
         let is_unknown =
@@ -238,10 +238,10 @@ impl Gathered {
         // The most frequent one, and of equal ones the first.
         let cause = causes.into_iter().rev().max_by_key(|(count, ..)| *count);
         let (_, status, mut kind) = cause.unwrap_or((0, StatusCode::BAD_GATEWAY, "leaves_failed"));
-        let mut what = "the shards that answered are not enough for the policy of this route";
+        let mut what = "too few shards responded for the policy of this route";
         if self.canary {
             kind = "canary_failed";
-            what = "the first shard was called alone as a test (`canary`), and failed";
+            what = "the canary request to the first shard failed";
         }
 
         let mut detail = format!("{what} ({})", self.coverage);
@@ -254,10 +254,10 @@ impl Gathered {
                 .map(HeaderValue::to_str)
             {
                 detail.push_str(&format!(
-                    ", which sends clients to {location}; use that address in `leaf`"
+                    ", which redirects to {location}; use that address in `leaf`"
                 ));
             }
         }
-        Refusal::new(status, kind, detail).with(self.coverage)
+        ErrorResponse::new(status, kind, detail).with(self.coverage)
     }
 }

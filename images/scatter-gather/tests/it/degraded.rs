@@ -9,8 +9,7 @@ use testing::server::{Server, respond};
 
 use crate::harness::{JSON, Root};
 
-const WARNING: &str =
-    "a merged answer may be wrong; further answers with this cause are not logged";
+const WARNING: &str = "a merged response may be wrong; this cause is logged only once per route";
 
 /// A root with a route `/0`, `/1` and so on for each of the `settings`. The two shards send these bodies.
 fn start(bodies: [&'static str; 2], settings: &[&str]) -> (Root, Server) {
@@ -74,7 +73,7 @@ fn count_and_set_union_of_a_truncated_list_are_degraded() {
         assert_eq!(answer.header("scatter-degraded"), expected, "{path}");
     }
     let warning = root.child.logged(WARNING).to_string();
-    assert!(warning.contains("shard 1 says"), "{warning}");
+    assert!(warning.contains("shard 1 reports"), "{warning}");
 }
 
 #[test]

@@ -1,7 +1,7 @@
-//! Limits the memory for the bodies of clients' requests, and for reading, decompressing and merging the answers of
+//! Limits the memory for the bodies of clients' requests, and for reading, decompressing and merging the responses of
 //! leaves, for all requests together.
 //!
-//! Earlier requests do not tell how long the answers to a new one are. So a request reserves nothing for them, and
+//! Earlier requests do not tell how long the responses to a new one are. So a request reserves nothing for them, and
 //! their bytes are counted as they arrive. While memory is short, reading waits, and TCP makes the senders wait too.
 //!
 //! If all requests filled the memory at the same pace, none of them could finish. So some memory is kept free for the
@@ -23,7 +23,8 @@ pub(crate) use self::reservation::Reservation;
 pub(crate) const WAITING_MAX: usize = 96;
 /// Share of its remaining time that a request may wait for calls, or for memory.
 pub(crate) const WAITING_SHARE: f64 = 0.5;
-/// The memory is divided by this number. A request with at most one part is small, and waits only if the memory is full.
+/// The memory is divided by this number. A request with at most one part is small, and waits only if the memory is
+/// full.
 const SMALL_PARTS: u64 = 1024;
 /// The memory is divided by this number. One part is left for small requests, and for errors of the estimate.
 const SPARE_PARTS: u64 = 8;
@@ -38,21 +39,21 @@ pub(crate) struct MemoryPool {
 
 #[derive(Default)]
 struct Ledger {
-    /// Bytes of all request bodies and answers in memory.
+    /// Bytes of all request bodies and responses in memory.
     used_bytes: u64,
     /// The part of `used_bytes` whose requests need no further memory, because they are being merged or sent.
     complete_bytes: u64,
-    /// The bytes and the number of each request that still reads answers and is not small.
+    /// The bytes and the number of each request that still reads responses and is not small.
     large_readers: BTreeSet<(u64, u64)>,
     /// Estimated peak memory of a request that is not small. It rises at once and falls slowly.
     usual_bytes: u64,
-    /// Number of requests that still read answers, and had to wait for memory.
+    /// Number of requests that still read responses, and had to wait for memory.
     delayed: usize,
     last_number: u64,
 }
 
 /// The memory of one request, which is the sum of its [`Reservation`]s.
-pub(crate) struct AnswerMemory {
+pub(crate) struct RequestMemory {
     pool: Arc<MemoryPool>,
     number: u64,
     /// The end of the request's timeout.
@@ -67,8 +68,8 @@ struct Account {
     is_complete: bool,
     /// Set when the request first waits for memory.
     waits_until: Option<Instant>,
-    /// Whether an answer was dropped because other requests had the memory.
-    was_crowded_out: bool,
+    /// Whether a response was dropped because other requests had the memory.
+    lost_to_contention: bool,
 }
 
 // === impl MemoryPool ===
@@ -91,13 +92,13 @@ impl MemoryPool {
     }
 
     /// Begins to count for a request whose timeout is over at `end`. `None` if too many requests wait for memory.
-    pub(crate) fn admit(self: &Arc<Self>, end: Instant) -> Option<AnswerMemory> {
+    pub(crate) fn admit(self: &Arc<Self>, end: Instant) -> Option<RequestMemory> {
         let mut ledger = lock(&self.ledger);
         if ledger.delayed >= WAITING_MAX && ledger.used_bytes > self.bytes_max / 2 {
             return None;
         }
         ledger.last_number += 1;
-        Some(AnswerMemory {
+        Some(RequestMemory {
             pool: Arc::clone(self),
             number: ledger.last_number,
             end,
@@ -106,9 +107,9 @@ impl MemoryPool {
     }
 }
 
-// === impl AnswerMemory ===
+// === impl RequestMemory ===
 
-impl AnswerMemory {
+impl RequestMemory {
     /// Counts further bytes. Waits while other requests need the memory.
     ///
     /// # Errors
@@ -158,7 +159,7 @@ impl AnswerMemory {
             ));
         }
         if !fits {
-            account.was_crowded_out = true;
+            account.lost_to_contention = true;
             account.peak_bytes = account.peak_bytes.max(own_bytes);
             return Err(format!(
                 "all requests together need {all_bytes} bytes, and --answers-max allows {bytes_max}; \
@@ -220,13 +221,13 @@ impl AnswerMemory {
         }
     }
 
-    /// Whether an answer was dropped because other requests had the memory.
-    pub(crate) fn was_crowded_out(&self) -> bool {
-        lock(&self.account).was_crowded_out
+    /// Whether a response was dropped because other requests had the memory.
+    pub(crate) fn lost_to_contention(&self) -> bool {
+        lock(&self.account).lost_to_contention
     }
 }
 
-impl Drop for AnswerMemory {
+impl Drop for RequestMemory {
     fn drop(&mut self) {
         self.complete();
         let mut ledger = lock(&self.pool.ledger);

@@ -1,4 +1,5 @@
-//! Decompresses answers. A leaf may compress its answer although the request did not ask for that (RFC 9110, 12.5.3).
+//! Decompresses responses. A leaf may compress its response although the request did not ask for that (RFC 9110,
+//! 12.5.3).
 
 use std::io::{Cursor, Read};
 use std::sync::Arc;
@@ -7,14 +8,14 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, header};
 use flate2::bufread::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
 
-use crate::answer_memory::{AnswerMemory, Reservation};
+use crate::memory_budget::{RequestMemory, Reservation};
 
 /// Bytes that are decompressed before other requests get their turn.
 const STEP_BYTES: usize = 32 * 1024;
 /// Memory for the window and the tables of a decoder.
 const DECODER_BYTES: usize = 48 * 1024;
 
-/// Why an answer cannot be read.
+/// Why a response cannot be read.
 pub(crate) enum DecodeError {
     /// Decompressed, it is longer than allowed.
     TooLong,
@@ -32,7 +33,7 @@ struct Decoder<'c> {
     bytes_max: u64,
 }
 
-/// The codings that were applied to an answer, in lower case, the last one first.
+/// The codings that were applied to a response, in lower case, the last one first.
 pub(crate) fn codings(headers: &HeaderMap) -> Vec<String> {
     let mut codings = Vec::new();
     for value in headers.get_all(header::CONTENT_ENCODING) {
@@ -49,8 +50,8 @@ pub(crate) fn codings(headers: &HeaderMap) -> Vec<String> {
 ///
 /// # Errors
 /// The body is longer, is damaged, has an unknown coding, or does not fit into the memory budget.
-pub(crate) async fn decoded_within(
-    memory: &Arc<AnswerMemory>,
+pub(crate) async fn decompress(
+    memory: &Arc<RequestMemory>,
     mut body: Bytes,
     codings: &[String],
     bytes_max: u64,
@@ -82,7 +83,7 @@ impl<'c> Decoder<'c> {
             "deflate" => Box::new(DeflateDecoder::new(compressed)),
             _ => {
                 return Err(DecodeError::Other(format!(
-                    "the leaf's answer is compressed with `{coding}`, which is not supported; let the \
+                    "the leaf's response is compressed with `{coding}`, which is not supported; let the \
                      leaf use gzip or no compression"
                 )));
             }
@@ -101,7 +102,7 @@ impl<'c> Decoder<'c> {
         let length = step.read_to_end(&mut self.output).map_err(|error| {
             let coding = self.coding;
             DecodeError::Other(format!(
-                "decompressing the leaf's answer ({coding}) failed: {error}"
+                "decompressing the leaf's response ({coding}) failed: {error}"
             ))
         })?;
         if self.output.len() as u64 > self.bytes_max {
@@ -119,13 +120,13 @@ mod tests {
     use flate2::write::{DeflateEncoder, GzEncoder, ZlibEncoder};
 
     use super::*;
-    use crate::answer_memory::MemoryPool;
+    use crate::memory_budget::MemoryPool;
 
     async fn text(codings: &[&str], body: Vec<u8>, bytes_max: u64) -> Result<String, String> {
         let codings: Vec<String> = codings.iter().map(|it| (*it).to_owned()).collect();
         let pool = Arc::new(MemoryPool::new(1 << 20));
         let memory = Arc::new(pool.admit(tokio::time::Instant::now()).unwrap());
-        match decoded_within(&memory, body.into(), &codings, bytes_max).await {
+        match decompress(&memory, body.into(), &codings, bytes_max).await {
             Ok(text) => Ok(String::from_utf8(text.to_vec()).unwrap()),
             Err(DecodeError::TooLong) => Err("too long".to_owned()),
             Err(DecodeError::NoMemory(error) | DecodeError::Other(error)) => Err(error),
@@ -133,7 +134,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_are_read_with_each_usual_coding() {
+    async fn responses_are_read_with_each_usual_coding() {
         let original = "a,b\n".repeat(100);
         let level = Compression::fast();
         let mut gzip = GzEncoder::new(Vec::new(), level);

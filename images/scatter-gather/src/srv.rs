@@ -1,7 +1,7 @@
 //! Looks up SRV records (RFC 2782), which list the hosts and ports of a service.
 //!
 //! The system's own lookup does not support SRV records. So this module asks the DNS servers of `/etc/resolv.conf`
-//! itself, over TCP, because answers over UDP may be cut.
+//! itself, over TCP, because responses over UDP may be cut.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use tokio::time::timeout;
 
 const CONFIGURATION: &str = "/etc/resolv.conf";
 const DNS_PORT: u16 = 53;
-/// Longest time to wait for the answer of a DNS server.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
+/// Longest time to wait for the response of a DNS server.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The addresses and ports of a service, such as `_http._tcp.leaf`.
 ///
@@ -39,9 +39,9 @@ async fn look_up(name: &str) -> Result<Vec<SocketAddr>> {
             continue;
         };
         for name in &names {
-            let result = timeout(ANSWERED_WITHIN, query((server, DNS_PORT).into(), name)).await;
-            let seconds = ANSWERED_WITHIN.as_secs();
-            match result.unwrap_or_else(|_| bail!("no DNS answer within {seconds} seconds")) {
+            let result = timeout(QUERY_TIMEOUT, query((server, DNS_PORT).into(), name)).await;
+            let seconds = QUERY_TIMEOUT.as_secs();
+            match result.unwrap_or_else(|_| bail!("no DNS response within {seconds} seconds")) {
                 Ok(hosts) if hosts.is_empty() => {
                     last_error = anyhow!("the DNS server {server} has no SRV record for {name}");
                 }
@@ -80,16 +80,16 @@ async fn query(server: SocketAddr, name: &str) -> Result<Vec<String>> {
     let length = (query.len() as u16).to_be_bytes();
     let mut stream = TcpStream::connect(server).await?;
     stream.write_all(&[&length[..], &query].concat()).await?;
-    let answer_length = stream.read_u16().await?;
-    let mut answer = vec![0; answer_length.into()];
-    stream.read_exact(&mut answer).await?;
+    let response_length = stream.read_u16().await?;
+    let mut response = vec![0; response_length.into()];
+    stream.read_exact(&mut response).await?;
 
-    let answer = Packet::parse(&answer)?;
-    if answer.id() != id {
-        bail!("the id in the DNS server's answer is not the id of the SRV query");
+    let response = Packet::parse(&response)?;
+    if response.id() != id {
+        bail!("the id in the DNS server's response is not the id of the SRV query");
     }
     let mut hosts = Vec::new();
-    for record in &answer.answers {
+    for record in &response.answers {
         if let RData::SRV(service) = &record.rdata {
             hosts.push(format!("{}:{}", service.target, service.port));
         }

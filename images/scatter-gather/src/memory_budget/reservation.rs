@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 
-use super::AnswerMemory;
+use super::RequestMemory;
 
 /// Bytes that count for `--answers-max` until this value is dropped.
 pub(crate) struct Reservation {
-    memory: Arc<AnswerMemory>,
+    memory: Arc<RequestMemory>,
     bytes: usize,
 }
 
@@ -19,7 +19,7 @@ struct ReservedBuffer {
 }
 
 impl Reservation {
-    pub(crate) fn new(memory: &Arc<AnswerMemory>) -> Self {
+    pub(crate) fn new(memory: &Arc<RequestMemory>) -> Self {
         Self {
             memory: Arc::clone(memory),
             bytes: 0,

@@ -4,14 +4,14 @@ use std::fmt;
 
 use crate::json::Pointer;
 
-/// A reason why a merged answer may not be the one that the user expects.
+/// A reason why a merged response may not be the one that the user expects.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Finding {
-    /// `topk`: a shard may have entries that belong into the result, and has not sent them.
+pub enum MergeWarning {
+    /// `topk`: a shard may have entries that belong in the result, and has not sent them.
     MissingEntries {
         /// Number of the shard.
         shard: usize,
-        /// Where the answer has its list of entries.
+        /// Where the response has its list of entries.
         at: Pointer,
         /// Number of entries that the shard has sent.
         sent: usize,
@@ -22,7 +22,7 @@ pub enum Finding {
     MissingGroups {
         /// Number of the shard.
         shard: usize,
-        /// Where the answer has its list of groups.
+        /// Where the response has its list of groups.
         at: Pointer,
         /// Number of groups that the shard has sent.
         sent: usize,
@@ -31,23 +31,23 @@ pub enum Finding {
     TruncatedList {
         /// Number of the shard.
         shard: usize,
-        /// Where the answer has its list.
+        /// Where the response has its list.
         at: Pointer,
     },
     /// `group`: the entries of a group differ in fields that are copied from the first one.
     DifferentValues {
         /// Where an entry has these fields.
-        places: Vec<Pointer>,
+        pointers: Vec<Pointer>,
     },
     /// `object`: a list was dropped because it equals that of another shard, and the route does not ask for that.
     DroppedList {
-        /// Where the answers have the list, as a JSON pointer.
-        place: String,
+        /// Where the responses have the list, as a JSON pointer.
+        pointer: String,
     },
 }
 
-impl Finding {
-    /// Whether the result may lack data, so that the answer must be marked as degraded.
+impl MergeWarning {
+    /// Whether the result may lack data, so that the response must be marked as degraded.
     pub fn degrades(&self) -> bool {
         matches!(
             self,
@@ -56,7 +56,7 @@ impl Finding {
     }
 }
 
-impl fmt::Display for Finding {
+impl fmt::Display for MergeWarning {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::MissingEntries {
@@ -66,36 +66,36 @@ impl fmt::Display for Finding {
                 needed,
             } => write!(
                 out,
-                "shard {shard} sent {sent} entries at {at} and may have others that belong into the \
-                 result, so the answer is marked as degraded; let each leaf send its best {needed} \
-                 different entries in the order of the route, or set `total` of `topk` to the place \
-                 where a leaf says how many it has, or to `unchecked` if leaves send all entries"
+                "shard {shard} sent {sent} entries at {at} and may have others that belong in the \
+                 result, so the response is marked as degraded; let each leaf send its best {needed} \
+                 different entries in the order of the route, or set `total` of `topk` to the JSON \
+                 pointer of a leaf's total count, or to `unchecked` if leaves send all entries"
             ),
             Self::MissingGroups { shard, at, sent } => write!(
                 out,
-                "shard {shard} sent {sent} groups at {at} and may have others, so the answer is marked \
+                "shard {shard} sent {sent} groups at {at} and may have others, so the response is marked \
                  as degraded; let each leaf send all its groups, without LIMIT, and set `total` of \
-                 `group` to the place where a leaf says how many it has, or to `unchecked`"
+                 `group` to the JSON pointer of a leaf's total count, or to `unchecked`"
             ),
             Self::TruncatedList { shard, at } => write!(
                 out,
-                "shard {shard} says that further entries follow its list at {at}, so the answer is \
+                "shard {shard} reports that its list at {at} is truncated, so the response is \
                  marked as degraded; raise the page size of the leaves, or let them aggregate and \
                  merge their results with `sum` or `group`"
             ),
-            Self::DifferentValues { places } => {
-                let places: Vec<String> = places.iter().map(Pointer::to_string).collect();
+            Self::DifferentValues { pointers } => {
+                let pointers: Vec<String> = pointers.iter().map(Pointer::to_string).collect();
                 write!(
                     out,
                     "the entries of a group have different values at {}, and `group` copies those of \
                      the first entry; if that is wrong, name these fields in `key`, `sum`, `count`, \
                      `min`, `max` or `avg`, or remove them from the responses of the leaves",
-                    places.join(", ")
+                    pointers.join(", ")
                 )
             }
-            Self::DroppedList { place } => write!(
+            Self::DroppedList { pointer } => write!(
                 out,
-                "several shards sent the same list at {place}, and `object` keeps it once; set \
+                "several shards sent the same list at {pointer}, and `object` keeps it once; set \
                  `equal-lists: join` in the route to keep the entries of all shards, or \
                  `equal-lists: once` if one list is right"
             ),

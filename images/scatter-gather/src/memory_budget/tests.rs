@@ -10,11 +10,11 @@ use super::*;
 const MIB: u64 = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn admit(pool: &Arc<MemoryPool>) -> Option<AnswerMemory> {
+fn admit(pool: &Arc<MemoryPool>) -> Option<RequestMemory> {
     pool.admit(Instant::now() + TIMEOUT)
 }
 
-/// Runs `count` requests at once, whose answers arrive in 16 pieces. Returns how many of them got their memory.
+/// Runs `count` requests at once, whose responses arrive in 16 pieces. Returns how many of them got their memory.
 async fn served(pool: &Arc<MemoryPool>, count: usize, bytes: u64) -> usize {
     let request = || async {
         let memory = admit(pool)?;
@@ -87,7 +87,7 @@ async fn requests_are_refused_while_the_memory_stays_full() {
         assert!(result.unwrap_err().contains("--answers-max"));
     }
     assert_eq!(begun.elapsed(), TIMEOUT / 2);
-    assert!(waiting[0].was_crowded_out());
+    assert!(waiting[0].lost_to_contention());
     assert!(admit(&pool).is_none());
 
     drop((unsent, waiting));
