@@ -1,6 +1,6 @@
 # metrics-adapter in the network of the service `pod`. It receives statsd at localhost:8125 and localhost:9125, and
-# Prometheus reads port 9102 of the pod.
-# images/metrics-adapter/README.md has the lines to copy, and docs/compose.md says more.
+# Prometheus scrapes port 9102 of the pod.
+# images/metrics-adapter/README.md shows how to use this fragment; docs/compose.md has the details.
 services:
   metrics-adapter:
     image: ${METRICS_ADAPTER_IMAGE:-metrics-adapter:0.1.0}
@@ -9,12 +9,12 @@ services:
       METRICS_ADAPTER_EXIT_ON_NETWORK_LOSS: "true"
       METRICS_ADAPTER_WATCH_INTERVAL: 2s
       METRICS_ADAPTER_STATSD_LISTEN: ":8125,:9125"
-      # Each JVM that the adapter reads also gets the metrics of jmx_exporter's Java agent.
+      # Export the jvm_* and process_* metrics of jmx_exporter's Java agent for each JVM input.
       METRICS_ADAPTER_JVM_METRICS: "true"
-      # The series must fit into the memory of the container.
+      # The series must fit within mem_limit.
       METRICS_ADAPTER_SERIES_BYTES_MAX: 64M
     restart: unless-stopped
-    # Longer than the 25 seconds that the process itself may take to stop.
+    # Longer than the adapter's own grace period.
     stop_grace_period: 30s
     healthcheck:
       test: ["CMD", "/metrics-adapter", "healthcheck"]

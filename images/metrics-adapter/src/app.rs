@@ -26,11 +26,12 @@ use crate::{IMAGE, explain, metrics, web};
 use reload::Reloader;
 use work::Work;
 
-/// Most threads for blocking work such as reloads, name lookups, heartbeats and slow hashes. Each pulled input and each
-/// target that is being scraped has a thread of its own, so a server that does not answer cannot use up these.
+/// Maximum number of threads for blocking work such as reloads, name lookups, heartbeats and slow hashes. Each pulled
+/// input and each target that is being scraped has a thread of its own, so a server that does not respond cannot use up
+/// these.
 const BLOCKING_MORE: usize = 32;
 
-/// The charts on the page of the admin port, if there are pushed inputs.
+/// The charts in the web UI, if there are pushed inputs.
 const PUSHED_CHARTS: &[Chart] = &[
     Chart::new("Scrapes", "metrics_adapter_page_scrapes_total"),
     Chart::new("Data received", "metrics_adapter_listener_bytes_total"),
@@ -49,23 +50,23 @@ const PUSHED_TROUBLE_CHARTS: &[Chart] = &[
     ),
 ];
 
-/// The charts on the page of the admin port, if all inputs are pulled.
+/// The charts in the web UI, if all inputs are pulled.
 const PULLED_CHARTS: &[Chart] = &[
     Chart::new("Scrapes", "metrics_adapter_page_scrapes_total"),
     Chart::new(
         "Time spent on scrapes",
         "metrics_adapter_page_seconds_total",
     ),
-    Chart::new("Requests under way", "metrics_adapter_page_in_flight"),
+    Chart::new("Requests in flight", "metrics_adapter_page_in_flight"),
 ];
 
 /// The charts that are red while scrapes are refused.
 const PULLED_TROUBLE_CHARTS: &[Chart] = &[Chart::new(
-    "Requests refused as too many",
+    "Requests rejected (503)",
     "metrics_adapter_page_busy_total",
 )];
 
-/// The answer to `ctl state` if there are no pushed inputs.
+/// The error of `ctl state` if there are no pushed inputs.
 const WHY_NO_SAVED_STATE: &str = "only series of statsd and Graphite inputs are saved, and this process has \
     no such input; pulled inputs need no state, because each scrape reads them from the application";
 
@@ -201,7 +202,7 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
     let status_app = Arc::clone(&app);
     handle.add_facts(move |facts| status::describe(&status_app, facts));
 
-    info!(http = %app.listener.addr(), "the metrics page is available");
+    info!(http = %app.listener.addr(), "serving metrics");
     if let Some(ingest) = &app.ingest {
         handle.set_charts(PUSHED_CHARTS);
         handle.set_trouble_charts(PUSHED_TROUBLE_CHARTS);

@@ -1,7 +1,7 @@
 //! Basic authentication, with plain passwords or the salted hashes of `jmx_exporter`.
 //!
-//! Slow hashes are made on threads that may block, few at a time, and credentials that were right
-//! once are remembered by their digest, so that a scrape costs a digest and not a hash.
+//! Slow hashes are computed one at a time on a blocking thread. Verified credentials are cached by their SHA-256
+//! digest, so that later scrapes skip the slow hash.
 
 use std::sync::{Arc, Mutex};
 
@@ -18,11 +18,11 @@ use tokio::sync::Semaphore;
 #[cfg(test)]
 mod tests;
 
-/// Most credentials remembered.
+/// Maximum number of credentials remembered.
 const VERIFIED_MAX: usize = 64;
-/// Most hashes made at a time.
+/// Maximum number of hashes made at a time.
 const HASHES_MAX: usize = 1;
-/// Most requests that wait for a hash, with those that are made; more are refused unlooked at.
+/// Maximum number of running and queued password checks. Further requests are rejected.
 const WAITING_MAX: usize = 8;
 
 /// The result of checking a request's credentials.
@@ -32,7 +32,7 @@ pub(crate) enum Verdict {
     Admitted,
     /// Wrong or missing.
     Refused,
-    /// Too many are being looked at.
+    /// Too many password checks are pending.
     Busy,
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct Auth {
 // === impl Auth ===
 
 impl Auth {
-    /// Without users, the page is open to everyone.
+    /// Without users, every request is admitted.
     #[must_use]
     pub(crate) fn new(users: Vec<User>) -> Self {
         Self {
@@ -59,7 +59,7 @@ impl Auth {
         }
     }
 
-    /// Looks at the value of `Authorization`.
+    /// Verifies the value of the `Authorization` header.
     pub(crate) async fn verify(&self, header: Option<&str>) -> Verdict {
         if self.users.is_empty() {
             return Verdict::Admitted;

@@ -32,7 +32,7 @@ pub struct Collector {
     process: Option<[u8; 4]>,
     /// Present if the JVM metrics are turned on.
     details: Option<DetailsReader>,
-    /// Process id of the JVM, if it is known to run in the same process namespace.
+    /// Process id of the JVM, if it is known to run in the same PID namespace.
     pid: Option<i32>,
 }
 

@@ -51,49 +51,48 @@ pub fn load() -> Result<Invocation<Args>, LoadError> {
     management::load(&IMAGE, command(), argv, &ProcessEnvironment, read_settings)
 }
 
-/// The command line, understood.
+/// The parsed command line.
 #[derive(Clone, Debug)]
 pub enum Request {
     /// `--config FILE`, or flags alone.
     Own {
         /// The flags.
         args: Args,
-        /// The superset file.
+        /// The configuration file.
         file: Option<PathBuf>,
     },
     /// The command line of `statsd_exporter`.
     Statsd {
-        /// Our limits.
+        /// The adapter's own flags.
         args: Args,
         /// Flags of `statsd_exporter`.
         statsd: Box<StatsdArgs>,
     },
     /// The command line of `jmx_exporter`.
     Jmx {
-        /// Our limits.
+        /// The adapter's own flags.
         args: Args,
         /// Arguments of `jmx_exporter`.
         jmx: JmxArgs,
     },
 }
 
-/// Whose page it is.
+/// Which exporter the adapter imitates, if any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Ours: self-metrics stand on the probe port alone.
+    /// The adapter's own metrics are only on the probe port.
     Own,
-    /// The page is that of `statsd_exporter`, with the exporter's own metrics.
+    /// `/metrics` includes the self-metrics of `statsd_exporter`.
     Statsd,
-    /// The page is that of `jmx_exporter`.
+    /// `/metrics` includes the self-metrics of `jmx_exporter`.
     Jmx,
 }
 
-/// All that was asked for.
+/// The complete, validated configuration.
 #[derive(Debug)]
 pub struct Config {
-    /// Whose page it is.
     pub mode: Mode,
-    /// The page.
+    /// The metrics endpoint.
     pub web: WebConfig,
     /// Sockets of pushed inputs, if there are any.
     pub ingest: Option<IngestConfig>,
@@ -101,9 +100,9 @@ pub struct Config {
     pub pulled: Vec<PulledConfig>,
     /// `/probe`: modules by name, and which targets they may be used on.
     pub modules: Vec<ModuleConfig>,
-    /// Targets that may be asked; none when empty.
+    /// Allowlist of `/probe`. An empty list allows nothing.
     pub targets: Vec<AllowedTarget>,
-    /// Bounds of what is pulled.
+    /// Limits of pull inputs.
     pub pull: PullLimits,
     /// File that is read again at a scrape if it has changed, as `jmx_exporter` does.
     pub watched: Option<PathBuf>,
@@ -113,24 +112,24 @@ pub struct Config {
     pub notes: Vec<String>,
 }
 
-/// Bounds of what is pulled.
+/// Limits of pull inputs.
 #[derive(Clone, Copy, Debug)]
 pub struct PullLimits {
-    /// Time for an input when the scraper names none.
+    /// Timeout if the scraper sends none.
     pub timeout: Duration,
-    /// Longest time that a scraper is waited with, whatever it says; not below `timeout`.
+    /// Upper limit on the scraper's timeout; at least `timeout`.
     pub timeout_max: Duration,
-    /// Taken off the time that the scraper names.
+    /// Subtracted from the scraper's timeout.
     pub margin: Duration,
-    /// Oldest answer shown in place of one that does not come in time.
+    /// Maximum age of a result that is served after a timeout.
     pub stale_max: Duration,
     /// Longest body.
     pub body_bytes_max: usize,
-    /// Most series of one input.
+    /// Maximum number of series of one input.
     pub series_max: usize,
-    /// Most targets whose sessions are kept.
+    /// Maximum number of targets whose sessions are kept.
     pub sessions_max: usize,
-    /// Most targets asked at the same time.
+    /// Maximum number of concurrent probes.
     pub scrapes_max: usize,
 }
 
@@ -172,7 +171,7 @@ impl Config {
     /// Reads all files that the command line names, and checks everything.
     ///
     /// # Errors
-    /// The first thing wrong, with its place.
+    /// The first error, with its location.
     pub fn load(request: &Request, env: &dyn Environment) -> Result<Self, ConfigError> {
         let mut config = match request {
             Request::Own { args, file } => native::load(args, file.as_deref(), env),
@@ -184,7 +183,7 @@ impl Config {
         Ok(config)
     }
 
-    /// A page without inputs.
+    /// A configuration without inputs.
     fn new(mode: Mode, web: WebConfig, pull: PullLimits) -> Self {
         Self {
             mode,

@@ -27,7 +27,7 @@ pub(crate) fn summary(config: &Config) -> anyhow::Result<ExitCode> {
 
 fn write_summary(config: &Config, out: &mut impl Write) -> std::io::Result<()> {
     let web = &config.web;
-    writeln!(out, "page: {}{}", web.listen, web.metrics_path)?;
+    writeln!(out, "endpoint: {}{}", web.listen, web.metrics_path)?;
     if let Some(plan) = &config.ingest {
         let unixgram = plan.unixgram.iter().map(|path| path.display().to_string());
         let listen_addresses = [("udp", &plan.udp), ("tcp", &plan.tcp)];
@@ -72,7 +72,7 @@ fn write_summary(config: &Config, out: &mut impl Write) -> std::io::Result<()> {
     for warning in &config.warnings {
         writeln!(out, "warning: {warning}")?;
     }
-    writeln!(out, "the configuration is good")
+    writeln!(out, "the configuration is valid")
 }
 
 /// Explains lines of statsd, or the beans of an input.
@@ -138,7 +138,7 @@ fn next(source: &mut impl BufRead) -> anyhow::Result<Option<Vec<u8>>> {
         line.pop();
     } else if line.len() as u64 == LINE_BYTES_MAX {
         anyhow::bail!(
-            "--explain cannot read a statsd line of more than {LINE_BYTES_MAX} bytes; give one metric a line"
+            "--explain cannot read a statsd line of more than {LINE_BYTES_MAX} bytes; put each metric on its own line"
         );
     }
     Ok(Some(line))

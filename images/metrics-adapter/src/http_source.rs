@@ -12,7 +12,7 @@ use crate::scrape::Failure;
 /// Longest wait for a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// Most of a reason that is passed on.
-const SAID_CHARS_MAX: usize = 200;
+const ERROR_CHARS_MAX: usize = 200;
 
 /// An HTTP endpoint that is scraped repeatedly.
 #[derive(Debug)]
@@ -82,15 +82,15 @@ impl HttpSource {
             .await
             .unwrap_or_default();
         let body: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
-        let said: String = body["error"]
+        let detail: String = body["error"]
             .as_str()
             .unwrap_or_default()
             .chars()
-            .take(SAID_CHARS_MAX)
+            .take(ERROR_CHARS_MAX)
             .collect();
-        let colon = if said.is_empty() { "" } else { ": " };
+        let colon = if detail.is_empty() { "" } else { ": " };
         Err(Failure(format!(
-            "the server responded with status {status}{colon}{said}"
+            "the server responded with status {status}{colon}{detail}"
         )))
     }
 }

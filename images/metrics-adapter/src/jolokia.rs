@@ -252,13 +252,13 @@ pub fn beans(body: &[u8]) -> Result<Beans, Failure> {
 /// The answers to all parts of a request.
 fn answers(body: &[u8]) -> Result<Vec<Json>, Failure> {
     let answer = serde_json::from_slice(&crate::json::sanitize(body).0)
-        .map_err(|error| Failure(format!("the answer is not from Jolokia: {error}")))?;
+        .map_err(|error| Failure(format!("the response is not from Jolokia: {error}")))?;
     match answer {
         Json::Array(answers) => Ok(answers),
         // All parts are refused together.
         answer if answer["error"].is_string() => Ok(vec![answer]),
         _ => Err(Failure(
-            "the answer is not from Jolokia: expected a JSON list".to_owned(),
+            "the response is not from Jolokia: expected a JSON list".to_owned(),
         )),
     }
 }
@@ -295,10 +295,10 @@ fn beans_of(answers: &[Json]) -> Result<Beans, Failure> {
             _ => {
                 let error = answer["error"]
                     .as_str()
-                    .unwrap_or("the answer has no value");
+                    .unwrap_or("the response has no value");
                 let error: String = error.chars().take(200).collect();
                 return Err(Failure(format!(
-                    "Jolokia answered with status {status}: {error}"
+                    "Jolokia responded with status {status}: {error}"
                 )));
             }
         }
@@ -333,7 +333,7 @@ fn infos(body: &[u8]) -> Result<Infos, Failure> {
     };
     let answer: Json = serde_json::from_slice(body).map_err(|error| wrong(error.to_string()))?;
     let Json::Object(domains) = &answer["value"] else {
-        return Err(wrong("the answer has no value".to_owned()));
+        return Err(wrong("the response has no value".to_owned()));
     };
     let mut infos = Infos::new();
     for (domain, beans) in domains {

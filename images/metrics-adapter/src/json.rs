@@ -30,7 +30,7 @@ mod tests;
 pub const DEPTH_MAX: usize = 32;
 /// Longest path; what is below a longer one is left out.
 pub const PATH_BYTES_MAX: usize = 1024;
-/// Most numbers of a document.
+/// Maximum number of numbers of a document.
 pub const NUMBERS_MAX: usize = 200_000;
 /// Help of a metric that no rule gives one.
 const HELP: &str = "Number from a JSON document";
@@ -121,7 +121,7 @@ pub fn families(
             Entry::Occupied(_) => {}
         }
     })
-    .map_err(|error| Failure(format!("the answer is not valid JSON: {error}")))?;
+    .map_err(|error| Failure(format!("the response is not valid JSON: {error}")))?;
     if left_out > 0 {
         debug!(
             left_out,

@@ -1,18 +1,13 @@
-//! Collects the metrics of applications that do not know Prometheus, and shows them on one page.
+//! Converts statsd, Graphite, JMX, Jolokia and JSON metrics to the Prometheus format.
 //!
-//! Two kinds of input meet in the crate `exposition`. What is *pushed* (statsd, Graphite) is read by
-//! one thread ([`ingest`]), and understood, named and kept by the crate `statsd`. What is *pulled* (JMX,
-//! Jolokia, JSON) is asked for when a scrape comes in ([`pull`]) and turned into families by
-//! [`jmx_rules`] or the mapping of `statsd`; nothing of it is kept but the last good answer.
+//! *Push* inputs (statsd, Graphite) are read by one thread in [`ingest`]. The crate `statsd` parses, maps and
+//! aggregates their lines. *Pull* inputs are read on each scrape by [`pull`], through [`collector`] (JMX), [`jolokia`]
+//! or [`json`]. The crate `jmx-rules` or a statsd mapping converts their values, and only the last good result is kept.
+//! [`web`] serves both kinds, encoded by the crate `exposition`.
 //!
-//! Reading order: [`config`] (what was asked for), [`ingest`] (pushed), [`collector`] (the beans of a JVM,
-//! by the crate `jmx`), [`jmx_rules`] (beans to metrics), [`jolokia`], [`json`] and [`pull`] (pulled),
-//! [`web`] (the page), [`explain`] (`check --explain`). [`app`] wires them.
+//! Start reading at [`config`], and then at [`app`], which wires everything together.
 
-#![expect(
-    missing_docs,
-    reason = "what is public is so for the tests of this image"
-)]
+#![expect(missing_docs, reason = "items are public only for this image's tests")]
 
 pub mod app;
 pub mod config;
@@ -42,7 +37,7 @@ pub const IMAGE: Image = Image {
     name: "metrics-adapter",
     version: env!("CARGO_PKG_VERSION"),
     pattern: "adapter",
-    about: "Shows metrics from statsd, JMX and other sources on one page for Prometheus",
+    about: "Exports statsd, JMX, Graphite, Jolokia and JSON metrics to Prometheus",
     probe_port: 9631,
     admin_port: 9632,
 };

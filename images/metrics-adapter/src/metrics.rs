@@ -1,8 +1,7 @@
 //! Metrics about metrics-adapter itself.
 //!
-//! In statsd mode, the metrics of `statsd_exporter` are on the metrics page. In the other modes they are on the probe
-//! port, with the adapter's own. The application's page has metrics about the exporter only where the original has
-//! them.
+//! In `statsd_exporter` mode, that exporter's self-metrics are on the metrics port. In the other modes they are on the
+//! probe port, with the adapter's own.
 
 mod adapter;
 mod statsd;
@@ -27,7 +26,7 @@ const BUILD_INFO_HELP: &str = "Always 1; the version label is the version of met
 #[must_use]
 pub fn declared() -> Vec<Metric> {
     let mut own = Families::default();
-    adapter::page(&state::Counters::default(), Load::default(), 0, &mut own);
+    adapter::http(&state::Counters::default(), Load::default(), 0, &mut own);
     adapter::reloads([("", 0); 2], &mut own);
     adapter::inputs(&[], 0, &mut own);
     adapter::pushed(
@@ -49,7 +48,7 @@ pub fn declared_as_statsd_exporter() -> Vec<Metric> {
 /// Collects the metrics that the probe port serves.
 pub(crate) fn read(app: &AppState, all: &mut Families) {
     let live = app.live();
-    adapter::page(
+    adapter::http(
         &app.counters,
         app.listener.load(),
         app.listener.tls_failed(),
@@ -106,7 +105,7 @@ pub(crate) fn of_exporter(app: &AppState) -> Vec<Family> {
     families(all)
 }
 
-/// Converts metrics of the `management` crate to families that the metrics page can show.
+/// Converts metrics of the `management` crate to families that `/metrics` can serve.
 fn families(all: Families) -> Vec<Family> {
     let mut families = Vec::new();
     for (metric, samples) in all.iter() {

@@ -1,7 +1,7 @@
-//! Pulled inputs, which are scraped when the metrics page is requested.
+//! Pulled inputs, which are scraped when `/metrics` is requested.
 //!
 //! All requests that wait for an input share one scrape. If a scrape takes longer than a request can wait, it
-//! continues, and the request gets the last good answer unless that is too old. A scrape is overdue after twice the
+//! continues, and the request gets the last good result unless that is too old. A scrape is overdue after twice the
 //! configured timeout, or when the request that started it stops waiting, whichever is later. It is also overdue when
 //! no request has waited for it during one whole timeout.
 //!
@@ -10,9 +10,9 @@
 //!
 //! Blocking work, as for JMX, runs on threads of its own.
 
-mod answer;
 mod close;
 mod probes;
+mod snapshot;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -31,9 +31,9 @@ use tracing::{debug, info, warn};
 
 use crate::config::{PullLimits, PulledConfig};
 use crate::scrape::{Failure, Scraped};
-pub use answer::{Answer, merge};
 pub use close::close;
 pub use probes::{ProbeError, Probes};
+pub use snapshot::{Snapshot, merge};
 use source::Source;
 use waiting::Waiting;
 
@@ -42,27 +42,27 @@ use waiting::Waiting;
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(50);
 /// Longest a heartbeat may take.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(10);
-/// Most heartbeats at the same time: each may block a thread for as long.
+/// Maximum number of heartbeats at the same time: each may block a thread for as long.
 const HEARTBEATS_MAX: usize = 8;
 
 static HEARTBEATS: Semaphore = Semaphore::const_new(HEARTBEATS_MAX);
 
 /// The error of a JVM whose scrape is overdue.
 const STILL_WAITING: &str =
-    "the JVM did not answer in time; no new scrape starts until it answers or its connection ends";
+    "the JVM did not respond in time; no new scrape starts until it responds or disconnects";
 
-/// When an answer must be there.
+/// How long a request waits for pull inputs.
 #[derive(Clone, Copy, Debug)]
 pub struct Deadlines {
-    /// When it was asked.
+    /// When the request arrived.
     pub now: Instant,
     /// When waiting ends.
-    pub answer: Instant,
-    /// Whether the scraper said so itself.
-    pub said: bool,
+    pub expires_at: Instant,
+    /// Whether the scraper sent its own timeout.
+    pub has_scraper_timeout: bool,
 }
 
-/// The last good answer.
+/// The last good result.
 #[derive(Clone, Debug)]
 struct LastSuccess {
     families: Arc<Vec<Family>>,
@@ -92,11 +92,11 @@ pub struct Counters {
     pub scrapes: AtomicU64,
     /// Scrapes that failed.
     pub failures: AtomicU64,
-    /// Waiters whose time was up.
+    /// Requests that timed out.
     pub timeouts: AtomicU64,
-    /// Waiters that got the last good answer instead.
+    /// Requests that got the last good result instead.
     pub stale: AtomicU64,
-    /// Waiters that shared a scrape that was under way.
+    /// Requests that joined a running scrape.
     pub shared: AtomicU64,
     /// Series left out because there were too many.
     pub dropped: AtomicU64,
@@ -104,13 +104,13 @@ pub struct Counters {
 
 /// Data that an input shares with others, or takes over from the input that it replaces.
 #[derive(Clone, Debug)]
-pub struct Origin {
+pub struct InputContext {
     /// When the process began: start delays count from then.
     pub started: Instant,
     /// Counters of the input.
     pub counters: Arc<Counters>,
     /// Limits how many scrapes run at the same time. A scrape holds a permit until it ends.
-    pub places: Option<Arc<Semaphore>>,
+    pub permits: Option<Arc<Semaphore>>,
 }
 
 /// A pulled input.
@@ -122,22 +122,22 @@ pub struct Pulled {
     state: NamedMutex<State>,
     /// Number of the last scrape that has ended.
     ended: watch::Sender<u64>,
-    /// How many wait.
+    /// Number of requests that are waiting.
     waiting: watch::Sender<usize>,
-    origin: Origin,
+    context: InputContext,
     tasks: TaskTracker,
 }
 
-// === impl Origin ===
+// === impl InputContext ===
 
-impl Origin {
+impl InputContext {
     /// For an input that replaces no other.
     #[must_use]
     pub fn new(started: Instant) -> Self {
         Self {
             started,
             counters: Arc::default(),
-            places: None,
+            permits: None,
         }
     }
 }
@@ -152,7 +152,7 @@ impl Pulled {
     pub fn new(
         config: PulledConfig,
         limits: PullLimits,
-        origin: Origin,
+        context: InputContext,
     ) -> anyhow::Result<Arc<Self>> {
         let source = Source::new(&config, &limits)?;
         Ok(Arc::new(Self {
@@ -162,7 +162,7 @@ impl Pulled {
             state: NamedMutex::new("pulled inputs", State::default()),
             ended: watch::Sender::new(0),
             waiting: watch::Sender::new(0),
-            origin,
+            context,
             tasks: TaskTracker::new(),
         }))
     }
@@ -181,7 +181,7 @@ impl Pulled {
     /// Counters of the input.
     #[must_use]
     pub fn counters(&self) -> &Arc<Counters> {
-        &self.origin.counters
+        &self.context.counters
     }
 
     /// Counters of the rules. `None` for an input without rules.
@@ -202,22 +202,21 @@ impl Pulled {
         self.state().last.as_ref().map(|(result, _)| result.clone())
     }
 
-    /// Whether it is being asked.
+    /// Whether a scrape is running.
     #[must_use]
     pub fn is_running(&self) -> bool {
         self.state().running
     }
 
-    /// Asks, or joins those who have asked, and waits until the deadline; `None` when there is no
-    /// place for another scrape.
-    pub async fn scrape(self: &Arc<Self>, deadlines: Deadlines) -> Option<Answer> {
-        let wait = match (deadlines.said, self.config.timeout) {
-            (_, None) => deadlines.answer,
-            (true, Some(own)) => deadlines.answer.min(deadlines.now + own),
+    /// Starts a scrape or joins the running one, and waits until the deadline. `None` if too many scrapes are running.
+    pub async fn scrape(self: &Arc<Self>, deadlines: Deadlines) -> Option<Snapshot> {
+        let wait = match (deadlines.has_scraper_timeout, self.config.timeout) {
+            (_, None) => deadlines.expires_at,
+            (true, Some(own)) => deadlines.expires_at.min(deadlines.now + own),
             (false, Some(own)) => deadlines.now + own,
         };
-        if self.origin.started.elapsed() < self.config.start_delay {
-            return Some(self.answer(
+        if self.context.started.elapsed() < self.config.start_delay {
+            return Some(self.snapshot(
                 None,
                 Err("not scraped yet: the start delay has not passed".to_owned()),
             ));
@@ -232,48 +231,48 @@ impl Pulled {
         let state = self.state();
         let good = state.good.clone().map(|good| good.families);
         Some(match state.last.clone() {
-            Some((Ok(()), _)) => self.answer_with(&state, good, Ok(())),
-            Some((Err(error), _)) => self.answer_with(&state, None, Err(error)),
-            None => self.answer_with(&state, None, Err("not scraped yet".to_owned())),
+            Some((Ok(()), _)) => self.snapshot_of(&state, good, Ok(())),
+            Some((Err(error), _)) => self.snapshot_of(&state, None, Err(error)),
+            None => self.snapshot_of(&state, None, Err("not scraped yet".to_owned())),
         })
     }
 
-    /// The last good answer for one whose time is up.
-    fn late(&self) -> Answer {
-        self.origin
+    /// The last good result, for a request that has timed out.
+    fn late(&self) -> Snapshot {
+        self.context
             .counters
             .timeouts
             .fetch_add(1, Ordering::Relaxed);
         let state = self.state();
         let young = |good: &LastSuccess| good.at.elapsed() <= self.limits.stale_max;
         let Some(good) = state.good.clone().filter(young) else {
-            return self.answer_with(&state, None, Err("no answer before the timeout".to_owned()));
+            return self.snapshot_of(&state, None, Err("the scrape timed out".to_owned()));
         };
-        self.origin.counters.stale.fetch_add(1, Ordering::Relaxed);
-        self.answer_with(&state, Some(good.families), Ok(()))
+        self.context.counters.stale.fetch_add(1, Ordering::Relaxed);
+        self.snapshot_of(&state, Some(good.families), Ok(()))
     }
 
-    fn answer(&self, families: Option<Arc<Vec<Family>>>, result: Result<(), String>) -> Answer {
-        self.answer_with(&self.state(), families, result)
+    fn snapshot(&self, families: Option<Arc<Vec<Family>>>, result: Result<(), String>) -> Snapshot {
+        self.snapshot_of(&self.state(), families, result)
     }
 
-    fn answer_with(
+    fn snapshot_of(
         &self,
         state: &State,
         families: Option<Arc<Vec<Family>>>,
         result: Result<(), String>,
-    ) -> Answer {
-        Answer {
+    ) -> Snapshot {
+        Snapshot {
             families: families.unwrap_or_default(),
             labels: self.config.labels.clone(),
-            jmx: self.source.is_jmx().then(|| answer::JmxFigures {
+            jmx: self.source.is_jmx().then(|| snapshot::JmxScrapeStats {
                 seconds: state
                     .last
                     .as_ref()
                     .map_or(0.0, |(_, took)| took.as_secs_f64()),
                 error: result.is_err(),
                 cached_beans: state.rules.cached_beans,
-                timeouts: self.origin.counters.timeouts.load(Ordering::Relaxed),
+                timeouts: self.context.counters.timeouts.load(Ordering::Relaxed),
             }),
             error: result.err(),
         }
@@ -284,18 +283,21 @@ impl Pulled {
         let mut state = self.state();
         state.touched = Some(Instant::now());
         if state.running {
-            self.origin.counters.shared.fetch_add(1, Ordering::Relaxed);
+            self.context.counters.shared.fetch_add(1, Ordering::Relaxed);
             return Some(state.begun);
         }
-        let place = match &self.origin.places {
-            Some(places) => Some(Arc::clone(places).try_acquire_owned().ok()?),
+        let permit = match &self.context.permits {
+            Some(permits) => Some(Arc::clone(permits).try_acquire_owned().ok()?),
             None => None,
         };
         state.running = true;
         state.begun += 1;
         let number = state.begun;
         drop(state);
-        self.origin.counters.scrapes.fetch_add(1, Ordering::Relaxed);
+        self.context
+            .counters
+            .scrapes
+            .fetch_add(1, Ordering::Relaxed);
         let now = Instant::now();
         let end = now
             + wait
@@ -303,11 +305,11 @@ impl Pulled {
                 .max(self.scrape_timeout() * 2);
         let pulled = Arc::clone(self);
         self.tasks
-            .spawn(async move { pulled.run(number, end, place).await });
+            .spawn(async move { pulled.run(number, end, permit).await });
         Some(number)
     }
 
-    /// The configured time for an answer.
+    /// The configured scrape timeout.
     fn scrape_timeout(&self) -> Duration {
         self.config.timeout.unwrap_or(self.limits.timeout)
     }
@@ -315,8 +317,8 @@ impl Pulled {
     /// Returns when the running scrape is overdue, with the reason.
     async fn until_overdue(&self, end: Instant) -> Failure {
         let reason = tokio::select! {
-            () = tokio::time::sleep_until(end.into()) => "no answer before the timeout",
-            () = self.until_abandoned() => "cancelled, because no client was waiting for the answer",
+            () = tokio::time::sleep_until(end.into()) => "the scrape timed out",
+            () = self.until_abandoned() => "cancelled, because no client was waiting for the result",
         };
         Failure(reason.to_owned())
     }
@@ -337,7 +339,7 @@ impl Pulled {
         }
     }
 
-    async fn run(self: Arc<Self>, number: u64, end: Instant, place: Option<OwnedSemaphorePermit>) {
+    async fn run(self: Arc<Self>, number: u64, end: Instant, permit: Option<OwnedSemaphorePermit>) {
         let start = Instant::now();
         let mut scrape = std::pin::pin!(self.source.scrape(end));
         let mut is_failure_counted = false;
@@ -358,7 +360,7 @@ impl Pulled {
         }
 
         self.finish(result, start.elapsed());
-        drop(place);
+        drop(permit);
         self.ended.send_replace(number);
     }
 
@@ -373,7 +375,7 @@ impl Pulled {
     }
 
     fn count_failure(&self) {
-        let failures = &self.origin.counters.failures;
+        let failures = &self.context.counters.failures;
         failures.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -391,7 +393,7 @@ impl Pulled {
                 state.rules = scraped.rules;
                 state.logged_reasons.clear();
                 if matches!(state.last, Some((Err(_), _))) {
-                    info!(input, "scraping this input works again");
+                    info!(input, "this input has recovered");
                 }
                 debug!(input, took_ms = took.as_millis(), "scraped this input");
                 Ok(())
@@ -401,7 +403,7 @@ impl Pulled {
                 if state.logged_reasons.is_new(&error) {
                     warn!(
                         input,
-                        error, "scraping this input failed; the next page request tries again"
+                        error, "scraping this input failed; retrying on the next request"
                     );
                 }
                 Err(error)
@@ -411,7 +413,7 @@ impl Pulled {
         state.running = false;
     }
 
-    /// Leaves out what is too much, whole families at the end first.
+    /// Drops the series beyond `--pulled-series-max`, starting with the last family.
     fn limited(&self, mut families: Vec<Family>) -> Vec<Family> {
         let mut room = self.limits.series_max;
         let mut dropped = 0;
@@ -422,7 +424,7 @@ impl Pulled {
             dropped += over as u64;
         }
         if dropped > 0 {
-            self.origin
+            self.context
                 .counters
                 .dropped
                 .fetch_add(dropped, Ordering::Relaxed);

@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use crate::auth::Auth;
 use crate::config::{Config, Mode, PullLimits, WebConfig};
 use crate::ingest::{Ingest, IngestConfig};
-use crate::pull::{Origin, Probes, Pulled};
+use crate::pull::{InputContext, Probes, Pulled};
 use crate::watched_rules::WatchedRules;
 
 /// Maximum number of scrape responses that are rendered concurrently.
@@ -53,12 +53,12 @@ pub(crate) struct Live {
     pub web: WebConfig,
 }
 
-/// Counters of the page since the start of the process.
+/// Counters of the metrics endpoint since the start of the process.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
-    /// Pages written.
+    /// Scrapes served.
     pub scrapes: AtomicU64,
-    /// Time for writing them in microseconds, including the time that pulled inputs took to answer.
+    /// Time for writing them in microseconds, including the time that pulled inputs took to respond.
     pub scrape_micros: AtomicU64,
     /// Bytes sent in bodies.
     pub bytes_out: AtomicU64,
@@ -70,11 +70,11 @@ pub(crate) struct Counters {
     pub family_conflicts: AtomicU64,
     /// Series of pulled inputs that were left out, because another series has their labels.
     pub series_dropped: AtomicU64,
-    /// Pushed series that were left out of pages, see [`Page::left_out`]. Each page counts them again.
+    /// Pushed series that were omitted from responses, see [`Page::left_out`]. Each scrape counts them again.
     ///
     /// [`Page::left_out`]: exposition::Page::left_out
     pub pushed_left_out: AtomicU64,
-    /// Pulled series that were left out of pages.
+    /// Pulled series that were omitted from responses.
     pub pulled_left_out: AtomicU64,
 }
 
@@ -131,19 +131,19 @@ impl Live {
         let limits = config.pull;
         let pulled = config.pulled.into_iter().map(|pulled| {
             let known = previous.into_iter().flat_map(|live| &live.pulled);
-            let mut origin = Origin::new(started);
+            let mut context = InputContext::new(started);
             if let Some(known) = known.into_iter().find(|known| known.name() == pulled.name) {
                 if known.config().is_same(&pulled) {
                     return Ok(Arc::clone(known));
                 }
-                origin.counters = Arc::clone(known.counters());
+                context.counters = Arc::clone(known.counters());
             }
-            Pulled::new(pulled, limits, origin)
+            Pulled::new(pulled, limits, context)
         });
         let modules = config.modules;
         let targets = config.targets;
         let probes = match previous.map(|live| &live.probes) {
-            Some(probes) if probes.is_of(&modules, &targets) => Arc::clone(probes),
+            Some(probes) if probes.has_config(&modules, &targets) => Arc::clone(probes),
             Some(probes) => Arc::new(probes.with(modules, targets)),
             None => Arc::new(Probes::new(modules, targets, limits)),
         };

@@ -1,4 +1,4 @@
-//! Describes the inputs and the targets, for `ctl status` and the page.
+//! Describes the inputs and the targets, for `ctl status` and the web UI.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -12,7 +12,11 @@ use crate::state::AppState;
 /// Adds the results of the last scrapes and the counters of the sockets. No input is scraped for this.
 pub(super) fn describe(app: &AppState, facts: &mut Facts) {
     let live = app.live();
-    facts.add(Level::Ok, "metrics page", &app.listener.addr().to_string());
+    facts.add(
+        Level::Ok,
+        "metrics endpoint",
+        &app.listener.addr().to_string(),
+    );
     add_scraped("Pulled inputs", &live.pulled, facts);
     add_scraped("Targets", &live.probes.sessions(), facts);
     if let Some(ingest) = &app.ingest {
@@ -34,8 +38,8 @@ fn add_scraped(title: &str, inputs: &[Arc<Pulled>], facts: &mut Facts) {
     for input in inputs {
         let (level, state) = match input.last_result() {
             None => (Level::Ok, "not scraped yet".to_owned()),
-            Some(Ok(())) => (Level::Ok, "answers".to_owned()),
-            Some(Err(error)) => (Level::Trouble, format!("fails: {error}")),
+            Some(Ok(())) => (Level::Ok, "up".to_owned()),
+            Some(Err(error)) => (Level::Trouble, format!("down: {error}")),
         };
         let counters = input.counters();
         table.add(
@@ -61,9 +65,9 @@ fn add_listeners(listeners: &[ListenerCounters], facts: &mut Facts) {
     );
     for listener in listeners {
         let (level, state) = match listener.kernel_drops {
-            _ if listener.is_rejecting => (Level::Warning, "rejects lines".to_owned()),
+            _ if listener.is_rejecting => (Level::Warning, "rejecting lines".to_owned()),
             0 if listener.bytes == 0 => (Level::Ok, "nothing received yet".to_owned()),
-            0 => (Level::Ok, "receives".to_owned()),
+            0 => (Level::Ok, "receiving".to_owned()),
             drops => (
                 Level::Warning,
                 format!("datagrams dropped by the kernel: {drops}"),
@@ -103,9 +107,9 @@ fn add_relays(relays: &[RelayCounters], facts: &mut Facts) {
     );
     for relay in relays {
         let (level, state) = if !relay.connected && relay.errors > 0 {
-            (Level::Trouble, "cannot be reached")
+            (Level::Trouble, "unreachable")
         } else if relay.dropped_lines > 0 {
-            (Level::Warning, "has missed lines")
+            (Level::Warning, "dropped lines")
         } else if relay.connected {
             (Level::Ok, "connected")
         } else {

@@ -37,8 +37,8 @@ fn sessions_of_probe_targets_are_closed_at_shutdown() {
         }
         _ => Action::Void,
     });
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("own.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("own.yml");
     let target = format!("127.0.0.1:{}", fake.port);
     let text = format!("modules:\n  m: {{type: jmx}}\ntargets: [\"{target}\"]\n");
     std::fs::write(&file, text).unwrap();
@@ -50,14 +50,14 @@ fn sessions_of_probe_targets_are_closed_at_shutdown() {
     let now = Instant::now();
     let deadlines = Deadlines {
         now,
-        answer: now + Duration::from_secs(60),
-        said: false,
+        expires_at: now + Duration::from_secs(60),
+        has_scraper_timeout: false,
     };
     let live = app.live();
-    let answer = runtime
+    let snapshot = runtime
         .block_on(live.probes.probe(&target, None, deadlines))
         .unwrap();
-    assert_eq!(answer.error, None);
+    assert_eq!(snapshot.error, None);
     assert_eq!(fake.calls(methods::CLOSE), []);
     Work { app }.close();
     assert_eq!(fake.calls(methods::CLOSE).len(), 1);

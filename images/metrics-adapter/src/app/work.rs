@@ -1,4 +1,4 @@
-//! Pauses, drains and closes the metrics page and the inputs.
+//! Pauses, drains and closes the metrics endpoint and the inputs.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

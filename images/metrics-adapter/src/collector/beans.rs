@@ -15,13 +15,13 @@ use jmx::{AttributeInfo, ObjectName, Value};
 /// At each scrape, the attributes of one bean in this many are read again.
 const REFRESH_SHARE: u64 = 200;
 
-/// Most beans that gave no attributes and are asked once more at a scrape: each may cost a connection.
+/// Maximum number of beans that gave no attributes and are asked once more at a scrape: each may cost a connection.
 const RETRIES_MAX: usize = 20;
 
-/// Most memory of the attributes of all beans.
+/// Maximum memory of the attributes of all beans.
 const INFOS_BYTES_MAX: usize = 256 << 20;
 
-/// Most lists that are compared with a new one, see [`Shared`].
+/// Maximum number of lists that are compared with a new one, see [`Shared`].
 const SHARED_MAX: usize = 32;
 
 /// Receives the attributes of a bean.

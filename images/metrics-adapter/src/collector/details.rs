@@ -26,7 +26,7 @@ const THREAD_STATES: [&str; 7] = [
     UNKNOWN,
 ];
 
-/// Most threads in one call, so that the answer stays small.
+/// Maximum number of threads in one call, so that the answer stays small.
 const THREADS_PER_CALL: usize = 500;
 
 /// Remembers what does not change while one JVM runs.

@@ -2,19 +2,19 @@
 
 use std::net::IpAddr;
 
-/// A target that may be asked.
+/// A target that may be scraped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AllowedTarget {
     pub host: AllowedHost,
     pub port: u16,
 }
 
-/// Hosts that may be asked.
+/// Hosts that may be scraped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AllowedHost {
     /// This name or address.
     Exact(String),
-    /// Names that end so, with at least one label before; begins with a dot.
+    /// Subdomains of this suffix, which begins with a dot.
     Suffix(String),
     /// Addresses in a network, written as addresses.
     Network(IpAddr, u8),
@@ -43,7 +43,7 @@ impl AllowedTarget {
         Some(Self { host, port })
     }
 
-    /// Whether a target may be asked. A name is never resolved for this: it would have to be
+    /// Whether a target may be scraped. A name is never resolved for this: it would have to be
     /// resolved again to connect, and could then be another address.
     #[must_use]
     pub fn allows(&self, host: &str, port: u16) -> bool {

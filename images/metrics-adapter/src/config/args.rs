@@ -25,90 +25,79 @@ pub enum OverflowArg {
     Drop,
 }
 
-/// Flags of this image; limits hold in every mode.
+/// The adapter's own flags. Its limits apply in every mode.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
-    /// Address of the metrics page that Prometheus reads; without HOST, all addresses of this
-    /// machine
+    /// Address of the metrics endpoint; all interfaces if HOST is omitted
     #[arg(long, value_name = "[HOST]:PORT", default_value = ":9102")]
     pub listen: String,
-    /// Address on which statsd lines are received over UDP and TCP, unless a configuration file
-    /// has inputs. Can be repeated
+    /// UDP and TCP address for statsd, unless a configuration file lists inputs. Repeatable
     #[arg(long, value_name = "[HOST]:PORT", default_value = ":9125", value_delimiter = ',',
           value_parser = listen_address)]
     pub statsd_listen: Vec<String>,
-    /// Path of the metrics page. With statsd_exporter, use `--web.telemetry-path` instead
+    /// Path of the metrics endpoint. In statsd_exporter mode, use `--web.telemetry-path`
     #[arg(long, value_name = "PATH", default_value = "/metrics", value_parser = http_path)]
     pub metrics_path: String,
-    /// Let clients of the metrics page reload the configuration with `POST /-/reload`, and end the
-    /// process with `POST /-/quit`. With statsd_exporter, use `--web.enable-lifecycle` instead
+    /// Enable `POST /-/reload` and `POST /-/quit`. In statsd_exporter mode, use `--web.enable-lifecycle`
     #[arg(long)]
     pub lifecycle: bool,
-    /// Version of jmx_exporter whose metric names are used. Since 1.x, names lose endings such as
-    /// `_total` and `_info`, and only counters get `_total` back
+    /// jmx_exporter version whose metric names to use; 1.x strips suffixes such as `_total` and `_info`, and adds
+    /// `_total` to counters
     #[arg(long, value_name = "NAMING", default_value = "jmx_1.x",
           value_parser = ["jmx_0.20", "jmx_1.x"])]
     pub naming: String,
-    /// Show the metrics `jvm_*` and `process_*` of jmx_exporter's Java agent for each JVM that is
-    /// read. Without such an input, this has no effect
+    /// Export the Java agent's `jvm_*` and `process_*` metrics for each JVM input
     #[arg(long)]
     pub jvm_metrics: bool,
-    /// Most series that pushed metrics (statsd, Graphite) may have together
+    /// Maximum number of statsd and Graphite series
     #[arg(long, value_name = "COUNT", default_value_t = 200_000,
           value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     pub series_max: u64,
-    /// Most series that a single pushed metric (statsd, Graphite) may have
+    /// Maximum number of series per statsd or Graphite metric
     #[arg(long, value_name = "COUNT", default_value_t = 100_000,
           value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     pub family_series_max: u64,
-    /// Most memory for the series of pushed metrics (statsd, Graphite). When it is full, new
-    /// series are handled as `--overflow` says, and quantiles become less exact
+    /// Memory limit for statsd and Graphite series. Beyond it, `--overflow` applies and quantiles lose precision
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 20,
           value_parser = bytes::within(1 << 20..=1 << 40))]
     pub series_bytes_max: u64,
-    /// Longest metric name or label value of pushed metrics (statsd, Graphite); longer ones are cut
+    /// Truncate statsd and Graphite metric names and label values to this length
     #[arg(long, value_name = "BYTES", default_value_t = 1024,
           value_parser = bytes::within(16..=65_536))]
     pub label_bytes_max: u64,
-    /// When a limit on series is reached: `fold` collects the values of new series in one series
-    /// per metric, with the label `overflow="true"`; `drop` discards them
+    /// What to do with new series beyond a limit: `fold` them into one `overflow="true"` series per metric, or `drop`
+    /// them
     #[arg(long, value_name = "HOW", value_enum, default_value_t)]
     pub overflow: OverflowArg,
-    /// Most open connections to the metrics page. A new client takes the place of an idle one
+    /// Maximum number of connections to the metrics endpoint; new clients evict idle ones
     #[arg(long, value_name = "COUNT", default_value_t = 64,
           value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub connections_max: u64,
-    /// How long pulled inputs (JMX, Jolokia, JSON) may take to answer, if the scraper does not send
-    /// its own timeout
+    /// Timeout for JMX, Jolokia and JSON inputs if the scraper sends none
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration::parse)]
     pub scrape_timeout: Duration,
-    /// Longest time that pulled inputs (JMX, Jolokia, JSON) may take to answer, even if the
-    /// scraper would wait longer
+    /// Upper limit on the timeout that a scraper sends
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = duration::parse)]
     pub scrape_timeout_max: Duration,
-    /// Part of the scraper's timeout that is kept for sending the page; pulled inputs (JMX,
-    /// Jolokia, JSON) must answer before it
+    /// Part of the scraper's timeout that is reserved for sending the response
     #[arg(long, value_name = "DURATION", default_value = "500ms", value_parser = duration::parse)]
     pub scrape_margin: Duration,
-    /// When a pulled input (JMX, Jolokia, JSON) does not answer in time, show its last answer if it
-    /// is not older than this
+    /// When a JMX, Jolokia or JSON input times out, serve its last result up to this age
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration::parse)]
     pub stale_max: Duration,
-    /// Longest HTTP answer accepted from an input of type `json` or `jolokia`. An answer of Jolokia
-    /// needs about 15 times its length in memory
+    /// Maximum size of a JSON or Jolokia response. Parsing a Jolokia response takes about 15 times its size in memory
     #[arg(long, value_name = "BYTES", default_value_t = 16 << 20,
           value_parser = bytes::within(1024..=1 << 30))]
     pub body_bytes_max: u64,
-    /// Most series accepted from a single pulled input (JMX, Jolokia, JSON); the rest is left out
+    /// Maximum number of series per JMX, Jolokia or JSON input; the rest are dropped
     #[arg(long, value_name = "COUNT", default_value_t = 200_000,
           value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     pub pulled_series_max: u64,
-    /// Most targets of `/probe` whose connections stay open. A new target takes the place of the
-    /// one that has been idle for longest
+    /// Maximum number of `/probe` targets with open connections; the longest-idle one is evicted
     #[arg(long, value_name = "COUNT", default_value_t = 32,
           value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub target_sessions_max: u64,
-    /// Most targets of `/probe` that are scraped at the same time; further requests get status 503
+    /// Maximum number of concurrent `/probe` scrapes; further requests get status 503
     #[arg(long, value_name = "COUNT", default_value_t = 8,
           value_parser = clap::value_parser!(u64).range(1..=1_000))]
     pub target_scrapes_max: u64,
@@ -117,55 +106,53 @@ pub struct Args {
 /// Flags of `statsd_exporter`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct StatsdArgs {
-    /// Address of the metrics page that Prometheus reads
+    /// Address of the metrics endpoint
     #[arg(
         long = "web.listen-address",
         value_name = "ADDR",
         default_value = ":9102"
     )]
     pub listen: String,
-    /// Path of the metrics page
+    /// Path of the metrics endpoint
     #[arg(long = "web.telemetry-path", value_name = "PATH", default_value = "/metrics",
           value_parser = http_path)]
     pub telemetry_path: String,
-    /// UDP address on which statsd lines are received; an empty value turns this off
+    /// UDP address for statsd; empty to disable
     #[arg(
         long = "statsd.listen-udp",
         value_name = "ADDR",
         default_value = ":9125"
     )]
     pub listen_udp: String,
-    /// TCP address on which statsd lines are received; an empty value turns this off
+    /// TCP address for statsd; empty to disable
     #[arg(
         long = "statsd.listen-tcp",
         value_name = "ADDR",
         default_value = ":9125"
     )]
     pub listen_tcp: String,
-    /// Path of a unix datagram socket to create, on which statsd lines are received
+    /// Unix datagram socket to create for statsd
     #[arg(
         long = "statsd.listen-unixgram",
         value_name = "PATH",
         default_value = ""
     )]
     pub listen_unixgram: String,
-    /// File permissions of the unix datagram socket, in octal
+    /// Permissions of the Unix socket, in octal
     #[arg(long = "statsd.unixsocket-mode", value_name = "MODE", default_value = "755",
           value_parser = octal)]
     pub unixsocket_mode: u32,
-    /// Mapping file with rules that turn statsd names into metric names and labels
+    /// Mapping file that turns statsd names into metric names and labels
     #[arg(
         long = "statsd.mapping-config",
         value_name = "FILE",
         default_value = ""
     )]
     pub mapping_config: String,
-    /// Size of the receive buffer of UDP and unix sockets, in bytes; 0 means 4 MiB. The sysctl
-    /// net.core.rmem_max of the host may limit it
+    /// Receive buffer of UDP and Unix sockets; 0 means 4 MiB. Capped by the host's net.core.rmem_max
     #[arg(long = "statsd.read-buffer", value_name = "BYTES", default_value_t = 0)]
     pub read_buffer: usize,
-    /// Size of the cache that speeds up repeated lines; it holds 64 lines for each COUNT, because a
-    /// name occurs with many tags
+    /// Size of the line cache. It holds 64 lines per COUNT, because one name occurs with many tags
     #[arg(
         long = "statsd.cache-size",
         value_name = "COUNT",
@@ -204,10 +191,10 @@ pub struct StatsdArgs {
         default_value_t = 10_000
     )]
     pub udp_packet_queue_size: u64,
-    /// UDP address to which all received statsd lines are also sent; an empty value turns this off
+    /// UDP address to relay all statsd lines to; empty to disable
     #[arg(long = "statsd.relay.address", value_name = "ADDR", default_value = "")]
     pub relay_address: String,
-    /// Longest packet that is sent to --statsd.relay.address
+    /// Maximum size of a relayed packet
     #[arg(
         long = "statsd.relay.packet-length",
         value_name = "BYTES",
@@ -217,11 +204,11 @@ pub struct StatsdArgs {
     /// Accepted for compatibility and ignored; `check --explain` shows which rule a line matches
     #[arg(long = "debug.dump-fsm", value_name = "FILE", default_value = "")]
     pub dump_fsm: String,
-    /// Write log lines of this level and above
+    /// Minimum log level
     #[arg(long = "log.level", value_name = "LEVEL",
           value_parser = ["debug", "info", "warn", "error"])]
     pub log_level: Option<String>,
-    /// Format of log lines; `logfmt` is the same as `--log-format plain`
+    /// Log format; `logfmt` equals `--log-format plain`
     #[arg(long = "log.format", value_name = "FORMAT", value_parser = ["logfmt", "json"])]
     pub log_format: Option<String>,
     /// Flags that are turned on and off.
@@ -249,10 +236,10 @@ pub struct Switches {
 /// Arguments of `jmx_exporter`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct JmxArgs {
-    /// Address of the metrics page that Prometheus reads; without HOST, all addresses
+    /// Address of the metrics endpoint; all interfaces if HOST is omitted
     #[arg(value_name = "[HOST:]PORT")]
     pub listen: String,
-    /// Rules file of jmx_exporter. It names the JVM (`hostPort` or `jmxUrl`) and the metrics
+    /// jmx_exporter rules file, with the JVM's address in `hostPort` or `jmxUrl`
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// Whether the file may be one of the Java agent, which names no JVM.
@@ -266,17 +253,16 @@ pub struct CheckArgs {
     /// Show which rule each statsd line or each JMX attribute matches, and the resulting metric
     #[arg(long)]
     pub explain: bool,
-    /// Name of the JMX input to explain. Without this flag, statsd lines are explained if the
-    /// configuration receives them
+    /// JMX input to explain [default: statsd lines, if the configuration has a statsd input]
     #[arg(long, value_name = "NAME", requires = "explain")]
     pub input: Option<String>,
-    /// File with the statsd lines to explain; without this flag they are read from standard input
+    /// File with the statsd lines to explain [default: standard input]
     #[arg(long, value_name = "FILE", requires = "explain")]
     pub lines: Option<PathBuf>,
-    /// Check only this mapping file of statsd_exporter
+    /// Validate only this statsd_exporter mapping file
     #[arg(long, value_name = "FILE", conflicts_with = "rules")]
     pub mapping: Option<PathBuf>,
-    /// Check only this rules file of jmx_exporter
+    /// Validate only this jmx_exporter rules file
     #[arg(long, value_name = "FILE")]
     pub rules: Option<PathBuf>,
 }
@@ -286,34 +272,29 @@ const SWITCHES: [(&str, bool, &str); 6] = [
     (
         "web.enable-lifecycle",
         false,
-        "Let clients reload the configuration with POST /-/reload, and end the process \
-         with POST /-/quit",
+        "Enable POST /-/reload and POST /-/quit",
     ),
     (
         "statsd.parse-dogstatsd-tags",
         true,
-        "Accept tags in the format of DogStatsD: `name:1|c|#tag:value`",
+        "Accept DogStatsD tags: `name:1|c|#tag:value`",
     ),
     (
         "statsd.parse-influxdb-tags",
         true,
-        "Accept tags in the format of InfluxDB: `name,tag=value:1|c`",
+        "Accept InfluxDB tags: `name,tag=value:1|c`",
     ),
     (
         "statsd.parse-librato-tags",
         true,
-        "Accept tags in the format of Librato: `name#tag=value:1|c`",
+        "Accept Librato tags: `name#tag=value:1|c`",
     ),
     (
         "statsd.parse-signalfx-tags",
         true,
-        "Accept tags in the format of SignalFX: `name[tag=value]:1|c`",
+        "Accept SignalFX tags: `name[tag=value]:1|c`",
     ),
-    (
-        "check-config",
-        false,
-        "Check the configuration and exit without starting",
-    ),
+    ("check-config", false, "Validate the configuration and exit"),
 ];
 
 /// The command line with all its modes.

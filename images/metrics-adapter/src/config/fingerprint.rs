@@ -22,9 +22,9 @@ const PATHS: [&str; 4] = ["rules", "mapping", "key-store", "trust-store"];
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Fingerprint([u8; 32]);
 
-struct Print<'a> {
+struct Digester<'a> {
     hasher: Sha256,
-    folder: &'a Path,
+    dir: &'a Path,
     env: &'a dyn Environment,
 }
 
@@ -43,35 +43,35 @@ impl Fingerprint {
         rules: Option<&JmxConfig>,
         env: &dyn Environment,
     ) -> Self {
-        let folder = at.file().parent().unwrap_or(Path::new(""));
-        let mut print = Print {
+        let dir = at.file().parent().unwrap_or(Path::new(""));
+        let mut digester = Digester {
             hasher: Sha256::new(),
-            folder,
+            dir,
             env,
         };
-        print.node("", at.node());
+        digester.node("", at.node());
         if let Some(rules) = rules {
-            print.rules(rules);
+            digester.rules(rules);
         }
-        Self(print.hasher.finalize().into())
+        Self(digester.hasher.finalize().into())
     }
 
     /// Fingerprint of a rules file.
     pub(super) fn of_rules(path: &Path, rules: &JmxConfig, env: &dyn Environment) -> Self {
-        let mut print = Print {
+        let mut digester = Digester {
             hasher: Sha256::new(),
-            folder: Path::new(""),
+            dir: Path::new(""),
             env,
         };
-        print.file(path);
-        print.rules(rules);
-        Self(print.hasher.finalize().into())
+        digester.file(path);
+        digester.rules(rules);
+        Self(digester.hasher.finalize().into())
     }
 }
 
-// === impl Print ===
+// === impl Digester ===
 
-impl Print<'_> {
+impl Digester<'_> {
     fn node(&mut self, key: &str, node: &Node) {
         match &node.value {
             _ if node.is_null() => self.bytes(b"null"),
@@ -85,7 +85,7 @@ impl Print<'_> {
                     self.bytes(value.as_bytes());
                 }
                 if key.ends_with("-file") || PATHS.contains(&key) {
-                    self.file(&self.folder.join(text));
+                    self.file(&self.dir.join(text));
                 }
             }
             Value::List(items) => {

@@ -11,31 +11,31 @@ use serde::Deserialize;
 use self::inputs::{AnyInput, AnyModule, InputKeys};
 use super::allowlist::AllowedTarget;
 
-/// Most inputs.
+/// Maximum number of inputs.
 pub const INPUTS_MAX: usize = 100;
 const TARGET: &str = "host:port, *.suffix:port or network/bits:port, such as 10.0.0.0/8:9999";
 
 /// The configuration file of metrics-adapter.
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct FileKeys {
-    /// Sources of metrics. Without inputs and modules, statsd lines are received.
+    /// Sources of metrics. Without inputs and modules, the adapter receives statsd.
     #[serde(default)]
     #[schemars(with = "List<AnyInput, INPUTS_MAX>")]
     pub(super) inputs: List<InputKeys, INPUTS_MAX>,
-    /// Ways in which `/probe` reads a target, by their names.
+    /// Named scrape settings for `/probe`.
     pub(super) modules: Option<Deferred<Entries<AnyModule>>>,
-    /// Targets that `/probe` may read, each as `host:port`, `*.suffix:port` or `network/bits:port`.
+    /// Allowlist for `/probe`: `host:port`, `*.suffix:port` or `network/bits:port`.
     #[serde(default)]
     pub(super) targets: List<TargetValue, 10_000>,
-    /// TLS and users of the metrics page.
+    /// TLS and basic authentication for the metrics endpoint.
     pub(super) web: Option<Deferred<WebKeys>>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct WebKeys {
-    /// Certificate of the page, and the authorities of its clients.
+    /// Server certificate, and the CA bundle for client certificates.
     pub(super) tls: Option<Deferred<PageTls>>,
-    /// Users who may read the page. Without users, every client may.
+    /// Users for basic authentication. If empty, no authentication is required.
     #[serde(default)]
     pub(super) users: List<UserKeys, 1000>,
 }
@@ -64,34 +64,34 @@ pub(super) struct UserKeys {
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct TlsKeys {
-    /// PEM file with the certificate of the adapter.
+    /// PEM certificate.
     pub(super) cert_file: Option<FilePath>,
-    /// PEM file with the key of that certificate.
+    /// PEM private key.
     pub(super) key_file: Option<FilePath>,
-    /// Key store of Java with certificate and key, instead of the PEM files.
+    /// Java key store, instead of `cert-file` and `key-file`.
     pub(super) key_store: Option<FilePath>,
-    /// Type of the key store, such as `PKCS12` or `JKS`.
+    /// Key store type, such as `PKCS12` or `JKS`.
     pub(super) key_store_type: Option<String>,
-    /// Password of the key store, or `${VARIABLE}`.
+    /// Key store password, or `${VARIABLE}`.
     pub(super) key_store_password: Option<String>,
-    /// File with the password of the key store.
+    /// File containing the key store password.
     pub(super) key_store_password_file: Option<FilePath>,
-    /// Name of the key in the key store.
+    /// Alias of the key in the key store.
     pub(super) key_alias: Option<String>,
-    /// PEM file with the authorities that sign the certificates of the other side: of clients, or of an input's server.
+    /// PEM CA bundle for verifying clients, or an input's server.
     pub(super) ca_file: Option<FilePath>,
-    /// Trust store of Java with these authorities, instead of the PEM file.
+    /// Java trust store, instead of `ca-file`.
     pub(super) trust_store: Option<FilePath>,
-    /// Type of the trust store, such as `PKCS12` or `JKS`.
+    /// Trust store type, such as `PKCS12` or `JKS`.
     pub(super) trust_store_type: Option<String>,
-    /// Password of the trust store, or `${VARIABLE}`.
+    /// Trust store password, or `${VARIABLE}`.
     pub(super) trust_store_password: Option<String>,
-    /// File with the password of the trust store.
+    /// File containing the trust store password.
     pub(super) trust_store_password_file: Option<FilePath>,
-    /// Allowed versions by their Java names, such as `TLSv1.3`.
+    /// Allowed TLS versions, such as `TLSv1.3`.
     #[serde(default)]
     pub(super) protocols: Texts,
-    /// Allowed cipher suites by their Java names.
+    /// Allowed cipher suites, by Java name.
     #[serde(default)]
     pub(super) ciphers: Texts,
 }
@@ -99,7 +99,7 @@ pub(crate) struct TlsKeys {
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(super) struct ClientAuthKeys {
-    /// Whether clients must show a certificate. By default, they must if there are authorities.
+    /// Require client certificates. On by default if a CA is configured.
     pub(super) client_auth: Option<bool>,
 }
 

@@ -127,7 +127,7 @@ fn inputs(
     env: &dyn Environment,
 ) -> Result<(), ConfigError> {
     let items = top.at("inputs").items().unwrap_or_default();
-    let mut plan = pushed::plan(args);
+    let mut plan = pushed::ingest_defaults(args);
     let mut seen = ParsedInputs::default();
     let mut pushes = false;
     for (index, input) in items.iter().enumerate() {

@@ -38,7 +38,7 @@ pub enum PulledKind {
         /// Rules file, which selects beans and names metrics.
         rules: Arc<JmxConfig>,
     },
-    /// A JVM in the same process namespace.
+    /// A JVM in the same PID namespace.
     Attach {
         process: Selector,
         /// Rules file, which selects beans and names metrics.

@@ -25,8 +25,8 @@ const ALL: Dialects = Dialects {
     signalfx: true,
 };
 
-/// An empty plan: nothing is listened on.
-pub(super) fn plan(args: &Args) -> IngestConfig {
+/// The default settings of push inputs, without any socket.
+pub(super) fn ingest_defaults(args: &Args) -> IngestConfig {
     IngestConfig {
         udp: Vec::new(),
         tcp: Vec::new(),

@@ -86,7 +86,7 @@ pub(super) fn load(args: &Args, flags: &StatsdArgs) -> Result<Config, ConfigErro
         relay,
         relay_packet_bytes_max: flags.relay_packet_length,
         // Graphite is not spoken in this mode.
-        ..pushed::plan(args)
+        ..pushed::ingest_defaults(args)
     };
     let web = WebConfig {
         listen: flags.listen.clone(),

@@ -111,8 +111,8 @@ fn targets_are_allowed_by_name_suffix_or_network() {
 
 #[test]
 fn sections_and_limits_are_no_flags_of_their_own() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("own.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("own.yml");
     let text = "listen: \":1\"\nlimits:\n  series-max: 5\ninputs: []\nweb: {}\ntargets: []\n";
     std::fs::write(&path, text).unwrap();
     let settings = read_settings(&path).unwrap();
@@ -123,9 +123,9 @@ fn sections_and_limits_are_no_flags_of_their_own() {
 
 #[test]
 fn secrets_come_from_the_file_a_variable_or_another_file() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("word"), "from a file\n").unwrap();
-    let path = folder.path().join("own.yml");
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("word"), "from a file\n").unwrap();
+    let path = dir.path().join("own.yml");
     let env = BTreeMap::from([("WORD".to_owned(), "from a variable".to_owned())]);
     let table = [
         ("word: plain", Ok("plain")),
@@ -151,10 +151,10 @@ fn secrets_come_from_the_file_a_variable_or_another_file() {
 
 #[test]
 fn a_fingerprint_is_of_texts_files_and_variables_but_not_of_lines() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("own.yml");
-    std::fs::write(folder.path().join("map.yml"), "mappings: []").unwrap();
-    std::fs::write(folder.path().join("word"), "one").unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("own.yml");
+    std::fs::write(dir.path().join("map.yml"), "mappings: []").unwrap();
+    std::fs::write(dir.path().join("word"), "one").unwrap();
     let text = "mapping: map.yml\npassword: ${WORD}\nheaders: {A: b}\ntls:\n  ca-file: word\n";
     let print = |text: &str, word: &str| {
         let env = BTreeMap::from([("WORD".to_owned(), word.to_owned())]);
@@ -168,7 +168,7 @@ fn a_fingerprint_is_of_texts_files_and_variables_but_not_of_lines() {
     assert!(first != print(&text.replace("A: b", "Ab: ''"), "a"));
     for (name, content) in [("map.yml", "mappings: [ ]"), ("word", "two")] {
         let before = print(text, "a");
-        std::fs::write(folder.path().join(name), content).unwrap();
+        std::fs::write(dir.path().join(name), content).unwrap();
         assert!(before != print(text, "a"), "{name}");
     }
 }

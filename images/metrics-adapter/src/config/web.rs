@@ -1,4 +1,4 @@
-//! Settings of the metrics page: address, TLS, users, and the targets that `/probe` may read.
+//! Settings of the metrics endpoint: address, TLS and users.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use management::{ConfigError, Environment, Secret};
 
 use super::keys::{ClientAuthKeys, TlsKeys, UserKeys};
 
-/// The page.
+/// Settings of the metrics endpoint.
 #[derive(Clone, Debug)]
 pub struct WebConfig {
     /// `[HOST]:PORT`.
@@ -20,9 +20,9 @@ pub struct WebConfig {
     pub lifecycle: bool,
     /// TLS, if asked for.
     pub tls: Option<Arc<rustls::ServerConfig>>,
-    /// Users who may read the page. An empty list allows everyone.
+    /// Users for basic authentication. An empty list allows everyone.
     pub users: Vec<User>,
-    /// Most connections at a time.
+    /// Maximum number of connections at a time.
     pub connections_max: usize,
 }
 
@@ -41,7 +41,7 @@ impl Default for WebConfig {
     }
 }
 
-/// Users of the page. `web` is the mapping that has the list.
+/// Reads `web.users`. `web` is the mapping that has the list.
 pub(super) fn users(
     list: Vec<UserKeys>,
     web: &Field<'_>,
@@ -71,7 +71,7 @@ fn user(keys: UserKeys, at: &Field<'_>, env: &dyn Environment) -> Result<User, C
     })
 }
 
-/// TLS of the page.
+/// Reads `web.tls`.
 pub(super) fn tls(
     at: &Field<'_>,
     env: &dyn Environment,

@@ -13,12 +13,12 @@ use crate::collector::Collector;
 use crate::config::{PulledConfig, PulledKind};
 
 /// Time for the JVM to answer.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prints for each value of each selected bean the text that rules are matched against, the rule
 /// that matches, and the result.
 pub(super) fn explain(input: &PulledConfig, out: &mut impl Write) -> anyhow::Result<()> {
-    let end = Instant::now() + PATIENCE.max(input.timeout.unwrap_or_default());
+    let end = Instant::now() + TIMEOUT.max(input.timeout.unwrap_or_default());
     let (target, config) = match &input.kind {
         PulledKind::Jmx { target, .. } if target.host.is_empty() && target.stub.is_none() => {
             anyhow::bail!(

@@ -20,12 +20,12 @@ pub(super) fn explain(
         return Ok(());
     }
     writeln!(out, "line: {}", String::from_utf8_lossy(line))?;
-    let mut told = ExplainingSink {
+    let mut sink = ExplainingSink {
         mapping: &plan.mapping,
         lines: Vec::new(),
     };
-    statsd::parse(line, plan.dialects, &mut told);
-    for text in told.lines {
+    statsd::parse(line, plan.dialects, &mut sink);
+    for text in sink.lines {
         writeln!(out, "  {text}")?;
     }
     let mut registry = Registry::new(plan.limits);
@@ -36,7 +36,7 @@ pub(super) fn explain(
     while !registry.write(&mut page, &mut cursor, 1000, 0) {}
     for text in String::from_utf8_lossy(&page.finish()).lines() {
         if let Some(kind) = text.strip_prefix("# TYPE ") {
-            writeln!(out, "  page: {kind}")?;
+            writeln!(out, "  metric: {kind}")?;
         } else if !text.starts_with('#') {
             writeln!(out, "    {text}")?;
         }
@@ -102,8 +102,7 @@ impl Sink for ExplainingSink<'_> {
     }
 
     fn event(&mut self) {
-        self.lines
-            .push("event: counted, not shown on the page".to_owned());
+        self.lines.push("event: counted, not exported".to_owned());
     }
 
     fn check(&mut self, name: &str, status: u8, _tags: &[Tag<'_>]) {

@@ -28,7 +28,8 @@ use effects::Effects;
 const KEY_BYTES_MAX: usize = 1024;
 /// Bytes of keys per entry, on average, that the cache may hold.
 const KEY_BYTES_MEAN: usize = 160;
-/// Most bytes of keys in a cache of any size. With as many bytes of removed keys, positions still fit into 32 bits.
+/// Maximum number of bytes of keys in a cache of any size. With as many bytes of removed keys, positions still fit into
+/// 32 bits.
 const CACHE_BYTES_MAX: usize = 1 << 30;
 /// Bytes of removed keys that are always tolerated, so that a small cache is not compacted all the time.
 const REMOVED_BYTES_MIN: usize = 4096;

@@ -194,7 +194,7 @@ pub struct RelayCounters {
 
 /// A counter that only the reader thread writes, and all threads read.
 #[derive(Debug, Default)]
-pub(super) struct Meter(AtomicU64);
+pub(super) struct SingleWriterCounter(AtomicU64);
 
 // === impl Counters ===
 
@@ -258,9 +258,9 @@ impl Protocol {
     }
 }
 
-// === impl Meter ===
+// === impl SingleWriterCounter ===
 
-impl Meter {
+impl SingleWriterCounter {
     /// There is one writer, so that no read-modify-write is needed.
     pub(super) fn add(&self, amount: u64) {
         self.0

@@ -21,7 +21,7 @@ use super::{Ingest, IngestConfig};
 /// Time between two looks at what expires, waits or has been lost.
 const TICK: Duration = Duration::from_secs(1);
 /// Time at shutdown for emptying the sockets, and then for sending the queued lines to relays.
-const DRAIN: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest wait for more to come, when much comes. Waking for each datagram costs more than taking it.
 const PAUSE_MAX: Duration = Duration::from_millis(1);
 /// A shorter pause is not worth its timer.
@@ -334,7 +334,7 @@ impl Reader {
         if renewed > 0 {
             tracing::info!(
                 series = renewed,
-                "summaries and histograms start again at zero: the new mapping changes their \
+                "summaries and histograms were reset: the new mapping changes their \
                  buckets or quantiles"
             );
         }
@@ -391,7 +391,7 @@ impl Reader {
         events: &mut Events,
         beat: &dyn Fn(),
     ) -> io::Result<()> {
-        let until = Instant::now() + DRAIN;
+        let until = Instant::now() + DRAIN_TIMEOUT;
         self.ready.clear();
         self.ready
             .extend((1..=self.datagrams.len() + self.streams.listeners.len()).map(Token));
@@ -403,7 +403,7 @@ impl Reader {
         self.streams.close_all();
         sockets::read_kernel_drops(self.datagrams.iter().map(|socket| &*socket.counts));
         self.relay.flush();
-        let until = Instant::now() + DRAIN;
+        let until = Instant::now() + DRAIN_TIMEOUT;
         while self.relay.is_busy() && Instant::now() < until {
             beat();
             self.wait(events, Duration::from_millis(100))?;

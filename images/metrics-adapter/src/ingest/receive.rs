@@ -6,7 +6,7 @@ use std::os::fd::RawFd;
 use nix::errno::Errno;
 use nix::sys::socket::{MsgFlags, MultiHeaders, recvmmsg};
 
-/// Most datagrams that one system call receives.
+/// Maximum number of datagrams that one system call receives.
 pub(super) const BATCH: usize = 64;
 /// Longest datagram. Only unix sockets carry longer ones, and `statsd_exporter` truncates those at this length too.
 pub(super) const DATAGRAM_BYTES_MAX: usize = 65_535;

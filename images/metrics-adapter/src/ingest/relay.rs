@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use mio::{Registry, Token, Waker};
 
-use super::counters::{Meter, RelayCounters};
+use super::counters::{RelayCounters, SingleWriterCounter};
 
 mod address;
 mod link;
@@ -33,13 +33,13 @@ pub(super) struct Relay {
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     target: String,
-    packets: Meter,
-    bytes: Meter,
-    lines: Meter,
-    long_lines: Meter,
-    dropped_lines: Meter,
-    errors: Meter,
-    connected: Meter,
+    packets: SingleWriterCounter,
+    bytes: SingleWriterCounter,
+    lines: SingleWriterCounter,
+    long_lines: SingleWriterCounter,
+    dropped_lines: SingleWriterCounter,
+    errors: SingleWriterCounter,
+    connected: SingleWriterCounter,
 }
 
 // === impl Relay ===

@@ -11,7 +11,7 @@ use super::{Ingest, Locked};
 
 mod format;
 
-/// Most series that are copied or restored before the reader thread gets the lock again.
+/// Maximum number of series that are copied or restored before the reader thread gets the lock again.
 const SLICE_SERIES: usize = 512;
 
 /// Numbers of saved series that could not be restored.

@@ -13,7 +13,7 @@ use mio::{Interest, Registry, Token};
 use nix::sys::socket::{setsockopt, sockopt};
 use socket2::{Domain, SockAddr, Socket, Type};
 
-use super::counters::{ListenerCounters, Meter, Protocol, Transport};
+use super::counters::{ListenerCounters, Protocol, SingleWriterCounter, Transport};
 use super::failures::RecentFailures;
 
 #[cfg(test)]
@@ -34,20 +34,20 @@ pub(super) struct Counts {
     /// Inode of the socket, which identifies it in `/proc/net/udp`.
     inode: u64,
     pub(super) receive_buffer_bytes: u64,
-    pub(super) packets: Meter,
-    pub(super) bytes: Meter,
-    pub(super) truncated: Meter,
-    kernel_drops: Meter,
-    pub(super) connections: Meter,
-    pub(super) open: Meter,
-    pub(super) connections_refused: Meter,
-    pub(super) connections_idle: Meter,
-    pub(super) connections_cut: Meter,
-    pub(super) connection_errors: Meter,
-    pub(super) long_lines: Meter,
-    rejected_lines: Meter,
+    pub(super) packets: SingleWriterCounter,
+    pub(super) bytes: SingleWriterCounter,
+    pub(super) truncated: SingleWriterCounter,
+    kernel_drops: SingleWriterCounter,
+    pub(super) connections: SingleWriterCounter,
+    pub(super) open: SingleWriterCounter,
+    pub(super) connections_refused: SingleWriterCounter,
+    pub(super) connections_idle: SingleWriterCounter,
+    pub(super) connections_cut: SingleWriterCounter,
+    pub(super) connection_errors: SingleWriterCounter,
+    pub(super) long_lines: SingleWriterCounter,
+    rejected_lines: SingleWriterCounter,
     /// Seconds until the status stops showing the last rejected line.
-    rejecting_ticks: Meter,
+    rejecting_ticks: SingleWriterCounter,
 }
 
 /// A socket with datagrams.
@@ -94,19 +94,19 @@ impl Counts {
             address,
             inode: rustix::fs::fstat(socket.as_fd()).map_or(0, |stat| stat.st_ino),
             receive_buffer_bytes: socket.recv_buffer_size().unwrap_or(0) as u64,
-            packets: Meter::default(),
-            bytes: Meter::default(),
-            truncated: Meter::default(),
-            kernel_drops: Meter::default(),
-            connections: Meter::default(),
-            open: Meter::default(),
-            connections_refused: Meter::default(),
-            connections_idle: Meter::default(),
-            connections_cut: Meter::default(),
-            connection_errors: Meter::default(),
-            long_lines: Meter::default(),
-            rejected_lines: Meter::default(),
-            rejecting_ticks: Meter::default(),
+            packets: SingleWriterCounter::default(),
+            bytes: SingleWriterCounter::default(),
+            truncated: SingleWriterCounter::default(),
+            kernel_drops: SingleWriterCounter::default(),
+            connections: SingleWriterCounter::default(),
+            open: SingleWriterCounter::default(),
+            connections_refused: SingleWriterCounter::default(),
+            connections_idle: SingleWriterCounter::default(),
+            connections_cut: SingleWriterCounter::default(),
+            connection_errors: SingleWriterCounter::default(),
+            long_lines: SingleWriterCounter::default(),
+            rejected_lines: SingleWriterCounter::default(),
+            rejecting_ticks: SingleWriterCounter::default(),
         })
     }
 

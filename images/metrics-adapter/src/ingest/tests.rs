@@ -108,8 +108,8 @@ fn reasons_stand_in_the_order_of_their_declaration() {
 
 #[test]
 fn every_transport_feeds_one_registry() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("statsd.sock");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("statsd.sock");
     let ingest = Ingest::bind(IngestConfig {
         udp: loopback(),
         tcp: loopback(),
@@ -201,8 +201,8 @@ fn the_longest_datagram_is_taken_whole() {
 
 #[test]
 fn a_unix_datagram_that_is_too_long_loses_its_cut_line_only() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("statsd.sock");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("statsd.sock");
     // The test never accepts a connection on this listener, so the relayed lines stay unread.
     let target = TcpListener::bind("127.0.0.1:0").unwrap();
     let relay = vec![format!("tcp://{}", target.local_addr().unwrap())];
@@ -308,8 +308,8 @@ fn connections_past_the_limit_are_closed_and_counted() {
 
 #[test]
 fn lines_are_relayed_unchanged() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("relay.sock");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("relay.sock");
     let udp = sender();
     let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
     let unix = UnixDatagram::bind(&path).unwrap();

@@ -45,15 +45,15 @@ fn a_number_that_is_too_large_does_not_affect_the_others() {
 #[test]
 fn invalid_answers_and_errors_are_reported() {
     let table = [
-        ("nonsense", "the answer is not from Jolokia"),
-        ("{}", "the answer is not from Jolokia"),
+        ("nonsense", "the response is not from Jolokia"),
+        ("{}", "the response is not from Jolokia"),
         (
             r#"[{"status": 403, "error": "no access"}]"#,
-            "Jolokia answered with status 403: no access",
+            "Jolokia responded with status 403: no access",
         ),
         (
             r#"{"status": 403, "error": "no access"}"#,
-            "Jolokia answered with status 403: no access",
+            "Jolokia responded with status 403: no access",
         ),
         (
             r#"[{"status": 200, "request": {"mbean": "a:*"}, "value": 7}]"#,

@@ -11,74 +11,69 @@ use crate::ingest::{self, GRAPHITE_REASONS, ListenerCounters, RelayCounters};
 use crate::pull::{self, Pulled};
 use crate::state;
 
-pub(super) fn page(page: &state::Counters, requests: Load, tls_failed: u64, all: &mut Families) {
+pub(super) fn http(http: &state::Counters, requests: Load, tls_failed: u64, all: &mut Families) {
     all.counter(
         "metrics_adapter_page_requests_total",
-        "HTTP requests received on the port of the metrics page",
+        "HTTP requests received on the metrics port",
         requests.taken,
     );
     all.gauge(
         "metrics_adapter_page_in_flight",
-        "HTTP requests on the port of the metrics page that are not answered yet",
+        "HTTP requests in flight on the metrics port",
         requests.in_flight,
     );
     all.counter(
         "metrics_adapter_page_scrapes_total",
-        "Times the metrics page or the page of a /probe target was written",
-        &page.scrapes,
+        "Scrapes of /metrics and /probe served",
+        &http.scrapes,
     );
     all.counter(
         "metrics_adapter_page_seconds_total",
-        "Time spent on writing the metrics page, in seconds, including the wait for JMX, Jolokia \
-         and JSON inputs",
-        page.scrape_micros.number() / 1e6,
+        "Time spent serving /metrics, including waiting for pull inputs",
+        http.scrape_micros.number() / 1e6,
     );
     all.counter(
         "metrics_adapter_page_unauthorized_total",
-        "Requests for the metrics page refused because of a missing or wrong user name or password",
-        &page.unauthorized,
+        "Requests rejected by basic authentication",
+        &http.unauthorized,
     );
     all.counter(
         "metrics_adapter_page_busy_total",
-        "Requests refused with status 503 because too many passwords were being checked, or too \
-         many /probe targets scraped",
-        &page.busy,
+        "Requests rejected with 503 because of too many concurrent password checks or probes",
+        &http.busy,
     );
     all.counter(
         "metrics_adapter_page_tls_failures_total",
-        "TLS handshakes with clients of the metrics page that failed",
+        "Failed TLS handshakes on the metrics port",
         tls_failed,
     );
     all.counter(
         "metrics_adapter_pulled_family_conflicts_total",
-        "Times a metric was shown without a type because JMX, Jolokia or JSON inputs gave it \
-         different types",
-        &page.family_conflicts,
+        "Metrics exported as untyped because pull inputs disagreed on their type",
+        &http.family_conflicts,
     );
     all.counter(
         "metrics_adapter_pulled_series_conflicts_total",
-        "Series of JMX, Jolokia or JSON inputs left out of the page because another one has the \
-         same name and labels",
-        &page.series_dropped,
+        "Duplicate series dropped from pull inputs",
+        &http.series_dropped,
     );
     all.counters(
         "metrics_adapter_page_left_out_total",
         &["source"],
-        "Series left out of the metrics page because another metric uses their name, or because \
-         the format does not allow their value; each page counts them again",
+        "Series omitted because of a name conflict or invalid value, counted on every scrape",
         [
-            (["pushed"], &page.pushed_left_out),
-            (["pulled"], &page.pulled_left_out),
+            (["pushed"], &http.pushed_left_out),
+            (["pulled"], &http.pulled_left_out),
         ],
     );
 }
 
-/// The old name of a metric that all images have.
+/// A released alias of a metric that all images have.
 pub(super) fn reloads(by_outcome: [(&str, u64); 2], all: &mut Families) {
     all.counters(
         "metrics_adapter_reloads_total",
         &["outcome"],
-        "Old name of `mgmt_reloads_total`",
+        "Configuration reloads; same as `mgmt_reloads_total`",
         by_outcome.map(|(outcome, count)| ([outcome], count)),
     );
 }
@@ -87,15 +82,18 @@ pub(super) fn reloads(by_outcome: [(&str, u64); 2], all: &mut Families) {
 pub(super) fn inputs(inputs: &[Arc<Pulled>], sessions: usize, all: &mut Families) {
     scrapes(inputs, all);
     rules(inputs, all);
-    let help = "Targets of /probe whose connections are kept open";
-    all.gauge("metrics_adapter_probe_sessions", help, sessions);
+    all.gauge(
+        "metrics_adapter_probe_sessions",
+        "/probe targets with open connections",
+        sessions,
+    );
 }
 
 fn scrapes(inputs: &[Arc<Pulled>], all: &mut Families) {
     all.gauges(
         "metrics_adapter_input_up",
         &["input"],
-        "1 if the last scrape of this JMX, Jolokia or JSON input succeeded, 0 if it failed",
+        "1 if this input's last scrape succeeded, else 0",
         inputs
             .iter()
             .filter_map(|input| Some(([input.name()], input.is_up()?))),
@@ -108,34 +106,32 @@ fn scrapes(inputs: &[Arc<Pulled>], all: &mut Families) {
     };
     counter(
         "metrics_adapter_input_scrapes_total",
-        "Scrapes of this JMX, Jolokia or JSON input that were started",
+        "Scrapes of this input started",
         |it| &it.scrapes,
     );
     counter(
         "metrics_adapter_input_failures_total",
-        "Scrapes of this JMX, Jolokia or JSON input that ended with an error; late answers are not counted here",
+        "Failed scrapes of this input, including those that exceeded their deadline",
         |it| &it.failures,
     );
     counter(
         "metrics_adapter_input_timeouts_total",
-        "Page requests for which this JMX, Jolokia or JSON input did not answer in time",
+        "Requests that timed out waiting for this input",
         |it| &it.timeouts,
     );
     counter(
         "metrics_adapter_input_stale_total",
-        "Page requests that showed an older answer of this JMX, Jolokia or JSON input, because \
-         no new one came in time",
+        "Requests served a stale result of this input",
         |it| &it.stale,
     );
     counter(
         "metrics_adapter_input_shared_total",
-        "Page requests that waited for a scrape of this JMX, Jolokia or JSON input that was \
-         already running",
+        "Requests that joined a running scrape of this input",
         |it| &it.shared,
     );
     counter(
         "metrics_adapter_input_dropped_series_total",
-        "Series of this JMX, Jolokia or JSON input left out because of --pulled-series-max",
+        "Series dropped because of --pulled-series-max",
         |it| &it.dropped,
     );
 }
@@ -153,26 +149,25 @@ fn rules(inputs: &[Arc<Pulled>], all: &mut Families) {
     all.counters(
         "metrics_adapter_input_rule_evaluations_total",
         &["input"],
-        "JMX attribute values compared with the rules; for other values, the result was in the \
-         cache",
+        "JMX values matched against the rules, excluding cache hits",
         each(|it| it.evaluations),
     );
     all.gauges(
         "metrics_adapter_input_rule_plans",
         &["input"],
-        "JMX attributes whose matching rule is in the cache",
+        "JMX attributes whose matching rule is cached",
         each(|it| it.plans),
     );
     all.counters(
         "metrics_adapter_input_rule_steps_exceeded_total",
         &["input"],
-        "Times a rule was skipped for a JMX attribute because comparing its pattern took too long",
+        "JMX rule matches aborted because of excessive regex backtracking",
         each(|it| it.step_limit_hits),
     );
     all.counters(
         "metrics_adapter_input_rule_refused_samples_total",
         &["input"],
-        "Samples of this JMX input left out because a single scrape returned too much data",
+        "JMX samples dropped because a scrape returned too much data",
         each(|it| it.refused_samples),
     );
 }
@@ -198,138 +193,131 @@ fn series(counters: &ingest::Counters, registry: &registry::Counters, all: &mut 
     all.gauges(
         "metrics_adapter_series",
         &["kind"],
-        "Series of statsd and Graphite metrics in memory, by type",
+        "Statsd and Graphite series in memory",
         kinds,
     );
     all.gauge(
         "metrics_adapter_families",
-        "Statsd and Graphite metrics in memory; a metric with many series counts once",
+        "Statsd and Graphite metric names in memory",
         registry.families,
     );
     all.gauge(
         "metrics_adapter_registry_bytes",
-        "Estimated memory in use for series of statsd and Graphite metrics, in bytes",
+        "Estimated memory used by statsd and Graphite series",
         registry.bytes,
     );
     all.gauge(
         "metrics_adapter_registry_reserved_bytes",
-        "Estimated memory in use or reserved for series of statsd and Graphite metrics, in \
-         bytes; --series-bytes-max limits it",
+        "Estimated memory used or reserved by pushed series; limited by --series-bytes-max",
         registry.bytes_reserved,
     );
     all.counter(
         "metrics_adapter_observations_coarsened_total",
-        "Times a summary or native histogram became less exact because the memory limit was \
-         reached",
+        "Times a summary or native histogram lost precision at the memory limit",
         registry.coarsened,
     );
     all.counter(
         "metrics_adapter_series_expired_total",
-        "Series of statsd and Graphite metrics removed because no value came within their ttl",
+        "Statsd and Graphite series removed after their TTL",
         registry.expired,
     );
     all.counter(
         "metrics_adapter_series_renewed_total",
-        "Summaries and histograms set to zero because a new mapping changed their buckets or \
-         quantiles",
+        "Summaries and histograms reset because their buckets or quantiles changed",
         registry.renewed,
     );
     all.counter(
         "metrics_adapter_series_overflowed_total",
-        "New series of statsd and Graphite metrics that a limit refused; --overflow says where \
-         their values go",
+        "New series folded or dropped because of a cardinality or memory limit",
         registry.overflowed,
     );
     all.counter(
         "metrics_adapter_events_over_limit_total",
-        "Values of statsd and Graphite metrics discarded because a limit on series or memory was \
-         reached",
+        "Samples dropped because of a cardinality or memory limit",
         counters.events_over_limit,
     );
     all.counter(
         "metrics_adapter_non_ascii_replaced_total",
-        "Values of statsd and Graphite metrics in whose name or tag names characters outside ASCII \
-         became `_`, so that different metrics may be mixed",
+        "Samples whose metric or tag names had non-ASCII characters replaced by `_`",
         counters.non_ascii_replaced,
     );
     all.counter(
         "metrics_adapter_labels_renamed_total",
-        "Labels of statsd and Graphite metrics renamed to exported_..., because Prometheus \
-         reserves their name",
+        "Reserved label names renamed to exported_...",
         registry.renamed_labels,
     );
     all.counter(
         "metrics_adapter_labels_cut_total",
-        "Label values and metric names of statsd and Graphite metrics cut to --label-bytes-max",
+        "Label values and metric names truncated to --label-bytes-max",
         registry.cut,
     );
     all.counter(
         "metrics_adapter_series_conflicts_total",
-        "New series of statsd and Graphite metrics refused because a metric of another type uses \
-         their name",
+        "New series rejected because their name has another type",
         registry.conflicts,
     );
     all.counter(
         "metrics_adapter_ingest_batches_total",
-        "Times the thread that reads statsd and Graphite lines received data",
+        "Batches of statsd and Graphite data read",
         counters.batches,
     );
 }
 
 fn cache(counters: &ingest::Counters, all: &mut Families) {
     let cache = &counters.cache;
-    let help = "Statsd lines in the cache, which speeds up repeated lines";
-    all.gauge("metrics_adapter_cache_entries", help, cache.length);
+    all.gauge(
+        "metrics_adapter_cache_entries",
+        "Entries in the statsd line cache",
+        cache.length,
+    );
     all.gauge(
         "metrics_adapter_cache_bytes",
-        "Memory for the keys of the cache of statsd lines, in bytes",
+        "Memory used by the keys of the statsd line cache",
         cache.bytes,
     );
     all.counter(
         "metrics_adapter_cache_gets_total",
-        "Statsd lines looked up in the cache of repeated lines",
+        "Statsd line cache lookups",
         cache.gets,
     );
     all.counter(
         "metrics_adapter_cache_hits_total",
-        "Statsd lines found in the cache of repeated lines",
+        "Statsd line cache hits",
         cache.hits,
     );
-    let help = "Statsd lines removed from the cache of repeated lines to make room for others";
     all.counter(
         "metrics_adapter_cache_evictions_total",
-        help,
+        "Statsd line cache evictions",
         cache.evictions,
     );
 }
 
 fn graphite(counters: &ingest::Counters, all: &mut Families) {
-    let lines = counters.graphite_lines;
     all.counter(
         "metrics_adapter_graphite_lines_total",
         "Graphite lines received",
-        lines,
+        counters.graphite_lines,
     );
     let errors = GRAPHITE_REASONS.iter().zip(counters.graphite_errors);
     all.counters(
         "metrics_adapter_graphite_errors_total",
         &["reason"],
-        "Graphite lines refused because they are invalid, by reason",
+        "Invalid Graphite lines rejected",
         errors.map(|(reason, count)| ([reason.as_str()], count)),
     );
     all.counter(
         "metrics_adapter_graphite_expired_total",
-        "Graphite samples discarded because their timestamp was older than the ttl",
+        "Graphite samples dropped because they were older than the TTL",
         counters.graphite_expired,
     );
     all.counter(
         "metrics_adapter_graphite_dropped_total",
-        "Graphite samples discarded by a mapping rule with `action: drop`",
+        "Graphite samples dropped by `action: drop`",
         counters.graphite_dropped,
     );
     all.counter(
         "metrics_adapter_graphite_tag_errors_total",
-        "Invalid tags in Graphite lines; the rest of the line is used",
+        "Invalid Graphite tags ignored",
         counters.graphite_tag_errors,
     );
 }
@@ -348,71 +336,67 @@ fn listeners(listeners: &[ListenerCounters], all: &mut Families) {
             )
         })
     };
-    let help = "Size of the receive buffer of this socket, in bytes; twice what was requested";
-    let buffers = each(|it| it.receive_buffer_bytes);
     all.gauges(
         "metrics_adapter_listener_receive_buffer_bytes",
         LABELS,
-        help,
-        buffers,
+        "Socket receive buffer size; the kernel doubles the requested value",
+        each(|it| it.receive_buffer_bytes),
     );
-    let help = "Open connections to this address";
     all.gauges(
         "metrics_adapter_listener_connections",
         LABELS,
-        help,
+        "Open TCP connections",
         each(|it| it.open),
     );
     let mut counter = |name, help, read| all.counters(name, LABELS, help, each(read));
     counter(
         "metrics_adapter_listener_packets_total",
-        "Datagrams received at this address, or times data was read from its TCP connections",
+        "Datagrams received, or reads from TCP connections",
         |it| it.packets,
     );
     counter(
         "metrics_adapter_listener_bytes_total",
-        "Bytes received at this address",
+        "Bytes received",
         |it| it.bytes,
     );
     counter(
         "metrics_adapter_listener_kernel_drops_total",
-        "Datagrams that the kernel dropped because the receive buffer was full",
+        "Datagrams dropped by the kernel because the receive buffer was full",
         |it| it.kernel_drops,
     );
     counter(
         "metrics_adapter_listener_truncated_total",
-        "Datagrams longer than 65535 bytes; the rest of each is lost",
+        "Datagrams truncated to 65535 bytes",
         |it| it.truncated,
     );
     counter(
         "metrics_adapter_listener_connections_total",
-        "Connections accepted at this address",
+        "TCP connections accepted",
         |it| it.connections,
     );
     counter(
         "metrics_adapter_listener_refused_total",
-        "Connections closed at once because too many were open",
+        "TCP connections refused at the connection limit",
         |it| it.connections_refused,
     );
     counter(
         "metrics_adapter_listener_idle_closed_total",
-        "Idle connections closed to make room for new ones",
+        "Idle TCP connections evicted for new ones",
         |it| it.connections_idle,
     );
     counter(
         "metrics_adapter_listener_cut_total",
-        "Connections closed when the process stopped, although an incomplete line or unread data \
-         was left; that data is lost",
+        "TCP connections closed at shutdown with unread data or an incomplete line",
         |it| it.connections_cut,
     );
     counter(
         "metrics_adapter_listener_errors_total",
-        "Connections that ended with an error or could not be accepted",
+        "TCP connection and accept errors",
         |it| it.connection_errors,
     );
     counter(
         "metrics_adapter_listener_long_lines_total",
-        "Connections closed because a line was longer than 4096 bytes",
+        "TCP connections closed because a line exceeded 4096 bytes",
         |it| it.long_lines,
     );
 }
@@ -424,7 +408,7 @@ fn relays(relays: &[RelayCounters], all: &mut Families) {
     all.gauges(
         "metrics_adapter_relay_connected",
         &["target"],
-        "1 while statsd lines can be sent to this relay target, else 0",
+        "1 while this relay target is connected, else 0",
         connected,
     );
     let mut counter = |name, help, read: fn(&RelayCounters) -> u64| {
@@ -450,17 +434,17 @@ fn relays(relays: &[RelayCounters], all: &mut Families) {
     );
     counter(
         "metrics_adapter_relay_long_lines_total",
-        "Statsd lines not sent to this relay target because they are longer than a packet",
+        "Statsd lines too long to relay in one packet",
         |it| it.long_lines,
     );
     counter(
         "metrics_adapter_relay_dropped_lines_total",
-        "Statsd lines discarded because this relay target was down or too slow",
+        "Statsd lines dropped because this relay target was down or slow",
         |it| it.dropped_lines,
     );
     counter(
         "metrics_adapter_relay_errors_total",
-        "Failed attempts to resolve, connect to or send to this relay target",
+        "DNS, connection and send errors for this relay target",
         |it| it.errors,
     );
 }

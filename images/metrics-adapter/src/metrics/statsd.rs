@@ -27,40 +27,45 @@ pub(super) fn read(
     };
     let udp = Transport::Udp;
     let tcp = Transport::Tcp;
-    let packets = sum(udp, |it| it.packets);
     all.counter(
         "statsd_exporter_udp_packets_total",
-        "UDP packets with statsd lines received",
-        packets,
+        "Statsd UDP packets received",
+        sum(udp, |it| it.packets),
     );
-    let help = "UDP packets that the kernel dropped because the receive buffer was full";
-    let drops = sum(udp, |it| it.kernel_drops);
-    all.counter("statsd_exporter_udp_packet_drops_total", help, drops);
-    let connections = sum(tcp, |it| it.connections);
+    all.counter(
+        "statsd_exporter_udp_packet_drops_total",
+        "UDP packets dropped by the kernel because the receive buffer was full",
+        sum(udp, |it| it.kernel_drops),
+    );
     all.counter(
         "statsd_exporter_tcp_connections_total",
-        "TCP connections accepted for statsd lines",
-        connections,
+        "Statsd TCP connections accepted",
+        sum(tcp, |it| it.connections),
     );
-    let help = "TCP connections for statsd lines that ended with an error or could not be accepted";
-    let errors = sum(tcp, |it| it.connection_errors);
-    all.counter("statsd_exporter_tcp_connection_errors_total", help, errors);
-    let help = "TCP connections closed because a statsd line was longer than 4096 bytes";
-    let long_lines = sum(tcp, |it| it.long_lines);
-    all.counter("statsd_exporter_tcp_too_long_lines_total", help, long_lines);
-    let help = "Packets with statsd lines received on the unix socket";
-    let packets = sum(Transport::Unixgram, |it| it.packets);
-    all.counter("statsd_exporter_unixgram_packets_total", help, packets);
+    all.counter(
+        "statsd_exporter_tcp_connection_errors_total",
+        "Statsd TCP connection and accept errors",
+        sum(tcp, |it| it.connection_errors),
+    );
+    all.counter(
+        "statsd_exporter_tcp_too_long_lines_total",
+        "TCP connections closed because a line exceeded 4096 bytes",
+        sum(tcp, |it| it.long_lines),
+    );
+    all.counter(
+        "statsd_exporter_unixgram_packets_total",
+        "Statsd packets received on the Unix socket",
+        sum(Transport::Unixgram, |it| it.packets),
+    );
     all.counters(
         "statsd_exporter_config_reloads_total",
         &["outcome"],
-        "Reloads of the configuration, by outcome",
+        "Configuration reloads",
         reloads.map(|(outcome, count)| ([outcome], count)),
     );
-    let help = "Rules in the statsd mapping file that is in use";
     all.gauge(
         "statsd_exporter_loaded_mappings",
-        help,
+        "Rules in the active statsd mapping",
         counters.statsd_rules,
     );
     let kinds = ["counter", "gauge", "summary", "histogram"]
@@ -70,24 +75,23 @@ pub(super) fn read(
     all.gauges(
         "statsd_exporter_metrics_total",
         &["type"],
-        "Series of statsd and Graphite metrics in memory, by type",
+        "Statsd and Graphite series in memory",
         kinds,
     );
     relays(&counters.relays, all);
-    let help = "Statsd lines in the cache, which speeds up repeated lines";
     all.gauge(
         "statsd_metric_mapper_cache_length",
-        help,
+        "Entries in the statsd line cache",
         counters.cache.length,
     );
     all.counter(
         "statsd_metric_mapper_cache_gets_total",
-        "Statsd lines looked up in the cache of repeated lines",
+        "Statsd line cache lookups",
         counters.cache.gets,
     );
     all.counter(
         "statsd_metric_mapper_cache_hits_total",
-        "Statsd lines found in the cache of repeated lines",
+        "Statsd line cache hits",
         counters.cache.hits,
     );
 }
@@ -96,7 +100,7 @@ fn events(counters: &Counters, all: &mut Families) {
     all.counters(
         "statsd_exporter_events_total",
         &["type"],
-        "Statsd values added to a metric, and DogStatsD events received, by type",
+        "Statsd samples applied, and DogStatsD events received",
         EVENT_KINDS.map(|kind| ([kind.as_str()], counters.events(kind))),
     );
     all.counter(
@@ -106,7 +110,7 @@ fn events(counters: &Counters, all: &mut Families) {
     );
     all.counter(
         "statsd_exporter_events_unmapped_total",
-        "Statsd values whose name no rule of the mapping file matched",
+        "Statsd samples that matched no mapping rule",
         counters.events_unmapped,
     );
     all.counter(
@@ -122,23 +126,23 @@ fn events(counters: &Counters, all: &mut Families) {
     all.counters(
         "statsd_exporter_sample_errors_total",
         &["reason"],
-        "Statsd lines and samples refused because they are invalid, by reason",
+        "Invalid statsd lines and samples rejected",
         REASONS.map(|reason| ([reason.as_str()], counters.sample_errors(reason))),
     );
     all.counter(
         "statsd_exporter_tags_total",
-        "Statsd samples that had tags",
+        "Statsd samples with tags",
         counters.tags,
     );
     all.counter(
         "statsd_exporter_tag_errors_total",
-        "Invalid tags in statsd lines; the rest of the line is used",
+        "Invalid statsd tags ignored",
         counters.tag_errors,
     );
     all.counters(
         "statsd_exporter_events_conflict_total",
         &["type", "metric_name"],
-        "Statsd values refused because a metric of another type has their name",
+        "Statsd samples rejected because their name has another type",
         counters
             .conflicts
             .iter()
@@ -147,7 +151,7 @@ fn events(counters: &Counters, all: &mut Families) {
     all.counters(
         "statsd_exporter_events_error_total",
         &["reason"],
-        "Statsd values refused because a counter would decrease or the metric name is empty",
+        "Statsd samples rejected for a negative counter increment or an empty name",
         [
             (
                 ["illegal_negative_counter"],
@@ -159,7 +163,7 @@ fn events(counters: &Counters, all: &mut Families) {
     all.counters(
         "statsd_exporter_events_actions_total",
         &["action"],
-        "Statsd values that a rule of the mapping file renamed (`map`) or discarded (`drop`)",
+        "Statsd samples mapped or dropped by a rule",
         [
             (["map"], counters.events_mapped),
             (["drop"], counters.events_dropped),
@@ -181,7 +185,7 @@ fn relays(relays: &[RelayCounters], all: &mut Families) {
     );
     counter(
         "statsd_exporter_relay_long_lines_total",
-        "Statsd lines not sent to this relay target because they are longer than a packet",
+        "Statsd lines too long to relay in one packet",
         |it| it.long_lines,
     );
     counter(

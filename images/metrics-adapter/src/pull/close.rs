@@ -8,24 +8,24 @@ use tracing::debug;
 
 use super::Pulled;
 
-/// Most connections that are closed at the same time.
-const GOODBYES_MAX: usize = 32;
+/// Maximum number of connections that are closed at the same time.
+const THREADS_MAX: usize = 32;
 /// How long to wait for all connections to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Closes the connections of the inputs in parallel. Blocks until all are closed, for two seconds at most.
 pub fn close(inputs: &[Arc<Pulled>]) {
-    let goodbyes: Vec<_> = inputs
+    let closers: Vec<_> = inputs
         .iter()
         .filter_map(|pulled| pulled.source.closer())
         .collect();
-    let threads = goodbyes.len().min(GOODBYES_MAX);
-    let goodbyes = Arc::new(Mutex::new(goodbyes));
+    let threads = closers.len().min(THREADS_MAX);
+    let closers = Arc::new(Mutex::new(closers));
     let (running, all_finished) = std::sync::mpsc::channel::<()>();
     for _ in 0..threads {
-        let goodbyes = Arc::clone(&goodbyes);
+        let closers = Arc::clone(&closers);
         let running = running.clone();
-        let next = move || lock(&goodbyes).pop();
+        let next = move || lock(&closers).pop();
         let thread = std::thread::Builder::new().name("close_session".to_owned());
         let thread = thread.spawn(move || {
             let _running = running;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use management::lock;
 use tokio::sync::Semaphore;
 
-use super::{Answer, Deadlines, Origin, Pulled};
+use super::{Deadlines, InputContext, Pulled, Snapshot};
 use crate::config::{AllowedTarget, ModuleConfig, PullLimits, PulledConfig};
 
 /// Modules, allowed targets, and the sessions that are kept.
@@ -17,8 +17,7 @@ pub struct Probes {
     limits: PullLimits,
     /// In the order of their last use.
     sessions: Mutex<Vec<Session>>,
-    /// A place for each target that is being asked, until that has come to its end: who asked may
-    /// have gone before.
+    /// One permit per running scrape. A scrape keeps its permit even if the client disconnects.
     scrapes: Arc<Semaphore>,
 }
 
@@ -82,9 +81,9 @@ impl Probes {
         }
     }
 
-    /// Whether these modules and targets are the ones that there are.
+    /// Whether these modules and targets equal the current ones.
     #[must_use]
-    pub fn is_of(&self, modules: &[ModuleConfig], targets: &[AllowedTarget]) -> bool {
+    pub fn has_config(&self, modules: &[ModuleConfig], targets: &[AllowedTarget]) -> bool {
         let same = |(one, other): (&ModuleConfig, &ModuleConfig)| {
             one.name == other.name && one.fingerprint == other.fingerprint
         };
@@ -93,7 +92,7 @@ impl Probes {
             && self.modules.iter().zip(modules).all(same)
     }
 
-    /// Whether there is anything that could be asked.
+    /// Whether any module is configured.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         !self.modules.is_empty()
@@ -114,7 +113,7 @@ impl Probes {
             .collect()
     }
 
-    /// Asks a target with a module; the first one if none is named.
+    /// Scrapes a target with the named module, or else the first one.
     ///
     /// # Errors
     /// [`ProbeError`] when it is not asked at all.
@@ -123,7 +122,7 @@ impl Probes {
         target: &str,
         module: Option<&str>,
         deadlines: Deadlines,
-    ) -> Result<Answer, ProbeError> {
+    ) -> Result<Snapshot, ProbeError> {
         let (host, port) = host_port(target).ok_or(ProbeError::Target)?;
         if !self
             .targets
@@ -176,12 +175,12 @@ impl Probes {
             start_delay: Duration::ZERO,
             fingerprint: module.fingerprint,
         };
-        let places = Some(Arc::clone(&self.scrapes));
-        let origin = Origin {
-            places,
-            ..Origin::new(Instant::now())
+        let permits = Some(Arc::clone(&self.scrapes));
+        let context = InputContext {
+            permits,
+            ..InputContext::new(Instant::now())
         };
-        let pulled = Pulled::new(config, self.limits, origin)
+        let pulled = Pulled::new(config, self.limits, context)
             .map_err(|error| ProbeError::Client(format!("{error:#}")))?;
         pulled.keep_alive();
         if let Some(index) = idle.filter(|_| full) {
@@ -197,7 +196,7 @@ impl Probes {
     }
 }
 
-/// `host:port` in two, of nothing but what names and addresses are made of.
+/// Splits `host:port`. The host must be a plain DNS name or an IP address.
 pub(crate) fn host_port(target: &str) -> Option<(&str, u16)> {
     let (host, port) = target.rsplit_once(':')?;
     let port = port.parse().ok().filter(|port| *port != 0)?;

@@ -14,10 +14,10 @@ use crate::jolokia::Jolokia;
 use crate::json::Json;
 use crate::scrape::{Failure, Scraped, blocking};
 
-/// Time limit for the calls of a JMX scrape. It is never reached: a call ends with its answer or with its connection.
+/// Time limit for the calls of a JMX scrape. It is never reached: a call ends with its result or with its connection.
 const NO_TIME_LIMIT: Duration = Duration::from_hours(24 * 365);
 
-/// A JVM that is looked for among the processes, until it is found and as often as it goes.
+/// A local JVM, whose process is searched for again after each failure.
 #[derive(Debug)]
 pub(super) struct Attached {
     process: Selector,
@@ -26,7 +26,7 @@ pub(super) struct Attached {
     backoff: SignalBackoff,
 }
 
-/// A way to ask.
+/// The client of a pull input.
 #[derive(Debug)]
 pub(super) enum Source {
     Jmx(Arc<Mutex<Collector>>),
@@ -67,7 +67,7 @@ impl Source {
         !matches!(self, Self::Json(_))
     }
 
-    /// Waits for the answer as long as the connection lives. Only attaching to a JVM is given up at `end`.
+    /// Waits for the result as long as the connection lives. `end` only limits attaching to a JVM.
     pub(super) async fn scrape(&self, end: Instant) -> Result<Scraped, Failure> {
         match self {
             Self::Jmx(collector) => {

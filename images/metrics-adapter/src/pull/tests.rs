@@ -2,7 +2,7 @@ use std::borrow::Cow;
 
 use exposition::{Kind, Labels};
 
-use super::answer::Conflicts;
+use super::snapshot::Conflicts;
 use super::*;
 
 fn family(name: &str, kind: Kind, samples: &[(&str, f64)]) -> Family {
@@ -17,13 +17,13 @@ fn family(name: &str, kind: Kind, samples: &[(&str, f64)]) -> Family {
     }
 }
 
-fn answer(input: &str, families: Vec<Family>) -> Answer {
+fn snapshot(input: &str, families: Vec<Family>) -> Snapshot {
     let labels = if input.is_empty() {
         vec![]
     } else {
         vec![("input".to_owned(), input.to_owned())]
     };
-    Answer {
+    Snapshot {
         families: Arc::new(families),
         labels,
         jmx: None,
@@ -31,8 +31,8 @@ fn answer(input: &str, families: Vec<Family>) -> Answer {
     }
 }
 
-fn merged(answers: &[Answer]) -> (Vec<Family>, Conflicts) {
-    let (families, conflicts) = merge(answers);
+fn merged(snapshots: &[Snapshot]) -> (Vec<Family>, Conflicts) {
+    let (families, conflicts) = merge(snapshots);
     (
         families.into_iter().map(Cow::into_owned).collect(),
         conflicts,
@@ -42,7 +42,7 @@ fn merged(answers: &[Answer]) -> (Vec<Family>, Conflicts) {
 #[test]
 fn inputs_are_told_apart_by_their_labels() {
     let one = || vec![family("a", Kind::Gauge, &[("x=\"1\"", 1.0), ("", 2.0)])];
-    let (families, conflicts) = merged(&[answer("p", one()), answer("q", one())]);
+    let (families, conflicts) = merged(&[snapshot("p", one()), snapshot("q", one())]);
     assert_eq!(conflicts, Conflicts::default());
     let expected = [
         ("x=\"1\",input=\"p\"", 1.0),
@@ -55,8 +55,8 @@ fn inputs_are_told_apart_by_their_labels() {
 
 #[test]
 fn a_series_of_two_inputs_appears_once() {
-    let gauge = answer("", vec![family("a", Kind::Gauge, &[("", 1.0)])]);
-    let counter = answer(
+    let gauge = snapshot("", vec![family("a", Kind::Gauge, &[("", 1.0)])]);
+    let counter = snapshot(
         "",
         vec![family("a", Kind::Counter, &[("", 2.0), ("y=\"1\"", 3.0)])],
     );
@@ -76,11 +76,11 @@ fn a_series_of_two_inputs_appears_once() {
 
 #[test]
 fn labels_in_another_order_are_the_same_series() {
-    let one = answer(
+    let one = snapshot(
         "",
         vec![family("a", Kind::Gauge, &[("x=\"1\",y=\"2\"", 1.0)])],
     );
-    let other = answer(
+    let other = snapshot(
         "",
         vec![family("a", Kind::Gauge, &[("y=\"2\",x=\"1\"", 2.0)])],
     );
@@ -95,7 +95,7 @@ fn labels_in_another_order_are_the_same_series() {
     assert_eq!(families, *one.families);
     // The label that the input adds is one of them.
     let samples = [("x=\"1\"", 1.0), ("input=\"p\",x=\"1\"", 2.0)];
-    let (families, conflicts) = merged(&[answer("p", vec![family("a", Kind::Gauge, &samples)])]);
+    let (families, conflicts) = merged(&[snapshot("p", vec![family("a", Kind::Gauge, &samples)])]);
     assert_eq!(
         conflicts,
         Conflicts {
@@ -112,8 +112,8 @@ fn labels_in_another_order_are_the_same_series() {
 #[test]
 fn a_rule_cannot_duplicate_the_metrics_of_the_scrape() {
     let samples = [("", 7.0), ("bean=\"x\"", 8.0)];
-    let mut one = answer("", vec![family("jmx_scrape_error", Kind::Gauge, &samples)]);
-    one.jmx = Some(answer::JmxFigures {
+    let mut one = snapshot("", vec![family("jmx_scrape_error", Kind::Gauge, &samples)]);
+    one.jmx = Some(snapshot::JmxScrapeStats {
         seconds: 0.5,
         error: false,
         cached_beans: 3,
@@ -140,7 +140,7 @@ fn a_rule_cannot_duplicate_the_metrics_of_the_scrape() {
 
 #[test]
 fn a_label_that_is_there_already_stays() {
-    let own = answer(
+    let own = snapshot(
         "p",
         vec![family("a", Kind::Gauge, &[("input=\"own\"", 1.0)])],
     );

@@ -1,8 +1,8 @@
-//! Counts the requests that wait for an answer.
+//! Counts the requests that wait for a result.
 
 use tokio::sync::watch;
 
-/// Counts one who waits, for as long as it does.
+/// Counts a waiting request until it is dropped.
 pub(super) struct Waiting<'a>(&'a watch::Sender<usize>);
 
 impl<'a> Waiting<'a> {

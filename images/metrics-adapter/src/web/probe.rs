@@ -26,8 +26,8 @@ pub(super) async fn respond(
     };
     let module = parameter("module").filter(|module| !module.is_empty());
     let target = parameter("target").unwrap_or_default();
-    let answer = match live.probes.probe(target, module, deadlines).await {
-        Ok(answer) => answer,
+    let snapshot = match live.probes.probe(target, module, deadlines).await {
+        Ok(snapshot) => snapshot,
         Err(ProbeError::Busy) => {
             return response::busy(
                 app,
@@ -43,7 +43,7 @@ pub(super) async fn respond(
             return (status, format!("{error}\n")).into_response();
         }
     };
-    let good = answer.error.is_none();
+    let good = snapshot.error.is_none();
     let mut page = Page::new(encoding.format);
     let gauge = |name: &str, help: &str, value| Family {
         name: name.to_owned(),
@@ -60,10 +60,10 @@ pub(super) async fn respond(
     let success = f64::from(u8::from(good));
     page.family(&gauge(
         "probe_success",
-        "1 if the target answered, else 0",
+        "1 if the target was scraped successfully, else 0",
         success,
     ));
-    render::pulled_families(app, &mut page, &[answer]).await;
+    render::pulled_families(app, &mut page, &[snapshot]).await;
     Counters::count(&app.counters.scrapes);
     let body = render::finish(page, encoding).await;
     response::response(app, request, body, encoding)

@@ -1,6 +1,6 @@
-//! Writes the metrics page: metrics of the process, then pushed series, then pulled ones.
+//! Renders `/metrics`: metrics of the process, then pushed series, then pulled ones.
 //!
-//! A page is written in slices with other tasks in between, so that a large page delays neither new lines nor a
+//! A response is written in slices with other tasks in between, so that a large one delays neither new lines nor a
 //! heartbeat.
 
 use std::borrow::{Borrow, Cow};
@@ -20,7 +20,7 @@ use tracing::warn;
 
 use crate::config::Mode;
 use crate::metrics;
-use crate::pull::{Answer, Deadlines, merge};
+use crate::pull::{Deadlines, Snapshot, merge};
 use crate::state::{AppState, Counters, Live};
 
 const LOG_TARGET: &str = "metrics_adapter::web::page";
@@ -31,10 +31,10 @@ const SLICE_SERIES: usize = 512;
 const SLICE_BYTES: usize = 64 * 1024;
 /// Bodies with fewer bytes are not compressed.
 const GZIP_BYTES_MIN: usize = 1024;
-/// Most names of metrics in the log for which series were left out.
+/// Maximum number of names of metrics in the log for which series were left out.
 const LOGGED_NAMES_MAX: usize = 64;
 
-/// Format and compression of an answer.
+/// Format and compression of a response.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Encoding {
     pub(super) format: Format,
@@ -89,7 +89,7 @@ fn takes_gzip<'a>(values: impl Iterator<Item = &'a HeaderValue>) -> bool {
     named.or(any).unwrap_or(false)
 }
 
-/// Returns the body of a page. `names` has the metrics that the client asks for, and is empty for all.
+/// Returns the response body. `names` has the metrics that the client asks for, and is empty for all.
 pub(super) async fn render(
     app: &AppState,
     live: &Live,
@@ -98,7 +98,7 @@ pub(super) async fn render(
     names: Vec<String>,
 ) -> Vec<u8> {
     let start = Instant::now();
-    let answers = pulled(live, deadlines).await;
+    let snapshots = pulled(live, deadlines).await;
     // The limit on connections also limits how many requests wait here.
     let _permit = app.renders.acquire().await;
     // statsd_exporter never serves OpenMetrics, so its users' queries have `le="1"`.
@@ -126,7 +126,7 @@ pub(super) async fn render(
     app.counters
         .pushed_left_out
         .fetch_add(pushed - before, Ordering::Relaxed);
-    pulled_families(app, &mut page, &answers).await;
+    pulled_families(app, &mut page, &snapshots).await;
     let body = finish(page, encoding).await;
     Counters::count(&app.counters.scrapes);
     let micros = u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
@@ -136,31 +136,31 @@ pub(super) async fn render(
     body
 }
 
-/// Scrapes all pulled inputs at the same time. Returns the answers in the order of the inputs.
-async fn pulled(live: &Live, deadlines: Deadlines) -> Vec<Answer> {
+/// Scrapes all pulled inputs at the same time. Returns the results in the order of the inputs.
+async fn pulled(live: &Live, deadlines: Deadlines) -> Vec<Snapshot> {
     let mut scrapes = JoinSet::new();
     for (index, pulled) in live.pulled.iter().enumerate() {
         let pulled = Arc::clone(pulled);
         scrapes.spawn(async move { (index, pulled.scrape(deadlines).await) });
     }
-    // The log has the panic of a task that ended without an answer.
-    let mut answers = Vec::with_capacity(scrapes.len());
-    while let Some(answer) = scrapes.join_next().await {
-        answers.extend(answer);
+    // The log has the panic of a task that ended without a result.
+    let mut snapshots = Vec::with_capacity(scrapes.len());
+    while let Some(snapshot) = scrapes.join_next().await {
+        snapshots.extend(snapshot);
     }
-    answers.sort_unstable_by_key(|(index, _)| *index);
-    answers
+    snapshots.sort_unstable_by_key(|(index, _)| *index);
+    snapshots
         .into_iter()
-        .filter_map(|(_, answer)| answer)
+        .filter_map(|(_, snapshot)| snapshot)
         .collect()
 }
 
-/// Joins the families of all answers, and counts conflicts between them.
-fn joined<'a>(counters: &Counters, answers: &'a [Answer]) -> Vec<Cow<'a, Family>> {
-    if answers.is_empty() {
+/// Joins the families of all results, and counts conflicts between them.
+fn joined<'a>(counters: &Counters, snapshots: &'a [Snapshot]) -> Vec<Cow<'a, Family>> {
+    if snapshots.is_empty() {
         return Vec::new();
     }
-    let (families, conflicts) = merge(answers);
+    let (families, conflicts) = merge(snapshots);
     counters
         .family_conflicts
         .fetch_add(conflicts.families, Ordering::Relaxed);
@@ -172,9 +172,9 @@ fn joined<'a>(counters: &Counters, answers: &'a [Answer]) -> Vec<Cow<'a, Family>
 
 /// Writes pulled metrics. Series that are left out, mostly because another metric has their name, are counted, and each
 /// name is logged once.
-pub(super) async fn pulled_families(app: &AppState, page: &mut Page, answers: &[Answer]) {
+pub(super) async fn pulled_families(app: &AppState, page: &mut Page, snapshots: &[Snapshot]) {
     let before = page.left_out();
-    let refused = families(page, &joined(&app.counters, answers)).await;
+    let refused = families(page, &joined(&app.counters, snapshots)).await;
     app.counters
         .pulled_left_out
         .fetch_add(page.left_out() - before, Ordering::Relaxed);
@@ -184,8 +184,7 @@ pub(super) async fn pulled_families(app: &AppState, page: &mut Page, answers: &[
             warn!(
                 target: LOG_TARGET,
                 metric = name,
-                "leaving out series of a pulled metric: another metric has their name, or their \
-                 value is not allowed"
+                "omitting series of a pulled metric because of a name conflict or an invalid value"
             );
         }
     }
@@ -213,7 +212,7 @@ async fn families<F: Borrow<Family>>(page: &mut Page, families: &[F]) -> Vec<Str
     refused
 }
 
-/// Returns the body of a page. A small one gets the format of gzip too, because the header says so, but is not
+/// Returns the response body. A small one gets the format of gzip too, because the header says so, but is not
 /// compressed.
 pub(super) async fn finish(page: Page, encoding: Encoding) -> Vec<u8> {
     let body = page.finish();

@@ -1,4 +1,4 @@
-//! Responses with a metrics page.
+//! Builds HTTP responses.
 
 use axum::body::Body;
 use axum::extract::Query;
@@ -15,7 +15,7 @@ pub(super) fn query(request: &Parts) -> Vec<(String, String)> {
     Query::try_from_uri(&request.uri).map_or_else(|_| Vec::new(), |query| query.0)
 }
 
-/// The answer with a page.
+/// Builds the response to a scrape.
 pub(super) fn response(
     app: &AppState,
     request: &Parts,

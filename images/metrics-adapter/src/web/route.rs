@@ -1,4 +1,4 @@
-//! Answers requests by their method and path.
+//! Routes requests by method and path.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -111,8 +111,8 @@ fn deadlines(limits: &PullLimits, headers: &HeaderMap) -> Deadlines {
     };
     Deadlines {
         now,
-        answer: now + wait.min(limits.timeout_max),
-        said: timeout.is_some(),
+        expires_at: now + wait.min(limits.timeout_max),
+        has_scraper_timeout: timeout.is_some(),
     }
 }
 

@@ -10,14 +10,14 @@ use crate::support::adapter::{Adapter, get};
 use crate::support::jvm::{Jdk, Jvm, Launch};
 
 const STILL_WAITING: &str =
-    "the JVM did not answer in time; no new scrape starts until it answers or its connection ends";
+    "the JVM did not respond in time; no new scrape starts until it responds or disconnects";
 /// Printed by the blocking bean at each call.
 const GETTER_CALLED: &str = "getter called";
 
 /// Starts an adapter with one input and a short timeout.
-fn impatient_adapter(folder: &Path, input: &str) -> Adapter {
+fn impatient_adapter(dir: &Path, input: &str) -> Adapter {
     let config = format!("scrape-timeout: 50ms\nstale-max: 1ms\ninputs: [{{{input}}}]\n");
-    Adapter::configured(folder, &config)
+    Adapter::configured(dir, &config)
 }
 
 fn scrape_repeatedly(adapter: &Adapter) {
@@ -49,16 +49,16 @@ fn a_blocked_bean_holds_two_threads_however_often_it_is_scraped() {
         .flags(&[&flags[0], &flags[1]])
         .start();
     jvm.command("block");
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let rules = "includeObjectNames: ['blocking:*']";
-    std::fs::write(folder.path().join("rules.yml"), rules).unwrap();
+    std::fs::write(dir.path().join("rules.yml"), rules).unwrap();
     let input = format!(
         "type: jmx, target: '127.0.0.1:{}', rules: rules.yml",
         jvm.port()
     );
     let block_a_thread = |jvm: &Jvm| {
         let calls = jvm.count_in_output(GETTER_CALLED);
-        let adapter = impatient_adapter(folder.path(), &input);
+        let adapter = impatient_adapter(dir.path(), &input);
         adapter.metrics();
         adapter.child.logged(STILL_WAITING);
         until("the getter blocks", || {
@@ -80,7 +80,7 @@ fn a_blocked_bean_holds_two_threads_however_often_it_is_scraped() {
     assert_eq!(stopped.child.end().code(), Some(0));
 
     jvm.command("unblock");
-    adapter.child.logged("scraping this input works again");
+    adapter.child.logged("this input has recovered");
     let patient = [("X-Prometheus-Scrape-Timeout-Seconds", "50")];
     let page = get(adapter.page, "/metrics", &patient).text();
     assert!(page.contains("\nblocking_Pool_Size 1"), "{page}");
@@ -90,9 +90,9 @@ fn a_blocked_bean_holds_two_threads_however_often_it_is_scraped() {
 fn jolokia_gets_no_second_request_before_it_answers() {
     let server = Server::start(|_| (200, r#"[{"status": 200, "value": {}}]"#.to_owned()));
     server.set_open(false);
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let input = format!("type: jolokia, url: 'http://{}'", server.address);
-    let adapter = impatient_adapter(folder.path(), &input);
+    let adapter = impatient_adapter(dir.path(), &input);
 
     scrape_repeatedly(&adapter);
     adapter.child.logged(STILL_WAITING);
@@ -115,8 +115,8 @@ fn a_jvm_that_refuses_to_attach_is_not_signalled_at_every_scrape() {
     let jvm = Launch::new(&jdk)
         .flags(&["-XX:+DisableAttachMechanism"])
         .start();
-    let folder = tempfile::tempdir().unwrap();
-    let adapter = impatient_adapter(folder.path(), &format!("type: attach, pid: {}", jvm.pid()));
+    let dir = tempfile::tempdir().unwrap();
+    let adapter = impatient_adapter(dir.path(), &format!("type: attach, pid: {}", jvm.pid()));
 
     scrape_repeatedly(&adapter);
     until("the JVM prints its threads", || {

@@ -8,8 +8,8 @@ use testing::{Child, Signal, child, free_address, wait};
 
 use crate::support::adapter::{Adapter, command, get, run};
 
-fn written(folder: &Path, name: &str, text: &str) -> String {
-    let path = folder.join(name);
+fn written(dir: &Path, name: &str, text: &str) -> String {
+    let path = dir.join(name);
     std::fs::write(&path, text).unwrap();
     path.display().to_string()
 }
@@ -33,13 +33,9 @@ fn statsd_has_several_addresses_without_a_file() {
 
 #[test]
 fn an_error_in_a_file_is_reported_with_line_and_key() {
-    let folder = tempfile::tempdir().unwrap();
-    written(
-        folder.path(),
-        "map.yml",
-        "mappings:\n- match: a.b\n  nam: x\n",
-    );
-    written(folder.path(), "rules.yml", "rules:\n- pattern: \"a(\"\n");
+    let dir = tempfile::tempdir().unwrap();
+    written(dir.path(), "map.yml", "mappings:\n- match: a.b\n  nam: x\n");
+    written(dir.path(), "rules.yml", "rules:\n- pattern: \"a(\"\n");
     let table: [(&str, &[&str]); 24] = [
         ("inputs: 7", &["own.yml:1", "inputs", "found `7`", "a list"]),
         (
@@ -124,7 +120,7 @@ fn an_error_in_a_file_is_reported_with_line_and_key() {
         ),
     ];
     for (text, parts) in table {
-        let own = written(folder.path(), "own.yml", text);
+        let own = written(dir.path(), "own.yml", text);
         let output = run(&["--config", &own, "check"]);
         let said = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(2), "{text}: {said}");
@@ -137,7 +133,7 @@ fn an_error_in_a_file_is_reported_with_line_and_key() {
 
 #[test]
 fn errors_do_not_show_possible_secrets() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let secret = "hush7";
     for line in [
         "url: http://admin:hush7@a.test/m",
@@ -149,7 +145,7 @@ fn errors_do_not_show_possible_secrets() {
         "url: http://a.test\n  headers: {Authorization: [hush7]}",
     ] {
         let own = written(
-            folder.path(),
+            dir.path(),
             "own.yml",
             &format!("inputs:\n- type: json\n  {line}\n"),
         );
@@ -163,9 +159,9 @@ fn errors_do_not_show_possible_secrets() {
 
 #[test]
 fn an_address_that_is_configured_twice_is_named() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let inputs = "inputs:\n- {type: statsd, udp: \":9125\"}\n- {type: graphite, udp: \":9125\"}\n";
-    let own = written(folder.path(), "own.yml", inputs);
+    let own = written(dir.path(), "own.yml", inputs);
     let expected = "the UDP address :9125 is configured twice";
     assert!(refusal(&["--config", &own, "check"]).contains(expected));
     assert!(refusal(&["--config", &own]).contains(expected));
@@ -175,8 +171,8 @@ fn an_address_that_is_configured_twice_is_named() {
 
 #[test]
 fn a_rules_file_without_an_address_is_only_good_for_a_java_agent() {
-    let folder = tempfile::tempdir().unwrap();
-    let rules = written(folder.path(), "rules.yml", "rules: []\n");
+    let dir = tempfile::tempdir().unwrap();
+    let rules = written(dir.path(), "rules.yml", "rules: []\n");
     let expected = "hostPort or jmxUrl is missing";
     assert!(refusal(&["jmx_exporter", ":0", &rules]).contains(expected));
     let check = run(&["check", "--rules", &rules]);
@@ -190,10 +186,10 @@ fn a_rules_file_without_an_address_is_only_good_for_a_java_agent() {
 
 #[test]
 fn errors_in_the_command_line_of_an_original_are_named() {
-    let folder = tempfile::tempdir().unwrap();
-    let rules = written(folder.path(), "rules.yml", "lowercaseOutputName: true\n");
+    let dir = tempfile::tempdir().unwrap();
+    let rules = written(dir.path(), "rules.yml", "lowercaseOutputName: true\n");
     let map = written(
-        folder.path(),
+        dir.path(),
         "map.yml",
         "mappings:\n- match: \"a.*.\"\n  name: x\n",
     );
@@ -240,10 +236,10 @@ fn errors_in_the_command_line_of_an_original_are_named() {
 
 #[test]
 fn valid_but_suspicious_settings_give_warnings() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let map = "defaults:\n  ttl: 30\nmappings:\n- match: a.*\n  name: a\n\
                - match: a.b\n  name: b\n  labels: {who: $2}\n";
-    let map = written(folder.path(), "map.yml", map);
+    let map = written(dir.path(), "map.yml", map);
     let mapped = [
         "map.yml:2: `ttl: 30` has no unit and means nanoseconds; write `30s` for seconds",
         "map.yml:6: `$2` is always empty: `match` has no such part",
@@ -251,7 +247,7 @@ fn valid_but_suspicious_settings_give_warnings() {
     ];
     let rules = "hostPort: a:1\nlowercaseOutputNames: true\nrules:\n\
                  - patern: x\n- pattern: x\n  name: $1\n  type: COUNTR\n";
-    let rules = written(folder.path(), "rules.yml", rules);
+    let rules = written(dir.path(), "rules.yml", rules);
     let ruled = [
         "rules.yml:2: lowercaseOutputNames: ",
         "rules.yml:4: rules[0].patern: ",
@@ -260,13 +256,13 @@ fn valid_but_suspicious_settings_give_warnings() {
     ];
     let inputs = "inputs:\n- {type: statsd, udp: \":1\", mapping: map.yml}\n\
                   - {type: graphite, udp: \":2\", mapping: map.yml}\n";
-    let pushed = written(folder.path(), "pushed.yml", inputs);
+    let pushed = written(dir.path(), "pushed.yml", inputs);
     let inputs = "inputs:\n- {type: jmx, rules: rules.yml}\n\
                   - {type: json, url: \"http://a\", mapping: map.yml}\n";
-    let pulled = written(folder.path(), "pulled.yml", inputs);
+    let pulled = written(dir.path(), "pulled.yml", inputs);
     let modules = "modules:\n  a: {type: jmx, rules: rules.yml}\n\
                    \u{20} b: {type: json, mapping: map.yml}\ntargets: [\"a:1\"]\n";
-    let modules = written(folder.path(), "modules.yml", modules);
+    let modules = written(dir.path(), "modules.yml", modules);
     let both = [&ruled[..], &mapped].concat();
     let table: [(&[&str], &[&str]); 7] = [
         (&["check", "--mapping", &map], &mapped),
@@ -305,9 +301,9 @@ fn valid_but_suspicious_settings_give_warnings() {
 
 #[test]
 fn every_flag_of_statsd_exporter_is_taken() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let map = written(
-        folder.path(),
+        dir.path(),
         "map.yml",
         "mappings:\n- match: a.b\n  name: x\n",
     );
@@ -349,14 +345,14 @@ fn every_flag_of_statsd_exporter_is_taken() {
         String::from_utf8_lossy(&output.stderr)
     );
     let stdout = String::from_utf8(output.stdout).unwrap();
-    assert!(stdout.contains("the configuration is good"), "{stdout}");
+    assert!(stdout.contains("the configuration is valid"), "{stdout}");
     assert!(stdout.contains("rules: 1"), "{stdout}");
 }
 
 #[test]
 fn a_file_of_the_agent_is_checked_as_well() {
-    let folder = tempfile::tempdir().unwrap();
-    let rules = written(folder.path(), "agent.yml", "lowercaseOutputNam: true\n");
+    let dir = tempfile::tempdir().unwrap();
+    let rules = written(dir.path(), "agent.yml", "lowercaseOutputNam: true\n");
     let output = run(&["check", "--rules", &rules]);
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert_eq!(output.status.code(), Some(0), "{said}");
@@ -368,8 +364,8 @@ fn a_file_of_the_agent_is_checked_as_well() {
 
 #[test]
 fn flags_of_all_images_are_taken_behind_the_names_of_the_originals() {
-    let folder = tempfile::tempdir().unwrap();
-    let rules = written(folder.path(), "rules.yml", "hostPort: 127.0.0.1:1\n");
+    let dir = tempfile::tempdir().unwrap();
+    let rules = written(dir.path(), "rules.yml", "hostPort: 127.0.0.1:1\n");
     let shared = [
         "--admin-addr",
         "127.0.0.1:0",
@@ -475,7 +471,7 @@ fn without_a_configuration_it_is_a_statsd_sidecar() {
         stdout.contains("statsd: udp :9125, tcp :9125; rules: 0"),
         "{stdout}"
     );
-    assert!(stdout.contains("page: :9102/metrics"), "{stdout}");
+    assert!(stdout.contains("endpoint: :9102/metrics"), "{stdout}");
 }
 
 #[test]

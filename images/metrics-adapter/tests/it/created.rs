@@ -9,14 +9,14 @@ use testing::wait::until;
 
 use crate::support::adapter::{Adapter, get};
 
-fn start(folder: &Path) -> Adapter {
-    let mapping = folder.join("mapping.yml");
+fn start(dir: &Path) -> Adapter {
+    let mapping = dir.join("mapping.yml");
     let text = "defaults: {drop_labels: [host]}\n\
                 mappings: [{match: histogram, name: histogram, observer_type: histogram}]";
     std::fs::write(&mapping, text).unwrap();
     Adapter::statsd(&[
         &format!("--statsd.mapping-config={}", mapping.display()),
-        &format!("--save-dir={}", folder.display()),
+        &format!("--save-dir={}", dir.display()),
     ])
 }
 
@@ -35,8 +35,8 @@ fn now() -> Duration {
 fn new_series_have_their_creation_time_and_restored_ones_have_none() {
     const LINES: &str = "counter:1|c\nsummary:1|ms\nhistogram:1|ms\ngauge:2|g|#host:a";
     const NAMES: [&str; 3] = ["counter", "summary", "histogram"];
-    let folder = tempfile::tempdir().unwrap();
-    let mut adapter = start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut adapter = start(dir.path());
 
     let before = now();
     adapter.send(LINES);
@@ -50,7 +50,7 @@ fn new_series_have_their_creation_time_and_restored_ones_have_none() {
 
     adapter.child.signal(Signal::SIGTERM);
     until("the adapter has ended", || !adapter.child.is_running());
-    let adapter = start(folder.path());
+    let adapter = start(dir.path());
     adapter.send(LINES);
     adapter.send("new:1|c\ngauge:3|g|#host:b");
     for name in NAMES {

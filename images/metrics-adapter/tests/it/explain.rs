@@ -8,8 +8,8 @@ use crate::support::jvm::{Jdk, Launch};
 
 #[test]
 fn a_line_is_followed_from_its_samples_to_the_page() {
-    let folder = tempfile::tempdir().unwrap();
-    let map = folder.path().join("map.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let map = dir.path().join("map.yml");
     let text = "mappings:\n- match: \"web.*.hits\"\n  name: web_hits\n  labels:\n    site: $1\n\
                 - match: \"noise.*\"\n  name: none\n  action: drop\n";
     std::fs::write(&map, text).unwrap();
@@ -49,8 +49,8 @@ fn the_beans_of_a_jvm_are_followed_to_their_samples() {
         return;
     };
     let jvm = Launch::new(&jdk).args(&["--port", "0"]).start();
-    let folder = tempfile::tempdir().unwrap();
-    let rules = folder.path().join("rules.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let rules = dir.path().join("rules.yml");
     let text = format!(
         "hostPort: 127.0.0.1:{}\nincludeObjectNames: [\"java.lang:type=Memory\"]\nrules:\n\
          - pattern: java.lang<type=Memory><HeapMemoryUsage>used\n  name: heap_used\n",
@@ -77,8 +77,8 @@ fn the_beans_of_a_jvm_are_followed_to_their_samples() {
 
 #[test]
 fn rules_without_an_address_name_the_missing_key() {
-    let folder = tempfile::tempdir().unwrap();
-    let rules = folder.path().join("rules.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let rules = dir.path().join("rules.yml");
     std::fs::write(&rules, "rules:\n- pattern: shop.*\n").unwrap();
     let mut check = command(&["check", "--explain", "--rules"]);
     let output = check.arg(&rules).output().unwrap();

@@ -13,8 +13,8 @@ use crate::support::jvm::{Jdk, Launch};
 const MANUAL: &str = include_str!("../../../../docs/metrics-adapter/jvm-metrics.md");
 
 /// Starts the adapter with a configuration file, and with the variable that the sidecars set.
-fn start(folder: &Path, config: &str) -> Adapter {
-    let file = folder.join("adapter.yml");
+fn start(dir: &Path, config: &str) -> Adapter {
+    let file = dir.join("adapter.yml");
     std::fs::write(&file, config).unwrap();
     let mut command = command(&["--listen=127.0.0.1:0", "--scrape-timeout=1m", "--config"]);
     command.arg(file).env("METRICS_ADAPTER_JVM_METRICS", "true");
@@ -69,12 +69,12 @@ fn every_documented_metric_is_read_with_real_jvms() {
     for jdk in Jdk::all("every_documented_metric_is_read_with_real_jvms") {
         let flags = ["-XX:NativeMemoryTracking=summary"];
         let mut jvm = Launch::new(&jdk).flags(&flags).start();
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let rules = "whitelistObjectNames: ['shapes:type=Numbers']";
-        std::fs::write(folder.path().join("rules.yml"), rules).unwrap();
+        std::fs::write(dir.path().join("rules.yml"), rules).unwrap();
         let pid = jvm.pid();
         let config = format!("inputs: [{{type: attach, pid: {pid}, rules: rules.yml}}]");
-        let adapter = start(folder.path(), &config);
+        let adapter = start(dir.path(), &config);
 
         let first = page(&adapter);
         assert_eq!(rows(&first), documented_rows());
@@ -120,7 +120,7 @@ fn each_input_has_its_own_series_with_real_jvms() {
         return;
     };
     let jvm = Launch::new(&jdk).args(&["--port", "0"]).start();
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let rule = "rules: [{pattern: 'java.lang<name=(.+), type=GarbageCollector><>CollectionCount', \
                 name: jvm_gc_collection_seconds_count, labels: {collector: $1}}]";
     let mut config = "inputs:\n".to_owned();
@@ -130,12 +130,12 @@ fn each_input_has_its_own_series_with_real_jvms() {
         ("off", "jvmMetrics: false\nrules: []"),
         ("excluded", "excludeJvmMetrics: true\nrules: []"),
     ] {
-        std::fs::write(folder.path().join(name), rules).unwrap();
+        std::fs::write(dir.path().join(name), rules).unwrap();
         let target = format!("127.0.0.1:{}", jvm.port());
         config += &format!("- {{type: jmx, name: {name}, target: '{target}', rules: {name}}}\n");
     }
 
-    let page = page(&start(folder.path(), &config));
+    let page = page(&start(dir.path(), &config));
     for (input, count) in [("plain", 1), ("ruled", 1), ("off", 0), ("excluded", 0)] {
         let series = values(&page, "process_cpu_seconds_total", &[("input", input)]);
         assert_eq!(series.len(), count, "{input}");
@@ -153,9 +153,9 @@ fn a_read_only_user_gets_the_attributes_with_real_jvms() {
     let Some(jdk) = Jdk::any("a_read_only_user_gets_the_attributes_with_real_jvms") else {
         return;
     };
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| {
-        let path = folder.path().join(name);
+        let path = dir.path().join(name);
         std::fs::write(&path, text).unwrap();
         path.display().to_string()
     };
@@ -167,7 +167,7 @@ fn a_read_only_user_gets_the_attributes_with_real_jvms() {
         "inputs: [{{type: jmx, target: '127.0.0.1:{}', username: monitor, password: word}}]",
         jvm.port()
     );
-    let adapter = start(folder.path(), &config);
+    let adapter = start(dir.path(), &config);
 
     let page = page(&adapter);
     assert_eq!(values(&page, "jmx_scrape_error", &[]), [0.0]);
@@ -181,9 +181,9 @@ fn a_read_only_user_gets_the_attributes_with_real_jvms() {
 
 #[test]
 fn without_a_jvm_the_setting_changes_nothing() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let config = "inputs: [{type: statsd, udp: '127.0.0.1:0'}]";
-    let adapter = start(folder.path(), config);
+    let adapter = start(dir.path(), config);
     adapter.send("orders:1|c");
 
     let names: Vec<String> = page(&adapter).into_iter().map(|it| it.name).collect();

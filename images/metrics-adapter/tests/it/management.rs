@@ -17,9 +17,9 @@ testing::conformance!(Subject {
     )],
 });
 
-fn setup(folder: &Path, host: &str) -> Setup {
+fn setup(dir: &Path, host: &str) -> Setup {
     let [page, statsd, graphite] = std::array::from_fn(|_| free_address());
-    let (file, secret) = (folder.join("adapter.yml"), folder.join("secret"));
+    let (file, secret) = (dir.join("adapter.yml"), dir.join("secret"));
     std::fs::write(secret, CANARY).unwrap();
     let inputs = format!(
         "inputs:\n\
@@ -50,10 +50,10 @@ fn setup(folder: &Path, host: &str) -> Setup {
 
 #[test]
 fn each_chart_names_a_metric_that_exists() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for adapter in [
         Adapter::statsd(&[]),
-        Adapter::without_pushed_inputs(folder.path()),
+        Adapter::without_pushed_inputs(dir.path()),
     ] {
         let metrics = get(adapter.probe, "/metrics", &[]).text();
         let answer = get(adapter.admin, "/mgmt/v1/charts", &[]).json();

@@ -50,8 +50,8 @@ fn a_large_jvm_and_a_flood_of_names_fit_into_the_shipped_limit() {
     let jvm = Launch::new(&jdk)
         .args(&["--port", "0", "--beans", &beans.to_string()])
         .start();
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("adapter.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("adapter.yml");
     let config = format!(
         "listen: 127.0.0.1:0\ninputs:\n- {{type: statsd, tcp: '127.0.0.1:0'}}\n\
          - {{type: jmx, target: '127.0.0.1:{}'}}\n",

@@ -56,8 +56,8 @@ fn an_outside_parser_takes_every_page() {
     let Some(programs) = programs(PROMETHEUS_CLIENT) else {
         return;
     };
-    let folder = tempfile::tempdir().unwrap();
-    let at = |name: &str| folder.path().join(name);
+    let dir = tempfile::tempdir().unwrap();
+    let at = |name: &str| dir.path().join(name);
     std::fs::write(at("map.yml"), MAPPING).unwrap();
     let own = "inputs: [{type: statsd, udp: \"127.0.0.1:0\", mapping: map.yml}]";
     std::fs::write(at("own.yml"), own).unwrap();

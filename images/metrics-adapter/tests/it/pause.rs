@@ -26,8 +26,8 @@ fn a_pause_refuses_scrapes_counts_pushed_lines_and_ends_by_itself() {
         (200, r#"{"queued": 1}"#.to_owned())
     });
     let application = server.address;
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("adapter.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("adapter.yml");
     let config = format!(
         "inputs:\n\
          - {{type: statsd, udp: \"127.0.0.1:0\", tcp: \"127.0.0.1:0\"}}\n\

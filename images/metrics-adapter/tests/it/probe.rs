@@ -7,8 +7,8 @@ use testing::wait::until;
 use crate::support::adapter::{Adapter, get};
 use crate::web::accepted_by_promtool;
 
-fn adapter(folder: &std::path::Path, targets: &str, more: &str) -> Adapter {
-    let path = folder.join("own.yml");
+fn adapter(dir: &std::path::Path, targets: &str, more: &str) -> Adapter {
+    let path = dir.join("own.yml");
     let text = format!(
         "modules:\n  stats:\n    type: json\n    path: /stats\n    username: u\n    password: p\n  \
          other:\n    type: json\n    prefix: o\ntargets: [{targets}]\n{more}"
@@ -23,15 +23,11 @@ fn server() -> Server {
 
 #[test]
 fn a_target_on_the_list_is_asked_with_a_module() {
-    let (server, folder) = (server(), tempfile::tempdir().unwrap());
+    let (server, dir) = (server(), tempfile::tempdir().unwrap());
     let SocketAddr::V4(addr) = server.address else {
         panic!("not asked for")
     };
-    let adapter = adapter(
-        folder.path(),
-        &format!("\"127.0.0.0/8:{}\"", addr.port()),
-        "",
-    );
+    let adapter = adapter(dir.path(), &format!("\"127.0.0.0/8:{}\"", addr.port()), "");
     let page = adapter.get(&format!("/probe?target={addr}&module=stats"));
     assert_eq!(page.status, 200, "{}", page.text());
     let page = page.text();
@@ -47,10 +43,10 @@ fn a_target_on_the_list_is_asked_with_a_module() {
 
 #[test]
 fn a_target_that_is_not_allowed_gets_no_request() {
-    let (server, folder) = (server(), tempfile::tempdir().unwrap());
+    let (server, dir) = (server(), tempfile::tempdir().unwrap());
     let port = server.address.port();
     let adapter = adapter(
-        folder.path(),
+        dir.path(),
         &format!("\"10.0.0.0/8:{port}\", \"a.test:{port}\""),
         "",
     );
@@ -81,9 +77,9 @@ fn a_target_that_is_not_allowed_gets_no_request() {
 
 #[test]
 fn a_target_that_is_down_is_reported_and_does_not_fail_the_scrape() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let port = testing::free_port();
-    let adapter = adapter(folder.path(), &format!("\"127.0.0.1:{port}\""), "");
+    let adapter = adapter(dir.path(), &format!("\"127.0.0.1:{port}\""), "");
     let page = adapter.get(&format!("/probe?target=127.0.0.1:{port}&module=stats"));
     assert_eq!(page.status, 200);
     assert!(page.text().contains("probe_success 0"), "{}", page.text());
@@ -92,8 +88,8 @@ fn a_target_that_is_down_is_reported_and_does_not_fail_the_scrape() {
 #[test]
 fn a_target_cannot_override_probe_success() {
     let server = Server::start(|_| (200, r#"{"probe_success": 7, "a": 1}"#.to_owned()));
-    let folder = tempfile::tempdir().unwrap();
-    let adapter = adapter(folder.path(), &format!("\"{}\"", server.address), "");
+    let dir = tempfile::tempdir().unwrap();
+    let adapter = adapter(dir.path(), &format!("\"{}\"", server.address), "");
     let page = adapter
         .get(&format!("/probe?target={}", server.address))
         .text();
@@ -113,7 +109,7 @@ fn without_modules_there_is_no_probe() {
 #[test]
 fn a_target_that_hangs_keeps_its_place_and_its_session() {
     let (hangs, good) = (server(), server());
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let targets = [&hangs, &good]
         .map(|server| format!("\"{}\"", server.address))
         .join(", ");
@@ -123,7 +119,7 @@ fn a_target_that_hangs_keeps_its_place_and_its_session() {
         let limits = format!(
             "limits:\n  target-scrapes-max: {scrapes}\n  target-sessions-max: {sessions}\n"
         );
-        let adapter = adapter(folder.path(), &targets, &limits);
+        let adapter = adapter(dir.path(), &targets, &limits);
         hangs.set_open(false);
         let before = hangs.requests();
         // The scraper goes, and comes again; the scrape is the same.
@@ -143,7 +139,7 @@ fn a_target_that_hangs_keeps_its_place_and_its_session() {
 
 #[test]
 fn concurrent_probes_and_kept_sessions_are_limited() {
-    let (server, folder) = (server(), tempfile::tempdir().unwrap());
+    let (server, dir) = (server(), tempfile::tempdir().unwrap());
     let other = self::server();
     let targets = format!(
         "\"127.0.0.1:{}\", \"127.0.0.1:{}\"",
@@ -151,7 +147,7 @@ fn concurrent_probes_and_kept_sessions_are_limited() {
         other.address.port()
     );
     let limits = "limits:\n  target-scrapes-max: 1\n  target-sessions-max: 1\n";
-    let adapter = adapter(folder.path(), &targets, limits);
+    let adapter = adapter(dir.path(), &targets, limits);
     let path = |server: &Server| format!("/probe?target={}&module=stats", server.address);
     server.set_open(false);
     let (page, first) = (adapter.page, path(&server));

@@ -16,13 +16,13 @@ use crate::web::accepted_by_promtool;
 const TIMEOUT: &str = "X-Prometheus-Scrape-Timeout-Seconds";
 
 /// Logged when a pulled input does not answer.
-const FAILED: &str = "scraping this input failed; the next page request tries again";
+const FAILED: &str = "scraping this input failed; retrying on the next request";
 /// Logged for a pulled metric whose name is taken.
-const LEFT_OUT: &str = "leaving out series of a pulled metric: another metric has their name, \
-                        or their value is not allowed";
+const LEFT_OUT: &str =
+    "omitting series of a pulled metric because of a name conflict or an invalid value";
 
-fn own(folder: &Path, text: &str) -> Adapter {
-    let path = folder.join("own.yml");
+fn own(dir: &Path, text: &str) -> Adapter {
+    let path = dir.join("own.yml");
     std::fs::write(&path, text).unwrap();
     Adapter::own(&path)
 }
@@ -42,15 +42,15 @@ fn numbers_of_a_document_are_mapped() {
             r#"{"queue": {"in": {"depth": 3}, "out": {"depth": 4}}, "up": true}"#.to_owned(),
         )
     });
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mapping =
         "mappings:\n- match: queue.*.depth\n  name: queue_depth\n  labels:\n    queue: $1\n";
-    std::fs::write(folder.path().join("map.yml"), mapping).unwrap();
+    std::fs::write(dir.path().join("map.yml"), mapping).unwrap();
     let text = format!(
         "inputs:\n- type: json\n  url: http://{}/stats\n  mapping: map.yml\n  labels:\n    app: x\n",
         server.address
     );
-    let adapter = own(folder.path(), &text);
+    let adapter = own(dir.path(), &text);
     let page = adapter.metrics();
     for line in [
         "queue_depth{queue=\"in\",app=\"x\"} 3",
@@ -71,22 +71,22 @@ fn the_error_message_of_a_server_is_reported() {
     let said = r#"{"status": 403, "error": "no access from here"}"#;
     let refusing = Server::start(move |_| (403, said.to_owned()));
     let refused = Server::start(move |_| (200, said.to_owned()));
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let text = format!(
         "inputs:\n- {{type: jolokia, name: a, url: \"http://{}\"}}\n\
          - {{type: jolokia, name: b, url: \"http://{}\"}}\n- {{type: json, name: c, url: \"https://{}\", tls: {{ca-file: ca.pem}}}}\n",
         refusing.address, refused.address, refused.address
     );
     let authority = rcgen::generate_simple_self_signed(vec!["a".to_owned()]).unwrap();
-    std::fs::write(folder.path().join("ca.pem"), authority.cert.pem()).unwrap();
-    let adapter = own(folder.path(), &text);
+    std::fs::write(dir.path().join("ca.pem"), authority.cert.pem()).unwrap();
+    let adapter = own(dir.path(), &text);
     adapter.metrics();
     let errors: Vec<String> = (0..3)
         .map(|_| adapter.child.logged(FAILED).to_string())
         .collect();
     for part in [
         "403 Forbidden: no access",
-        "Jolokia answered with status 403: no access",
+        "Jolokia responded with status 403: no access",
         "does not speak TLS",
     ] {
         assert!(
@@ -112,12 +112,12 @@ fn a_bean_that_jolokia_cannot_read_does_not_affect_the_others() {
         };
         (200, answer)
     });
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let text = format!(
         "inputs: [{{type: jolokia, url: \"http://{}\"}}]\n",
         server.address
     );
-    let page = own(folder.path(), &text).metrics();
+    let page = own(dir.path(), &text).metrics();
     assert!(page.contains("\na_good_X 5"), "{page}");
     assert!(page.contains("jmx_scrape_error 0"), "{page}");
 }
@@ -131,12 +131,12 @@ fn each_reason_for_a_failure_is_logged_once() {
         let (status, body) = answers[served.load(Ordering::Relaxed)];
         (status, body.to_owned())
     });
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let text = format!(
         "inputs:\n- {{type: json, url: \"http://{}\"}}\n",
         server.address
     );
-    let adapter = own(folder.path(), &text);
+    let adapter = own(dir.path(), &text);
 
     for answer in [0, 0, 1, 1, 0, 1, 2, 0] {
         current.store(answer, Ordering::Relaxed);
@@ -158,10 +158,10 @@ fn each_reason_for_a_failure_is_logged_once() {
 #[test]
 fn only_host_and_port_of_a_url_are_shown() {
     let server = Server::start(|_| (200, r#"{"a": 1}"#.to_owned()));
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let origin = format!("http://{}", server.address);
     let text = format!("inputs:\n- type: json\n  url: {origin}/x/hush7?token=hush7\n");
-    let adapter = own(folder.path(), &text);
+    let adapter = own(dir.path(), &text);
     assert!(adapter.metrics().contains("a 1"));
     for path in ["/mgmt/v1/config", "/mgmt/v1/network"] {
         let shown = get(adapter.admin, path, &[]).text();
@@ -173,12 +173,12 @@ fn only_host_and_port_of_a_url_are_shown() {
 #[test]
 fn a_pulled_metric_with_the_name_of_a_pushed_one_is_left_out_and_logged() {
     let server = Server::start(|_| (200, r#"{"hits": 1, "took_sum": 1, "own": 1}"#.to_owned()));
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let text = format!(
         "inputs:\n- type: statsd\n  udp: 127.0.0.1:0\n- type: json\n  url: http://{}/\n",
         server.address
     );
-    let adapter = own(folder.path(), &text);
+    let adapter = own(dir.path(), &text);
     let page = adapter.metrics();
     assert!(
         page.contains("\nhits 1\n") && page.contains("took_sum 1"),
@@ -212,12 +212,12 @@ fn a_pulled_metric_with_the_name_of_a_pushed_one_is_left_out_and_logged() {
 #[test]
 fn concurrent_requests_share_a_scrape_and_get_the_last_answer_on_timeout() {
     let server = Server::start(|_| (200, r#"{"a": 1}"#.to_owned()));
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let text = format!(
         "inputs:\n- type: json\n  url: http://{}/\n  name: slow\n",
         server.address
     );
-    let adapter = own(folder.path(), &text);
+    let adapter = own(dir.path(), &text);
     assert!(adapter.metrics().contains("a 1"));
     assert_eq!(server.requests(), 1);
 
@@ -248,12 +248,12 @@ fn concurrent_requests_share_a_scrape_and_get_the_last_answer_on_timeout() {
 fn a_scraper_cannot_ask_for_more_time_than_is_configured() {
     let server = Server::start(|_| (200, r#"{"a": 1}"#.to_owned()));
     server.set_open(false);
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let text = format!(
         "scrape-timeout: 200ms\nscrape-timeout-max: 300ms\ninputs:\n- type: json\n  url: http://{}/\n",
         server.address
     );
-    let adapter = own(folder.path(), &text);
+    let adapter = own(dir.path(), &text);
     // Fails when there is no answer within a minute.
     let reply = get(adapter.page, "/metrics", &[(TIMEOUT, "600")]);
     assert_eq!(reply.status, 200);
@@ -266,7 +266,7 @@ fn a_scrape_that_nobody_waits_for_counts_as_failed() {
     server.set_open(false);
     // Connections are made, and nothing is ever said.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let text = format!(
         "scrape-timeout: 300ms\nscrape-timeout-max: 10m\ninputs:\n\
          - type: json\n  name: web\n  url: http://{}/\n\
@@ -274,7 +274,7 @@ fn a_scrape_that_nobody_waits_for_counts_as_failed() {
         server.address,
         silent.local_addr().unwrap()
     );
-    let adapter = own(folder.path(), &text);
+    let adapter = own(dir.path(), &text);
     let mut client = TcpStream::connect(adapter.page).unwrap();
     let request = format!("GET /metrics HTTP/1.1\r\nHost: x\r\n{TIMEOUT}: 600\r\n\r\n");
     client.write_all(request.as_bytes()).unwrap();
@@ -297,8 +297,8 @@ fn a_scrape_that_nobody_waits_for_counts_as_failed() {
 fn a_reload_keeps_the_inputs_that_are_the_same() {
     let kept = Server::start(|_| (200, r#"{"kept": 1}"#.to_owned()));
     let other = Server::start(|_| (200, r#"{"x": 1}"#.to_owned()));
-    let folder = tempfile::tempdir().unwrap();
-    let map = folder.path().join("map.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let map = dir.path().join("map.yml");
     let mapping = "mappings:\n- match: x\n  name: before\n";
     std::fs::write(&map, mapping).unwrap();
     let text = format!(
@@ -307,7 +307,7 @@ fn a_reload_keeps_the_inputs_that_are_the_same() {
          - type: json\n  name: other\n  url: http://{}/\n  mapping: map.yml\n  start-delay: 500ms\n",
         kept.address, other.address
     );
-    let adapter = own(folder.path(), &text);
+    let adapter = own(dir.path(), &text);
     until("the delay is over", || {
         adapter.metrics().contains("before{input=\"other\"} 1")
     });
@@ -322,7 +322,7 @@ fn a_reload_keeps_the_inputs_that_are_the_same() {
 
     std::fs::write(&map, mapping.replace("before", "after")).unwrap();
     let more = text.replace("127.0.0.1:0\n", "127.0.0.1:0\n  cache-size: 5\n");
-    let path = folder.path().join("own.yml");
+    let path = dir.path().join("own.yml");
     std::fs::write(path, format!("# moved\nlimits:\n  series-max: 7\n{more}")).unwrap();
     let reload = call(adapter.admin, "POST", "/mgmt/v1/reload", &[("X-Mgmt", "1")]);
     assert_eq!(reload.status, 200, "{}", reload.text());
@@ -346,9 +346,9 @@ fn a_reload_keeps_the_inputs_that_are_the_same() {
 
 #[test]
 fn a_failed_reload_is_retried_only_for_authenticated_requests() {
-    let folder = tempfile::tempdir().unwrap();
-    let rules = folder.path().join("rules.yml");
-    let authority = folder.path().join("ca.pem");
+    let dir = tempfile::tempdir().unwrap();
+    let rules = dir.path().join("rules.yml");
+    let authority = dir.path().join("ca.pem");
     let port = testing::free_port();
     let text = format!(
         "hostPort: 127.0.0.1:{port}\nhttpServer:\n  authentication:\n    basic:\n      \
@@ -403,8 +403,8 @@ fn an_input_that_fails_leaves_the_others_on_the_page() {
          - type: json\n  name: bad\n  url: http://{}/\n- type: json\n  name: same\n  url: http://{}/\n",
         good.address, bad.address, good.address
     );
-    let folder = tempfile::tempdir().unwrap();
-    let adapter = own(folder.path(), &text);
+    let dir = tempfile::tempdir().unwrap();
+    let adapter = own(dir.path(), &text);
     adapter.send("pushed:1|c");
     let page = adapter.metrics();
     for line in [
@@ -455,14 +455,14 @@ fn beans_behind_jolokia_go_through_the_rules() {
         let answer = r#"[{"status":200,"request":{"mbean":"app:*"},"value":{"app:type=Q":{"Depth":5,"Name":"x"}}}]"#;
         (200, answer.to_owned())
     });
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let rules = "includeObjectNames: [\"app:*\"]\nrules:\n- pattern: app<type=Q><>Depth\n  name: app_depth\n  type: GAUGE\n";
-    std::fs::write(folder.path().join("rules.yml"), rules).unwrap();
+    std::fs::write(dir.path().join("rules.yml"), rules).unwrap();
     let text = format!(
         "inputs:\n- type: jolokia\n  url: http://{}/jolokia\n  rules: rules.yml\n",
         server.address
     );
-    let adapter = own(folder.path(), &text);
+    let adapter = own(dir.path(), &text);
     let page = adapter.metrics();
     for line in [
         "app_depth 5",
@@ -483,8 +483,8 @@ fn a_jvm_is_read_in_the_place_of_jmx_exporter() {
         return;
     };
     let jvm = Launch::new(&jdk).args(&["--port", "0"]).start();
-    let folder = tempfile::tempdir().unwrap();
-    let rules = folder.path().join("rules.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let rules = dir.path().join("rules.yml");
     let hash = "7646de98281d0f17e9d3745f11ec9a15ccb1bd486dc3008f14a37eb637c9ecd8";
     let text = format!(
         "hostPort: 127.0.0.1:{}\nincludeObjectNames: [\"java.lang:type=Memory\"]\n\

@@ -14,8 +14,8 @@ const JMX_RULES_PAGE: &str = "docs/metrics-adapter/jmx-rules.md";
 #[test]
 fn commands_of_the_manual_print_what_it_shows() {
     let program = env!("CARGO_BIN_EXE_metrics-adapter");
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("started.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("started.yml");
     std::fs::write(&file, "inputs: [{type: statsd, udp: \"127.0.0.1:0\"}]\n").unwrap();
     let adapter = Adapter::own(&file);
     let statsd_port = adapter.listener("statsd-udp").port();
@@ -33,7 +33,7 @@ fn commands_of_the_manual_print_what_it_shows() {
         // The adapter may need a moment to read what an earlier command has sent.
         let mut result = Ok(());
         let succeeded = wait::came(|| {
-            result = example.run(program, folder.path());
+            result = example.run(program, dir.path());
             result.is_ok()
         });
         assert!(succeeded, "{}", result.unwrap_err());
@@ -47,12 +47,12 @@ fn jmx_rules_of_the_manual_give_the_samples_that_it_shows() {
     };
     let jvm = Launch::new(&jdk).agent().start();
     let program = env!("CARGO_BIN_EXE_metrics-adapter");
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
 
     for mut example in readme::examples_of_page(JMX_RULES_PAGE) {
         example.replace(&[("127.0.0.1:9010", format!("127.0.0.1:{}", jvm.port()))]);
         example
-            .run(program, folder.path())
+            .run(program, dir.path())
             .unwrap_or_else(|error| panic!("{error}"));
     }
 }

@@ -31,14 +31,14 @@ const LINES: &str = "orders.eu:0.1|c\norders.eu:0.2|c\nlevel:1.7976931348623157e
                      unknown:nan|g\nendless:inf|g\nsize:0|h\nsize:5|h\nsize:-20|h\nlatency:250|ms\nusers:ann|s";
 
 /// The configuration and the `--save-dir` of an adapter.
-struct Folder(TempDir);
+struct SaveDir(TempDir);
 
-impl Folder {
+impl SaveDir {
     fn new() -> Self {
-        let folder = Self(tempfile::tempdir().unwrap());
-        folder.configure("127.0.0.1:0");
-        fs::write(folder.path("mapping.yml"), MAPPING).unwrap();
-        folder
+        let dir = Self(tempfile::tempdir().unwrap());
+        dir.configure("127.0.0.1:0");
+        fs::write(dir.path("mapping.yml"), MAPPING).unwrap();
+        dir
     }
 
     fn configure(&self, statsd_tcp: &str) {
@@ -122,8 +122,8 @@ fn count_many(adapter: &Adapter, count: usize, total: usize) {
 
 #[test]
 fn a_restart_keeps_the_values() {
-    let folder = Folder::new();
-    let adapter = folder.start();
+    let dir = SaveDir::new();
+    let adapter = dir.start();
     adapter.send(LINES);
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket
@@ -135,7 +135,7 @@ fn a_restart_keeps_the_values() {
     let expected = lasting_lines(&adapter);
     stop(adapter);
 
-    let adapter = folder.start();
+    let adapter = dir.start();
     assert_eq!(lasting_lines(&adapter), expected);
     adapter.send("size:5|h\nlatency:250|ms");
     let page = adapter.metrics();
@@ -145,10 +145,10 @@ fn a_restart_keeps_the_values() {
 
 #[test]
 fn lines_right_before_the_stop_and_right_at_the_start_are_counted() {
-    let folder = Folder::new();
+    let dir = SaveDir::new();
     let statsd = free_address();
-    folder.configure(&statsd.to_string());
-    let adapter = folder.start();
+    dir.configure(&statsd.to_string());
+    let adapter = dir.start();
     // Many series make the restore last until the next line has arrived.
     count_many(&adapter, 20_000, 1);
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -157,7 +157,7 @@ fn lines_right_before_the_stop_and_right_at_the_start_are_counted() {
         .unwrap();
     stop(adapter);
 
-    let child = Child::start(folder.command());
+    let child = Child::start(dir.command());
     let mut stream = until_some("the port is open", || TcpStream::connect(statsd).ok());
     stream.write_all(b"visits:2|c\n").unwrap();
     let page = child.address("http");
@@ -168,16 +168,16 @@ fn lines_right_before_the_stop_and_right_at_the_start_are_counted() {
 
 #[test]
 fn a_changed_mapping_takes_effect_with_the_next_line() {
-    let folder = Folder::new();
-    let adapter = folder.start();
+    let dir = SaveDir::new();
+    let adapter = dir.start();
     adapter.send(LINES);
     stop(adapter);
 
     let mapping = MAPPING
         .replace("[1, 10]", "[7]")
         .replace("by country", "by region");
-    fs::write(folder.path("mapping.yml"), mapping).unwrap();
-    let adapter = folder.start();
+    fs::write(dir.path("mapping.yml"), mapping).unwrap();
+    let adapter = dir.start();
     assert!(has(&adapter.metrics(), "size_count 3"));
     adapter.send("size:5|h\norders.eu:1|c");
     let page = adapter.metrics();
@@ -192,8 +192,8 @@ fn a_changed_mapping_takes_effect_with_the_next_line() {
 
 #[test]
 fn ctl_carries_the_series_to_another_process() {
-    let folder = Folder::new();
-    let file = folder.path("snapshot");
+    let dir = SaveDir::new();
+    let file = dir.path("snapshot");
     let source = Adapter::statsd(&[]);
     source.send("hits:3|c");
     let output = ctl_state(&source, "save", &file);
@@ -213,7 +213,7 @@ fn ctl_carries_the_series_to_another_process() {
 
 #[test]
 fn a_state_with_one_invalid_series_changes_nothing() {
-    let folder = Folder::new();
+    let dir = SaveDir::new();
     let (content, _) = VERSION_1.rsplit_once("\nsha256 ").unwrap();
     let invalid =
         r#"{"name":"z","help":"","labels":{},"expires_in_seconds":0,"value":{"counter":"-1"}}"#;
@@ -222,10 +222,10 @@ fn a_state_with_one_invalid_series_changes_nothing() {
     for byte in Sha256::digest(&content) {
         write!(text, "{byte:02x}").unwrap();
     }
-    let file = folder.path("snapshot");
+    let file = dir.path("snapshot");
     fs::write(&file, text + "\n").unwrap();
 
-    let adapter = folder.start();
+    let adapter = dir.start();
     adapter.send("orders.eu:7|c");
     let expected = adapter.metrics();
     let output = ctl_state(&adapter, "restore", &file);
@@ -241,9 +241,9 @@ fn a_state_with_one_invalid_series_changes_nothing() {
 #[test]
 fn a_kill_in_the_middle_of_a_save_leaves_a_whole_state() {
     const SERIES: usize = 10_000;
-    let folder = Folder::new();
-    let unfinished_file = folder.path("metrics-adapter.state.new");
-    let mut adapter = folder.start();
+    let dir = SaveDir::new();
+    let unfinished_file = dir.path("metrics-adapter.state.new");
+    let mut adapter = dir.start();
     let mut total = 0;
     let mut interrupted_saves = 0;
 
@@ -262,7 +262,7 @@ fn a_kill_in_the_middle_of_a_save_leaves_a_whole_state() {
         adapter.child.end();
         interrupted_saves += usize::from(unfinished_file.exists());
 
-        adapter = folder.start();
+        adapter = dir.start();
         let page = adapter.metrics();
         let ending = format!("}} {total}");
         let restored = page.lines().filter(|line| line.ends_with(&ending));
@@ -272,9 +272,9 @@ fn a_kill_in_the_middle_of_a_save_leaves_a_whole_state() {
 
 #[test]
 fn a_damaged_file_is_refused_by_name_and_the_adapter_starts() {
-    let folder = Folder::new();
-    fs::write(folder.state_file(), VERSION_1.replace("21.5", "31.5")).unwrap();
-    let adapter = folder.start();
+    let dir = SaveDir::new();
+    fs::write(dir.state_file(), VERSION_1.replace("21.5", "31.5")).unwrap();
+    let adapter = dir.start();
 
     let logged = adapter
         .child
@@ -282,7 +282,7 @@ fn a_damaged_file_is_refused_by_name_and_the_adapter_starts() {
     assert!(
         logged
             .to_string()
-            .contains(folder.state_file().to_str().unwrap()),
+            .contains(dir.state_file().to_str().unwrap()),
         "{logged}"
     );
     assert_eq!(adapter.metrics(), "");
@@ -290,9 +290,9 @@ fn a_damaged_file_is_refused_by_name_and_the_adapter_starts() {
 
 #[test]
 fn a_file_of_version_1_is_restored() {
-    let folder = Folder::new();
-    fs::write(folder.state_file(), VERSION_1).unwrap();
-    let page = folder.start().metrics();
+    let dir = SaveDir::new();
+    fs::write(dir.state_file(), VERSION_1).unwrap();
+    let page = dir.start().metrics();
     for line in [
         "# HELP orders Orders by country",
         "orders{country=\"eu\"} 0.30000000000000004",
@@ -311,8 +311,8 @@ fn a_file_of_version_1_is_restored() {
 
 #[test]
 fn an_adapter_without_pushed_inputs_says_why_it_has_no_state() {
-    let folder = tempfile::tempdir().unwrap();
-    let adapter = Adapter::without_pushed_inputs(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let adapter = Adapter::without_pushed_inputs(dir.path());
     let answer = get(adapter.admin, "/mgmt/v1/state", &[]);
     assert_eq!(answer.status, 501);
     assert!(answer.text().contains("statsd and Graphite"));

@@ -199,7 +199,7 @@ fn the_error_explains_that_a_port_speaks_another_protocol() {
     };
     for (target, expected) in [
         (target(&secured), "speaks TLS; turn TLS on"),
-        (with_tls(target(&plain)), "does not speak TLS"),
+        (with_tls(target(&plain)), "does not appear to speak TLS"),
         (http, "speaks HTTP, not JMX"),
     ] {
         let error = Session::connect(&target, soon()).unwrap_err().to_string();

@@ -19,8 +19,8 @@ fn has(page: &str, line: &str) -> bool {
 
 #[test]
 fn every_transport_is_read() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("statsd.sock");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("statsd.sock");
     let flag = format!("--statsd.listen-unixgram={}", path.display());
     let mut adapter = Adapter::statsd(&[&flag, "--statsd.unixsocket-mode=722"]);
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o722);
@@ -154,7 +154,7 @@ fn a_shutdown_loses_no_received_line() {
 /// The kernel reports a port without a listener only with the next packet, so sending seems to work every other time.
 #[test]
 fn a_relay_target_that_refuses_packets_is_logged_once() {
-    const FAILED: &str = "passing statsd lines on to the relay target failed; trying again";
+    const FAILED: &str = "relaying statsd lines failed; retrying";
     let flag = format!("--statsd.relay.address={}", testing::free_address());
     let adapter = Adapter::statsd(&[&flag]);
     let errors = || {
@@ -178,13 +178,13 @@ fn a_relay_target_that_refuses_packets_is_logged_once() {
 /// it.
 #[test]
 fn inputs_are_shown_as_sockets_and_as_configured() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     std::fs::write(
-        folder.path().join("map.yml"),
+        dir.path().join("map.yml"),
         "mappings: [{match: a, name: b}]",
     )
     .unwrap();
-    let file = folder.path().join("own.yml");
+    let file = dir.path().join("own.yml");
     let inputs = "inputs:\n\
                   - {type: statsd, udp: \"127.0.0.1:0\", mapping: map.yml, relay: \"udp://127.0.0.1:1\"}\n\
                   - {type: graphite, tcp: \"127.0.0.1:0\"}\n";
@@ -225,7 +225,7 @@ fn a_rejected_line_is_shown_in_the_status_and_the_log() {
     assert_eq!(status["level"], "warning");
     let rows = &status["tables"][0]["rows"];
     assert_eq!(rows[0]["cells"][0], "statsd over udp");
-    assert_eq!(rows[0]["cells"][1], "rejects lines");
+    assert_eq!(rows[0]["cells"][1], "rejecting lines");
     assert_eq!(rows[0]["cells"][4], "2");
     assert_eq!(rows[1]["level"], "ok");
 }

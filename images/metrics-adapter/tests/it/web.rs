@@ -133,10 +133,10 @@ fn formats_are_negotiated_and_compressed() {
 
 #[test]
 fn only_statsd_exporter_spells_bounds_alike_in_both_text_formats() {
-    let folder = tempfile::tempdir().unwrap();
-    let mapping = folder.path().join("map.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let mapping = dir.path().join("map.yml");
     std::fs::write(&mapping, "defaults: {observer_type: histogram}").unwrap();
-    let config = folder.path().join("own.yml");
+    let config = dir.path().join("own.yml");
     let inputs = "inputs: [{type: statsd, udp: \"127.0.0.1:0\", mapping: map.yml}]";
     std::fs::write(&config, inputs).unwrap();
     let flag = format!("--statsd.mapping-config={}", mapping.display());
@@ -186,10 +186,10 @@ fn pushed_metrics_cannot_take_the_names_of_the_adapters_own() {
 
 #[test]
 fn cut_refused_and_discarded_input_is_counted() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mapping = "mappings:\n- match: noise.*\n  name: noise\n  action: drop\n";
-    std::fs::write(folder.path().join("map.yml"), mapping).unwrap();
-    let own = folder.path().join("own.yml");
+    std::fs::write(dir.path().join("map.yml"), mapping).unwrap();
+    let own = dir.path().join("own.yml");
     let text = "limits:\n  label-bytes-max: 16\ninputs:\n- type: statsd\n  udp: 127.0.0.1:0\n\
                 - type: graphite\n  udp: 127.0.0.1:0\n  mapping: map.yml\n";
     std::fs::write(&own, text).unwrap();
@@ -217,8 +217,8 @@ fn cut_refused_and_discarded_input_is_counted() {
 
 #[test]
 fn a_reload_takes_a_good_mapping_and_keeps_the_old_one_for_a_bad_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("map.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("map.yml");
     std::fs::write(&path, MAPPED).unwrap();
     let file = path.display().to_string();
     let flags = ["--statsd.mapping-config", &file, "--web.enable-lifecycle"];
@@ -280,14 +280,14 @@ fn a_reload_takes_a_good_mapping_and_keeps_the_old_one_for_a_bad_one() {
 
 #[test]
 fn a_changed_mapping_and_a_changed_password_are_noticed() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let file = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
     file("map.yml", MAPPED);
     file("password", "old");
     let text = "watch-interval: 20ms\ninputs: [{type: statsd, udp: '127.0.0.1:0', mapping: map.yml}]\n\
                 web: {users: [{name: a, password-file: password}]}\n";
     file("own.yml", text);
-    let adapter = Adapter::own(&folder.path().join("own.yml"));
+    let adapter = Adapter::own(&dir.path().join("own.yml"));
     // This is `a:new` in base64.
     let login = [("Authorization", "Basic YTpuZXc=")];
     let page = || get(adapter.page, "/metrics", &login);
@@ -308,8 +308,8 @@ fn a_changed_mapping_and_a_changed_password_are_noticed() {
 #[test]
 fn a_reload_refuses_the_same_files_as_check() {
     const GOOD: &str = "inputs:\n- {type: statsd, udp: \"127.0.0.1:0\"}\n";
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("own.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("own.yml");
     std::fs::write(&path, GOOD).unwrap();
     let adapter = Adapter::own(&path);
     let reload = || call(adapter.admin, "POST", "/mgmt/v1/reload", &[("X-Mgmt", "1")]);
@@ -361,8 +361,8 @@ fn a_page_has_the_metrics_that_were_asked_for() {
 
 #[test]
 fn users_are_asked_for_their_password() {
-    let folder = tempfile::tempdir().unwrap();
-    let own = folder.path().join("own.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let own = dir.path().join("own.yml");
     // SHA-256 of `sea:pa:ss`.
     let hash = "7646de98281d0f17e9d3745f11ec9a15ccb1bd486dc3008f14a37eb637c9ecd8";
     let text = format!(
@@ -401,8 +401,8 @@ fn users_are_asked_for_their_password() {
 
 #[test]
 fn the_page_is_served_over_mutual_tls() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let file = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
     let own = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
     let client = rcgen::generate_simple_self_signed(vec!["scraper".to_owned()]).unwrap();
     file("cert.pem", &own.cert.pem());
@@ -412,7 +412,7 @@ fn the_page_is_served_over_mutual_tls() {
                 cert-file: cert.pem\n    key-file: key.pem\n    ca-file: client.pem\n\
                 watch-interval: 20ms\n";
     file("own.yml", text);
-    let adapter = Adapter::own(&folder.path().join("own.yml"));
+    let adapter = Adapter::own(&dir.path().join("own.yml"));
     let ask = |shows: bool| -> std::io::Result<u8> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = rustls::RootCertStore::empty();

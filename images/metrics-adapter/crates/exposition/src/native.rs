@@ -13,7 +13,7 @@ const SCHEMA_MIN: i32 = -4;
 /// Buckets of a histogram that was given no limit of its own.
 const BUCKETS_MAX: usize = 4_096;
 /// Buckets that one may have that must not grow, where its resolution can be halved.
-const BUCKETS_LEAST: usize = 16;
+const BUCKETS_MIN: usize = 16;
 /// Buckets of one side in the coarsest resolution, which spans all numbers.
 const BUCKETS_COARSEST: usize = 72;
 
@@ -47,7 +47,7 @@ pub(super) struct Spans {
 
 impl NativeHistogram {
     /// Bytes on the heap that one may have that must not grow.
-    pub const BYTES_LEAST: usize = 2 * BUCKETS_COARSEST * size_of::<(i32, f64)>();
+    pub const BYTES_MIN: usize = 2 * BUCKETS_COARSEST * size_of::<(i32, f64)>();
 
     /// An empty histogram whose buckets grow by at most `factor` each; `None` when that is not more
     /// than one. With more than `buckets_max` of them its resolution is halved; 0 stands for 4,096.
@@ -76,11 +76,11 @@ impl NativeHistogram {
         self.observe_in(value, weight, self.buckets_max);
     }
 
-    /// The same in the memory that it has, or [`Self::BYTES_LEAST`] where that is more; for that its
+    /// The same in the memory that it has, or [`Self::BYTES_MIN`] where that is more; for that its
     /// resolution is halved.
     pub fn observe_within(&mut self, value: f64, weight: f64) {
         let capacity = self.positive.capacity() + self.negative.capacity();
-        let buckets_max = capacity.max(BUCKETS_LEAST);
+        let buckets_max = capacity.max(BUCKETS_MIN);
         self.observe_in(value, weight, buckets_max.min(self.buckets_max));
         if self.positive.capacity() + self.negative.capacity() > buckets_max {
             self.positive.shrink_to_fit();

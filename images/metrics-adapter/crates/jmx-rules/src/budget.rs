@@ -3,13 +3,13 @@
 //! A reply of some megabytes can make a bean with a long name and a hundred thousand values, and
 //! each series of it has the long name in its labels. So bytes are counted, not samples.
 
-/// Most bytes that one scrape may keep for values: labels, samples and the cached paths of the values. A typical series
-/// takes about 400.
+/// Maximum number of bytes that one scrape may keep for values: labels, samples and the cached paths of the values. A
+/// typical series takes about 400.
 const HELD_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// Most bytes of match strings that one scrape may compare with rules. A typical match string has about 150, and only
-/// values without a cached outcome are compared.
+/// Maximum number of bytes of match strings that one scrape may compare with rules. A typical match string has about
+/// 150, and only values without a cached outcome are compared.
 const TRIED_BYTES_MAX: usize = 512 * 1024 * 1024;
-/// Most bytes of the families that samples become: labels, with `_objectname` where it is needed,
+/// Maximum number of bytes of the families that samples become: labels, with `_objectname` where it is needed,
 /// and help texts.
 const PAGE_BYTES_MAX: usize = 256 * 1024 * 1024;
 

@@ -14,7 +14,7 @@ const TEXT_BYTES_MAX: usize = 4096;
 
 /// Deepest nesting of composite and tabular data; what lies deeper is not looked at.
 const DEPTH_MAX: usize = 32;
-/// Most properties of a bean, those included that rows add. A bean or a row with more is left out,
+/// Maximum number of properties of a bean, those included that rows add. A bean or a row with more is left out,
 /// and counted: properties are compared with each other one by one.
 const PROPERTIES_MAX: usize = 128;
 

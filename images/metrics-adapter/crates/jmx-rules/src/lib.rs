@@ -3,7 +3,7 @@
 //! [`JmxConfig`] is the file, [`Selection`] says what is to be read, [`Rules`] are compiled once and
 //! learn which attributes they need not look at again; a [`Scrape`] takes values and gives families.
 //!
-//! Reading order: [`config`], `selection`, `walk` (values to scalars), `engine` (a scalar to the
+//! Reading order: [`config`], `selection`, `flatten` (values to scalars), `engine` (a scalar to the
 //! rule it hits and what that makes), with `pattern`, `template`, `names` and `prefilter` below it,
 //! `scrape` (what is kept between scrapes, and how samples become families) and `budget`.
 //!
@@ -20,12 +20,12 @@
 //!
 //! | What | The original | Here |
 //! |---|---|---|
-//! | a rule with `cache`, hit once | rules before it are never tried again on that attribute | they are, unless they cannot fit whatever the value is: the page does not depend on which value came first |
+//! | a rule with `cache`, hit once | rules before it are never tried again on that attribute | they are, unless they cannot fit whatever the value is: the output does not depend on which value came first |
 //! | `getAttributes` of a bean fails, and attributes are read one by one | the bean is without the labels and extra metrics of its customizer | it has them |
 //! | a date as the value of a label (`attributesAsLabels`, index columns) | `Date.toString()` in the zone of the JVM | the same text in UTC, which is the zone of most containers: of the JVM's zone nothing is sent. As values, dates are seconds in both |
 //! | a label twice | the scrape fails | the first one stays |
-//! | a `$3` in a pattern with two groups | an exception at each hit | the value is left out, and a warning said once |
-//! | a pattern that goes astray in backtracking | takes as long as it takes | given up after a number of steps, counted |
+//! | a `$3` in a pattern with two groups | an exception at each hit | the value is left out, with one warning |
+//! | catastrophic backtracking | runs without a limit | aborted after a number of steps, counted |
 //!
 //! Limits that the original does not have, each far beyond what is usual, and counted:
 //!

@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use java::{DOT, Mode, RewriteError, Rewritten};
 
-/// Most memory of one compiled pattern in bytes.
+/// Maximum memory of one compiled pattern in bytes.
 const COMPILED_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Most memory of what an automaton remembers of one pattern in bytes.
+/// Maximum memory of what an automaton remembers of one pattern in bytes.
 const AUTOMATON_BYTES_MAX: usize = 512 * 1024;
 /// Steps back that a backtracking match may take. A text of 200 bytes needs some hundreds; this is
 /// some milliseconds.

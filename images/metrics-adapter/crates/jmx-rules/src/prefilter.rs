@@ -25,13 +25,13 @@ use regex_automata::{Input, MatchKind};
 
 /// Characters of which numbers and booleans consist.
 pub(super) const ALPHABET: &[u8] = b"0123456789+-.EINaefilnrstuy";
-/// Most memory for the states of the search, in bytes.
+/// Maximum memory for the states of the search, in bytes.
 const STATES_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// Most memory for the compiled patterns, in bytes.
+/// Maximum memory for the compiled patterns, in bytes.
 const COMPILED_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Most states that are examined after a prefix.
+/// Maximum number of states that are examined after a prefix.
 const VISITED_MAX: usize = 64;
-/// Most results that are kept for states after a prefix.
+/// Maximum number of results that are kept for states after a prefix.
 const RESULTS_MAX: usize = 4096;
 
 /// A set of patterns by their numbers.

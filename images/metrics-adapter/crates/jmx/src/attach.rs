@@ -55,7 +55,7 @@ pub struct Attached {
 #[derive(Debug, thiserror::Error)]
 pub enum AttachError {
     /// No such process, or none that fits.
-    #[error("found no JVM {0}; it must run on this machine, in the same process namespace")]
+    #[error("found no JVM {0}; it must run on this machine, in the same PID namespace")]
     None(String),
     /// More than one fits.
     #[error("found more than one JVM {pattern}: processes {pids:?}; narrow the pattern")]

@@ -78,10 +78,10 @@ pub enum SessionError {
         source: std::io::Error,
     },
     /// The deadline has passed.
-    #[error("the JVM did not answer in time")]
+    #[error("the JVM did not respond in time")]
     Deadline,
     /// The server said no: an exception of Java.
-    #[error("the JVM answered with an exception: {class}: {message}")]
+    #[error("the JVM threw an exception: {class}: {message}")]
     Remote {
         /// The exception's class.
         class: String,

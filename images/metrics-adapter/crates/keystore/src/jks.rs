@@ -10,7 +10,7 @@
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use sha1::{Digest, Sha1};
 
-use super::{Contents, ENTRIES_MAX, KeyEntry, Refusal};
+use super::{Contents, ENTRIES_MAX, KeyEntry, ParseError};
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -24,7 +24,7 @@ const PROTECTION: &[u8] = &[0x2b, 0x06, 0x01, 0x04, 0x01, 0x2a, 0x02, 0x11, 0x01
 const CHAIN_MAX: usize = 100;
 
 /// Reads keys and trusted certificates. Without a password, keys are left out and the checksum is not verified.
-pub(super) fn parse(bytes: &[u8], password: Option<&str>) -> Result<Contents, Refusal> {
+pub(super) fn parse(bytes: &[u8], password: Option<&str>) -> Result<Contents, ParseError> {
     let body = bytes.len().checked_sub(DIGEST_BYTES).ok_or_else(short)?;
     let (body, digest) = bytes.split_at(body);
     let password = password.map(utf16);
@@ -36,19 +36,19 @@ pub(super) fn parse(bytes: &[u8], password: Option<&str>) -> Result<Contents, Re
             .finalize()[..]
             != *digest
     {
-        return Err(Refusal::Password);
+        return Err(ParseError::Password);
     }
     let mut reader = Reader { left: body };
     reader.take(4)?;
     let version = reader.int()?;
     if !(1..=2).contains(&version) {
-        return Err(Refusal::Unsupported(format!(
+        return Err(ParseError::Unsupported(format!(
             "a key store of type JKS, version {version}"
         )));
     }
     let count = reader.int()? as usize;
     if count > ENTRIES_MAX {
-        return Err(Refusal::Format(format!(
+        return Err(ParseError::Format(format!(
             "the key store has more than {ENTRIES_MAX} entries"
         )));
     }
@@ -69,7 +69,7 @@ pub(super) fn parse(bytes: &[u8], password: Option<&str>) -> Result<Contents, Re
             }
             2 => contents.trusted.push(reader.certificate(version)?),
             tag => {
-                return Err(Refusal::Format(format!(
+                return Err(ParseError::Format(format!(
                     "the key store has an entry of the unknown kind {tag}"
                 )));
             }
@@ -79,7 +79,7 @@ pub(super) fn parse(bytes: &[u8], password: Option<&str>) -> Result<Contents, Re
 }
 
 /// The PKCS#8 key in an `EncryptedPrivateKeyInfo`.
-fn unprotect(info: &[u8], password: &[u8]) -> Result<Vec<u8>, Refusal> {
+fn unprotect(info: &[u8], password: &[u8]) -> Result<Vec<u8>, ParseError> {
     let mut info = Reader {
         left: Reader { left: info }.der(0x30)?,
     };
@@ -88,7 +88,7 @@ fn unprotect(info: &[u8], password: &[u8]) -> Result<Vec<u8>, Refusal> {
     }
     .der(0x06)?;
     if algorithm != PROTECTION {
-        return Err(Refusal::Unsupported("the encryption of the key".into()));
+        return Err(ParseError::Unsupported("the encryption of the key".into()));
     }
     let protected = info.der(0x04)?;
     let end = protected
@@ -113,7 +113,7 @@ fn unprotect(info: &[u8], password: &[u8]) -> Result<Vec<u8>, Refusal> {
         .finalize()[..]
         != *check
     {
-        return Err(Refusal::Password);
+        return Err(ParseError::Password);
     }
     Ok(key)
 }
@@ -122,8 +122,8 @@ fn utf16(text: &str) -> Vec<u8> {
     text.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-fn short() -> Refusal {
-    Refusal::Format("the key store ends too early".into())
+fn short() -> ParseError {
+    ParseError::Format("the key store ends too early".into())
 }
 
 /// The bytes that were not read yet.
@@ -134,35 +134,35 @@ struct Reader<'a> {
 // === impl Reader ===
 
 impl<'a> Reader<'a> {
-    fn take(&mut self, count: usize) -> Result<&'a [u8], Refusal> {
+    fn take(&mut self, count: usize) -> Result<&'a [u8], ParseError> {
         let (taken, left) = self.left.split_at_checked(count).ok_or_else(short)?;
         self.left = left;
         Ok(taken)
     }
 
-    fn int(&mut self) -> Result<u32, Refusal> {
+    fn int(&mut self) -> Result<u32, ParseError> {
         Ok(self
             .take(4)?
             .iter()
             .fold(0, |value, byte| value << 8 | u32::from(*byte)))
     }
 
-    fn int_bytes(&mut self) -> Result<&'a [u8], Refusal> {
+    fn int_bytes(&mut self) -> Result<&'a [u8], ParseError> {
         let count = self.int()? as usize;
         self.take(count)
     }
 
-    fn short_bytes(&mut self) -> Result<&'a [u8], Refusal> {
+    fn short_bytes(&mut self) -> Result<&'a [u8], ParseError> {
         let count = self.take(2)?;
         self.take(usize::from(count[0]) << 8 | usize::from(count[1]))
     }
 
-    fn certificate(&mut self, version: u32) -> Result<CertificateDer<'static>, Refusal> {
+    fn certificate(&mut self, version: u32) -> Result<CertificateDer<'static>, ParseError> {
         if version == 2 {
             let kind = self.short_bytes()?;
             if kind != b"X.509" {
                 let kind = String::from_utf8_lossy(kind).into_owned();
-                return Err(Refusal::Unsupported(format!(
+                return Err(ParseError::Unsupported(format!(
                     "a certificate of type {kind:?}"
                 )));
             }
@@ -170,10 +170,10 @@ impl<'a> Reader<'a> {
         Ok(CertificateDer::from(self.int_bytes()?.to_vec()))
     }
 
-    fn chain(&mut self, version: u32) -> Result<Vec<CertificateDer<'static>>, Refusal> {
+    fn chain(&mut self, version: u32) -> Result<Vec<CertificateDer<'static>>, ParseError> {
         let count = self.int()? as usize;
         if count > CHAIN_MAX {
-            return Err(Refusal::Format(format!(
+            return Err(ParseError::Format(format!(
                 "a key has more than {CHAIN_MAX} certificates"
             )));
         }
@@ -181,10 +181,10 @@ impl<'a> Reader<'a> {
     }
 
     /// The content of a DER element of this tag.
-    fn der(&mut self, tag: u8) -> Result<&'a [u8], Refusal> {
+    fn der(&mut self, tag: u8) -> Result<&'a [u8], ParseError> {
         let head = self.take(2)?;
         if head[0] != tag {
-            return Err(Refusal::Format(
+            return Err(ParseError::Format(
                 "the key is damaged (not an EncryptedPrivateKeyInfo)".into(),
             ));
         }
@@ -197,7 +197,7 @@ impl<'a> Reader<'a> {
                     .fold(0, |value, byte| value << 8 | usize::from(*byte))
             }
             _ => {
-                return Err(Refusal::Format(
+                return Err(ParseError::Format(
                     "the key is damaged (wrong length in DER)".into(),
                 ));
             }

@@ -22,7 +22,7 @@ pub(crate) mod tests;
 
 /// Longest file. A bundle of all public authorities is a quarter of a megabyte.
 pub const FILE_BYTES_MAX: u64 = 4 << 20;
-/// Most entries of one file.
+/// Maximum number of entries of one file.
 pub const ENTRIES_MAX: usize = 10_000;
 
 /// Bundles of the authorities that the system trusts, as Debian, Red Hat and Alpine have them.
@@ -129,7 +129,7 @@ struct KeyEntry {
 
 /// Why a key store cannot be read.
 #[derive(Debug, PartialEq, Eq)]
-enum Refusal {
+enum ParseError {
     Format(String),
     Password,
     Unsupported(String),
@@ -195,7 +195,7 @@ impl Store {
             Some(key) => pem::with_key(&bytes, &read(key)?),
             None => parse(&bytes, password),
         };
-        contents.map_err(|refusal| refusal.of(&self.path))
+        contents.map_err(|parse_error| parse_error.of(&self.path))
     }
 }
 
@@ -210,9 +210,9 @@ impl From<KeyEntry> for tls::Identity {
     }
 }
 
-// === impl Refusal ===
+// === impl ParseError ===
 
-impl Refusal {
+impl ParseError {
     fn of(self, path: &Path) -> KeystoreError {
         let path = path.to_owned();
         match self {
@@ -223,11 +223,11 @@ impl Refusal {
     }
 }
 
-fn parse(bytes: &[u8], password: Option<&str>) -> Result<Contents, Refusal> {
+fn parse(bytes: &[u8], password: Option<&str>) -> Result<Contents, ParseError> {
     match bytes {
         [0xfe, 0xed, 0xfe, 0xed, ..] => jks::parse(bytes, password),
         [0xce, 0xce, 0xce, 0xce, ..] => {
-            Err(Refusal::Unsupported("a key store of type JCEKS".into()))
+            Err(ParseError::Unsupported("a key store of type JCEKS".into()))
         }
         // A DER sequence.
         [0x30, ..] => pkcs12::parse(bytes, password.unwrap_or_default()),

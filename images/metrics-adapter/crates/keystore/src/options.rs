@@ -47,7 +47,7 @@ impl TlsOptions {
             Verifier::new(authorities, names).with_pinned(trusted)
         } else if authorities.is_empty() {
             return Err(KeystoreError::NoTrustStore(
-                "none of the trusted certificates can be used as an authority",
+                "none of the trusted certificates is a usable CA certificate",
             ));
         } else {
             Verifier::new(authorities, names)
@@ -79,7 +79,7 @@ impl TlsOptions {
         }
         let Some(store) = &self.trust_store else {
             return Err(KeystoreError::NoTrustStore(
-                "clients must show certificates, and the trust store says which are accepted",
+                "it is needed to verify client certificates",
             ));
         };
         Ok(setup.mutual_server(identity, tls::authorities(&store.trusted()?))?)

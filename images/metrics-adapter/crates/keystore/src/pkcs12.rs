@@ -4,15 +4,15 @@ use p12_keystore::error::Error;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::{Contents, ENTRIES_MAX, KeyEntry, Refusal};
+use super::{Contents, ENTRIES_MAX, KeyEntry, ParseError};
 
 /// Keys and trusted certificates. A certificate that is neither a key's nor marked as trusted (as
 /// `keytool -importcert` marks them) is not trusted: so the JDK has it too.
-pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Contents, Refusal> {
+pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Contents, ParseError> {
     let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict)
-        .map_err(|error| refusal(&error))?;
+        .map_err(|error| parse_error(&error))?;
     if store.entries_len() > ENTRIES_MAX {
-        return Err(Refusal::Format(format!(
+        return Err(ParseError::Format(format!(
             "the key store has more than {ENTRIES_MAX} entries"
         )));
     }
@@ -35,12 +35,12 @@ fn certificate(certificate: &p12_keystore::Certificate) -> CertificateDer<'stati
     CertificateDer::from(certificate.as_der().to_vec())
 }
 
-fn refusal(error: &Error) -> Refusal {
+fn parse_error(error: &Error) -> ParseError {
     match error {
-        Error::MacError(_) | Error::UnpadError | Error::Pkcs5Error(_) => Refusal::Password,
+        Error::MacError(_) | Error::UnpadError | Error::Pkcs5Error(_) => ParseError::Password,
         Error::UnsupportedEncryptionScheme | Error::UnsupportedMacAlgorithm => {
-            Refusal::Unsupported("the cipher of this PKCS#12 file".into())
+            ParseError::Unsupported("the cipher of this PKCS#12 file".into())
         }
-        other => Refusal::Format(format!("the file is not valid PKCS#12: {other}")),
+        other => ParseError::Format(format!("the file is not valid PKCS#12: {other}")),
     }
 }

@@ -22,13 +22,13 @@ pub(crate) const RELAY_PACKET_BYTES_MAX: usize = 1400;
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct InputKeys {
-    /// Kind of the source.
+    /// Type of the input.
     pub(crate) r#type: InputType,
 }
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct ModuleKeys {
-    /// Kind of the targets.
+    /// Type of the targets.
     pub(crate) r#type: ModuleType,
 }
 
@@ -52,14 +52,14 @@ pub(crate) enum PulledSource {
 /// For `statsd` and `graphite`.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct ListenKeys {
-    /// Address on which lines are received over UDP, such as `":9125"`, or a list of addresses.
+    /// UDP listen address, such as `":9125"`, or a list.
     #[serde(default)]
     pub(crate) udp: Texts,
-    /// Address on which lines are received over TCP, or a list of addresses.
+    /// TCP listen address, or a list.
     #[serde(default)]
     pub(crate) tcp: Texts,
-    /// Mapping file of `statsd_exporter`. All `statsd` inputs share one mapping and one list of dialects; all
-    /// `graphite` inputs share one mapping and one `ttl`.
+    /// `statsd_exporter` mapping file. All `statsd` inputs share one mapping and `dialects`; all `graphite` inputs
+    /// share one mapping and `ttl`.
     pub(crate) mapping: Option<FilePath>,
 }
 
@@ -67,31 +67,30 @@ pub(crate) struct ListenKeys {
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct StatsdKeys {
-    /// Unix datagram socket to create, such as `/run/statsd.sock`. A socket file on which no process listens is replaced.
+    /// Path of a Unix datagram socket to create. A stale socket is replaced.
     pub(crate) unixgram: Option<FilePath>,
-    /// Permissions of that socket, in octal.
+    /// Permissions of the Unix socket, in octal.
     #[schemars(extend("default" = 755))]
     pub(crate) unixgram_mode: Option<FileMode>,
-    /// Formats of tags that are accepted: `dogstatsd`, `influxdb`, `librato` and `signalfx`; all by default.
+    /// Accepted tag formats: `dogstatsd`, `influxdb`, `librato`, `signalfx`. Defaults to all.
     pub(crate) dialects: Option<Texts>,
-    /// Receive buffer of the sockets, in bytes.
+    /// Socket receive buffer, in bytes.
     #[schemars(extend("default" = READ_BUFFER))]
     pub(crate) read_buffer: Option<Bytes<0, { 1 << 30 }>>,
-    /// Statsd lines whose result is cached.
+    /// Number of statsd lines to cache.
     #[schemars(extend("default" = CACHE_SIZE))]
     pub(crate) cache_size: Option<Number<0, 10_000_000>>,
-    /// Targets to which all lines are also sent, such as
-    /// `["udp://other:9125", "tcp://other:9125", "unix:///run/other.sock"]`.
+    /// Targets to forward all lines to: `udp://HOST:PORT`, `tcp://HOST:PORT` or `unix:///PATH`.
     #[serde(default)]
     pub(crate) relay: Texts,
-    /// Longest packet to a relay target, in bytes.
+    /// Maximum size of a relayed packet, in bytes.
     #[schemars(extend("default" = RELAY_PACKET_BYTES_MAX))]
     pub(crate) relay_packet_length: Option<Bytes<1, 65_507>>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct GraphiteKeys {
-    /// Time after which a Graphite metric without new values disappears.
+    /// Idle time after which a Graphite series expires.
     #[schemars(extend("default" = Time(GRAPHITE_TTL)))]
     pub(crate) ttl: Option<Time>,
 }
@@ -102,28 +101,28 @@ pub(crate) struct GraphiteKeys {
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct PulledKeys {
-    /// Name in logs, metrics and the label `input`. By default, the type and the position in the list.
+    /// Name in logs and in the `input` label. Defaults to type and list index.
     pub(crate) name: Option<String>,
-    /// Labels for all series of this input, such as `{cluster: a}`.
+    /// Labels to add to every series, such as `{cluster: a}`.
     #[serde(default)]
     pub(crate) labels: Entries<String>,
-    /// Longest time for an answer; Prometheus can only shorten it.
+    /// Scrape timeout; Prometheus can only shorten it.
     pub(crate) timeout: Option<Time>,
-    /// Time after the start of the process in which the input is not read.
+    /// Delay between process start and the first scrape.
     pub(crate) start_delay: Option<Time>,
 }
 
 /// For `jmx`, `attach` and `jolokia`.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct RulesKeys {
-    /// Rules file of `jmx_exporter`. Without one, all beans are shown with their default names.
+    /// `jmx_exporter` rules file. Without one, all MBeans are exported under default names.
     pub(crate) rules: Option<FilePath>,
 }
 
 /// For an input of the type `jmx`.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct TargetKeys {
-    /// Address of the JVM, such as `kafka:9999`; replaces `hostPort` or `jmxUrl` in the rules file.
+    /// JMX address, such as `kafka:9999`. Overrides the rules file.
     pub(crate) target: Option<Deferred<String>>,
 }
 
@@ -131,50 +130,49 @@ pub(crate) struct TargetKeys {
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct LoginKeys {
-    /// User for the login; replaces the one in the rules file.
+    /// User name. Overrides the rules file.
     pub(crate) username: Option<String>,
-    /// Password of that user, or `${VARIABLE}`.
+    /// Password, or `${VARIABLE}`.
     pub(crate) password: Option<String>,
-    /// File with the password.
+    /// File containing the password.
     pub(crate) password_file: Option<FilePath>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct JmxKeys {
-    /// Connect to the host that the JVM advertises. By default, `target` is used for all connections.
+    /// Connect to the RMI host that the JVM advertises, instead of always `target`.
     pub(crate) advertised_host: Option<bool>,
-    /// TLS to the JMX port, with the keys of [`web.tls`](#tls-and-authentication). `registry: false` reads the RMI
-    /// registry without TLS.
+    /// TLS for JMX, with the keys of [`web.tls`](#tls-and-authentication). `registry: false` exempts the RMI registry.
     pub(crate) tls: Option<Deferred<JmxTls>>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct RegistryKeys {
-    /// Whether the RMI registry is read over TLS too.
+    /// Use TLS for the RMI registry too.
     #[serde(default = "management::settings::values::on")]
     pub(crate) registry: bool,
 }
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct AttachKeys {
-    /// Process id of the JVM.
+    /// PID of the JVM.
     pub(crate) pid: Option<Number<1, { 1 << 22 }>>,
-    /// Regular expression that matches the command line of the JVM, such as `"kafka\\.Kafka"`; instead of `pid`.
+    /// Regex that matches the JVM's command line, instead of `pid`.
     pub(crate) command: Option<CommandPattern>,
 }
 
 /// For an input of the type `jolokia` or `json`.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct UrlKeys {
-    /// Address of the Jolokia agent or of the JSON document, with `http://` or `https://`.
+    /// HTTP or HTTPS URL of the Jolokia agent or JSON document.
     pub(crate) url: Option<String>,
 }
 
 /// For a module of the type `jolokia` or `json`.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct PathKeys {
-    /// Whether targets are read over HTTPS.
+    /// Scrape targets over HTTPS.
     #[serde(default)]
     pub(crate) https: bool,
     /// Path on each target.
@@ -187,19 +185,18 @@ pub(crate) struct PathKeys {
 pub(crate) struct HttpKeys {
     /// HTTP headers to send, such as `{X-Tenant: a}`.
     pub(crate) headers: Option<Deferred<BTreeMap<String, String>>>,
-    /// TLS to an HTTPS server, with the keys of [`web.tls`](#tls-and-authentication), such as
-    /// `{trust-store: trust.p12, trust-store-password-file: word}`.
+    /// TLS for HTTPS, with the keys of [`web.tls`](#tls-and-authentication).
     pub(crate) tls: Option<Deferred<TlsKeys>>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct JsonKeys {
-    /// Mapping file for the paths of a JSON document: `{"a": {"b": [7]}}` is the gauge `a.b.0`.
+    /// Mapping file for JSON paths: `{"a": {"b": [7]}}` is the gauge `a.b.0`.
     pub(crate) mapping: Option<FilePath>,
-    /// Text before all paths of a JSON document.
+    /// Prefix for all JSON paths.
     #[serde(default)]
     pub(crate) prefix: String,
-    /// Leave out numbers of a JSON document that no rule matches.
+    /// Drop JSON values that match no rule.
     #[serde(default)]
     pub(crate) strict: bool,
 }

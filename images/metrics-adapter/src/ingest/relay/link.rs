@@ -281,10 +281,7 @@ impl Link {
         self.counts.connected.set(1);
         if !self.logged_up {
             self.logged_up = true;
-            tracing::info!(
-                target = self.counts.target,
-                "passing statsd lines on to the relay target"
-            );
+            tracing::info!(target = self.counts.target, "relaying statsd lines");
         }
     }
 
@@ -297,7 +294,7 @@ impl Link {
                 target = self.counts.target,
                 doing,
                 %error,
-                "passing statsd lines on to the relay target failed; trying again"
+                "relaying statsd lines failed; retrying"
             );
         }
     }

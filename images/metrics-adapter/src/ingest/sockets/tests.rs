@@ -130,8 +130,8 @@ fn a_failure_to_listen_names_the_address_or_its_mistake() {
 
 #[test]
 fn a_socket_file_is_made_with_its_mode_and_removed_at_the_end() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("statsd.sock");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("statsd.sock");
     let listener = Datagrams::unix(&path, 0o722, Protocol::Statsd, 0).unwrap();
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o722);
     UnixDatagram::unbound()
@@ -150,8 +150,8 @@ fn a_socket_file_is_made_with_its_mode_and_removed_at_the_end() {
 
 #[test]
 fn a_socket_file_without_a_listener_is_replaced() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("statsd.sock");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("statsd.sock");
     drop(UnixDatagram::bind(&path).unwrap());
     assert!(path.exists());
 
@@ -162,8 +162,8 @@ fn a_socket_file_without_a_listener_is_replaced() {
 
 #[test]
 fn files_of_others_are_not_replaced_by_the_socket() {
-    let folder = tempfile::tempdir().unwrap();
-    let [file, link, stream] = ["file", "link", "stream"].map(|name| folder.path().join(name));
+    let dir = tempfile::tempdir().unwrap();
+    let [file, link, stream] = ["file", "link", "stream"].map(|name| dir.path().join(name));
     std::fs::write(&file, "data").unwrap();
     std::os::unix::fs::symlink("missing", &link).unwrap();
     let _server = std::os::unix::net::UnixListener::bind(&stream).unwrap();

@@ -56,17 +56,17 @@ impl Adapter {
         Self::start(command)
     }
 
-    /// With a configuration file of this text, which is written to `folder`.
-    pub(crate) fn configured(folder: &Path, text: &str) -> Self {
-        let file = folder.join("adapter.yml");
+    /// With a configuration file of this text, which is written to `dir`.
+    pub(crate) fn configured(dir: &Path, text: &str) -> Self {
+        let file = dir.join("adapter.yml");
         std::fs::write(&file, text).unwrap();
         Self::own(&file)
     }
 
-    /// With a module for `/probe` and no inputs. The configuration file is written to `folder`.
-    pub(crate) fn without_pushed_inputs(folder: &Path) -> Self {
+    /// With a module for `/probe` and no inputs. The configuration file is written to `dir`.
+    pub(crate) fn without_pushed_inputs(dir: &Path) -> Self {
         let text = "modules:\n  stats: {type: json}\ntargets: [\"127.0.0.1:1\"]\n";
-        Self::configured(folder, text)
+        Self::configured(dir, text)
     }
 
     /// Starts a command and waits until it serves.

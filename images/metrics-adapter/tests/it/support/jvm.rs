@@ -110,10 +110,10 @@ impl Jdk {
         output
     }
 
-    /// The folder of the compiled sources of `tests/java`; compiled once for each of their versions.
+    /// The directory of the compiled sources of `tests/java`; compiled once for each of their versions.
     pub(crate) fn classes(&self) -> PathBuf {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/java");
-        let sources = SOURCES.map(|name| folder.join(name));
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/java");
+        let sources = SOURCES.map(|name| dir.join(name));
         let javac = Command::new(self.home.join("bin/javac"));
         java::classes(javac, &sources, Path::new(env!("CARGO_TARGET_TMPDIR")))
     }

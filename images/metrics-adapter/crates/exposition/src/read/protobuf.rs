@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Kind, Native, Pairs, ReadFamily, Sample};
 use crate::number;
 
-/// Most empty buckets that a span may stand for.
+/// Maximum number of empty buckets that a span may stand for.
 const SPAN_MAX: u64 = 100_000;
 
 /// A field of a message.

@@ -9,7 +9,7 @@ use super::keys::http::{
 };
 use super::user::{Algorithm, Password, User, hex};
 
-/// Most threads that may be asked for.
+/// Maximum number of threads that may be asked for.
 const THREADS_MAX: usize = 256;
 
 /// The HTTP server as the file asks for it.

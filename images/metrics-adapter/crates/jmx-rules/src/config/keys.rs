@@ -22,57 +22,57 @@ pub struct RulesFileKeys {
     pub(super) host_port: Option<Deferred<String>>,
     /// Address of the JVM, as `service:jmx:rmi:///jndi/rmi://HOST:PORT/jmxrmi`; instead of `hostPort`.
     pub(super) jmx_url: Option<Deferred<String>>,
-    /// User for the login, or `${VARIABLE}`.
+    /// JMX user name, or `${VARIABLE}`.
     pub(super) username: Option<String>,
-    /// Password of that user, or `${VARIABLE}`.
+    /// JMX password, or `${VARIABLE}`.
     pub(super) password: Option<String>,
     /// TLS to the JVM: `true`, or a mapping with options.
     pub(super) ssl: Option<SslValue>,
-    /// Seconds after the start in which the JVM is not read.
+    /// Delay between process start and the first scrape.
     pub(super) start_delay_seconds: Option<Number<0, MAX>>,
-    /// Seconds after which a scrape gets the last good result.
+    /// Scrape timeout, after which the last good result is served.
     pub(super) scrape_timeout_seconds: Option<Number<1, MAX>>,
-    /// Write the names of metrics in lower case.
+    /// Lowercase metric names.
     #[serde(default)]
     pub(super) lowercase_output_name: bool,
-    /// Write the names of labels in lower case.
+    /// Lowercase label names.
     #[serde(default)]
     pub(super) lowercase_output_label_names: bool,
     /// Metrics whose names end in `_total` are counters.
     #[serde(default)]
     pub(super) infer_counter_type_from_name: bool,
-    /// Patterns of the beans that are read. Without this key, all beans are read.
+    /// Patterns of the MBeans to read. Defaults to all.
     pub(super) include_object_names: Option<BeanNames>,
-    /// Old name of `includeObjectNames`.
+    /// Legacy alias of `includeObjectNames`.
     pub(super) whitelist_object_names: Option<BeanNames>,
-    /// Patterns of the beans that are left out.
+    /// Patterns of the MBeans to skip.
     pub(super) exclude_object_names: Option<BeanNames>,
-    /// Old name of `excludeObjectNames`.
+    /// Legacy alias of `excludeObjectNames`.
     pub(super) blacklist_object_names: Option<BeanNames>,
-    /// Leave out the beans of the JVM itself.
+    /// Skip the JVM's own MBeans.
     #[serde(default)]
     pub(super) exclude_jvm_metrics: bool,
-    /// For each bean, the attributes that are read. With this key, no other bean is read.
+    /// Attributes to read, per MBean. If set, no other MBean is read.
     #[serde(default)]
     pub(super) include_object_name_attributes: Entries<Vec<String>>,
-    /// For each bean, the attributes that are left out.
+    /// Attributes to skip, per MBean.
     #[serde(default)]
     pub(super) exclude_object_name_attributes: Entries<Vec<String>>,
     /// Stop reading attributes whose values cannot become metrics.
     #[serde(default = "on")]
     pub(super) auto_exclude_object_name_attributes: bool,
-    /// Further labels and metrics for some beans. The first entry that fits a bean is used.
+    /// Additional labels and metrics for selected MBeans. The first matching entry wins.
     pub(super) metric_customizers: Option<Deferred<Vec<CustomizerKeys>>>,
     /// Rules that turn attributes into metrics. The first rule that matches is used. Without this key, all attributes
     /// get their default names.
     pub(super) rules: Option<Deferred<Vec<RuleKeys>>>,
-    /// Path, TLS and user of the metrics page.
+    /// Path, TLS and authentication of the metrics endpoint.
     pub(super) http_server: Option<HttpServerKeys>,
     /// Version of `jmx_exporter` whose metric names are used. Not in `jmx_exporter`.
     #[serde(default)]
     pub(super) naming: NamingWord,
-    /// Show the metrics `jvm_*` and `process_*`, as the Java agent does. Without this key, they are shown if
-    /// `--jvm-metrics` is set and `excludeJvmMetrics` is not. Not in `jmx_exporter`.
+    /// Export the Java agent's `jvm_*` and `process_*` metrics. Defaults to `--jvm-metrics`, unless `excludeJvmMetrics`
+    /// is set. Not in `jmx_exporter`.
     pub(super) jvm_metrics: Option<bool>,
 }
 
@@ -89,14 +89,14 @@ pub(super) struct SslKeys {
     /// Whether TLS is used.
     #[serde(default)]
     pub(super) enabled: bool,
-    /// Certificate and key that are shown to the JVM.
+    /// Client certificate and key.
     pub(super) key_store: Option<KeyStoreKeys>,
-    /// Authorities that sign the certificate of the JVM.
+    /// CA certificates for verifying the JVM.
     pub(super) trust_store: Option<KeyStoreKeys>,
-    /// Allowed versions by their Java names, such as `TLSv1.3`.
+    /// Allowed TLS versions, such as `TLSv1.3`.
     #[serde(default)]
     pub(super) protocols: Texts,
-    /// Allowed cipher suites by their Java names.
+    /// Allowed cipher suites, by Java name.
     #[serde(default)]
     pub(super) ciphers: Texts,
 }
@@ -106,7 +106,7 @@ pub(crate) struct KeyStoreKeys {
     /// Path of the file.
     #[schemars(required)]
     pub(super) filename: Option<String>,
-    /// Type of the store, such as `PKCS12` or `JKS`. Without this key, the content decides.
+    /// Store type, such as `PKCS12` or `JKS`. Detected by default.
     pub(super) r#type: Option<String>,
     /// Password of the store, or `${VARIABLE}`.
     pub(super) password: Option<String>,
@@ -121,7 +121,7 @@ pub(super) struct RuleKeys {
     pub(super) name: Option<String>,
     /// Value of the metric. The default is the value of the attribute.
     pub(super) value: Option<String>,
-    /// Factor for the value.
+    /// Multiplier for the value.
     #[schemars(extend("default" = 1))]
     pub(super) value_factor: Option<Factor>,
     /// Help text of the metric.
@@ -130,7 +130,7 @@ pub(super) struct RuleKeys {
     pub(super) labels: Option<Entries<Option<String>>>,
     /// Type of the metric: `COUNTER`, `GAUGE` or `UNTYPED`.
     pub(super) r#type: Option<String>,
-    /// Remember which attributes match. The pattern then sees `<cache>` in place of the value.
+    /// Cache which attributes match. The pattern then sees `<cache>` instead of the value.
     #[serde(default)]
     pub(super) cache: bool,
     /// Write the name of the attribute in snake case before the pattern is matched.
@@ -162,13 +162,13 @@ pub(super) struct FilterKeys {
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct ExtraMetricKeys {
-    /// Name that is used like that of an attribute.
+    /// Attribute name that the rules see.
     #[schemars(required)]
     pub(super) name: Option<String>,
-    /// A number, a boolean or a text.
+    /// A number, boolean or string.
     #[schemars(required)]
     pub(super) value: Option<Deferred<String>>,
-    /// Description that is used like that of an attribute.
+    /// Attribute description that the rules see.
     pub(super) description: Option<String>,
 }
 

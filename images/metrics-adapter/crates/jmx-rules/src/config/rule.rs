@@ -7,7 +7,7 @@ use settings::yaml::Value;
 
 use super::keys::{CustomizerKeys, ExtraMetricKeys, RuleKeys};
 
-/// Most rules of a file.
+/// Maximum number of rules of a file.
 const RULES_MAX: usize = 10_000;
 
 /// A rule as written.

@@ -19,7 +19,7 @@ use std::fmt::Write;
 const DEPTH_MAX: usize = 100;
 /// Longest pattern in bytes.
 const PATTERN_BYTES_MAX: usize = 16 * 1024;
-/// Most repetitions that a pattern may count.
+/// Maximum number of repetitions that a pattern may count.
 const REPEAT_MAX: u32 = 1000;
 
 /// Any character but Java's line terminators.

@@ -75,7 +75,7 @@ pub(super) fn ask(
             Err(error) => return Err(failed(error)),
         }
         if answer.len() > ANSWER_BYTES_MAX {
-            let message = format!("the answer is longer than {ANSWER_BYTES_MAX} bytes");
+            let message = format!("the response is longer than {ANSWER_BYTES_MAX} bytes");
             return Err(failed(std::io::Error::other(message)));
         }
     }

@@ -133,8 +133,8 @@ fn attaching_to_a_missing_process_fails() {
 
 #[test]
 fn connecting_to_a_full_accept_queue_ends_at_the_deadline() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join(".java_pid1");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join(".java_pid1");
     let listener = Socket::new(Domain::UNIX, Type::STREAM, None).unwrap();
     listener.bind(&SockAddr::unix(&path).unwrap()).unwrap();
     listener.listen(0).unwrap();

@@ -5,13 +5,13 @@ use std::time::Instant;
 use super::pipeline::PipelineError;
 use super::{Session, SessionError};
 
-/// Most new connections within one pass over all beans; each is the work of a bean that cannot be
+/// Maximum number of new connections within one pass over all beans; each is the work of a bean that cannot be
 /// read, which is remembered.
 const RECONNECTS_MAX: u32 = 1_000;
 
-/// Calls within one pass that may fail as if the connection were to blame, twice each, before it is
-/// believed.
-const EXCUSES_MAX: u32 = 3;
+/// Calls per scan that are skipped after breaking the connection twice. Beyond that, the connection itself is
+/// considered broken.
+const SKIPS_MAX: u32 = 3;
 
 /// How the current pass over all beans goes.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(super) struct BeanScan {
     /// Connections that may still be made.
     reconnects: u32,
     /// Calls that may still be left out.
-    excuses: u32,
+    skips_left: u32,
     /// Why one was.
     excused: Option<SessionError>,
     /// The call that comes first now has failed with the connection before this one.
@@ -34,7 +34,7 @@ impl BeanScan {
     pub(super) fn new() -> Self {
         Self {
             reconnects: RECONNECTS_MAX,
-            excuses: EXCUSES_MAX,
+            skips_left: SKIPS_MAX,
             excused: None,
             retried: false,
             progress: false,
@@ -77,8 +77,8 @@ impl Session {
             Err(Astray(error)) if progress => self.replace(error, deadline).map(drop),
             // The call failed on the old and on a new connection. Either this call is the reason, or the server is
             // gone.
-            Err(Failed(error)) if retried && error.is_connection() && self.scan.excuses > 0 => {
-                self.scan.excuses -= 1;
+            Err(Failed(error)) if retried && error.is_connection() && self.scan.skips_left > 0 => {
+                self.scan.skips_left -= 1;
                 let error = self.replace(error, deadline)?;
                 skip(SessionError::Protocol(format!(
                     "the JVM closes the connection when this bean is read: {error}"

@@ -1,10 +1,10 @@
 //! Limits the memory for the values of a reply. A reference of five bytes can repeat a large
 //! object, so the length of a stream does not limit the size of its values.
 
-/// Most values or names; a stream has room for the names of 200,000 beans.
+/// Maximum number of values or names; a stream has room for the names of 200,000 beans.
 const VALUES_MAX: usize = 250_000;
 
-/// Most bytes of text, with those that a metric repeats for each value: the bean's name, the keys
+/// Maximum number of bytes of text, with those that a metric repeats for each value: the bean's name, the keys
 /// above, the index of its row.
 const BYTES_MAX: usize = 32 << 20;
 

@@ -75,6 +75,6 @@ pub(super) fn attributes(graph: &Graph, root: NodeId) -> Result<Vec<AttributeInf
 
 fn too_large_error(what: &str) -> SessionError {
     SessionError::Protocol(format!(
-        "the JVM's answer is too large: more {what} than allowed"
+        "the JVM's response is too large: more {what} than allowed"
     ))
 }

@@ -184,7 +184,7 @@ fn greeting(error: JavaError, name: &str, tls: bool) -> SessionError {
         }
         Problem::Unexpected { .. } => "does not speak JMX; check the port in the configuration",
         Problem::Io(error) if tls && speaks_no_tls(error) => {
-            "does not speak TLS, it seems; turn TLS off for this connection in the configuration"
+            "does not appear to speak TLS; turn TLS off for this connection in the configuration"
         }
         Problem::Io(error) if distrusts(error) => {
             let what = format!(

@@ -108,7 +108,7 @@ fn elements(graph: &Graph, root: NodeId) -> Result<Vec<Value>, SessionError> {
     let mut values = Vec::new();
     for id in array.items().nodes() {
         budget.value(0).map_err(|BudgetExceeded| {
-            SessionError::Protocol("the JVM's answer has more elements than allowed".to_owned())
+            SessionError::Protocol("the JVM's response has more elements than allowed".to_owned())
         })?;
         values.push(convert::value_within(graph, id, 0, &mut budget));
     }

@@ -11,10 +11,10 @@ use crate::serialization::{Graph, JavaError, NodeId, Problem};
 use super::SessionError;
 use super::stream::Stream;
 
-/// Most calls without an answer.
+/// Maximum number of calls without an answer.
 const CALLS_MAX: usize = 512;
 
-/// Most bytes of calls without an answer, but for one call that is larger alone.
+/// Maximum number of bytes of calls without an answer, but for one call that is larger alone.
 const BYTES_MAX: usize = 64 * 1024;
 
 /// Bytes of a JMX call, except for its names.

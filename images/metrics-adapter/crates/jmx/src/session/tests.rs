@@ -141,7 +141,7 @@ fn a_session_logs_in_reads_and_closes() {
     let error = infos[1].as_ref().unwrap_err().to_string();
     assert_eq!(
         error,
-        "the JVM answered with an exception: javax.management.InstanceNotFoundException: d:e=\"f,g\""
+        "the JVM threw an exception: javax.management.InstanceNotFoundException: d:e=\"f,g\""
     );
     let attributes = ["Count".to_owned(), "Size".to_owned()];
     let answers = read(
@@ -179,7 +179,7 @@ fn a_wrong_password_is_reported_with_the_servers_message() {
     let error = Session::connect(&fake.target(), soon()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the JVM answered with an exception: java.lang.SecurityException: Authentication failed!"
+        "the JVM threw an exception: java.lang.SecurityException: Authentication failed!"
     );
     assert!(!error.is_connection());
 }

@@ -7,10 +7,10 @@ use std::collections::{HashMap, HashSet};
 
 use crate::ObjectName;
 
-/// Most beans that something is remembered of; beyond, all is forgotten and learnt again.
+/// Maximum number of beans that something is remembered of; beyond, all is forgotten and learnt again.
 const BEANS_MAX: usize = 10_000;
 
-/// Most attributes refused of one bean.
+/// Maximum number of attributes refused of one bean.
 const ATTRIBUTES_MAX: usize = 1_000;
 
 /// Passes after which a bean is given another try.

@@ -13,7 +13,7 @@ use super::{Answer, BeanRequest, Session, SessionError, Value, convert, login, m
 /// The bean is gone: asking for its attributes one by one is of no use.
 const GONE: &str = "javax.management.InstanceNotFoundException";
 
-/// Most streams that values are read over at a time.
+/// Maximum number of streams that values are read over at a time.
 const LANES_MAX: usize = 4;
 
 /// How long a further stream may take to be there.

@@ -136,13 +136,13 @@ fn a_wrong_password_and_a_damaged_file_give_the_same_error() {
     let (bytes, _) = sample("changeit");
     assert_eq!(
         parse(&bytes, Some("changeme")).unwrap_err(),
-        Refusal::Password
+        ParseError::Password
     );
     let mut damaged = bytes;
     damaged[40] ^= 1;
     assert_eq!(
         parse(&damaged, Some("changeit")).unwrap_err(),
-        Refusal::Password
+        ParseError::Password
     );
 }
 
@@ -189,10 +189,10 @@ fn huge_counts_are_refused() {
     assert!(parse(&head(2, 0), Some("x")).unwrap().trusted.is_empty());
     assert!(matches!(
         parse(&head(2, u32::MAX), Some("x")),
-        Err(Refusal::Format(_))
+        Err(ParseError::Format(_))
     ));
     assert!(matches!(
         parse(&head(3, 0), Some("x")),
-        Err(Refusal::Unsupported(_))
+        Err(ParseError::Unsupported(_))
     ));
 }

@@ -13,7 +13,7 @@ use super::{HistogramOptions, Shape, SummaryOptions};
 /// The value of a series; 16 bytes.
 #[derive(Debug, Default)]
 pub(super) enum Cell {
-    /// The place is free.
+    /// The slot is unused.
     #[default]
     Free,
     Counter(f64),
@@ -27,7 +27,7 @@ pub(super) enum Cell {
 
 /// Kind of a family's cells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stored {
+pub(super) enum CellKind {
     Counter,
     Gauge,
     Summary,
@@ -46,7 +46,7 @@ pub(super) enum Options {
 // === impl Cell ===
 
 impl Cell {
-    /// An empty one. Options are shared with the last series of the family where they are the same.
+    /// Creates an empty cell. It shares its options with the family's previous series if they are equal.
     pub(super) fn new(
         shape: Shape<'_>,
         shared: &mut Options,
@@ -78,7 +78,7 @@ impl Cell {
         }
     }
 
-    /// Whether it was made up to a serial, and with other options than are asked for now.
+    /// Whether the cell was created no later than `serial`, and has different options than `shape`.
     pub(super) fn is_outdated(&self, shape: Shape<'_>, serial: u64) -> bool {
         match (self, shape) {
             (Self::Summary(summary), Shape::Summary(options)) => {
@@ -102,7 +102,7 @@ impl Cell {
         }
     }
 
-    /// Bytes on the heap that it may always have, whatever the limit says.
+    /// Heap bytes that are reserved for this cell, and available even at the memory limit.
     pub(super) fn reserved(&self) -> usize {
         match self {
             Self::Free | Self::Counter(_) | Self::Gauge(_) | Self::GaugeSum(_) => 0,
@@ -112,7 +112,7 @@ impl Cell {
         }
     }
 
-    /// The same of one that is to be.
+    /// Heap bytes to reserve for a new cell of this shape.
     pub(super) fn reserved_for(shape: Shape<'_>) -> usize {
         match shape {
             Shape::Counter | Shape::Gauge => 0,
@@ -134,9 +134,9 @@ impl Cell {
     }
 }
 
-// === impl Stored ===
+// === impl CellKind ===
 
-impl Stored {
+impl CellKind {
     pub(super) fn of(shape: Shape<'_>) -> Self {
         match shape {
             Shape::Counter => Self::Counter,
@@ -166,7 +166,7 @@ impl Stored {
         }
     }
 
-    /// Suffixes of names that a family of it takes beside its own.
+    /// Suffixes of the additional metric names that a family of this kind occupies.
     pub(super) fn implied(self) -> &'static [&'static str] {
         match self {
             Self::Counter | Self::Gauge | Self::Set => &[],
@@ -175,7 +175,7 @@ impl Stored {
         }
     }
 
-    /// The label that its lines have of their own.
+    /// The label that this kind adds to its samples.
     pub(super) fn label(self) -> Option<&'static str> {
         match self {
             Self::Counter | Self::Gauge | Self::Set => None,

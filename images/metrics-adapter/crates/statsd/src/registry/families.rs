@@ -7,12 +7,13 @@ use std::cmp::Ordering;
 use std::slice;
 use std::sync::Arc;
 
-use super::cell::{Options, Stored};
+use super::cell::{CellKind, Options};
 
 #[cfg(test)]
 mod tests;
 
-/// Most families in a block. Adding a family moves half a block on average, which is quick for so few bytes.
+/// Maximum number of families in a block. Adding a family moves half a block on average, which is quick for so few
+/// bytes.
 const BLOCK_FAMILIES_MAX: usize = 256;
 
 /// The series with one name.
@@ -28,7 +29,7 @@ pub(super) struct Family {
     pub(super) options: Options,
     /// Bytes of its texts, as they were counted.
     pub(super) bytes: u32,
-    pub(super) stored: Stored,
+    pub(super) stored: CellKind,
     /// Whether the family comes from a saved state and has received no line since.
     pub(super) is_only_restored: bool,
 }

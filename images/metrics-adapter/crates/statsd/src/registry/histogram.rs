@@ -35,7 +35,7 @@ pub(super) fn checked(given: &HistogramOptions) -> HistogramOptions {
 /// Bytes that one with these options may always have.
 pub(super) fn reserved(options: &HistogramOptions) -> usize {
     let native = if options.native_bucket_factor > 1.0 {
-        NativeHistogram::BYTES_LEAST
+        NativeHistogram::BYTES_MIN
     } else {
         0
     };

@@ -4,9 +4,9 @@ use std::hash::BuildHasher as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::cell::{Cell, Options, Stored};
+use super::cell::{Cell, CellKind, Options};
 use super::families::{Family, Members};
-use super::render::{self, Tally};
+use super::render::{self, LabelChanges};
 use super::{Overflow, Refused, Registry, Seconds, SeriesId, Shape, Slot, Spec, whole_seconds};
 
 /// Labels of the overflow series, which gets the samples of series that exceed a limit.
@@ -22,12 +22,12 @@ impl Registry {
     /// # Errors
     /// [`Refused`]; counted.
     pub fn intern(&mut self, spec: &Spec<'_>, now: Seconds) -> Result<SeriesId, Refused> {
-        let stored = Stored::of(spec.shape);
+        let stored = CellKind::of(spec.shape);
         let bytes_max = self.limits.label_bytes_max.max(1);
         let mut text = std::mem::take(&mut self.text);
-        let mut tally = render::render(&mut text, spec.labels, stored, bytes_max);
-        let name = render::cut(spec.name, bytes_max, &mut tally);
-        let Tally { renamed, cut } = tally;
+        let mut changes = render::render(&mut text, spec.labels, stored, bytes_max);
+        let name = render::cut(spec.name, bytes_max, &mut changes);
+        let LabelChanges { renamed, cut } = changes;
         self.counters.renamed_labels += renamed;
         self.counters.cut += cut;
         let found = self.intern_rendered(&Spec { name, ..*spec }, stored, &text, now);
@@ -45,7 +45,7 @@ impl Registry {
     fn intern_rendered(
         &mut self,
         spec: &Spec<'_>,
-        stored: Stored,
+        stored: CellKind,
         text: &str,
         now: Seconds,
     ) -> Result<SeriesId, Refused> {
@@ -95,7 +95,7 @@ impl Registry {
 
     /// Finds a family whose name a new summary or histogram would need for its lines, or a summary or histogram
     /// whose lines have the name of the new family.
-    pub(super) fn find_implied(&self, name: &str, stored: Stored) -> Option<u32> {
+    pub(super) fn find_implied(&self, name: &str, stored: CellKind) -> Option<u32> {
         let with_suffix = |suffix: &&str| self.families.find(&format!("{name}{suffix}"));
         let without_suffix = |suffix: &&str| {
             let family = self.families.find(name.strip_suffix(suffix)?)?;
@@ -103,7 +103,12 @@ impl Registry {
             suffixes.contains(suffix).then_some(family)
         };
         let longer = stored.implied().iter().find_map(with_suffix);
-        longer.or_else(|| Stored::Histogram.implied().iter().find_map(without_suffix))
+        longer.or_else(|| {
+            CellKind::Histogram
+                .implied()
+                .iter()
+                .find_map(without_suffix)
+        })
     }
 
     fn hash(&self, family: u32, text: &str) -> u64 {
@@ -119,8 +124,8 @@ impl Registry {
     }
 
     /// Gives up a family that a new mapping has made a histogram of a summary, or the other way round.
-    fn forget_outdated(&mut self, name: &str, stored: Stored) {
-        let observers = [Stored::Summary, Stored::Histogram];
+    fn forget_outdated(&mut self, name: &str, stored: CellKind) {
+        let observers = [CellKind::Summary, CellKind::Histogram];
         if self.remapped == 0 {
             return;
         }
@@ -218,7 +223,7 @@ impl Registry {
         bytes
     }
 
-    fn make_family(&mut self, spec: &Spec<'_>, stored: Stored) -> u32 {
+    fn make_family(&mut self, spec: &Spec<'_>, stored: CellKind) -> u32 {
         let bytes = self.count_texts(spec.name.len(), spec.help);
         self.serial += 1;
         self.families.insert(Family {

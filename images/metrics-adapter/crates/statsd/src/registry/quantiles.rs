@@ -10,7 +10,8 @@ use std::slice;
 #[cfg(test)]
 mod tests;
 
-/// Most tuples of a stream. Beyond it errors grow instead: a target with an error of zero would keep every value.
+/// Maximum number of tuples of a stream. Beyond it errors grow instead: a target with an error of zero would keep every
+/// value.
 pub(super) const TUPLES_MAX: usize = 4_096;
 
 /// Observations, summed up in tuples.

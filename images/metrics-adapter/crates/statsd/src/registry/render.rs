@@ -4,11 +4,11 @@ use std::borrow::Cow;
 
 use exposition::labels::{is_name, push_pair};
 
-use super::cell::Stored;
+use super::cell::CellKind;
 
 /// How many labels were changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Tally {
+pub(super) struct LabelChanges {
     pub(super) renamed: u64,
     pub(super) cut: u64,
 }
@@ -18,9 +18,9 @@ pub(super) struct Tally {
 pub(super) fn render(
     text: &mut String,
     labels: &[(&str, &str)],
-    stored: Stored,
+    stored: CellKind,
     bytes_max: usize,
-) -> Tally {
+) -> LabelChanges {
     text.clear();
     let plain = |(name, value): &(&str, &str)| {
         is_name(name, false)
@@ -32,13 +32,13 @@ pub(super) fn render(
         for (name, value) in labels {
             push_pair(text, name, value);
         }
-        return Tally::default();
+        return LabelChanges::default();
     }
-    let mut tally = Tally::default();
+    let mut changes = LabelChanges::default();
     let mut sorted: Vec<(Cow<'_, str>, &str)> = Vec::with_capacity(labels.len());
     for (name, value) in labels {
-        let name = cut(name, bytes_max, &mut tally);
-        let value = cut(value, bytes_max, &mut tally);
+        let name = cut(name, bytes_max, &mut changes);
+        let value = cut(value, bytes_max, &mut changes);
         sorted.push((sanitize(name), value));
     }
     // The sort is stable, so the later of two labels with the same name stays later, and wins.
@@ -57,29 +57,29 @@ pub(super) fn render(
         .filter(|(_, (name, _))| is_reserved(name, stored))
         .map(|(at, (name, _))| (at, rename(name, &sorted)))
         .collect();
-    tally.renamed = renamed.len() as u64;
+    changes.renamed = renamed.len() as u64;
     for (at, name) in renamed {
         sorted[at].0 = Cow::Owned(name);
     }
-    if tally.renamed > 0 {
+    if changes.renamed > 0 {
         sorted.sort_by(|one, next| one.0.cmp(&next.0));
     }
     for (name, value) in sorted {
         push_pair(text, &name, value);
     }
-    tally
+    changes
 }
 
 /// Truncates a text to `bytes_max` at a character boundary, and counts the truncation.
-pub(super) fn cut<'a>(text: &'a str, bytes_max: usize, tally: &mut Tally) -> &'a str {
+pub(super) fn cut<'a>(text: &'a str, bytes_max: usize, changes: &mut LabelChanges) -> &'a str {
     if text.len() <= bytes_max {
         return text;
     }
-    tally.cut += 1;
+    changes.cut += 1;
     &text[..text.floor_char_boundary(bytes_max)]
 }
 
-fn is_reserved(name: &str, stored: Stored) -> bool {
+fn is_reserved(name: &str, stored: CellKind) -> bool {
     name.starts_with("__") || stored.label() == Some(name)
 }
 

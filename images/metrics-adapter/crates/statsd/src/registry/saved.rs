@@ -6,7 +6,7 @@ use std::time::Duration;
 use exposition::NativeHistogram;
 use exposition::labels::{is_name, pairs};
 
-use super::cell::{Cell, Stored};
+use super::cell::{Cell, CellKind};
 use super::families::Family;
 use super::gauge_sum::{GaugeSum, SavedPart};
 use super::{
@@ -212,7 +212,7 @@ impl Registry {
 
     /// Lets the first line for a restored metric decide its type and its help, as if nothing had been restored.
     /// Otherwise a saved state would keep a corrected application or mapping from taking effect for ever.
-    pub(super) fn yield_restored(&mut self, spec: &Spec<'_>, stored: Stored) {
+    pub(super) fn yield_restored(&mut self, spec: &Spec<'_>, stored: CellKind) {
         if let Some(index) = self.families.find(spec.name) {
             let family = self.family(index);
             if !family.is_only_restored {
@@ -342,7 +342,7 @@ impl SavedValue {
         }
     }
 
-    /// Most memory that the native buckets need. Their lists may be half empty.
+    /// Maximum memory that the native buckets need. Their lists may be half empty.
     fn native_bytes_max(&self) -> usize {
         let Self::Histogram {
             native: Some(native),

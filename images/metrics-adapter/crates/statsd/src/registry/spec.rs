@@ -59,13 +59,13 @@ pub struct Spec<'a> {
 /// Bounds of a registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Most series of one family.
+    /// Maximum number of series of one family.
     pub family_series_max: usize,
-    /// Most series in all; only overflow series are made beyond.
+    /// Maximum number of series in all; only overflow series are made beyond.
     pub series_max: usize,
-    /// Most bytes of everything, as [`Counters::bytes_reserved`] counts them.
+    /// Maximum number of bytes of everything, as [`Counters::bytes_reserved`] counts them.
     pub bytes_max: usize,
-    /// Most bytes of one label value or metric name; longer ones are cut.
+    /// Maximum number of bytes of one label value or metric name; longer ones are cut.
     pub label_bytes_max: usize,
     /// Past a limit: one series `overflow="true"` per family takes what comes, or nothing does.
     pub overflow: Overflow,

@@ -1,6 +1,7 @@
-//! Summaries, with quantiles over a sliding window as in Prometheus' Go library. There is a stream for each part of the
-//! window. Each stream gets all observations from its beginning on. Queries use the oldest one, which starts again when
-//! its time is over.
+//! Summaries with quantiles over a sliding window, as in Prometheus's Go client.
+//!
+//! The window is divided into age buckets, each with a quantile stream. Every observation goes into all streams.
+//! Queries read the oldest stream, which is reset when it is as old as the window.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,36 +15,38 @@ mod tests;
 
 use buffer::Buffer;
 
-/// Used where options say nothing.
+/// Defaults for options that are zero.
 const MAX_AGE: Duration = Duration::from_secs(600);
 const AGE_BUCKETS: u32 = 5;
 const BUF_CAP: u32 = 500;
-/// Bounds of memory, whatever options say.
+/// Upper limits on the options, which bound the memory of a summary.
 const AGE_BUCKETS_MAX: u32 = 60;
 const BUF_CAP_MAX: u32 = 10_000;
-/// Observations in the buffer, and tuples of each stream, that one may have that must not grow.
-const BUFFER_LEAST: usize = 16;
-const TUPLES_LEAST: usize = 16;
+/// Buffered observations and tuples per stream that are reserved for every summary, so that it keeps working at the
+/// registry's memory limit.
+const BUFFER_MIN: usize = 16;
+const TUPLES_MIN: usize = 16;
 
 /// Observations of a summary.
 #[derive(Debug)]
 pub(super) struct Summary {
     pub(super) options: Arc<SummaryOptions>,
-    /// When it was made, in the order of the registry.
+    /// Creation order in the registry, which tells whether the summary predates a reload.
     pub(super) serial: u64,
     sum: f64,
     count: f64,
-    /// See [`whole`].
+    /// Fractional weight that is carried over to the next observation; see [`whole`].
     rest: f64,
     buffer: Buffer,
-    /// None before the first flush.
+    /// One stream per age bucket. Empty before the first flush.
     streams: Vec<Stream>,
-    /// The oldest stream, and the millisecond in which it ends.
+    /// Index of the oldest stream.
     head: usize,
+    /// When the oldest stream expires, in milliseconds.
     head_ends: u64,
 }
 
-/// Memory that queries use again and again.
+/// Buffers that quantile queries reuse.
 #[derive(Debug, Default)]
 pub(super) struct Scratch {
     buffer: Vec<(f64, f64)>,
@@ -51,7 +54,7 @@ pub(super) struct Scratch {
     quantiles: Vec<(f64, f64)>,
 }
 
-/// Options with everything said, in bounds, and quantiles rising.
+/// Normalizes options: applies defaults and limits, drops invalid quantiles, and sorts the rest.
 pub(super) fn checked(given: &SummaryOptions) -> SummaryOptions {
     let or = |value: u32, otherwise: u32, max: u32| match value {
         0 => otherwise,
@@ -73,28 +76,28 @@ pub(super) fn checked(given: &SummaryOptions) -> SummaryOptions {
     }
 }
 
-/// Bytes that one with these options may always have.
+/// Heap bytes that are reserved for a summary with these options, and available even at the memory limit.
 pub(super) fn reserved(options: &SummaryOptions) -> usize {
     if options.quantiles.is_empty() {
         return 0;
     }
-    let parts = match options.age_buckets {
+    let buckets = match options.age_buckets {
         0 => AGE_BUCKETS,
         given => given.min(AGE_BUCKETS_MAX),
     };
-    fixed(parts as usize) + parts as usize * Stream::bytes_of(TUPLES_LEAST)
+    fixed_bytes(buckets as usize) + buckets as usize * Stream::bytes_of(TUPLES_MIN)
 }
 
-/// Bytes of the smallest buffer and of streams without their tuples.
-fn fixed(parts: usize) -> usize {
-    BUFFER_LEAST * size_of::<(f64, f64)>() + parts * size_of::<Stream>()
+/// Heap bytes of the minimum buffer and of the streams, excluding their tuples.
+fn fixed_bytes(buckets: usize) -> usize {
+    BUFFER_MIN * size_of::<(f64, f64)>() + buckets * size_of::<Stream>()
 }
 
 // === impl Summary ===
 impl Summary {
-    /// An empty one; `options` are [`checked`].
+    /// Creates an empty summary. `options` must come from [`checked`].
     pub(super) fn new(options: Arc<SummaryOptions>, now: Seconds, serial: u64) -> Self {
-        let head_ends = milliseconds(now) + part(&options);
+        let head_ends = milliseconds(now) + bucket_millis(&options);
         Self {
             options,
             serial,
@@ -108,7 +111,8 @@ impl Summary {
         }
     }
 
-    /// Observes a finite value; true when the size may have changed, or would have but for `grow`.
+    /// Records a finite value. Without `grow`, the summary stays within its current or reserved memory. Returns whether
+    /// its size may have changed, or would have changed with `grow`.
     pub(super) fn observe(&mut self, value: f64, weight: f64, now: Seconds, grow: bool) -> bool {
         let weight = whole(&mut self.rest, weight);
         if weight == 0.0 {
@@ -119,7 +123,7 @@ impl Summary {
         if self.options.quantiles.is_empty() {
             return false;
         }
-        let turned = self.turn(now, grow);
+        let rotated = self.rotate(now, grow);
         let needs_weights = !self.buffer.takes(weight);
         if needs_weights {
             if !grow {
@@ -130,7 +134,7 @@ impl Summary {
         }
         let grown = self.buffer.is_full();
         if grown && !grow {
-            match BUFFER_LEAST.checked_sub(self.buffer.len()) {
+            match BUFFER_MIN.checked_sub(self.buffer.len()) {
                 Some(more @ 1..) => self.buffer.reserve_exact(more),
                 _ => self.flush(false),
             }
@@ -140,7 +144,7 @@ impl Summary {
         if full {
             self.flush(grow);
         }
-        turned || needs_weights || grown || full
+        rotated || needs_weights || grown || full
     }
 
     /// Sets the sum and the number of all observations. The quantiles stay as they are.
@@ -157,7 +161,7 @@ impl Summary {
         self.count
     }
 
-    /// Quantiles with their values, NaN without observations in the window.
+    /// Returns each quantile with its value, which is NaN if the window has no observations.
     pub(super) fn quantiles<'a>(&self, now: Seconds, scratch: &'a mut Scratch) -> &'a [(f64, f64)] {
         let targets = &self.options.quantiles;
         let Scratch {
@@ -166,11 +170,11 @@ impl Summary {
             quantiles,
         } = scratch;
         stream.clear();
-        let parts = u64::from(self.options.age_buckets);
-        let ended = self.ended(now);
-        if ended < parts {
+        let buckets = u64::from(self.options.age_buckets);
+        let expired = self.expired_buckets(now);
+        if expired < buckets {
             // Streams that have expired by now are reset at the next observation.
-            let head = (self.head as u64 + ended) % parts;
+            let head = (self.head as u64 + expired) % buckets;
             if let Some(head) = self.streams.get(head as usize) {
                 stream.copy(head);
             }
@@ -184,68 +188,68 @@ impl Summary {
         quantiles
     }
 
-    /// Bytes that it may always have.
+    /// Heap bytes that are reserved for this summary.
     pub(super) fn reserved(&self) -> usize {
         reserved(&self.options)
     }
 
-    /// Bytes on the heap, shared options apart.
+    /// Heap bytes in use, excluding the shared options.
     pub(super) fn bytes(&self) -> usize {
         let streams: usize = self.streams.iter().map(Stream::bytes).sum();
         streams + self.streams.capacity() * size_of::<Stream>() + self.buffer.bytes()
     }
 
     /// Resets the streams that have expired. Returns whether there were any.
-    fn turn(&mut self, now: Seconds, grow: bool) -> bool {
-        let ended = self.ended(now);
-        if ended == 0 {
+    fn rotate(&mut self, now: Seconds, grow: bool) -> bool {
+        let expired = self.expired_buckets(now);
+        if expired == 0 {
             return false;
         }
-        let parts = u64::from(self.options.age_buckets);
-        if ended >= parts {
+        let buckets = u64::from(self.options.age_buckets);
+        if expired >= buckets {
             self.buffer.clear();
         } else {
             self.flush(grow);
         }
-        for _ in 0..ended.min(parts) {
+        for _ in 0..expired.min(buckets) {
             if let Some(stream) = self.streams.get_mut(self.head) {
                 stream.clear();
             }
-            self.head = (self.head + 1) % parts as usize;
+            self.head = (self.head + 1) % buckets as usize;
         }
-        self.head_ends += ended * part(&self.options);
+        self.head_ends += expired * bucket_millis(&self.options);
         true
     }
 
-    /// How many streams have come to their end since the head was begun.
-    fn ended(&self, now: Seconds) -> u64 {
+    /// Number of age buckets that have expired since the last rotation.
+    fn expired_buckets(&self, now: Seconds) -> u64 {
         match milliseconds(now).checked_sub(self.head_ends) {
-            Some(over) => over / part(&self.options) + 1,
+            Some(over) => over / bucket_millis(&self.options) + 1,
             None => 0,
         }
     }
 
-    /// Gives the buffer to the streams; without `grow` both are no larger together than before, or
-    /// than they may always be.
+    /// Merges the buffer into all streams. Without `grow`, the streams are compressed to fit into the summary's current
+    /// or reserved memory, whichever is larger.
     fn flush(&mut self, grow: bool) {
         if self.buffer.len() == 0 {
             return;
         }
-        let parts = self.options.age_buckets as usize;
+        let buckets = self.options.age_buckets as usize;
         let tuples_max = if grow {
             TUPLES_MAX
         } else {
-            let bytes = self.bytes().max(self.reserved()) - fixed(parts);
-            (bytes / parts / Stream::bytes_of(1)).min(TUPLES_MAX)
+            let bytes = self.bytes().max(self.reserved()) - fixed_bytes(buckets);
+            (bytes / buckets / Stream::bytes_of(1)).min(TUPLES_MAX)
         };
         let batch = self.buffer.take_sorted();
-        self.streams.reserve_exact(parts - self.streams.len());
-        self.streams.resize(parts, Stream::default());
+        self.streams.reserve_exact(buckets - self.streams.len());
+        self.streams.resize(buckets, Stream::default());
         for stream in &mut self.streams {
             stream.merge(&batch, &self.options.quantiles, tuples_max);
         }
         if !grow {
-            self.buffer.shrink_to(BUFFER_LEAST);
+            self.buffer.shrink_to(BUFFER_MIN);
         }
     }
 }
@@ -254,8 +258,8 @@ fn milliseconds(now: Seconds) -> u64 {
     u64::from(now) * 1_000
 }
 
-/// Milliseconds that the window slides by.
-fn part(options: &SummaryOptions) -> u64 {
+/// Length of one age bucket, in milliseconds.
+fn bucket_millis(options: &SummaryOptions) -> u64 {
     let age = settings::duration::millis(options.max_age);
     // An age beyond the range of the clock never expires.
     (age.min(1 << 50) / u64::from(options.age_buckets)).max(1)

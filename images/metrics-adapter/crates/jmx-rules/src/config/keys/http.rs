@@ -12,20 +12,20 @@ use super::{KeyStoreKeys, MAX};
 pub(crate) struct HttpServerKeys {
     /// Where the metrics are served.
     pub(crate) metrics: Option<MetricsKeys>,
-    /// Limit of requests at the same time.
+    /// Thread pool of `jmx_exporter`. Validated and ignored; see `--connections-max`.
     pub(crate) threads: Option<ThreadsKeys>,
-    /// Longest time for a request, in seconds.
+    /// Request timeout of `jmx_exporter`. Validated and ignored.
     #[expect(dead_code, reason = "validated for compatibility")]
     pub(crate) maximum_request_seconds: Option<Number<1, MAX>>,
-    /// TLS of the page.
+    /// TLS for the metrics endpoint.
     pub(crate) ssl: Option<ServerSslKeys>,
-    /// The user who may read the page.
+    /// Basic authentication for the metrics endpoint.
     pub(crate) authentication: Option<AuthenticationKeys>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct MetricsKeys {
-    /// Path of the page, such as `/metrics`.
+    /// Path of the metrics endpoint, such as `/metrics`.
     #[schemars(required)]
     pub(crate) path: Option<String>,
 }
@@ -33,13 +33,13 @@ pub(crate) struct MetricsKeys {
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ThreadsKeys {
-    /// Threads that `jmx_exporter` keeps when idle.
+    /// Minimum number of threads in `jmx_exporter`.
     #[schemars(required)]
     pub(crate) minimum: Option<Number<1, MAX>>,
-    /// Most requests at the same time, from `minimum` to 256.
+    /// Maximum number of threads in `jmx_exporter`, from `minimum` to 256.
     #[schemars(required)]
     pub(crate) maximum: Option<Deferred<Number<1, 256>>>,
-    /// Seconds for which `jmx_exporter` keeps a further idle thread.
+    /// Seconds for which `jmx_exporter` keeps an idle thread.
     #[schemars(required)]
     pub(crate) keep_alive_time: Option<Number<1, MAX>>,
 }
@@ -47,20 +47,20 @@ pub(crate) struct ThreadsKeys {
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ServerSslKeys {
-    /// Certificate and key of the page.
+    /// Server certificate and key.
     pub(crate) key_store: Option<KeyStoreKeys>,
     /// The entry of the key store that is used.
     #[schemars(required)]
     pub(crate) certificate: Option<CertificateKeys>,
-    /// Whether clients must show a certificate.
+    /// Require client certificates.
     #[serde(default, rename = "mutualTLS")]
     pub(crate) mutual_tls: bool,
-    /// Authorities that sign the certificates of clients, for `mutualTLS`.
+    /// CA certificates for verifying clients, with `mutualTLS`.
     pub(crate) trust_store: Option<Deferred<KeyStoreKeys>>,
-    /// Allowed versions by their Java names, such as `TLSv1.3`.
+    /// Allowed TLS versions, such as `TLSv1.3`.
     #[serde(default)]
     pub(crate) protocols: Texts,
-    /// Allowed cipher suites by their Java names.
+    /// Allowed cipher suites, by Java name.
     #[serde(default)]
     pub(crate) ciphers: Texts,
 }

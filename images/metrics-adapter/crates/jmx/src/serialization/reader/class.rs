@@ -15,11 +15,11 @@ pub(super) const EXTERNALIZABLE: u8 = 0x04;
 /// Data of an `Externalizable` is written in blocks, so that its end can be found.
 pub(super) const BLOCK_DATA: u8 = 0x08;
 
-/// Most classes above a class. Within one descriptor nesting bounds them, but a reference may put a
+/// Maximum number of classes above a class. Within one descriptor nesting bounds them, but a reference may put a
 /// class below any other; each object costs their square.
 const ABOVE_MAX: u32 = 48;
 
-/// Most interfaces of a proxy, as in a class file.
+/// Maximum number of interfaces of a proxy, as in a class file.
 const INTERFACES_MAX: i32 = 65_535;
 
 impl<R: Read> Reader<'_, R> {

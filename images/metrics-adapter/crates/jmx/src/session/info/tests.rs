@@ -47,7 +47,7 @@ fn many_names_that_share_a_long_text_exceed_the_limit() {
     let error = names(&graph, root).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the JVM's answer is too large: more names than allowed"
+        "the JVM's response is too large: more names than allowed"
     );
 }
 
@@ -125,6 +125,6 @@ fn many_attributes_that_share_a_long_description_exceed_the_limit() {
     let error = attributes(&graph, root).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the JVM's answer is too large: more attributes than allowed"
+        "the JVM's response is too large: more attributes than allowed"
     );
 }

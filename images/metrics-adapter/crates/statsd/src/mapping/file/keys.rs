@@ -31,23 +31,23 @@ pub(super) struct FileKeys {
 pub(super) struct DefaultsKeys {
     /// Type of metric for timers, histograms and distributions. The default is `summary`.
     pub(super) observer_type: Option<ObserverWord>,
-    /// Old name of `observer_type`.
+    /// Legacy alias of `observer_type`.
     pub(super) timer_type: Option<ObserverWord>,
     /// Whether the patterns of rules are globs or regular expressions.
     #[serde(default)]
     pub(super) match_type: MatchTypeWord,
-    /// Let the most exact glob win, instead of the first one in the file.
+    /// Let the most specific glob win, instead of the first one in the file.
     #[serde(default)]
     pub(super) glob_disable_ordering: bool,
-    /// Time after which a series without new values disappears. Without this key, series stay.
+    /// Idle time after which a series expires. By default, series never expire.
     pub(super) ttl: Option<GoDuration>,
     /// Options of summaries.
     pub(super) summary_options: Option<SummaryKeys>,
     /// Options of histograms.
     pub(super) histogram_options: Option<HistogramKeys>,
-    /// Old place of `histogram_options.buckets`.
+    /// Legacy alias of `histogram_options.buckets`.
     pub(super) buckets: Option<Buckets>,
-    /// Old place of `summary_options.quantiles`.
+    /// Legacy alias of `summary_options.quantiles`.
     pub(super) quantiles: Option<Quantiles>,
     /// Whether a gauge with a sign, such as `-5`, is changed by that amount (`shift`, the default) or gets that value
     /// (`set`, as DogStatsD clients mean it). Not in `statsd_exporter`.
@@ -55,7 +55,7 @@ pub(super) struct DefaultsKeys {
     /// Whether a character outside ASCII in the name of a metric or tag becomes `_` (`replace`, the default) or its
     /// code point, such as `u00f6_` (`encode`). Not in `statsd_exporter`.
     pub(super) non_ascii_names: Option<NonAsciiNamesWord>,
-    /// Tags and labels to remove. Series that differ only in them are added up. The list of a rule replaces that of
+    /// Tags and labels to remove. Series that differ only in them are aggregated. The list of a rule replaces that of
     /// the defaults. Not in `statsd_exporter`.
     pub(super) drop_labels: Option<DropLabels>,
 }
@@ -70,12 +70,12 @@ pub(super) struct RuleKeys {
     /// Labels of the series. Their values may have `$1`.
     #[serde(default)]
     pub(super) labels: Entries<Option<String>>,
-    /// Let the tags of a line win over the labels of the rule.
+    /// Let a line's tags override the rule's labels.
     #[serde(default)]
     pub(super) honor_labels: bool,
     /// Type of metric for timers, histograms and distributions.
     pub(super) observer_type: Option<ObserverWord>,
-    /// Old name of `observer_type`.
+    /// Legacy alias of `observer_type`.
     pub(super) timer_type: Option<ObserverWord>,
     /// Whether `match` is a glob or a regular expression.
     pub(super) match_type: Option<MatchTypeWord>,
@@ -86,17 +86,17 @@ pub(super) struct RuleKeys {
     pub(super) action: ActionWord,
     /// The only type of line to which the rule applies.
     pub(super) match_metric_type: Option<MetricTypeWord>,
-    /// Time after which a series without new values disappears.
+    /// Idle time after which a series expires.
     pub(super) ttl: Option<GoDuration>,
     /// Options of summaries.
     pub(super) summary_options: Option<SummaryKeys>,
     /// Options of histograms.
     pub(super) histogram_options: Option<HistogramKeys>,
-    /// Factor for each value, applied after milliseconds have become seconds.
+    /// Multiplier for each value, applied after conversion to seconds.
     pub(super) scale: Option<Finite>,
-    /// Old place of `histogram_options.buckets`.
+    /// Legacy alias of `histogram_options.buckets`.
     pub(super) buckets: Option<Buckets>,
-    /// Old place of `summary_options.quantiles`.
+    /// Legacy alias of `summary_options.quantiles`.
     pub(super) quantiles: Option<Quantiles>,
     /// Whether a gauge with a sign, such as `-5`, is changed by that amount (`shift`, the default) or gets that value
     /// (`set`, as DogStatsD clients mean it). Not in `statsd_exporter`.
@@ -104,7 +104,7 @@ pub(super) struct RuleKeys {
     /// Whether a character outside ASCII in the name of a metric or tag becomes `_` (`replace`, the default) or its
     /// code point, such as `u00f6_` (`encode`). Not in `statsd_exporter`.
     pub(super) non_ascii_names: Option<NonAsciiNamesWord>,
-    /// Tags and labels to remove. Series that differ only in them are added up. The list of a rule replaces that of
+    /// Tags and labels to remove. Series that differ only in them are aggregated. The list of a rule replaces that of
     /// the defaults. Not in `statsd_exporter`.
     pub(super) drop_labels: Option<DropLabels>,
 }
@@ -112,13 +112,13 @@ pub(super) struct RuleKeys {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SummaryKeys {
-    /// Quantiles to show, each with its tolerated error.
+    /// Quantiles to export, each with its error tolerance.
     pub(super) quantiles: Option<Quantiles>,
-    /// How far the window of the quantiles reaches back.
+    /// Length of the sliding window for quantiles.
     pub(super) max_age: Option<GoDuration>,
-    /// Number of parts by which the window slides.
+    /// Number of age buckets in the sliding window.
     pub(super) age_buckets: Option<Count<1000>>,
-    /// Number of observations that are kept before they are merged.
+    /// Number of observations to buffer before they are merged.
     pub(super) buf_cap: Option<Count<1_000_000>>,
 }
 
@@ -134,7 +134,7 @@ pub(super) struct QuantileKeys {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct HistogramKeys {
-    /// Upper bounds of the buckets, in rising order.
+    /// Upper bounds of the buckets, in increasing order.
     pub(super) buckets: Option<Buckets>,
     /// Growth from one native bucket to the next. With 1, there are only classic buckets.
     pub(super) native_histogram_bucket_factor: Option<Finite>,

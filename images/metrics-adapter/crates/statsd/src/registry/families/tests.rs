@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 
-use super::super::cell::{Options, Stored};
+use super::super::cell::{CellKind, Options};
 use super::{BLOCK_FAMILIES_MAX, Families, Family, Members};
 
 fn family(name: &str) -> Family {
@@ -15,7 +15,7 @@ fn family(name: &str) -> Family {
         members: Members::default(),
         options: Options::None,
         bytes: 0,
-        stored: Stored::Counter,
+        stored: CellKind::Counter,
     }
 }
 

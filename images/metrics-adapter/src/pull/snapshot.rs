@@ -1,4 +1,4 @@
-//! The answer of a pulled input, and how several answers are joined on a page.
+//! The result of a pulled input, and how the results of several inputs are merged.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
@@ -7,33 +7,33 @@ use std::sync::Arc;
 use exposition::labels::{self, Labels};
 use exposition::{Family, Kind};
 
-/// An answer, good, stale or none.
+/// The metrics of one input for one request. They may be stale, or empty after an error.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct Snapshot {
     /// Metrics that were read.
     pub families: Arc<Vec<Family>>,
     /// Labels that tell its series from those of other inputs.
     pub labels: Vec<(String, String)>,
     /// The metrics `jmx_scrape_*`.
-    pub jmx: Option<JmxFigures>,
-    /// Why there is nothing, or nothing new.
+    pub jmx: Option<JmxScrapeStats>,
+    /// Why the scrape failed.
     pub error: Option<String>,
 }
 
 /// Values of the metrics `jmx_scrape_*`.
 #[derive(Clone, Copy, Debug)]
-pub struct JmxFigures {
+pub struct JmxScrapeStats {
     /// How long the last scrape took.
     pub seconds: f64,
     /// Whether the scrape failed.
     pub error: bool,
     /// Attributes whose rule is remembered.
     pub cached_beans: u64,
-    /// Waiters whose time was up.
+    /// Requests that timed out.
     pub timeouts: u64,
 }
 
-/// How many families and series were left out when answers were joined.
+/// How many families and series were left out when results were joined.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Conflicts {
     /// Families whose name another kind had taken: they became untyped.
@@ -42,13 +42,13 @@ pub struct Conflicts {
     pub series: u64,
 }
 
-// === impl Answer ===
+// === impl Snapshot ===
 
-impl Answer {
+impl Snapshot {
     /// The families of the scrape itself.
     #[must_use]
-    pub fn figures(&self) -> Vec<Family> {
-        let Some(figures) = self.jmx else {
+    pub fn scrape_metrics(&self) -> Vec<Family> {
+        let Some(stats) = self.jmx else {
             return Vec::new();
         };
         let family = |name: &str, help: &str, kind, value| Family {
@@ -60,81 +60,83 @@ impl Answer {
         vec![
             family(
                 "jmx_scrape_cached_beans",
-                "JMX attributes whose matching rule is in the cache",
+                "JMX attributes whose matching rule is cached",
                 Kind::Gauge,
-                figures.cached_beans as f64,
+                stats.cached_beans as f64,
             ),
             family(
                 "jmx_scrape_duration_seconds",
                 "Duration of the last JMX scrape, in seconds",
                 Kind::Gauge,
-                figures.seconds,
+                stats.seconds,
             ),
             family(
                 "jmx_scrape_error",
                 "1 if the last JMX scrape failed, else 0",
                 Kind::Gauge,
-                f64::from(u8::from(figures.error)),
+                f64::from(u8::from(stats.error)),
             ),
             family(
                 "jmx_scrape_timeout_total",
-                "Page requests for which the JVM did not answer in time",
+                "Requests that timed out waiting for the JVM",
                 Kind::Counter,
-                figures.timeouts as f64,
+                stats.timeouts as f64,
             ),
         ]
     }
 }
 
-type AnswerFamily<'a> = (&'a Answer, Cow<'a, Family>);
+type InputFamily<'a> = (&'a Snapshot, Cow<'a, Family>);
 
-/// Merges answers into families, sorted by name. The metrics about a scrape win over scraped
-/// metrics of the same name. A family that only one answer has, and that gets no labels, is not
+/// Merges results into families, sorted by name. The metrics about a scrape win over scraped
+/// metrics of the same name. A family that only one result has, and that gets no labels, is not
 /// copied, because the families of a large JVM take some megabytes.
 #[must_use]
-pub fn merge(answers: &[Answer]) -> (Vec<Cow<'_, Family>>, Conflicts) {
-    let mut named: BTreeMap<Cow<'_, str>, Vec<AnswerFamily<'_>>> = BTreeMap::new();
-    for answer in answers {
-        for family in answer.figures() {
+pub fn merge(snapshots: &[Snapshot]) -> (Vec<Cow<'_, Family>>, Conflicts) {
+    let mut named: BTreeMap<Cow<'_, str>, Vec<InputFamily<'_>>> = BTreeMap::new();
+    for snapshot in snapshots {
+        for family in snapshot.scrape_metrics() {
             let name = Cow::Owned(family.name.clone());
             named
                 .entry(name)
                 .or_default()
-                .push((answer, Cow::Owned(family)));
+                .push((snapshot, Cow::Owned(family)));
         }
     }
-    for answer in answers {
-        for family in answer.families.iter() {
+    for snapshot in snapshots {
+        for family in snapshot.families.iter() {
             let name = Cow::Borrowed(family.name.as_str());
             named
                 .entry(name)
                 .or_default()
-                .push((answer, Cow::Borrowed(family)));
+                .push((snapshot, Cow::Borrowed(family)));
         }
     }
     let mut conflicts = Conflicts::default();
-    let joined = named.into_values().map(|mut rivals| match &rivals[..] {
-        // An input makes no series twice by itself, and without labels of ours none becomes another.
-        [(answer, _)] if answer.labels.is_empty() => rivals.swap_remove(0).1,
-        _ => Cow::Owned(join(&rivals, &mut conflicts)),
-    });
+    let joined = named
+        .into_values()
+        .map(|mut same_name| match &same_name[..] {
+            // An input makes no series twice by itself, and without labels of ours none becomes another.
+            [(snapshot, _)] if snapshot.labels.is_empty() => same_name.swap_remove(0).1,
+            _ => Cow::Owned(join(&same_name, &mut conflicts)),
+        });
     (joined.collect(), conflicts)
 }
 
 /// Families of one name, at least one, as one; of two series with the same labels, in whatever
 /// order, the first stays.
-fn join(rivals: &[AnswerFamily<'_>], conflicts: &mut Conflicts) -> Family {
-    let first = &rivals[0].1;
+fn join(same_name: &[InputFamily<'_>], conflicts: &mut Conflicts) -> Family {
+    let first = &same_name[0].1;
     let mut seen: HashSet<String> = HashSet::new();
     let mut kind = first.kind;
-    let mut samples = Vec::with_capacity(rivals.iter().map(|(_, it)| it.samples.len()).sum());
-    for (answer, family) in rivals {
+    let mut samples = Vec::with_capacity(same_name.iter().map(|(_, it)| it.samples.len()).sum());
+    for (snapshot, family) in same_name {
         if family.kind != first.kind {
             conflicts.families += 1;
             kind = Kind::Untyped;
         }
         for (own, value) in &family.samples {
-            let full = with_labels(own, &answer.labels);
+            let full = with_labels(own, &snapshot.labels);
             if !seen.insert(sorted(&full)) {
                 conflicts.series += 1;
             } else {
