@@ -1,4 +1,4 @@
-# A work queue that goes on when a machine is lost.
+# A work queue that survives the loss of a machine.
 # workqueue-redis/README.md is a tour of this recipe.
 
 x-hardened: &hardened
@@ -8,7 +8,7 @@ x-hardened: &hardened
   user: "65532:65532"
   pids_limit: 128
   restart: unless-stopped
-  # Longer than the 25 seconds that the process itself may take to stop.
+  # Longer than the process's own grace period (--grace).
   stop_grace_period: 30s
 
 x-worker: &worker
@@ -66,13 +66,13 @@ x-redis: &redis
     retries: 30
 
 services:
-  # A new volume takes its owner from the folder at which it is mounted first. In this image, both folders belong to
-  # user 65532.
+  # A new volume takes its owner from the directory at which it is first mounted. In this image, both directories
+  # belong to user 65532.
   install:
     extends: {file: sidecars/workqueue-install.yml, service: workqueue-install}
     volumes: ["tools:/tools", "data:/workqueue"]
 
-  # Each process has a folder for its copy of the queue, and both have the one for large files: see `blobs` in the pipeline.
+  # Each process has a volume for its copy of the queue. Both share `data` for large files (`blobs` in the pipeline).
   workqueue-worker-0:
     <<: *queue
     volumes:
@@ -97,7 +97,7 @@ services:
   redis-4: {<<: *redis, volumes: ["redis-4:/var/tmp", "./workqueue-redis:/etc/redis-cluster:ro"]}
   redis-5: {<<: *redis, volumes: ["redis-5:/var/tmp", "./workqueue-redis:/etc/redis-cluster:ro"]}
 
-  # Makes a cluster of the servers, unless they are one already.
+  # Bootstraps the cluster on the first start.
   cluster:
     <<: *redis
     command: ["sh", "/etc/redis-cluster/create.sh"]
@@ -119,7 +119,7 @@ services:
     <<: *worker
     environment:
       <<: *worker-environment
-      # The workers share the volume `data`, and each needs a folder of its own there.
+      # The workers share the volume `data`, and each needs its own state directory.
       WORKQUEUE_WORKER_STATE: /data/another-worker
 
 volumes:

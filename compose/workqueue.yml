@@ -8,7 +8,7 @@ x-hardened: &hardened
   user: "65532:65532"
   pids_limit: 128
   restart: unless-stopped
-  # Longer than the 25 seconds that the process itself may take to stop.
+  # Longer than the process's own grace period (--grace).
   stop_grace_period: 30s
 
 x-worker: &worker
@@ -39,8 +39,8 @@ x-worker: &worker
     retries: 30
 
 services:
-  # A new volume takes its owner from the folder at which it is mounted first. In this image, both folders belong to
-  # user 65532.
+  # A new volume takes its owner from the directory at which it is first mounted. In this image, both directories
+  # belong to user 65532.
   install:
     extends: {file: sidecars/workqueue-install.yml, service: workqueue-install}
     volumes: ["tools:/tools", "data:/workqueue"]
@@ -64,7 +64,7 @@ services:
     <<: *worker
     environment:
       <<: *worker-environment
-      # The workers share the volume `data`, and each needs a folder of its own there.
+      # The workers share the volume `data`, and each needs its own state directory.
       WORKQUEUE_WORKER_STATE: /data/another-worker
 
 volumes:

@@ -1,4 +1,4 @@
-# Copies workqueue-worker into a volume and ends, so that any image can be a worker.
+# Copies workqueue-worker into a volume and exits, so that any image can be a worker.
 # images/workqueue-worker/README.md has the lines to copy, and docs/compose.md says more.
 services:
   workqueue-install:

@@ -10,10 +10,10 @@ services:
       WORKQUEUE_WORKER_WATCH_INTERVAL: 2s
       WORKQUEUE_WORKER_CONFIG: /etc/workqueue-worker/pipeline.yml
     command: ["serve"]
-    # Mount a named volume here, so that the items outlast `docker compose down`.
+    # Mount a named volume here, so that items survive `docker compose down`.
     volumes: ["/workqueue"]
     restart: unless-stopped
-    # Longer than the 25 seconds that the process itself may take to stop.
+    # Longer than the process's own grace period (--grace).
     stop_grace_period: 30s
     healthcheck:
       test: ["CMD", "/workqueue-worker", "healthcheck"]

@@ -1,4 +1,4 @@
-# Makes a cluster of the six Redis servers at their first start, and waits until the cluster works.
+# Bootstraps a cluster of the six Redis servers on their first start, and waits until the cluster works.
 set -e
 
 replicas_with_a_copy() {

@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=../../schemas/workqueue-worker.schema.json
-# The stages of the queue. The names in braces are explained in docs/workqueue-worker/reference.md.
+# The stages of the queue. The placeholders in braces are explained in docs/workqueue-worker/reference.md.
 pipeline: words
 # Files above 32 KiB are here and not in Redis. All processes of the queue need them.
 blobs: {url: "file:///data/blobs"}

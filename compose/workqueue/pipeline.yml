@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=../../schemas/workqueue-worker.schema.json
-# The stages of the queue. The names in braces are explained in docs/workqueue-worker/reference.md.
+# The stages of the queue. The placeholders in braces are explained in docs/workqueue-worker/reference.md.
 pipeline: words
 stages:
   # Splits a text into three parts.

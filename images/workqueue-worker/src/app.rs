@@ -1,13 +1,13 @@
 //! Starts and stops the parts of the process: the queue with its API, and the worker.
 
-mod folder;
-mod run_page;
+mod directory;
 mod saved_queue;
 mod scaling;
 mod shared_queue;
 mod stages;
 mod status;
 mod tokens;
+mod web_ui;
 mod work;
 
 use std::net::SocketAddr;
@@ -26,7 +26,7 @@ use management::{
 use queue::ask;
 use queue::pipeline::Resources;
 use queue_store::is_full;
-use queue_store::kept;
+use queue_store::kept_copies;
 use queue_store::redis::TemporaryError;
 use serde_json::json;
 use tokio::net::TcpStream;
@@ -72,7 +72,7 @@ pub fn main() -> ExitCode {
 
 fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
     if let Err(error) = stages::refuse_misplaced(&loaded) {
-        return Ok(folder::misconfigured(&error));
+        return Ok(directory::misconfigured(&error));
     }
     match &loaded.subcommand {
         Subcommand::Run => serve(&loaded, true, true),
@@ -82,9 +82,9 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
         }
         Subcommand::Other(name, matches) => match name.as_str() {
             "run" => match crate::each::Each::new(matches) {
-                Ok(Some(each)) => folder::run(&loaded, each),
+                Ok(Some(each)) => directory::run(&loaded, each),
                 Ok(None) => serve(&loaded, true, true),
-                Err(error) => Ok(folder::misconfigured(&error)),
+                Err(error) => Ok(directory::misconfigured(&error)),
             },
             "serve" => serve(&loaded, true, false),
             "work" => serve(&loaded, false, true),
@@ -115,7 +115,7 @@ fn document(matches: &ArgMatches) -> Result<ExitCode> {
 /// Serves a queue, runs a worker, or both.
 fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
     let args = &loaded.args;
-    let state = args.state_folder()?;
+    let state = args.state_dir()?;
     let config = match serves {
         true => Some(Config::load(loaded.shared.config.as_deref())?),
         false => None,
@@ -135,7 +135,7 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
     let pipeline;
     match config {
         Some(config) => {
-            tokens.suffice(args.listen)?;
+            tokens.ensure_protects(args.listen)?;
             check_token_file(&handle, args, &tokens);
             if args.is_shared() {
                 warn_of_local_blobs(&config, &state);
@@ -177,7 +177,7 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
         let mut machine = machine(args, &state)?;
         machine.stages = stages::chosen(loaded);
         if let Err(error) = stages::check(&machine.stages, &pipeline) {
-            return Ok(folder::misconfigured(&error));
+            return Ok(directory::misconfigured(&error));
         }
         let watcher = Box::new(cli::log_attempt);
         let worker = Worker::start(source, pipeline, machine, watcher, &handle)?;
@@ -219,17 +219,17 @@ fn open_queue(
              use `workqueue-worker export FILE`",
         );
     }
-    let blob_folder = args.state_folder()?.join("blobs");
+    let blob_dir = args.state_dir()?.join("blobs");
     let runtime = tokio::runtime::Handle::current();
     open_with_retries(|| {
         let mut store = args.open_store()?;
         if store.is_shared() {
-            let blob_place = blobs::place(config.blobs.as_ref(), &blob_folder);
-            store.join(&config.pipeline, blob_place, config.keep_ms)?;
+            let blob_location = blobs::location(config.blobs.as_ref(), &blob_dir);
+            store.join(&config.pipeline, blob_location, config.keep_ms)?;
         } else {
             store = saved_queue.restore_at_start(store)?;
         }
-        let blobs = Blobs::open(config.blobs.as_ref(), &blob_folder, &mut store, &runtime)?;
+        let blobs = Blobs::open(config.blobs.as_ref(), &blob_dir, &mut store, &runtime)?;
         let broker = Broker::start(store, config.pipeline.clone(), tokens, handle)?;
         saved_queue.set_broker(&broker);
         Ok((broker, blobs))
@@ -246,7 +246,7 @@ fn observe_client(handle: &Handle, client: &Client) {
     );
 }
 
-/// Warns if the blobs of a queue on Redis are in a folder, which processes on other machines may not have.
+/// Warns if the blobs of a queue on Redis are in a directory, which processes on other machines may not have.
 fn warn_of_local_blobs(config: &Config, state: &Path) {
     let store = match &config.blobs {
         None => state.join("blobs").display().to_string(),
@@ -255,12 +255,12 @@ fn warn_of_local_blobs(config: &Config, state: &Path) {
     };
     tracing::warn!(
         store,
-        "files above 32 KiB (blobs) are stored in a local folder, so processes on other machines cannot read them; \
-         set `blobs` to an object store, unless all processes mount this folder"
+        "files above 32 KiB (blobs) are stored in a local directory, so processes on other machines cannot read them; \
+         set `blobs` to an object store, unless all processes mount this directory"
     );
 }
 
-/// Opens the queue. Waits while the disk is full or the Redis server does not answer; this process is not ready then.
+/// Opens the queue. Waits while the disk is full or the Redis server does not respond; this process is not ready then.
 fn open_with_retries<T>(open: impl Fn() -> Result<T>) -> Result<T> {
     let mut logged = LoggedReasons::default();
     loop {
@@ -282,7 +282,7 @@ fn open_with_retries<T>(open: impl Fn() -> Result<T>) -> Result<T> {
     }
 }
 
-/// Serves the API and the web page at this address.
+/// Serves the API and the web UI at this address.
 fn serve_api(handle: &Handle, api: &Arc<Api>, listen: SocketAddr) -> Result<Arc<Listener>> {
     let listener = Arc::new(Listener::bind("api", &listen.to_string(), CONNECTIONS_MAX)?);
     handle.add_listener(&listener);
@@ -293,7 +293,7 @@ fn serve_api(handle: &Handle, api: &Arc<Api>, listen: SocketAddr) -> Result<Arc<
 
     let router = api::router(api);
     let serve = move |stream: TcpStream, slot| {
-        // `TCP_NODELAY` sends the last, short packet of an answer at once. The connection also works without it.
+        // `TCP_NODELAY` sends the last, short packet of a response at once. The connection also works without it.
         let _ = stream.set_nodelay(true);
         serve_connection(
             traffic.count(stream),
@@ -397,10 +397,10 @@ fn watch(handle: &Handle, worker: &Arc<Worker>) {
     });
 }
 
-/// The processors and the memory that commands may use: all of this machine, unless `--jobs` says less.
+/// The CPUs and the memory that commands may use: all of this machine, unless `--jobs` says less.
 fn machine(args: &Args, state: &Path) -> Result<Machine> {
     let processors = std::thread::available_parallelism()
-        .context("asking the kernel for the number of processors failed; a sandbox must allow sched_getaffinity")?
+        .context("reading the number of CPUs failed; a sandbox must allow sched_getaffinity")?
         .get() as u64;
     let slots = if args.jobs > 0 { args.jobs } else { processors };
     let total = Resources {
@@ -411,7 +411,7 @@ fn machine(args: &Args, state: &Path) -> Result<Machine> {
     Ok(Machine {
         slots,
         total,
-        folder: state.join("attempts"),
+        dir: state.join("attempts"),
         place,
         stages: Vec::new(),
         takes_items_ahead: false,
@@ -421,11 +421,11 @@ fn machine(args: &Args, state: &Path) -> Result<Machine> {
 /// Adds the metrics and the health check of the queue.
 fn observe(handle: &Handle, broker: &Broker, state: &Path) {
     let queue = broker.clone();
-    let folder = state.to_owned();
+    let dir = state.to_owned();
     handle.set_metrics(move |families| {
         let statistics = queue.statistics();
         metrics::read(&statistics, families);
-        metrics::read_shared(&statistics, kept::files(&folder).len(), families);
+        metrics::read_shared(&statistics, kept_copies::files(&dir).len(), families);
     });
     handle.set_charts(metrics::QUEUE_CHARTS);
     handle.set_trouble_charts(metrics::QUEUE_TROUBLE_CHARTS);
@@ -442,8 +442,8 @@ fn observe(handle: &Handle, broker: &Broker, state: &Path) {
         let is_replaced = identity(&state) != identity_at_start;
         let replaced = is_replaced.then(|| {
             format!(
-                "the state folder {} was removed or replaced; restart this process, because new \
-                 changes go to the removed folder and will be lost",
+                "the state directory {} was removed or replaced; restart this process, because new \
+                 changes go to the removed directory and will be lost",
                 state.display()
             )
         });

@@ -32,7 +32,7 @@ use tracing::info;
 
 use crate::client::Client;
 use crate::config::Args;
-use crate::protocol::answer::{Unavailable, unless_refused};
+use crate::protocol::reply::{Unavailable, unless_refused};
 use crate::protocol::tokens::Tokens;
 use crate::worker::attempt::Finished;
 use crate::{IMAGE, print};
@@ -40,24 +40,24 @@ use crate::{IMAGE, print};
 pub(crate) use transfer::{export, import};
 
 const LOG_TARGET: &str = "workqueue_worker::commands";
-/// Exit code if items were given up, or `fsck` has found problems.
+/// Exit code if items were dead-lettered, or `fsck` has found problems.
 const FINDING: u8 = 1;
-/// Exit code if the queue does not answer: `EX_UNAVAILABLE` of sysexits.h.
+/// Exit code if the queue does not respond: `EX_UNAVAILABLE` of sysexits.h.
 const QUEUE_UNAVAILABLE: u8 = 69;
 /// Exit code when the time of `--timeout` is over, as that of the program `timeout`.
 const TIMED_OUT: u8 = 124;
-/// Pause between two questions to the queue while a command waits for a change.
-const LOOK_EVERY: Duration = Duration::from_millis(300);
+/// Interval at which the queue is polled while a command waits for a change.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// A command that asks the queue.
 struct QueueCommand<'a> {
     matches: &'a ArgMatches,
     client: Client,
-    /// Whether the answer is printed as JSON.
+    /// Whether the response is printed as JSON.
     json: bool,
 }
 
-/// Runs a command, and returns its exit code. If the queue does not answer, that is an exit code too.
+/// Runs a command, and returns its exit code. If the queue does not respond, that is an exit code too.
 ///
 /// # Errors
 /// The command is wrong, or the queue has refused it.
@@ -86,7 +86,9 @@ pub(crate) fn run(name: &str, matches: &ArgMatches, args: &Args) -> Result<ExitC
                 command.change(choice, ask::Requeue).await
             }
             "cancel" if command.choice().is_all() => {
-                bail!("no items chosen to cancel; give their ids, or use --stage, --run or --error")
+                bail!(
+                    "no items selected to cancel; give their IDs, or use --stage, --run or --error"
+                )
             }
             "cancel" => command.change(command.choice(), ask::Cancel).await,
             "pause" => {
@@ -110,7 +112,7 @@ pub(crate) fn run(name: &str, matches: &ArgMatches, args: &Args) -> Result<ExitC
     }
 }
 
-/// Asks a queue for its pipeline, and waits until the queue answers.
+/// Asks a queue for its pipeline, and waits until the queue responds.
 pub(crate) async fn pipeline(client: &Client) -> Pipeline {
     loop {
         match client.ask(ask::Pipeline).await {
@@ -149,7 +151,7 @@ pub(crate) fn log_attempt(item: &Item, finished: &Finished) {
                 cause = failure.cause,
                 took_ms,
                 log,
-                "attempt failed; the queue tries again or gives the item up"
+                "attempt failed; the item will be retried or dead-lettered"
             );
         }
         Outcome::Released => info!(
@@ -192,15 +194,15 @@ pub(crate) fn check(pipeline: &Pipeline) {
     }
 }
 
-/// Copies this program into a folder, and tries whether it can be started there.
+/// Copies this program into a directory, and tries whether it can be started there.
 ///
 /// # Errors
 /// The program cannot be copied or started.
 pub(crate) fn install(matches: &ArgMatches) -> Result<ExitCode> {
-    let folder = matches
+    let dir = matches
         .get_one::<PathBuf>("folder")
-        .context("missing argument DIR: the folder to copy this program to")?;
-    let path = own_program::install(IMAGE.name, folder)?;
+        .context("missing argument DIR: the directory to copy this program to")?;
+    let path = own_program::install(IMAGE.name, dir)?;
     print::result(path.display())?;
     Ok(ExitCode::SUCCESS)
 }
@@ -291,8 +293,8 @@ impl QueueCommand<'_> {
         let outdated: u64 = status.stages.iter().map(|stage| stage.outdated).sum();
         if outdated > 0 {
             wait::explain(&format!(
-                "{outdated} results were made before the pipeline was changed; to make them again, \
-                 submit their files with --again"
+                "{outdated} results were made before the pipeline was changed; to recompute them, submit their \
+                 files with --again"
             ));
         }
         Ok(0)
@@ -382,7 +384,7 @@ impl QueueCommand<'_> {
             if leased.sum::<u64>() == 0 {
                 return Ok(0);
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 

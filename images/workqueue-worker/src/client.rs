@@ -23,10 +23,10 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 pub(crate) use self::failover::may_be_repeated;
-use self::limits::{AnswerLimits, ClaimTimeouts};
+use self::limits::{ClaimTimeouts, ResponseLimits};
 use self::routes::{Route, Routes};
-use crate::protocol::answer::{Answer, ReplyTo, UNAVAILABLE, Unavailable, typed};
 use crate::protocol::calls::{BUCKETS, INCLUDE_HEADER, QUEUE_HEADER, USAGE, pairs, sent};
+use crate::protocol::reply::{ReplyReceiver, ReplyTo, UNAVAILABLE, Unavailable, typed};
 use crate::protocol::source::Source;
 use crate::protocol::tokens::Tokens;
 use crate::protocol::traffic::QueueTraffic;
@@ -39,7 +39,7 @@ const CHUNK_BYTES: usize = 64 * 1024;
 pub(crate) struct Client {
     routes: Arc<Routes>,
     tokens: Tokens,
-    /// Why the queue has refused the token in its last answer. Only set in a client that waits for a valid token.
+    /// Why the queue has refused the token in its last response. Only set in a client that waits for a valid token.
     token_refusal: Option<Arc<Mutex<Option<String>>>>,
     /// Whether the queue has ever accepted a request of this client.
     was_accepted: Arc<AtomicBool>,
@@ -68,7 +68,7 @@ impl Client {
         })
     }
 
-    /// Treats a refused token like a queue that does not answer, so that callers keep their results and try again.
+    /// Treats a refused token like a queue that does not respond, so that callers keep their results and try again.
     /// The token files of a queue and of its workers never change at the same moment.
     pub(crate) fn waiting_for_valid_token(mut self) -> Self {
         self.token_refusal = Some(Arc::default());
@@ -81,7 +81,7 @@ impl Client {
         self
     }
 
-    /// Why the queue has refused the token in its last answer.
+    /// Why the queue has refused the token in its last response.
     pub(crate) fn token_refusal(&self) -> Option<String> {
         lock(self.token_refusal.as_ref()?).clone()
     }
@@ -123,19 +123,19 @@ impl Client {
         let body_bytes = body.map_or(0, <[u8]>::len);
 
         let _waiting = traffic.begin();
-        let answer = http.execute(request).await;
-        let answer = answer.inspect_err(|_| {
+        let response = http.execute(request).await;
+        let response = response.inspect_err(|_| {
             traffic.errors.fetch_add(1, Relaxed);
         })?;
         traffic.bytes.add_sent(body_bytes);
-        traffic.answers.fetch_add(1, Relaxed);
-        if answer.status().is_server_error() {
+        traffic.responses.fetch_add(1, Relaxed);
+        if response.status().is_server_error() {
             traffic.errors.fetch_add(1, Relaxed);
         }
-        if let Some(peer) = answer.remote_addr() {
+        if let Some(peer) = response.remote_addr() {
             traffic.peer.get_or_init(|| peer);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// The URL in use, without its password.
@@ -179,7 +179,7 @@ impl Client {
     }
 
     async fn call_at(&self, route: &Route, request: Request) -> Result<Reply, Error> {
-        let limits = AnswerLimits::of(&request, &self.claim_timeouts);
+        let limits = ResponseLimits::of(&request, &self.claim_timeouts);
         let is_claim = matches!(request, Request::Claim(_));
         let Some((method, path, value)) = sent(request) else {
             return Err(Error::Lost(
@@ -191,16 +191,16 @@ impl Client {
             _ if value.is_null() => self.request(route, Method::POST, &path, &[]),
             _ => self.request(route, Method::POST, &path, &[]).json(&value),
         };
-        let Ok(answer) = timeout(limits.wait, self.execute(http_request)).await else {
+        let Ok(response) = timeout(limits.wait, self.execute(http_request)).await else {
             self.traffic.errors.fetch_add(1, Relaxed);
             if is_claim {
                 self.claim_timeouts.count();
             }
             return Err(limits::timed_out());
         };
-        let answer = answer?;
-        let status = answer.status();
-        let body = limits.read_body(answer).await?;
+        let response = response?;
+        let status = response.status();
+        let body = limits.read_body(response).await?;
         self.traffic.bytes.add_received(body.len());
         if let Some(refusal) = &self.token_refusal {
             let reason = refuses_token(status).then(|| problem_detail(status, &body));
@@ -269,14 +269,14 @@ impl Client {
         // From the length, the queue chooses the size of parts for the object store.
         let request = self.blob(&route, Method::PUT, key);
         let request = request.header(CONTENT_LENGTH, length).body(body);
-        let answer = self.execute(request).await;
-        if answer.is_ok() {
+        let response = self.execute(request).await;
+        if response.is_ok() {
             self.traffic.bytes.add_sent(usize::try_from(length)?);
         }
-        match answer {
-            // No other client uses this key, so an earlier try has succeeded and its answer was lost.
-            Ok(answer) if answer.status() == StatusCode::CONFLICT => Ok(()),
-            answer => ensure_success(answer).await.map(drop),
+        match response {
+            // No other client uses this key, so an earlier try has succeeded and its response was lost.
+            Ok(response) if response.status() == StatusCode::CONFLICT => Ok(()),
+            response => ensure_success(response).await.map(drop),
         }
     }
 
@@ -301,9 +301,9 @@ impl Client {
         key: &str,
         to: &mut (impl AsyncWrite + Unpin),
     ) -> Result<()> {
-        let answer = self.execute(self.blob(&route, Method::GET, key)).await;
-        let mut answer = ensure_success(answer).await?;
-        while let Some(chunk) = answer.chunk().await.map_err(connection_error)? {
+        let response = self.execute(self.blob(&route, Method::GET, key)).await;
+        let mut response = ensure_success(response).await?;
+        while let Some(chunk) = response.chunk().await.map_err(connection_error)? {
             self.traffic.bytes.add_received(chunk.len());
             to.write_all(&chunk).await?;
         }
@@ -338,16 +338,19 @@ fn problem_detail(status: StatusCode, body: &[u8]) -> String {
     detail.to_owned()
 }
 
-async fn ensure_success(answer: reqwest::Result<Response>) -> Result<Response> {
-    let answer = answer.map_err(connection_error)?;
-    let status = answer.status();
+async fn ensure_success(response: reqwest::Result<Response>) -> Result<Response> {
+    let response = response.map_err(connection_error)?;
+    let status = response.status();
     if status.is_success() {
-        return Ok(answer);
+        return Ok(response);
     }
-    let body = http_client::body(answer, CHUNK_BYTES)
+    let body = http_client::body(response, CHUNK_BYTES)
         .await
         .unwrap_or_default();
-    let reason = format!("it answered {status}: {}", String::from_utf8_lossy(&body));
+    let reason = format!(
+        "it responded with status {status}: {}",
+        String::from_utf8_lossy(&body)
+    );
     // The token was accepted for the request that has led here, so it is being replaced.
     match status.is_server_error() || status == StatusCode::UNAUTHORIZED {
         true => Err(Unavailable(reason).into()),
@@ -360,12 +363,12 @@ fn connection_error(error: reqwest::Error) -> Unavailable {
 }
 
 impl Source for Client {
-    fn send(&self, request: Request) -> Answer {
-        let (answer, receiver) = oneshot::channel();
+    fn send(&self, request: Request) -> ReplyReceiver {
+        let (response, receiver) = oneshot::channel();
         let client = self.clone();
         self.runtime.spawn(async move {
             // The caller may have gone.
-            let _ = answer.send(client.relay(request).await);
+            let _ = response.send(client.relay(request).await);
         });
         receiver
     }

@@ -5,10 +5,10 @@ mod command;
 mod file;
 #[cfg(test)]
 mod generated;
-mod place;
 mod redis_args;
 mod scale;
 mod stage;
+mod store;
 
 use management::settings::ProcessEnvironment;
 use management::{Invocation, LoadError};

@@ -1,12 +1,12 @@
-//! `run --each IN OUT -- COMMAND`: runs a command for every file of a folder.
+//! `run --each IN OUT -- COMMAND`: runs a command for every file of a directory.
 //!
-//! The queue is in the folder of the outputs, so a second call continues where the first one ended.
+//! The queue is in the directory of the outputs, so a second call continues where the first one ended.
 
 mod display;
-pub(crate) mod earlier;
 mod joblog;
 mod owners;
 mod plan;
+pub(crate) mod previous_runs;
 mod results;
 mod rows;
 
@@ -41,10 +41,10 @@ use crate::worker::attempt::{Finished, ItemPaths};
 
 /// The only stage.
 const STAGE: &str = "each";
-/// The folder of the queue, in the folder of the outputs.
-pub(crate) const STATE: &str = walk::STATE_FOLDER;
+/// The directory of the queue, in the directory of the outputs.
+pub(crate) const STATE: &str = walk::STATE_DIR;
 
-/// A call of `run --each`, with its folders and its command.
+/// A call of `run --each`, with its directories and its command.
 pub(crate) struct Each {
     input: PathBuf,
     pub(crate) output: PathBuf,
@@ -56,7 +56,7 @@ pub(crate) struct Each {
     only_missing: bool,
     /// Whether inputs run although they are done.
     again: bool,
-    /// Number of files that may be given up before the run stops.
+    /// Number of files that may be dead-lettered before the run stops.
     pub(crate) halt: Option<u64>,
     pub(crate) dry_run: bool,
     joblog: Option<Mutex<JobLog>>,
@@ -66,7 +66,7 @@ pub(crate) struct Each {
     /// Hashes of the ids of all inputs that were found, also of those that are left out.
     known: Mutex<BTreeSet<u64>>,
     progress: Mutex<Progress>,
-    /// Some files or folders could not be read.
+    /// Some files or directories could not be read.
     has_unreadable: AtomicBool,
     /// The output of a command could not be passed on, so no more commands are started.
     has_lost_output: AtomicBool,
@@ -86,16 +86,16 @@ struct Progress {
 impl Each {
     /// Reads the arguments after `run`. Without `--each` there is no value.
     pub(crate) fn new(matches: &ArgMatches) -> Result<Option<Self>> {
-        let Some(mut folders) = matches.get_many::<PathBuf>("each") else {
+        let Some(mut dirs) = matches.get_many::<PathBuf>("each") else {
             return Ok(None);
         };
-        let typed_input = folders.next();
+        let typed_input = dirs.next();
         let rows = rows::read(matches, typed_input)?;
         let input = resolved(typed_input)?;
-        let output = resolved(folders.next())?;
+        let output = resolved(dirs.next())?;
         ensure!(
             input != output,
-            "IN and OUT are the same folder, {}; write the results to another one",
+            "IN and OUT are the same directory, {}; write the results to another one",
             input.display()
         );
         let command = matches
@@ -232,9 +232,9 @@ impl Each {
         use_paths(&ItemPaths {
             item: &item,
             input: path,
-            input_folder: path.parent().unwrap_or(&self.input),
+            input_dir: path.parent().unwrap_or(&self.input),
             output: &self.output.join(OsStr::from_bytes(&name)),
-            output_folder: &self.output,
+            output_dir: &self.output,
         })
     }
 
@@ -249,7 +249,8 @@ impl Each {
         } = *outcome;
         let input = self.input.to_string_lossy();
         let mut event = Event::of_submission(&input, done, dead, cancelled);
-        event.text = format!("the run for {input} has ended: {done} files done, {dead} given up");
+        event.text =
+            format!("the run for {input} has ended: {done} files done, {dead} dead-lettered");
         if left > 0 {
             event.text.push_str(&format!(", {left} not processed"));
         }
@@ -379,7 +380,7 @@ impl Each {
             || !self.named_outputs(planned).missing(&made).is_empty()
     }
 
-    /// Where the outputs of an item are, also if the folder was moved since they were made.
+    /// Where the outputs of an item are, also if the directory was moved since they were made.
     fn paths_of(&self, files: &[File]) -> Vec<PathBuf> {
         let names = files.iter().map(|file| decoded(&file.name));
         names
@@ -388,10 +389,10 @@ impl Each {
     }
 }
 
-/// A folder without links in its path. One that does not exist yet has none.
-fn resolved(folder: Option<&PathBuf>) -> io::Result<PathBuf> {
-    let folder = folder.map_or(Path::new("."), PathBuf::as_path);
-    fs::canonicalize(folder).or_else(|_| absolute(folder))
+/// A directory without links in its path. One that does not exist yet has none.
+fn resolved(dir: Option<&PathBuf>) -> io::Result<PathBuf> {
+    let dir = dir.map_or(Path::new("."), PathBuf::as_path);
+    fs::canonicalize(dir).or_else(|_| absolute(dir))
 }
 
 fn submitted(item: &Item) -> Submitted {

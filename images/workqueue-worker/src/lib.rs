@@ -1,4 +1,4 @@
-//! Runs a command for each file, of a folder or of a queue that many machines share.
+//! Runs a command for each file, of a directory or of a queue that many machines share.
 //!
 //! An item of work is a file, and a command that makes other files of it. Each result counts once,
 //! however often workers crash, hang or come back.
@@ -30,7 +30,7 @@ pub const IMAGE: Image = Image {
     name: "workqueue-worker",
     version: env!("CARGO_PKG_VERSION"),
     pattern: "work queue",
-    about: "Runs a command for each file of a folder or a queue, on one machine or many, with \
+    about: "Runs a command for each file of a directory or a queue, on one machine or many, with \
             retries",
     probe_port: 9651,
     admin_port: 9652,

@@ -1,7 +1,7 @@
 //! Asks the queue for items, and runs their commands, several at the same time.
 //!
 //! Each item has a lease, which the worker renews while the command runs. A thread runs one command after the
-//! other in a folder of its own, and waits in between.
+//! other in a directory of its own, and waits in between.
 //!
 //! A thread needs a slot only while its command runs. So a worker with more items than slots runs the next command
 //! while the results of the last ones are written to the disk.
@@ -36,13 +36,13 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use self::attempt::{Attempt, AttemptFolder, Executors, Finished, GROUP_SIZE, SyncGroups};
+use self::attempt::{Attempt, AttemptDir, Executors, Finished, GROUP_SIZE, SyncGroups};
 use self::backoff::Backoff;
 use self::exec::memory::MemoryNote;
 use self::exec::persistent::Persistent;
 use self::exec::{ExecTarget, Stop, end_idle_supervisors, memory, supervisor};
 use self::slots::{Slot, Slots};
-use crate::protocol::answer::AskError;
+use crate::protocol::reply::AskError;
 use crate::protocol::source::{RETRY, Source, is_held};
 use crate::protocol::worker_name;
 
@@ -71,10 +71,10 @@ pub(crate) type Watcher = Box<dyn Fn(&Item, &Finished) + Send + Sync>;
 pub(crate) struct Machine {
     /// How many commands may run at the same time.
     pub(crate) slots: u64,
-    /// Processors and memory for all commands together.
+    /// CPUs and memory for all commands together.
     pub(crate) total: Resources,
-    /// Folder with the files of the running commands.
-    pub(crate) folder: PathBuf,
+    /// Directory with the files of the running commands.
+    pub(crate) dir: PathBuf,
     pub(crate) place: ExecTarget,
     /// Names of the stages whose items the worker takes. Empty for all stages.
     pub(crate) stages: Vec<String>,
@@ -101,8 +101,8 @@ struct Work {
 /// A thread that waits for an item. The thread ends when this is dropped.
 struct IdleThread {
     works: Sender<Work>,
-    /// Folder in which the thread runs its commands.
-    folder: PathBuf,
+    /// Directory in which the thread runs its commands.
+    dir: PathBuf,
 }
 
 /// Runs commands until it is told to stop.
@@ -113,7 +113,7 @@ pub(crate) struct Worker {
     /// The latest pipeline. Running commands finish with the one with which they began.
     pipeline: NamedMutex<Arc<Pipeline>>,
     machine: Machine,
-    /// Keeps other workers out of the folder. They would report the running commands as crashed.
+    /// Keeps other workers out of the directory. They would report the running commands as crashed.
     _lock: fs::File,
     executors: Executors,
     watcher: Watcher,
@@ -140,21 +140,21 @@ type LeaseKey = (String, u64);
 #[derive(Default)]
 struct State {
     running: BTreeMap<LeaseKey, RunningItem>,
-    /// Processors and memory that the running items need.
+    /// CPUs and memory that the running items need.
     used: Resources,
     /// Number of attempts since the start of the worker.
     started: u64,
     /// Number of attempts that are running, or whose files and reports are not finished.
     unfinished: u64,
-    /// Number of folders that were created for threads.
-    folders: u64,
+    /// Number of directories that were created for threads.
+    dirs: u64,
     is_paused: bool,
 }
 
 struct RunningItem {
     stop: Arc<Stop>,
     needs: Resources,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 // === impl Worker ===
@@ -171,22 +171,22 @@ impl Worker {
     ) -> Result<Arc<Self>> {
         // A container may have much less memory than the machine on which it runs.
         machine.total.memory = machine.total.memory.min(management::memory_bytes());
-        let folder = &machine.folder;
-        fs::create_dir_all(folder).with_context(|| {
+        let dir = &machine.dir;
+        fs::create_dir_all(dir).with_context(|| {
             format!(
-                "creating the worker's state folder {} failed",
-                folder.display()
+                "creating the worker's state directory {} failed",
+                dir.display()
             )
         })?;
-        let lock = fs::File::open(folder)?;
-        let state = folder.parent().unwrap_or(folder).display();
+        let lock = fs::File::open(dir)?;
+        let state = dir.parent().unwrap_or(dir).display();
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                bail!("another worker uses the folder {state}; give each worker its own --state")
+                bail!("another worker uses the directory {state}; give each worker its own --state")
             }
             Err(TryLockError::Error(error)) => bail!(
-                "locking the folder {state} failed: {error}; set --state to a folder on a file \
+                "locking the directory {state} failed: {error}; set --state to a directory on a file \
                  system that supports flock"
             ),
         }
@@ -269,18 +269,18 @@ impl Worker {
     /// Reports the commands that were cut off when an earlier process of this worker was killed. Their items
     /// start again at once, and do not wait until their leases expire.
     fn report_interrupted(&self) -> Result<()> {
-        let memory = MemoryNote::read(&self.machine.folder);
-        for entry in fs::read_dir(&self.machine.folder)? {
+        let memory = MemoryNote::read(&self.machine.dir);
+        for entry in fs::read_dir(&self.machine.dir)? {
             let entry = entry?;
-            let folder = entry.path();
-            let description = fs::read(folder.join(attempt::ITEM)).unwrap_or_default();
+            let dir = entry.path();
+            let description = fs::read(dir.join(attempt::ITEM)).unwrap_or_default();
             if let Ok(item) = serde_json::from_slice::<Item>(&description) {
-                self.report_interrupted_item(&item, &folder, memory.is_suspect(&item.id));
+                self.report_interrupted_item(&item, &dir, memory.is_suspect(&item.id));
             } else if let Ok(WaitingItem { waiting }) = serde_json::from_slice(&description) {
-                self.report_interrupted_item(&waiting, &folder, false);
+                self.report_interrupted_item(&waiting, &dir, false);
             }
             if let Err(error) = attempt::remove(&entry) {
-                warn!(folder = %folder.display(), %error, "removing the files of a finished \
+                warn!(folder = %dir.display(), %error, "removing the files of a finished \
                                                            attempt failed; they stay on the disk");
             }
         }
@@ -288,13 +288,13 @@ impl Worker {
     }
 
     /// Reports an attempt that was cut off. The item loses an attempt only if it may have caused the crash.
-    fn report_interrupted_item(&self, item: &Item, folder: &Path, is_suspect: bool) {
-        if let Some(results) = self.results_folder(item) {
-            attempt::remove_partial(item, &folder.join("out"), &results);
+    fn report_interrupted_item(&self, item: &Item, dir: &Path, is_suspect: bool) {
+        if let Some(results) = self.results_dir(item) {
+            attempt::remove_partial(item, &dir.join("out"), &results);
         }
         let outcome = if is_suspect {
             Outcome::Failed(Failure {
-                cause: "the worker ended while the command was running".to_owned(),
+                cause: "the worker exited while the command was running".to_owned(),
                 verdict: Verdict::Crash,
                 ..Failure::default()
             })
@@ -302,13 +302,13 @@ impl Worker {
             Outcome::Released
         };
         let report = Report {
-            log_key: attempt::keep_log(item, folder, self.source.as_ref()),
+            log_key: attempt::keep_log(item, dir, self.source.as_ref()),
             ..Report::new(item, outcome)
         };
 
         // If the queue does not get this report, the lease expires.
-        let answer = self.source.ask(ask::Report(vec![report])).blocking_reply();
-        let was_running = answer.is_ok_and(|Held { held }| held == [true]);
+        let response = self.source.ask(ask::Report(vec![report])).blocking_reply();
+        let was_running = response.is_ok_and(|Held { held }| held == [true]);
         if was_running {
             info!(
                 item = item.id,
@@ -318,12 +318,12 @@ impl Worker {
         }
     }
 
-    /// Folder to which the results of an item are published.
-    fn results_folder(&self, item: &Item) -> Option<PathBuf> {
+    /// Directory to which the results of an item are published.
+    fn results_dir(&self, item: &Item) -> Option<PathBuf> {
         let pipeline = self.pipeline.lock();
         let stage = &pipeline.stages[pipeline.index(&item.stage)?];
-        let folder = stage.run.as_ref()?.publish.as_ref()?;
-        Some(OsString::from_vec(decoded(folder)).into())
+        let dir = stage.run.as_ref()?.publish.as_ref()?;
+        Some(OsString::from_vec(decoded(dir)).into())
     }
 
     /// Asks the queue for items whenever another command may start.
@@ -339,12 +339,12 @@ impl Worker {
                 }
                 continue;
             };
-            let answer = self.source.ask(ask::Claim(claim)).reply().await;
-            // After a refused token, only an answer makes the worker ready again, so the queue must not hold it back.
-            let has_failed = matches!(answer, Err(AskError::Unavailable(_)));
+            let response = self.source.ask(ask::Claim(claim)).reply().await;
+            // After a refused token, only a response makes the worker ready again, so the queue must not hold it back.
+            let has_failed = matches!(response, Err(AskError::Unavailable(_)));
             wait_ms = if has_failed { 0 } else { WAIT_MS };
 
-            match answer {
+            match response {
                 Ok(Claimed::Items(items)) => {
                     for item in items {
                         self.start_item(item);
@@ -359,7 +359,7 @@ impl Worker {
                     sleep(RETRY).await;
                 }
                 Err(AskError::Unavailable(error)) => {
-                    warn!(%error, "asking the queue for work failed; trying again in a second");
+                    warn!(%error, "claiming work from the queue failed; trying again in a second");
                     sleep(RETRY).await;
                 }
                 Err(AskError::Ending) => sleep(RETRY).await,
@@ -469,7 +469,7 @@ impl Worker {
             Some(thread) => thread,
             None => self.start_thread()?,
         };
-        match self.add_running(item.clone(), thread.folder.clone()) {
+        match self.add_running(item.clone(), thread.dir.clone()) {
             // The thread waits as long as its sender exists, so the channel is open.
             Ok(work) => thread
                 .works
@@ -483,7 +483,7 @@ impl Worker {
     }
 
     /// Adds an item to the running ones.
-    fn add_running(&self, item: Item, folder: PathBuf) -> io::Result<Work> {
+    fn add_running(&self, item: Item, dir: PathBuf) -> io::Result<Work> {
         let spare_stop = lock(&self.spare_stops).pop();
         let stop = spare_stop.map_or_else(Stop::new, Ok)?;
         let pipeline = Arc::clone(&self.pipeline.lock());
@@ -504,7 +504,7 @@ impl Worker {
         let running = RunningItem {
             stop: Arc::clone(&stop),
             needs,
-            folder,
+            dir,
         };
         state.running.insert(lease_key(&item), running);
         Ok(Work {
@@ -528,32 +528,29 @@ impl Worker {
         }
     }
 
-    /// Starts a thread that runs one command after the other in a folder of its own.
+    /// Starts a thread that runs one command after the other in a directory of its own.
     fn start_thread(self: &Arc<Self>) -> io::Result<IdleThread> {
         let mut state = self.state.lock();
-        state.folders += 1;
-        let number = state.folders;
+        state.dirs += 1;
+        let number = state.dirs;
         drop(state);
 
-        let folder = self.machine.folder.join(format!("{}-{number}", self.name));
-        let attempt_folder = AttemptFolder::create(folder.clone())?;
+        let dir = self.machine.dir.join(format!("{}-{number}", self.name));
+        let attempt_dir = AttemptDir::create(dir.clone())?;
 
         let (sender, works) = channel();
         let worker = Arc::clone(self);
         thread::Builder::new()
             .name("attempt".to_owned())
-            .spawn(move || worker.run_thread(works, attempt_folder))?;
-        Ok(IdleThread {
-            works: sender,
-            folder,
-        })
+            .spawn(move || worker.run_thread(works, attempt_dir))?;
+        Ok(IdleThread { works: sender, dir })
     }
 
     /// Runs the items that a thread gets, and waits in between.
-    fn run_thread(&self, mut works: Receiver<Work>, mut folder: AttemptFolder) {
+    fn run_thread(&self, mut works: Receiver<Work>, mut dir: AttemptDir) {
         while let Ok(work) = works.recv() {
-            if self.run_items(work, &mut folder).is_err() {
-                // This thread ends, and a new one gets an empty folder.
+            if self.run_items(work, &mut dir).is_err() {
+                // This thread ends, and a new one gets an empty directory.
                 return;
             }
             let mut idle_threads = lock(&self.idle_threads);
@@ -565,7 +562,7 @@ impl Worker {
             works = receiver;
             idle_threads.push(IdleThread {
                 works: sender,
-                folder: folder.path().to_owned(),
+                dir: dir.path().to_owned(),
             });
         }
     }
@@ -573,19 +570,19 @@ impl Worker {
     /// Runs the command of an item, and then those of further items, as long as the queue has some.
     ///
     /// # Errors
-    /// The folder could not be emptied, so no other command may run there.
-    fn run_items(&self, first: Work, attempt_folder: &mut AttemptFolder) -> io::Result<()> {
+    /// The directory could not be emptied, so no other command may run there.
+    fn run_items(&self, first: Work, attempt_dir: &mut AttemptDir) -> io::Result<()> {
         let mut next = Some(first);
         while let Some(work) = next {
-            let Some(slot) = self.wait_for_slot(&work, attempt_folder) else {
+            let Some(slot) = self.wait_for_slot(&work, attempt_dir) else {
                 self.give_back(&work);
                 return Ok(());
             };
-            let report = self.run_item(&work, slot, attempt_folder);
+            let report = self.run_item(&work, slot, attempt_dir);
             // The files are removed first, because the queue may need the room on the disk.
-            let cleared = attempt_folder.clear();
-            let folder = attempt_folder.path();
-            next = self.report(&work.item, folder, report);
+            let cleared = attempt_dir.clear();
+            let dir = attempt_dir.path();
+            next = self.report(&work.item, dir, report);
             self.state.lock().unfinished -= 1;
             // After the report, no other thread can ask this item to stop.
             if !work.stop.is_asked() {
@@ -593,7 +590,7 @@ impl Worker {
             }
 
             if let Err(error) = cleared {
-                warn!(folder = %folder.display(), %error, "removing the files of a finished \
+                warn!(folder = %dir.display(), %error, "removing the files of a finished \
                                                            attempt failed; they stay on the disk");
                 if let Some(work) = next {
                     self.give_back(&work);
@@ -605,7 +602,7 @@ impl Worker {
     }
 
     /// Takes a slot for an item. Returns `None` if its command must not start.
-    fn wait_for_slot(&self, work: &Work, folder: &AttemptFolder) -> Option<Slot<'_>> {
+    fn wait_for_slot(&self, work: &Work, dir: &AttemptDir) -> Option<Slot<'_>> {
         let mut has_waited = false;
         let slot = self.slots.take(|| {
             has_waited = true;
@@ -613,7 +610,7 @@ impl Worker {
                 waiting: &work.item,
             });
             // Without this file, the item comes back after a crash when its lease expires.
-            let _ = folder.write_item(&description.unwrap_or_default());
+            let _ = dir.write_item(&description.unwrap_or_default());
         });
         let is_too_late = has_waited && (self.usable_slots() == 0 || self.state.lock().is_paused);
         (!is_too_late && !work.stop.is_asked()).then_some(slot)
@@ -661,7 +658,7 @@ impl Worker {
     }
 
     /// Runs the command of an item, and returns the report for the queue.
-    fn run_item(&self, work: &Work, slot: Slot<'_>, folder: &AttemptFolder) -> ask::Report {
+    fn run_item(&self, work: &Work, slot: Slot<'_>, dir: &AttemptDir) -> ask::Report {
         let item = &work.item;
         let stage = &work.pipeline.stages[work.stage];
         let default_run = Run::default();
@@ -669,7 +666,7 @@ impl Worker {
             item,
             stage,
             run: stage.run.as_ref().unwrap_or(&default_run),
-            folder,
+            dir,
             executors: &self.executors,
             slot: slot.number,
             sync_groups: self.is_ahead().then_some(&self.sync_groups),
@@ -717,16 +714,16 @@ impl Worker {
     }
 
     /// Sends the report of an item. Returns the next item, if the queue has one.
-    fn report(&self, item: &Item, folder: &Path, report: ask::Report) -> Option<Work> {
+    fn report(&self, item: &Item, dir: &Path, report: ask::Report) -> Option<Work> {
         let lease = lease_key(item);
-        let report_answer = self.source.ask(report.clone());
-        // Both requests are sent before an answer is read, so the queue handles them in one transaction.
+        let report_reply = self.source.ask(report.clone());
+        // Both requests are sent before a response is read, so the queue handles them in one transaction.
         let claim = self.claim_after(&lease);
-        let claim_answer = claim.map(|claim| self.source.ask(ask::Claim(claim)));
+        let claim_reply = claim.map(|claim| self.source.ask(ask::Claim(claim)));
         // The queue answers this request last, so the thread sleeps only once.
-        let claimed = claim_answer.and_then(|answer| answer.blocking_reply().ok());
+        let claimed = claim_reply.and_then(|response| response.blocking_reply().ok());
 
-        if !is_held(item, self.source.as_ref(), &report, report_answer) {
+        if !is_held(item, self.source.as_ref(), &report, report_reply) {
             info!(
                 item = item.id,
                 epoch = item.epoch,
@@ -741,14 +738,14 @@ impl Worker {
             }
             None => None,
         };
-        let next = next.and_then(|next| self.add_next(next, folder));
+        let next = next.and_then(|next| self.add_next(next, dir));
         self.remove_running(&lease);
         next
     }
 
     /// Adds the next item of a thread to the running ones. Returns the item to the queue if that fails.
-    fn add_next(&self, item: Item, folder: &Path) -> Option<Work> {
-        let added = self.add_running(item.clone(), folder.to_owned());
+    fn add_next(&self, item: Item, dir: &Path) -> Option<Work> {
+        let added = self.add_running(item.clone(), dir.to_owned());
         if added.is_err() {
             self.release(&item);
         }
@@ -763,8 +760,8 @@ impl Worker {
             if beats.is_empty() {
                 continue;
             }
-            let answer = self.source.ask(ask::Beat(beats.clone())).reply().await;
-            let Ok(Held { held }) = answer else {
+            let response = self.source.ask(ask::Beat(beats.clone())).reply().await;
+            let Ok(Held { held }) = response else {
                 // The next renewal follows before the leases expire.
                 continue;
             };
@@ -788,16 +785,16 @@ impl Worker {
     /// The heartbeats of all running items, with the progress of their commands.
     fn beats(&self) -> Vec<Beat> {
         // The lock is not held while files are read.
-        let mut folders = Vec::new();
+        let mut dirs = Vec::new();
         for (lease, running) in &self.state.lock().running {
-            folders.push((lease.clone(), running.folder.clone()));
+            dirs.push((lease.clone(), running.dir.clone()));
         }
-        let mut beats = Vec::with_capacity(folders.len());
-        for ((id, epoch), folder) in folders {
+        let mut beats = Vec::with_capacity(dirs.len());
+        for ((id, epoch), dir) in dirs {
             beats.push(Beat {
                 id,
                 epoch,
-                progress: read_progress(&folder.join("progress")).unwrap_or_default(),
+                progress: read_progress(&dir.join("progress")).unwrap_or_default(),
                 publishes: Vec::new(),
             });
         }

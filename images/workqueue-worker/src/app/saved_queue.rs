@@ -1,7 +1,7 @@
 //! Saves a queue in files for `ctl state` and `--save-dir`, and restores it at the start.
 //!
-//! The records name the folder that has the blobs of the queue, and a running process has opened that folder. So the
-//! records can be replaced only before the blobs and the queue are opened.
+//! The records name the directory that has the blobs of the queue, and a running process has opened that directory. So
+//! the records can be replaced only before the blobs and the queue are opened.
 
 use std::io::{Read, Write};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -81,7 +81,7 @@ impl SavedState for SavedQueue {
         let Some(store) = store.as_mut() else {
             bail!(
                 "a running queue cannot be replaced; stop it, and read the file into a queue without \
-                 items with `workqueue-worker import FILE --state FOLDER`"
+                 items with `workqueue-worker import FILE --state DIR`"
             );
         };
         if let Err(error) = export::import(store, &mut input, "the saved queue") {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use management::{Critical, Handle};
-use queue_store::kept;
+use queue_store::kept_copies;
 
 use crate::server::broker::Broker;
 
@@ -33,8 +33,9 @@ pub(super) fn add_checks(handle: &Handle, broker: &Broker, state: &Path) {
         CHECK_EVERY,
         CHECK_EVERY,
         move || {
-            let files = kept::files(&state);
-            let problems: Vec<String> = files.iter().map(|file| kept::advice(file)).collect();
+            let files = kept_copies::files(&state);
+            let problems: Vec<String> =
+                files.iter().map(|file| kept_copies::advice(file)).collect();
             ready(pass_if_empty(&problems))
         },
     );

@@ -9,7 +9,7 @@ use queue::pipeline::{Pipeline, Stage};
 use queue::{StageStatus, State, Status, ask};
 use serde_json::{Value, json};
 
-use crate::protocol::answer::AskError;
+use crate::protocol::reply::AskError;
 use crate::server::broker::{Broker, WorkerList};
 use crate::worker::Worker;
 
@@ -29,7 +29,7 @@ pub(super) fn describe_queue(broker: &Broker, facts: &mut Facts) {
     match runtime.block_on(tokio::time::timeout(ANSWERED_WITHIN, asking)) {
         Ok(Ok((status, workers))) => add_queue(&status, &workers, facts),
         Ok(Err(error)) => facts.add(Level::Trouble, "queue", &error.to_string()),
-        Err(_) => facts.add(Level::Trouble, "queue", "does not answer in time"),
+        Err(_) => facts.add(Level::Trouble, "queue", "does not respond in time"),
     }
 }
 
@@ -75,7 +75,7 @@ fn add_queue(status: &Status, list: &WorkerList, facts: &mut Facts) {
         .sum();
     facts.add(
         Level::Trouble.when(failed > 0),
-        "failed items",
+        "dead-lettered items",
         &failed.to_string(),
     );
 
@@ -102,7 +102,7 @@ fn stage_table(stages: &[StageStatus]) -> Table {
     let mut table = Table::new(
         "Stages",
         &["Stage", "State"],
-        &["Waiting", "Running", "Done", "Failed"],
+        &["Waiting", "Running", "Done", "Dead-lettered"],
     );
     for stage in stages {
         let waiting =
@@ -114,7 +114,7 @@ fn stage_table(stages: &[StageStatus]) -> Table {
         let (level, state) = if let Some(reason) = &stage.paused {
             (Level::Warning, format!("paused: {reason}"))
         } else if failed > 0 {
-            (Level::Trouble, "has failed items".to_owned())
+            (Level::Trouble, "has dead-lettered items".to_owned())
         } else if waited > WAITED_LONG {
             (
                 Level::Warning,

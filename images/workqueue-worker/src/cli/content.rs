@@ -24,7 +24,7 @@ impl QueueCommand<'_> {
             // The queue has the content already.
             return Ok(Content::default());
         }
-        // Two folders of one call may have files with the same name.
+        // Two directories of one call may have files with the same name.
         let key = format!(
             "{SUBMITTED}{moment}/{:016x}/{}",
             hash(&input.id),

@@ -29,7 +29,7 @@ struct Outputs {
 impl QueueCommand<'_> {
     /// Requeues the items of this call whose outputs are missing.
     pub(super) async fn restore_deleted_outputs(&self, runs: &[KnownRun]) -> Result<()> {
-        let pipeline = self.ask_until_answered(&ask::Pipeline).await?;
+        let pipeline = self.ask_with_retries(&ask::Pipeline).await?;
         let mut ids = Vec::new();
         for stage in pipeline.stages.iter().filter(|stage| stage.replaces()) {
             let run = stage.run.as_ref().filter(|run| run.bucket.is_none());
@@ -49,7 +49,7 @@ impl QueueCommand<'_> {
                 ids: ids.to_vec(),
                 ..Choice::default()
             });
-            self.ask_until_answered(&requeue).await?;
+            self.ask_with_retries(&requeue).await?;
         }
         Ok(())
     }
@@ -70,7 +70,7 @@ impl QueueCommand<'_> {
                 ..Choice::default()
             };
             loop {
-                let page = self.ask_until_answered(&ask::List(choice.clone())).await?;
+                let page = self.ask_with_retries(&ask::List(choice.clone())).await?;
                 for item in page.items.iter().filter(|item| !item.partial) {
                     if run.is_part_of_call() || inputs.contains(item.root.as_str()) {
                         let file_system = file_system_of(&item.worker).to_owned();

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::QueueCommand;
 use crate::print;
-use crate::protocol::answer::AskError;
+use crate::protocol::reply::AskError;
 
 impl QueueCommand<'_> {
     pub(super) async fn collect(&self) -> Result<u8> {
@@ -35,7 +35,7 @@ impl QueueCommand<'_> {
         let leftovers = match self.client.ask(ask::Leftovers).await {
             Err(AskError::Refused(reason)) if reason == StatusCode::METHOD_NOT_ALLOWED.as_str() => {
                 bail!(
-                    "the queue is of an earlier version, which cannot list what `gc` would remove; \
+                    "the queue runs an earlier version, which cannot list what `gc` would remove; \
                  nothing was removed"
                 )
             }
@@ -73,16 +73,16 @@ impl QueueCommand<'_> {
                 count(unclear_blobs, "object")
             ));
         }
-        for folder in other_queues {
+        for dir in other_queues {
             self.explain(&format!(
-                "`gc` would keep the folder {folder}, which belongs to another queue; if the state \
-                 of that queue is gone, remove the folder with the tools of the store"
+                "`gc` would keep the directory {dir}, which belongs to another queue; if the state \
+                 of that queue is gone, remove the directory with the tools of the store"
             ));
         }
         Ok(0)
     }
 
-    /// Prints a sentence for people to standard error. Programs read the answer from standard output.
+    /// Prints a sentence for people to standard error. Programs read the response from standard output.
     fn explain(&self, sentence: &str) {
         if !self.json {
             print::note(sentence);

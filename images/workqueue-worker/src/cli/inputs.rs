@@ -1,4 +1,4 @@
-//! The files that `submit` sends: those that are named, and those in named folders.
+//! The files that `submit` sends: those that are named, and those in named directories.
 
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -20,7 +20,7 @@ use crate::storage::bucket::Bucket;
 #[derive(Clone)]
 pub(super) struct Input {
     pub(super) origin: Origin,
-    /// Encoded name below the folder that was named.
+    /// Encoded name below the directory that was named.
     pub(super) name: String,
     pub(super) size: u64,
     /// Tells the file from other files, and from other versions of itself.
@@ -41,11 +41,11 @@ pub(super) enum Origin {
 /// The files of a call.
 pub(super) struct Inputs {
     pub(super) files: Vec<Input>,
-    /// Entries of folders that were left out.
+    /// Entries of directories that were left out.
     pub(super) skipped: Vec<Skipped>,
 }
 
-/// Finds all files of the paths. An entry in a folder that cannot be read does not stop the others.
+/// Finds all files of the paths. An entry in a directory that cannot be read does not stop the others.
 ///
 /// # Errors
 /// One of the paths themselves cannot be read.

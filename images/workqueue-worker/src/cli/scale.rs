@@ -18,7 +18,7 @@ use self::policy::Policy;
 use crate::IMAGE;
 use crate::client::Client;
 use crate::config::ScaleArgs;
-use crate::protocol::answer::{AskError, unless_refused};
+use crate::protocol::reply::{AskError, unless_refused};
 
 const LOG_TARGET: &str = "workqueue_worker::scale";
 
@@ -69,7 +69,7 @@ impl Scaler {
     /// Asks the queue once, and changes the number of workers if that is necessary.
     ///
     /// # Errors
-    /// The queue or the platform does not answer, and no worker is stopped then. Or new workers do not run.
+    /// The queue or the platform does not respond, and no worker is stopped then. Or new workers do not run.
     pub(crate) async fn adjust(&mut self) -> Result<()> {
         let needed = self.ask_queue().await;
         let current = match &mut self.workers {
@@ -137,7 +137,7 @@ impl Scaler {
                 bail!("the queue refused to count its items: {reason}")
             }
             Err(AskError::Unexpected) => bail!(
-                "the queue sent an unexpected answer when asked to count its items; check that \
+                "the queue sent an unexpected response when asked to count its items; check that \
                  it has the same version as this program"
             ),
             Err(error) => Err(error.into()),
@@ -154,7 +154,7 @@ impl Scaler {
     }
 }
 
-/// Copies of a worker use its volumes, but each needs its own state folder and its own ports.
+/// Copies of a worker use its volumes, but each needs its own state directory and its own ports.
 fn copy_rules() -> CopyRules {
     let addresses = ["probe-addr", "admin-addr"].map(|flag| IMAGE.variable(flag));
     CopyRules {

@@ -36,7 +36,7 @@ pub(super) async fn find(matches: &ArgMatches) -> Result<Inputs> {
         }
     }
 
-    // A file may be named, and be in a folder that is named too.
+    // A file may be named, and be in a directory that is named too.
     let mut ids = BTreeSet::new();
     inputs.files.retain(|input| ids.insert(input.id.clone()));
     Ok(inputs)
@@ -89,7 +89,7 @@ async fn list(
     let unusable = bucket.unusable_files();
     ensure!(
         !objects.is_empty() || !unusable.is_empty(),
-        "{url} has no objects; name an object or a whole folder, and choose files with --include"
+        "{url} has no objects; name an object or a whole directory, and choose files with --include"
     );
 
     objects.retain(|(name, _)| filter.wants(Path::new(name)));

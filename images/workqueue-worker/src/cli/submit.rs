@@ -24,7 +24,7 @@ use super::wait::{Awaited, explain};
 use super::{FINDING, QueueCommand};
 use crate::inputs::rows::check_columns;
 use crate::inputs::walk::print_skipped;
-use crate::protocol::answer::{AskError, unless_refused};
+use crate::protocol::reply::{AskError, unless_refused};
 use crate::worker::attempt::INLINE_BYTES_MAX;
 
 /// Most files in one request.
@@ -122,7 +122,7 @@ impl QueueCommand<'_> {
         files: &[Input],
     ) -> Result<Option<String>> {
         for name in runs.iter().filter(|_| versioning.joins) {
-            let Some(run) = unless_refused(self.ask_until_answered(&ask::Run(name.clone())).await)?
+            let Some(run) = unless_refused(self.ask_with_retries(&ask::Run(name.clone())).await)?
             else {
                 continue;
             };
@@ -149,7 +149,7 @@ impl QueueCommand<'_> {
 
     /// Checks that the rows have the columns that the commands of the first stages use.
     async fn ensure_columns(&self, inputs: &[Input]) -> Result<()> {
-        let pipeline = self.ask_until_answered(&ask::Pipeline).await?;
+        let pipeline = self.ask_with_retries(&ask::Pipeline).await?;
         for stage in pipeline.entries().map(|index| &pipeline.stages[index]) {
             let Some(run) = &stage.run else { continue };
             let words = [run.command.clone(), run.env.values().cloned().collect()].concat();
@@ -250,7 +250,7 @@ impl QueueCommand<'_> {
         Ok((receipt, unlisted))
     }
 
-    /// Tells the user about known files if the queue is of an earlier version, which cannot list or repeat them.
+    /// Tells the user about known files if the queue runs an earlier version, which cannot list or repeat them.
     async fn explain_unlisted(&self, files: u64, is_repeated: bool) -> Result<()> {
         if self.known(Vec::new()).await?.is_some() {
             return Ok(());
@@ -258,11 +258,11 @@ impl QueueCommand<'_> {
         let files = count(files, "file");
         ensure!(
             !is_repeated,
-            "not processed again: {files}, because the queue is of an earlier version without \
+            "not processed again: {files}, because the queue runs an earlier version without \
              --again; upgrade the queue, or change the files, for example with `touch`"
         );
         explain(&format!(
-            "submitted before: {files}. The queue is of an earlier version, so --wait neither waits \
+            "submitted before: {files}. The queue runs an earlier version, so --wait neither waits \
              for these files nor counts them"
         ));
         Ok(())
@@ -271,7 +271,7 @@ impl QueueCommand<'_> {
     /// Fails if the queue has lost files between two requests of this call, as a queue on Redis can in a failover.
     async fn ensure_kept(&self, receipt: &Receipt) -> Result<()> {
         let request = ask::Run(receipt.run.clone());
-        let Some(run) = unless_refused(self.ask_until_answered(&request).await)? else {
+        let Some(run) = unless_refused(self.ask_with_retries(&request).await)? else {
             return Ok(());
         };
         // Queues of earlier versions do not count submitted files.
@@ -309,7 +309,7 @@ impl QueueCommand<'_> {
             }
             // A submission is forgotten when all of it ended long ago.
             let request = ask::Run(name.clone());
-            if let Some(run) = unless_refused(self.ask_until_answered(&request).await)? {
+            if let Some(run) = unless_refused(self.ask_with_retries(&request).await)? {
                 runs.push(KnownRun { name, run, files });
             }
         }
@@ -322,7 +322,7 @@ impl QueueCommand<'_> {
         if interrupted.run.submitted <= interrupted.files.len() as u64 {
             return Ok(());
         }
-        let pipeline = self.ask_until_answered(&ask::Pipeline).await?;
+        let pipeline = self.ask_with_retries(&ask::Pipeline).await?;
         if !pipeline.stages.iter().any(Stage::collects_runs) {
             return Ok(());
         }
@@ -335,7 +335,7 @@ impl QueueCommand<'_> {
         };
         loop {
             let request = ask::List(choice.clone());
-            let page = self.ask_until_answered(&request).await?;
+            let page = self.ask_with_retries(&request).await?;
             let submitted = page.items.iter().filter(|item| item.id == item.root);
             for item in submitted.filter(|item| !ids.contains(item.id.as_str())) {
                 if names.contains(item.name.as_str()) {
@@ -445,13 +445,13 @@ impl QueueCommand<'_> {
         static EXPLAINED: Once = Once::new();
 
         let request = ask::Submit(submission.clone());
-        match self.ask_until_answered(&request).await {
+        match self.ask_with_retries(&request).await {
             Err(AskError::Refused(reason)) if reason.contains("unknown field `remember`") => {}
             reply => return Ok(reply?),
         }
         EXPLAINED.call_once(|| {
             explain(
-                "the queue is of an earlier version, and forgets finished files after `retention`; \
+                "the queue runs an earlier version, and forgets finished files after `retention`; \
                  if this command is restarted after that time, the files are processed again",
             );
         });
@@ -459,7 +459,7 @@ impl QueueCommand<'_> {
             item.remember = false;
         }
         let request = ask::Submit(submission);
-        Ok(self.ask_until_answered(&request).await?)
+        Ok(self.ask_with_retries(&request).await?)
     }
 }
 
@@ -520,12 +520,12 @@ fn explain_known(known_runs: &[KnownRun], versioning: Option<Versioning>) {
     let finished = files.filter(|file| file.left == 0).count() as u64;
     if failed > 0 {
         explain(&format!(
-            "given up before: {}; `logs` says why. To try again, use `requeue` or add --again",
+            "dead-lettered earlier: {}; `logs` shows why. To retry, use `requeue` or add --again",
             count(failed, "file")
         ));
     } else if outdated > 0 {
         explain(&format!(
-            "processed before the pipeline was changed: {}. To make the results again, add --again",
+            "processed before the pipeline was changed: {}. To recompute the results, add --again",
             count(outdated, "file")
         ));
     } else if finished > 0 {

@@ -25,7 +25,7 @@ pub(crate) fn export(matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
     let mut store = args.open_store_alone()?;
     let first_record = store.write(|records| records.scan(&[], LAST_KEY, 1))?;
     match first_record.first() {
-        None => bail!("there is no queue in --store; check the folder, or --redis-prefix"),
+        None => bail!("there is no queue in --store; check the directory, or --redis-prefix"),
         Some((key, _)) if key == INCOMPLETE => bail!(IMPORT_UNFINISHED),
         Some(_) => {}
     }

@@ -8,7 +8,7 @@ use queue::{KnownItem, Run, Version, ask};
 use super::QueueCommand;
 use super::inputs::Input;
 use super::sources::flag_meta;
-use crate::protocol::answer::unless_refused;
+use crate::protocol::reply::unless_refused;
 
 /// A submission that has some of the files of this call.
 pub(super) struct KnownRun {
@@ -48,12 +48,12 @@ impl KnownRun {
 impl QueueCommand<'_> {
     /// `None` if calls are independent of each other, or the queue is too old to track versions.
     pub(super) async fn versioning(&self) -> Result<Option<Versioning>> {
-        let known = unless_refused(self.ask_until_answered(&ask::Known(Vec::new())).await)?;
+        let known = unless_refused(self.ask_with_retries(&ask::Known(Vec::new())).await)?;
         if !known.is_some_and(|known| known.tracks_versions) {
             return Ok(None);
         }
 
-        let pipeline = self.ask_until_answered(&ask::Pipeline).await?;
+        let pipeline = self.ask_with_retries(&ask::Pipeline).await?;
         let replaces = pipeline.stages.iter().any(Stage::replaces);
         // Each submission of `--watch` has only the files that were found together.
         let is_watching = self.matches.get_flag("watch");

@@ -11,16 +11,16 @@ use queue::{Choice, IDS_MAX, KnownItem, State, Status, ask};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::{FINDING, LOOK_EVERY, QueueCommand, TIMED_OUT};
+use super::{FINDING, POLL_INTERVAL, QueueCommand, TIMED_OUT};
 use crate::print;
-use crate::protocol::answer::{AskError, ReplyTo, unless_refused};
 use crate::protocol::outcome::RunOutcome;
+use crate::protocol::reply::{AskError, ReplyTo, unless_refused};
 use crate::protocol::source::RETRY;
 use crate::server::notify::send_with_retries;
 
 /// How long a change may take before the user is told what it waits for.
 const UNEXPLAINED_MAX: Duration = Duration::from_secs(5);
-/// How long commands that do not wait for items go on when the queue does not answer any more.
+/// How long commands that do not wait for items go on when the queue does not respond any more.
 const OUTAGE_MAX: Duration = Duration::from_mins(1);
 /// How often the status of the whole queue is read while items are awaited.
 const EXPLAIN_EVERY: Duration = Duration::from_secs(1);
@@ -113,7 +113,7 @@ impl QueueCommand<'_> {
                     explanations.print(reasons(&status, &tally, is_slow));
                 }
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -183,7 +183,7 @@ impl QueueCommand<'_> {
         let mut tally = Tally::default();
         for name in &awaited.runs {
             let request = ask::Run(name.clone());
-            let run = self.ask_until_answered(&request).await?;
+            let run = self.ask_with_retries(&request).await?;
             tally.items.done += run.done;
             tally.items.dead += run.dead;
             tally.items.cancelled += run.cancelled;
@@ -206,13 +206,13 @@ impl QueueCommand<'_> {
 
     /// Asks for the progress of submitted files. Queues of earlier versions cannot say it.
     pub(super) async fn known(&self, ids: Vec<String>) -> Result<Option<Vec<KnownItem>>> {
-        let reply = self.ask_until_answered(&ask::Known(ids)).await;
+        let reply = self.ask_with_retries(&ask::Known(ids)).await;
         Ok(unless_refused(reply)?.map(|known| known.submitted))
     }
 
     /// Asks a queue that has answered before. If it cannot be reached now, because it is being restarted,
     /// the request is repeated.
-    pub(super) async fn ask_until_answered<A: Ask + Clone>(&self, request: &A) -> ReplyTo<A> {
+    pub(super) async fn ask_with_retries<A: Ask + Clone>(&self, request: &A) -> ReplyTo<A> {
         // `wait` has no flag `--wait`.
         let waits = self.matches.try_get_one::<bool>("wait").ok().flatten();
         let limit = (waits == Some(&false)).then_some(OUTAGE_MAX);
@@ -223,7 +223,7 @@ impl QueueCommand<'_> {
                 Err(AskError::Unavailable(error)) => error,
                 reply => {
                     if is_announced {
-                        explain("the queue answers again");
+                        explain("the queue is reachable again");
                     }
                     return reply;
                 }
@@ -234,7 +234,7 @@ impl QueueCommand<'_> {
             if !is_announced {
                 let since = time_of_day(SystemTime::now());
                 explain(&format!(
-                    "{error}; not reachable since {since} UTC, waiting until it answers again"
+                    "{error}; not reachable since {since} UTC, waiting for it"
                 ));
                 is_announced = true;
             }

@@ -1,4 +1,4 @@
-//! `submit --watch`: submits files as they appear in folders, and again when they change.
+//! `submit --watch`: submits files as they appear in directories, and again when they change.
 //!
 //! The queue remembers the files, so a restart of this command or of the queue repeats nothing.
 
@@ -18,17 +18,17 @@ use super::sources::{add_meta, flag_meta};
 use super::submit::SendOptions;
 use super::wait::explain;
 use crate::inputs::walk::{FileFilter, FoundFile, walk};
-use crate::protocol::answer::{AskError, Unavailable};
+use crate::protocol::reply::{AskError, Unavailable};
 
-/// Time between two looks at the folders.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Time between two looks at the directories.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A file that has not changed for this time is complete, unless a process has it open for writing.
 const UNCHANGED_MIN: Duration = Duration::from_secs(2);
 
 /// Size and time of a file. They change when the file does.
 type Version = (u64, i64, i64);
 
-/// A file that was found in a watched folder.
+/// A file that was found in a watched directory.
 struct Seen {
     version: Version,
     since: Instant,
@@ -36,21 +36,21 @@ struct Seen {
 }
 
 impl QueueCommand<'_> {
-    /// Watches folders until the process is stopped.
+    /// Watches directories until the process is stopped.
     pub(super) async fn watch(&self) -> Result<u8> {
-        let folders: Vec<&PathBuf> = self
+        let dirs: Vec<&PathBuf> = self
             .matches
             .get_many("path")
             .into_iter()
             .flatten()
             .collect();
-        for folder in &folders {
-            let metadata = fs::metadata(folder)
-                .with_context(|| format!("cannot watch the folder {}", folder.display()))?;
+        for dir in &dirs {
+            let metadata = fs::metadata(dir)
+                .with_context(|| format!("cannot watch the directory {}", dir.display()))?;
             ensure!(
                 metadata.is_dir(),
-                "{} cannot be watched, because it is not a folder",
-                folder.display()
+                "{} cannot be watched, because it is not a directory",
+                dir.display()
             );
         }
         let filter = FileFilter::new(self.matches)?;
@@ -63,11 +63,11 @@ impl QueueCommand<'_> {
         let mut files: BTreeMap<PathBuf, Seen> = BTreeMap::new();
         let mut problems = BTreeSet::new();
         loop {
-            let (found, new_problems) = look(&folders, &filter);
+            let (found, new_problems) = look(&dirs, &filter);
             for problem in new_problems.difference(&problems) {
                 explain(problem);
             }
-            // The files of a folder that cannot be read now, such as a lost mount, are still known.
+            // The files of a directory that cannot be read now, such as a lost mount, are still known.
             if new_problems.is_empty() {
                 let paths: BTreeSet<&PathBuf> = found.iter().map(|file| &file.path).collect();
                 files.retain(|path, _| paths.contains(path));
@@ -87,7 +87,7 @@ impl QueueCommand<'_> {
                     }
                 }
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -112,12 +112,12 @@ impl QueueCommand<'_> {
     }
 }
 
-/// Finds the files of all folders, and describes what cannot be read.
-fn look(folders: &[&PathBuf], filter: &FileFilter) -> (Vec<FoundFile>, BTreeSet<String>) {
+/// Finds the files of all directories, and describes what cannot be read.
+fn look(dirs: &[&PathBuf], filter: &FileFilter) -> (Vec<FoundFile>, BTreeSet<String>) {
     let mut files = Vec::new();
     let mut problems = BTreeSet::new();
-    for folder in folders {
-        match walk(folder, filter, &[]) {
+    for dir in dirs {
+        match walk(dir, filter, &[]) {
             Ok(found) => {
                 files.extend(found.files);
                 problems.extend(
@@ -128,8 +128,8 @@ fn look(folders: &[&PathBuf], filter: &FileFilter) -> (Vec<FoundFile>, BTreeSet<
                 );
             }
             Err(error) => {
-                let folder = folder.display();
-                problems.insert(format!("{folder} cannot be read: {error}; trying again"));
+                let dir = dir.display();
+                problems.insert(format!("{dir} cannot be read: {error}; trying again"));
             }
         }
     }
@@ -205,15 +205,15 @@ mod tests {
 
     #[test]
     fn only_files_that_are_open_for_writing_are_found() {
-        let folder = tempfile::tempdir().unwrap();
-        let folder = folder.path().canonicalize().unwrap();
-        let _written = File::create(folder.join("written")).unwrap();
-        File::create(folder.join("read")).unwrap();
-        let _read = File::open(folder.join("read")).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path().canonicalize().unwrap();
+        let _written = File::create(dir.join("written")).unwrap();
+        File::create(dir.join("read")).unwrap();
+        let _read = File::open(dir.join("read")).unwrap();
 
         let found = files_open_for_writing();
-        assert!(found.contains(&folder.join("written")));
-        assert!(!found.contains(&folder.join("read")));
+        assert!(found.contains(&dir.join("written")));
+        assert!(!found.contains(&dir.join("read")));
         assert!(!is_for_writing("pos:\t0\nflags:\t0100000\n"));
     }
 }

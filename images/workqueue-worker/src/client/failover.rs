@@ -1,6 +1,6 @@
 //! Takes requests to another address of the queue when one refuses connections, answers with an error, or hangs.
 //!
-//! A slow answer proves nothing, because all processes of a queue wait during a takeover. So a request is given up
+//! A slow response proves nothing, because all processes of a queue wait during a takeover. So a request is abandoned
 //! early only when another address answers and its own does not.
 
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::Client;
 use super::limits::TIMEOUT;
 use super::routes::Route;
-use crate::protocol::answer::Unavailable;
+use crate::protocol::reply::Unavailable;
 
 /// How long the first try of a request may take before a second one starts beside it. Each further try gets this much
 /// more time.
@@ -56,7 +56,7 @@ impl Client {
         Err(Unavailable(errors.join("; ")))
     }
 
-    /// Sends a request that is cheap and may be carried out twice. While its answer is late, it is also sent over new
+    /// Sends a request that is cheap and may be carried out twice. While its response is late, it is also sent over new
     /// connections, to one address after the other. The first answer counts.
     async fn race(&self, request: Request) -> Result<Reply, Unavailable> {
         let start_try = |route: Arc<Route>| {
@@ -89,7 +89,7 @@ impl Client {
                     }
                 }
                 Err(_) if started.elapsed() > TIMEOUT => {
-                    errors.push(describe(&last_route, &no_answer()));
+                    errors.push(describe(&last_route, &no_response()));
                     break;
                 }
                 Err(_) => {
@@ -118,7 +118,7 @@ impl Client {
             result = request => Ok(result),
             other = self.replacement_of_hanging(route), if self.routes.count() > 1 => {
                 self.routes.switch(route, &other);
-                Err(no_answer())
+                Err(no_response())
             }
         }
     }
@@ -135,7 +135,7 @@ impl Client {
         }
     }
 
-    /// Finds another address that answers. Before and after that, the address of `route` has time to answer too.
+    /// Finds another address that responds. Before and after that, the address of `route` has time to respond too.
     async fn other_working_route(&self, route: &Arc<Route>) -> Arc<Route> {
         let mut other = Arc::clone(route);
         loop {
@@ -144,8 +144,8 @@ impl Client {
             if other.url == route.url {
                 other = self.routes.after(&other);
             }
-            let answer = timeout(HANG_CHECK_STEP, self.call_at(&other, Request::Pipeline)).await;
-            if matches!(answer, Ok(Ok(_))) {
+            let response = timeout(HANG_CHECK_STEP, self.call_at(&other, Request::Pipeline)).await;
+            if matches!(response, Ok(Ok(_))) {
                 sleep(HANG_CHECK_STEP).await;
                 return other;
             }
@@ -170,8 +170,8 @@ pub(crate) fn may_be_repeated(request: &Request) -> bool {
     )
 }
 
-fn no_answer() -> Error {
-    Error::Lost("the process at this address does not answer".to_owned())
+fn no_response() -> Error {
+    Error::Lost("the process at this address does not respond".to_owned())
 }
 
 pub(super) fn describe(route: &Route, error: &Error) -> String {

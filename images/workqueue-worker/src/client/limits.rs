@@ -1,4 +1,4 @@
-//! Limits the time and the size of an answer of the queue.
+//! Limits the time and the size of a response of the queue.
 
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
@@ -9,13 +9,13 @@ use queue::{Reply, Request};
 use reqwest::Response;
 use tokio::time::timeout;
 
-/// Longest wait for an answer.
+/// Longest wait for a response.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
-/// Longest wait for the answer to a request for work, after the time in which the queue may wait for an item.
+/// Longest wait for the response to a request for work, after the time in which the queue may wait for an item.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often [`CLAIM_TIMEOUT`] is doubled at most.
 const DOUBLINGS_MAX: u32 = 4;
-/// An answer gets one more second for this number of bytes.
+/// A response gets one more second for this number of bytes.
 const BYTES_PER_SECOND: u64 = 1024 * 1024;
 /// Longest answer without items.
 const BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -28,9 +28,9 @@ const ITEM_BYTES_MAX: usize = u32::MAX as usize;
 #[derive(Default)]
 pub(super) struct ClaimTimeouts(AtomicU32);
 
-/// The limits for the answer to one request.
-pub(super) struct AnswerLimits {
-    /// Longest wait until the answer begins.
+/// The limits for the response to one request.
+pub(super) struct ResponseLimits {
+    /// Longest wait until the response begins.
     pub(super) wait: Duration,
     bytes_max: usize,
 }
@@ -54,9 +54,9 @@ impl ClaimTimeouts {
     }
 }
 
-// === impl AnswerLimits ===
+// === impl ResponseLimits ===
 
-impl AnswerLimits {
+impl ResponseLimits {
     pub(super) fn of(request: &Request, timeouts: &ClaimTimeouts) -> Self {
         let wait = match request {
             Request::Claim(claim) => Duration::from_millis(claim.wait_ms) + timeouts.time_limit(),
@@ -69,13 +69,13 @@ impl AnswerLimits {
         Self { wait, bytes_max }
     }
 
-    /// Reads the body of an answer. A long one gets more time.
-    pub(super) async fn read_body(&self, answer: Response) -> Result<Vec<u8>, Error> {
-        let length = answer.content_length().unwrap_or(0);
+    /// Reads the body of a response. A long one gets more time.
+    pub(super) async fn read_body(&self, response: Response) -> Result<Vec<u8>, Error> {
+        let length = response.content_length().unwrap_or(0);
         let seconds = length.min(self.bytes_max as u64) / BYTES_PER_SECOND;
         let time_limit = self.wait + Duration::from_secs(seconds);
 
-        let body = timeout(time_limit, http_client::body(answer, self.bytes_max)).await;
+        let body = timeout(time_limit, http_client::body(response, self.bytes_max)).await;
         body.map_err(|_| timed_out())?
     }
 }
@@ -94,7 +94,7 @@ mod tests {
     fn claims_get_more_time_after_each_timeout_until_an_item_arrives() {
         let timeouts = ClaimTimeouts::default();
         let claim = Request::Claim(Claim::default());
-        let seconds = || AnswerLimits::of(&claim, &timeouts).wait.as_secs();
+        let seconds = || ResponseLimits::of(&claim, &timeouts).wait.as_secs();
         let mut page = Page::default();
 
         for expected in [20, 40, 80, 160, 320, 320] {
@@ -109,13 +109,14 @@ mod tests {
 
     #[tokio::test]
     async fn only_an_answer_with_items_may_have_the_size_of_a_large_join() {
-        let answer = || Response::from(axum::http::Response::new(vec![0; BYTES_MAX + 1]));
+        let response = || Response::from(axum::http::Response::new(vec![0; BYTES_MAX + 1]));
 
-        let claim = AnswerLimits::of(&Request::Claim(Claim::default()), &ClaimTimeouts::default());
-        let body = claim.read_body(answer()).await.unwrap();
+        let claim =
+            ResponseLimits::of(&Request::Claim(Claim::default()), &ClaimTimeouts::default());
+        let body = claim.read_body(response()).await.unwrap();
         assert_eq!(body.len(), BYTES_MAX + 1);
 
-        let status = AnswerLimits::of(&Request::Status, &ClaimTimeouts::default());
-        assert!(status.read_body(answer()).await.is_err());
+        let status = ResponseLimits::of(&Request::Status, &ClaimTimeouts::default());
+        assert!(status.read_body(response()).await.is_err());
     }
 }

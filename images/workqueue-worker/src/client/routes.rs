@@ -120,7 +120,7 @@ impl Routes {
             tracing::info!(
                 from = old.shown(),
                 to = new.shown(),
-                "an address of the queue has failed or does not answer; using another one"
+                "an address of the queue has failed or does not respond; using another one"
             );
         }
     }

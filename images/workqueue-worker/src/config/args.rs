@@ -7,66 +7,61 @@ use anyhow::{Result, ensure};
 use queue_store::QueueStore;
 use queue_store::redis::Contact;
 
-use super::place::{self, StorePlace};
 use super::redis_args::RedisArgs;
+use super::store::{self, StoreLocation};
 
 /// The image's own flags.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
-    /// Address on which the queue serves its API and its web page. An address that other machines reach needs
-    /// --token-file
+    /// Address of the queue's API and web UI. A non-loopback address requires --token-file
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8650")]
     pub(crate) listen: SocketAddr,
-    /// Folder for the data of the queue and for the files of running commands. Each queue and each
-    /// worker needs its own. Default of `run --each`: OUT/.workqueue
+    /// Directory for queue data and the files of running commands; one per process. Default for `run --each`:
+    /// OUT/.workqueue
     #[arg(long, value_name = "DIR", default_value = "workqueue", value_parser = crate::storage::bucket::local_path())]
     pub(crate) state: PathBuf,
-    /// Where the queue keeps its items: `redb:DIR` for files in a folder, or the URL of a Redis or Valkey server, such
-    /// as `redis://localhost:6379`. With a server, several processes can serve the queue, and it goes on if one
-    /// of them fails
-    /// [default: files in --state]
-    #[arg(long, value_name = "STORE", value_parser = StorePlace::parse)]
-    pub(crate) store: Option<StorePlace>,
+    /// Where items are stored: `redb:DIR` for local files, or a Redis or Valkey URL such as `redis://localhost:6379`
+    /// for failover between several processes [default: files in --state]
+    #[arg(long, value_name = "STORE", value_parser = StoreLocation::parse)]
+    pub(crate) store: Option<StoreLocation>,
     #[command(flatten)]
     pub(crate) redis: RedisArgs,
-    /// URL at which the other processes of a queue on Redis reach this one. Default: the address with which this
-    /// machine reaches Redis, and the port of --listen
-    #[arg(long, value_name = "URL", value_parser = place::http_url)]
+    /// URL at which other processes of a queue on Redis reach this one. Default: the local address of the Redis
+    /// connection, with the port of --listen
+    #[arg(long, value_name = "URL", value_parser = store::http_url)]
     pub(crate) advertise_url: Option<String>,
-    /// How many commands may run at the same time. 0 means one for each processor
+    /// Maximum number of concurrent commands; 0 means one per CPU
     #[arg(long, short, value_name = "N", default_value_t = 0)]
     pub(crate) jobs: u64,
-    /// URL of the queue, for `work` and for commands such as `submit` and `status`. For a queue on Redis, name several
-    /// of its processes, with commas: the next one is used when one fails
+    /// URL of the queue, for `work` and client commands. Separate several with commas for failover
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8650")]
     pub(crate) url: String,
-    /// Let the worker run only the commands of this stage. Can be given several times, or with commas
-    /// [default: all stages]
+    /// Run only this stage's commands. Repeatable, or comma-separated [default: all stages]
     #[arg(long = "stage", value_name = "STAGE", value_delimiter = ',')]
     pub(crate) worker_stages: Vec<String>,
-    /// Unix socket of a `workqueue-worker shim` in another container. The worker runs all commands there
+    /// Unix socket of a `workqueue-worker shim` in another container, which runs all commands for this worker
     #[arg(long, value_name = "SOCKET")]
     pub(crate) shim: Option<PathBuf>,
-    /// File with access tokens, one a line: `submit TOKEN`, `work TOKEN` or `admin TOKEN`. The queue accepts all
-    /// of them; workers and commands send the one with the most rights
+    /// File with one access token per line: `submit TOKEN`, `work TOKEN` or `admin TOKEN`. The queue accepts all of
+    /// them; workers and clients send the most privileged one
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
 }
 
 impl Args {
-    /// Folder for the files of this process.
-    pub(crate) fn state_folder(&self) -> Result<PathBuf> {
-        let folder = match &self.store {
-            Some(StorePlace::Files(folder)) => folder,
+    /// Directory for the files of this process.
+    pub(crate) fn state_dir(&self) -> Result<PathBuf> {
+        let dir = match &self.store {
+            Some(StoreLocation::Files(dir)) => dir,
             _ => &self.state,
         };
-        // Commands get paths in this folder, and may change their current folder.
-        Ok(std::path::absolute(folder)?)
+        // Commands get paths in this directory, and may change their current directory.
+        Ok(std::path::absolute(dir)?)
     }
 
     /// Whether other processes can take over the queue.
     pub(crate) fn is_shared(&self) -> bool {
-        matches!(self.store, Some(StorePlace::Redis(_)))
+        matches!(self.store, Some(StoreLocation::Redis(_)))
     }
 
     /// Opens the records of the queue for a process that serves them.
@@ -96,8 +91,8 @@ impl Args {
     }
 
     fn open(&self, contact: Contact) -> Result<QueueStore> {
-        let state = self.state_folder()?;
-        let Some(StorePlace::Redis(url)) = &self.store else {
+        let state = self.state_dir()?;
+        let Some(StoreLocation::Redis(url)) = &self.store else {
             return QueueStore::files(&state);
         };
         QueueStore::redis(&self.redis.config(url, contact), &state)

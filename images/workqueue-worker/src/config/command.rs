@@ -34,10 +34,10 @@ pub(crate) fn command() -> Command {
                 .conflicts_with("stage"),
         ]
     };
-    let folder = Arg::new("folder")
+    let dir = Arg::new("folder")
         .required(true)
         .value_name("DIR")
-        .help("Folder to copy the program to, such as a mounted volume")
+        .help("Directory to copy the binary to, such as a mounted volume")
         .value_parser(local_path());
     management::command::<Args>(&IMAGE)
         // Commands such as `cancel` have a flag of this name too, which the variable of a worker must not set.
@@ -57,10 +57,9 @@ pub(crate) fn command() -> Command {
         .subcommand(
             Command::new("install")
                 .about(
-                    "Copy this program into a folder, so that containers of other images can run \
-                     it",
+                    "Copy this binary into a directory, so that other images can run it",
                 )
-                .arg(folder).defer(|install| help::show_only(install, &[])),
+                .arg(dir).defer(|install| help::show_only(install, &[])),
         )
         .subcommand(
             Command::new("shim")
@@ -78,14 +77,14 @@ pub(crate) fn command() -> Command {
         .subcommand(
             Command::new("export")
                 .about(
-                    "Write all items of the queue in --store to a file. No process may serve the queue meanwhile",
+                    "Export the queue in --store to a file. The queue must be stopped",
                 )
                 .arg(file("File to create"))
                 .defer(|export| help::show_only(export, &[STORE_FLAGS, REDIS_FLAGS].concat())),
         )
         .subcommand(
             Command::new("import")
-                .about("Fill the empty queue in --store with the items of a file that `export` has written")
+                .about("Import an exported file into the empty queue in --store")
                 .arg(file("File to read"))
                 .defer(|import| help::show_only(import, &[STORE_FLAGS, REDIS_FLAGS].concat())),
         )
@@ -93,14 +92,14 @@ pub(crate) fn command() -> Command {
         .subcommand(submit::command())
         .subcommand(asking(
             "status",
-            "Print how many items of each stage are waiting, running, done or dead",
+            "Count items by stage and state (`dead` is the dead-letter queue)",
         ))
         .subcommand(
-            asking("wait", "Wait until all items of a submission have ended").args([
+            asking("wait", "Wait for all items of a submission to finish").args([
                 Arg::new("run")
                     .required(true)
                     .value_name("RUN")
-                    .help("Name of the submission, as `submit` has printed it"),
+                    .help("Name of the submission, as printed by `submit`"),
                 flag(
                     "timeout",
                     "Stop waiting after this time, with exit code 124",
@@ -111,20 +110,20 @@ pub(crate) fn command() -> Command {
         )
         .subcommand(choosing(
             "logs",
-            "Print the errors and the output of failed attempts [default: of all dead items]",
+            "Print the errors and output of failed attempts [default: all dead-lettered items]",
         ))
         .subcommand(choosing(
             "requeue",
-            "Try dead items again. Items that you name run again even if they are done or cancelled",
+            "Retry dead-lettered items. Items given by ID rerun even if they are done or cancelled",
         ))
         .subcommand(choosing(
             "cancel",
-            "Cancel items that are waiting, running or dead",
+            "Cancel waiting, running or dead-lettered items",
         ))
         .subcommand(
             asking(
                 "pause",
-                "Stop starting items; commands that are running continue",
+                "Stop starting items; running commands continue",
             )
             .args(stage()),
         )
@@ -132,31 +131,31 @@ pub(crate) fn command() -> Command {
         .subcommand(
             asking(
                 "drain",
-                "Stop starting items, and wait until the running ones have ended",
+                "Stop starting items, and wait for the running ones to finish",
             )
             .args(stage()),
         )
         .subcommand(
             asking(
                 "gc",
-                "Remove items that finished longer than `retention` ago, and stored files that no \
-                 item needs. The queue also does this by itself every 10 minutes",
+                "Remove finished items older than `retention`, and unreferenced blobs. This also runs \
+                 automatically every 10 minutes",
             )
             .arg(set(
                 "dry-run",
-                "Only list the stored files that would be removed",
+                "Only list the blobs that would be removed",
             )),
         )
         .subcommand(asking(
             "fsck",
-            "Check whether the data of the queue is damaged, or stored files are missing",
+            "Check the queue for corruption and missing blobs",
         ))
         .subcommand(docs::subcommand())
 }
 
 /// The flag `--stage` of commands that start a worker.
 fn worker_stages() -> Arg {
-    let help = "Run only the commands of this stage. Can be given several times, or with commas [default: all stages] \
+    let help = "Run only this stage's commands. Repeatable, or comma-separated [default: all stages] \
                 [env: WORKQUEUE_WORKER_STAGE]";
     flag("stage", help)
         .value_name("STAGE")
@@ -179,12 +178,12 @@ fn choosing(name: &'static str, about: &'static str) -> Command {
         Arg::new("id")
             .num_args(0..)
             .value_name("ITEM")
-            .help("Ids of items [default: all items that the options allow]"),
+            .help("Item IDs [default: all items that match the filters]"),
         flag("stage", "Only items of this stage").value_name("STAGE"),
         flag("run", "Only items of this submission").value_name("RUN"),
         flag(
             "error",
-            "Only items whose last error or output has this text",
+            "Only items whose last error or output contains this text",
         )
         .value_name("TEXT"),
     ])

@@ -25,15 +25,15 @@ pub(super) struct FileKeys {
     /// Name of the pipeline.
     #[serde(default)]
     pipeline: PipelineName,
-    /// The stages, by their names.
+    /// The stages, by name.
     #[schemars(extend("minProperties" = 1, "maxProperties" = STAGES_MAX))]
     stages: Deferred<Entries<AnyStage>>,
-    /// How long the queue remembers items.
+    /// How long the queue keeps items.
     #[serde(default)]
     retention: RetentionKeys,
-    /// Store for files that are too large for an item. The default is the folder of the queue.
+    /// Object store for files that are too large to store inline. The default is the state directory.
     blobs: Option<Deferred<StoreKeys>>,
-    /// Commands or webhooks that are told about events.
+    /// Commands or webhooks to notify of events.
     notify: Option<Deferred<NotifyKeys>>,
 }
 
@@ -41,7 +41,7 @@ pub(super) struct FileKeys {
 #[serde(default)]
 #[schemars(rename = "ItemRetentionKeys")]
 struct RetentionKeys {
-    /// Finished items are forgotten after this time.
+    /// Finished items are removed after this time.
     done: Time,
 }
 
@@ -73,7 +73,7 @@ pub(crate) struct Config {
     pub(crate) pipeline: Pipeline,
     /// Finished items are forgotten after so long, milliseconds.
     pub(crate) keep_ms: u64,
-    /// Where what is too large for an item goes; into the folder of the queue if none.
+    /// Where what is too large for an item goes; into the directory of the queue if none.
     pub(crate) blobs: Option<StoreConfig>,
 }
 
@@ -87,7 +87,7 @@ impl Config {
     pub(crate) fn load(path: Option<&Path>) -> Result<Self, ConfigError> {
         let Some(path) = path else {
             let message = "no pipeline given; use `--config FILE`, or `run --each IN OUT -- \
-                           COMMAND` for the files of one folder";
+                           COMMAND` for the files of one directory";
             return Err(ConfigError::message(Location::Start, message));
         };
         let root = Node::parse(path, &read_file(path)?)?;
@@ -182,10 +182,7 @@ fn sorted(mut left: Vec<(Stage, &Field<'_>)>) -> Result<Vec<Stage>, ConfigError>
         let Some(next) = next else {
             let names: Vec<&str> = left.iter().map(|(stage, _)| stage.name.as_str()).collect();
             let field = left[0].1;
-            let message = format!(
-                "these stages need each other in a circle: {}",
-                names.join(", ")
-            );
+            let message = format!("these stages form a dependency cycle: {}", names.join(", "));
             return Err(field.at("needs").error(message));
         };
         stages.push(left.remove(next).0);

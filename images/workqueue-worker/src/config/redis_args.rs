@@ -22,35 +22,33 @@ pub(super) const REDIS_FLAGS: &[&str] = &[
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct RedisArgs {
-    /// When a change counts as stored in Redis: `async`, as soon as the server has it; `wait:N`, when N replicas have
-    /// it; `waitaof`, when it is on the disk of the server
+    /// When a write to Redis is acknowledged: `async` (in the primary's memory), `wait:N` (on N replicas) or `waitaof`
+    /// (on the primary's disk)
     #[arg(long, value_name = "WHEN", default_value = "async", value_parser = Durability::parse)]
     redis_durability: Durability,
-    /// File with the password for Redis. It is read again for each connection
+    /// File with the Redis password, reread for each connection
     #[arg(long, value_name = "FILE")]
     redis_password_file: Option<PathBuf>,
-    /// Beginning of all keys in Redis. Each queue needs its own
+    /// Prefix of all Redis keys; must be unique per queue
     #[arg(long, value_name = "PREFIX", default_value = "workqueue", value_parser = prefix)]
     redis_prefix: String,
-    /// PEM file with the authorities that have signed the certificates of the Redis servers, or with their self-signed
-    /// certificates. Default: the authorities of the system, or those in SSL_CERT_FILE
+    /// PEM file with the CA certificates or self-signed certificates of the Redis servers. Default: the system's CA
+    /// bundle, or SSL_CERT_FILE
     #[arg(long, value_name = "FILE")]
     redis_ca_file: Option<PathBuf>,
     /// PEM file with the client certificate for Redis
     #[arg(long, value_name = "FILE")]
     redis_cert_file: Option<PathBuf>,
-    /// PEM file with the private key of the client certificate for Redis. Default: the file of --redis-cert-file
+    /// PEM file with the client certificate's unencrypted private key. Default: --redis-cert-file
     #[arg(long, value_name = "FILE")]
     redis_key_file: Option<PathBuf>,
-    /// Name that the certificates of all Redis servers must have. Default: the host of each server, or a host in
-    /// --store
+    /// Name to verify in every Redis server's certificate. Default: the server's host, or a host in --store
     #[arg(long, value_name = "NAME", value_parser = server_name)]
     redis_server_name: Option<ServerName<'static>>,
-    /// User for the Sentinels, if it is not that of the Redis servers
+    /// Sentinel user, if it differs from the Redis user
     #[arg(long, value_name = "USER")]
     redis_sentinel_user: Option<String>,
-    /// File with the password for the Sentinels, if it is not that of the Redis servers. It is read again for each
-    /// connection
+    /// File with the Sentinel password, if it differs from the Redis password; reread for each connection
     #[arg(long, value_name = "FILE")]
     redis_sentinel_password_file: Option<PathBuf>,
 }

@@ -9,37 +9,37 @@ use management::{ConfigError, Location};
 
 #[derive(Args)]
 pub(crate) struct ScaleArgs {
-    /// Smallest number of workers
+    /// Minimum number of workers
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) min: u64,
-    /// Largest number of workers
+    /// Maximum number of workers
     #[arg(long, value_name = "N")]
     pub(crate) max: u64,
     /// Count only the items of this stage [default: all stages]
     #[arg(long, value_name = "STAGE")]
     pub(crate) stage: Option<String>,
-    /// How many items each worker processes at the same time, as its --jobs says
+    /// Concurrent items per worker (its --jobs)
     #[arg(long, value_name = "N", default_value = "1")]
     pub(crate) slots: NonZeroU64,
-    /// Time between two questions to the queue
+    /// How often to poll the queue
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = management::duration::parse)]
     pub(crate) every: Duration,
-    /// Workers are removed only if they were not needed for this time
+    /// Scale down only after workers were not needed for this long
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = management::duration::parse)]
     pub(crate) down_after: Duration,
-    /// With Docker: name of a worker's container, of which copies are started and stopped
+    /// With Docker: name of the worker container to clone
     #[arg(long, value_name = "NAME", value_parser = object_name)]
     pub(crate) container: Option<String>,
     /// Unix socket of the Docker Engine
     #[arg(long, value_name = "SOCKET", default_value = "/var/run/docker.sock")]
     pub(crate) docker_socket: PathBuf,
-    /// With Kubernetes: the Deployment of the workers, whose number of replicas is set
+    /// With Kubernetes: the worker Deployment to scale
     #[arg(long, value_name = "[NAMESPACE/]NAME", value_parser = deployment_name)]
     pub(crate) deployment: Option<(Option<String>, String)>,
     /// URL of the Kubernetes API server, or of `kubectl proxy`
-    #[arg(long, value_name = "URL", default_value = "https://kubernetes.default.svc", value_parser = super::place::http_url)]
+    #[arg(long, value_name = "URL", default_value = "https://kubernetes.default.svc", value_parser = super::store::http_url)]
     pub(crate) kubernetes_url: String,
-    /// Folder with the files `token`, `ca.crt` and `namespace` of the pod's service account
+    /// Directory with the files `token`, `ca.crt` and `namespace` of the pod's service account
     #[arg(
         long,
         value_name = "DIR",
@@ -53,7 +53,7 @@ pub(super) fn command() -> Command {
         .args(["container", "deployment"])
         .required(true);
     ScaleArgs::augment_args(Command::new("scale"))
-        .about("Start and stop workers in Docker or Kubernetes, as the queue at --url needs them")
+        .about("Autoscale workers in Docker or Kubernetes by the backlog of the queue at --url")
         .group(platform)
 }
 

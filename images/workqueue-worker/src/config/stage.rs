@@ -173,25 +173,25 @@ fn run(stage: &Field<'_>, command: Vec<String>, mode: Mode) -> Result<Run, Confi
     })
 }
 
-/// Reads `publish`. Returns the encoded folder, and the bucket if the value is a URL.
+/// Reads `publish`. Returns the encoded directory, and the bucket if the value is a URL.
 fn publish_target(field: &Field<'_>) -> Result<(String, Option<Bucket>), ConfigError> {
     let Some(url) = field.exact_text().ok().filter(|text| bucket::is_url(text)) else {
-        let FilePath(folder) = field.deserialize()?;
-        return Ok((encoded(folder.as_os_str().as_bytes()), None));
+        let FilePath(dir) = field.deserialize()?;
+        return Ok((encoded(dir.as_os_str().as_bytes()), None));
     };
     if bucket::parse(&url).is_none() || url.contains('{') {
         return Err(field.invalid_value(format!(
-            "a folder, or {} without placeholders",
+            "a directory, or {} without placeholders",
             bucket::URLS
         )));
     }
-    // A worker of an earlier version fails to create this folder, and its message says what to do.
-    let folder = format!("/dev/null/upgrade this worker to publish to {url}");
+    // A worker of an earlier version fails to create this directory, and its message says what to do.
+    let dir = format!("/dev/null/upgrade this worker to publish to {url}");
     let bucket = Bucket {
         url,
         is_passed_on: false,
     };
-    Ok((encoded(folder.as_bytes()), Some(bucket)))
+    Ok((encoded(dir.as_bytes()), Some(bucket)))
 }
 
 fn exit_codes(

@@ -25,7 +25,7 @@ pub(crate) struct Display {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(crate) struct Counts {
     pub(crate) total: u64,
-    /// Files that are neither done nor given up.
+    /// Files that are neither done nor dead-lettered.
     pub(crate) left: u64,
     pub(crate) failed: u64,
     /// A file that another program is still writing.

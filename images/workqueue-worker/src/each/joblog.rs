@@ -1,6 +1,6 @@
 //! The log of `--joblog`, which the tools of GNU parallel can read.
 //!
-//! After the columns of GNU parallel come `#`, the processor time and the memory. A shell takes them for a
+//! After the columns of GNU parallel come `#`, the CPU time and the memory. A shell takes them for a
 //! comment, so `parallel --retry-failed` runs the right commands.
 
 use std::collections::BTreeMap;

@@ -12,15 +12,15 @@ use management::lock;
 use queue::name::decoded;
 use queue::{Item, Request, State};
 
-use super::earlier::pages;
+use super::previous_runs::pages;
 use crate::each::Each;
-use crate::protocol::answer::Answer;
+use crate::protocol::reply::ReplyReceiver;
 use crate::protocol::source::{Output, OutputTaken, Source};
 use crate::server::broker::Broker;
 use crate::server::local::Local;
 use crate::worker::attempt::same_content;
 
-/// The queue of this process, for a worker whose outputs go to one folder.
+/// The queue of this process, for a worker whose outputs go to one directory.
 pub(crate) struct EachSource {
     local: Local,
     each: Arc<Each>,
@@ -61,7 +61,7 @@ impl EachSource {
 }
 
 impl Source for EachSource {
-    fn send(&self, request: Request) -> Answer {
+    fn send(&self, request: Request) -> ReplyReceiver {
         self.local.send(request)
     }
 

@@ -45,11 +45,11 @@ impl Each {
     /// Finds all files that are to be processed, in the order of their names.
     ///
     /// # Errors
-    /// The folder cannot be read, or two files would have the same output.
+    /// The directory cannot be read, or two files would have the same output.
     pub(crate) fn plan(&self) -> Result<Vec<Planned>> {
         let mut planned = match &self.rows {
             Some(rows) => self.plan_rows(rows)?,
-            None => self.plan_folder()?,
+            None => self.plan_dir()?,
         };
         self.check_commands(&planned)?;
 
@@ -75,9 +75,9 @@ impl Each {
         Ok(planned.collect())
     }
 
-    fn plan_folder(&self) -> Result<Vec<Planned>> {
+    fn plan_dir(&self) -> Result<Vec<Planned>> {
         let found = walk(&self.input, &self.filter, &[&self.output])
-            .with_context(|| format!("reading the folder {} failed", self.input.display()))?;
+            .with_context(|| format!("reading the directory {} failed", self.input.display()))?;
         walk::print_skipped(&found.skipped);
         if found.files.is_empty() && self.filter.has_include() {
             let input = self.input.display();

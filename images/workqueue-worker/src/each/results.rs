@@ -67,14 +67,14 @@ fn begins_with(path: &Path, beginning: &Path) -> bool {
     path.as_bytes().starts_with(beginning.as_bytes())
 }
 
-/// The named outputs for which there is a file or folder on the disk.
+/// The named outputs for which there is a file or directory on the disk.
 pub(super) fn existing<'a>(outputs: impl Iterator<Item = &'a NamedOutputs>) -> BTreeSet<PathBuf> {
     let named: BTreeSet<&PathBuf> = outputs.flat_map(|outputs| &outputs.paths).collect();
-    let folders: BTreeSet<&Path> = named.iter().filter_map(|path| path.parent()).collect();
+    let dirs: BTreeSet<&Path> = named.iter().filter_map(|path| path.parent()).collect();
     let mut existing = BTreeSet::new();
-    for folder in folders {
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-            existing.extend(owner(folder, &entry.file_name(), &named));
+    for dir in dirs {
+        for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+            existing.extend(owner(dir, &entry.file_name(), &named));
         }
     }
     existing
@@ -82,14 +82,14 @@ pub(super) fn existing<'a>(outputs: impl Iterator<Item = &'a NamedOutputs>) -> B
 
 /// The output to which a file belongs: of `page1` and `page10`, the file `page10.txt` belongs to the
 /// longer one.
-fn owner(folder: &Path, name: &OsStr, named: &BTreeSet<&PathBuf>) -> Option<PathBuf> {
+fn owner(dir: &Path, name: &OsStr, named: &BTreeSet<&PathBuf>) -> Option<PathBuf> {
     let name = name.as_bytes();
     let is_digit = |at: usize| name.get(at).is_some_and(u8::is_ascii_digit);
     (1..=name.len())
         .rev()
         // If `page10` is not processed in this call, its result still does not belong to `page1`.
         .filter(|end| !(is_digit(end - 1) && is_digit(*end)))
-        .map(|end| folder.join(OsStr::from_bytes(&name[..end])))
+        .map(|end| dir.join(OsStr::from_bytes(&name[..end])))
         .find(|path| named.contains(path))
 }
 
@@ -132,8 +132,8 @@ mod tests {
 
     #[test]
     fn a_file_belongs_to_the_longest_name() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |name: &str| folder.path().join(name);
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
         for name in ["page10.txt", "page2-1.png", "page30.txt", "b.jpg"] {
             fs::write(at(name), "").unwrap();
         }

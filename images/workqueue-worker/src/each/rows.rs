@@ -13,7 +13,7 @@ use super::{Each, STATE, quoted};
 use crate::inputs::rows::{Row, RowReader};
 
 pub(super) const NOTHING: &str = "nothing was run";
-/// Folder in that of the queue to which the commands of `--dry-run` and `--joblog` write their rows.
+/// Directory in that of the queue to which the commands of `--dry-run` and `--joblog` write their rows.
 const SHOWN_ROWS: &str = "rows";
 
 /// Reads the rows of IN. Returns `None` if no flag asks for rows.
@@ -22,7 +22,7 @@ pub(super) fn read(matches: &ArgMatches, input: Option<&PathBuf>) -> Result<Opti
     let Some(mut reader) = RowReader::new(matches) else {
         ensure!(
             !input.is_file(),
-            "{} is not a folder; to run the command for each of its lines or rows, add --lines, --csv or --jsonl",
+            "{} is not a directory; to run the command for each of its lines or rows, add --lines, --csv or --jsonl",
             input.display()
         );
         return Ok(None);
@@ -44,10 +44,10 @@ impl Each {
             return command;
         }
 
-        let folder = quoted(path.parent().unwrap_or(&path).as_os_str());
+        let dir = quoted(path.parent().unwrap_or(&path).as_os_str());
         let text = quoted(OsStr::new(&escaped_for_printf(text)));
         let path = quoted(path.as_os_str());
-        format!("mkdir -p {folder} && printf %b {text} > {path} && {command}")
+        format!("mkdir -p {dir} && printf %b {text} > {path} && {command}")
     }
 }
 

@@ -92,9 +92,10 @@ pub(crate) fn with_flags(command: Command) -> Command {
     let format = |name, help| flag(name, help).action(ArgAction::SetTrue);
     let formats = ArgGroup::new("rows").args(["lines", "csv", "jsonl"]);
     command.group(formats).args([
-        format("lines", "Make an item of each line of the file, or of standard input for `-`. Commands get the line as {meta.line}"),
-        format("csv", "Make an item of each row of a CSV file whose first row names the columns. Commands get them as {meta.COLUMN}"),
-        format("jsonl", "Make an item of each object of a JSON Lines file. Commands get its members as {meta.NAME}"),
+        format("lines", "Create one item per line of the file, or of standard input for `-`. Commands get the \
+            line as {meta.line}"),
+        format("csv", "Create one item per row of a CSV file with a header. Commands get the columns as {meta.COLUMN}"),
+        format("jsonl", "Create one item per object of a JSON Lines file. Commands get its members as {meta.NAME}"),
         flag("name", "File name for the item of a row, such as '{meta.id}.txt' or 'row-{number}' [default: the start of the row and a checksum]")
             .value_name("TEMPLATE")
             .requires("rows"),

@@ -1,4 +1,4 @@
-//! Finds the files of a folder: each one once, whatever its folders and links look like.
+//! Finds the files of a directory: each one once, whatever its directories and links look like.
 //!
 //! An entry that cannot be read never hides the others. The caller gets a list of such entries, to name
 //! them to the user.
@@ -18,11 +18,11 @@ pub(crate) use self::filter::FileFilter;
 use crate::print;
 
 /// The queue that `run --each` keeps among its results. Its files are never inputs.
-pub(crate) const STATE_FOLDER: &str = ".workqueue";
+pub(crate) const STATE_DIR: &str = ".workqueue";
 /// How many skipped entries are named to the user. The others are counted.
 const NAMED_MAX: usize = 20;
 
-/// The files of a folder, and the entries that were left out against the user's wish.
+/// The files of a directory, and the entries that were left out against the user's wish.
 #[derive(Debug, Default)]
 pub(crate) struct Walk {
     /// In the order of their paths.
@@ -34,7 +34,7 @@ pub(crate) struct Walk {
 #[derive(Debug)]
 pub(crate) struct FoundFile {
     pub(crate) path: PathBuf,
-    /// The path below the folder that was walked.
+    /// The path below the directory that was walked.
     pub(crate) name: PathBuf,
     /// Describes the file itself, also if the entry is a link.
     pub(crate) metadata: Metadata,
@@ -53,42 +53,42 @@ pub(crate) enum SkipReason {
     Unreadable(io::Error),
     /// The entry is a link that leads to nothing, or to itself.
     BrokenLink,
-    /// The entry is a link to a folder whose files are found without the link.
-    RepeatedFolder,
+    /// The entry is a symlink to a directory that is already included.
+    RepeatedDir,
     /// The entry is a socket, a pipe or a device.
     NotAFile,
     /// The pattern would match if upper and lower case were the same.
     OtherCase,
 }
 
-/// A folder whose entries are still to be read.
-struct Folder {
+/// A directory whose entries are still to be read.
+struct Dir {
     path: PathBuf,
     name: PathBuf,
-    /// The patterns to include match the folder, and so everything in it.
+    /// The patterns to include match the directory, and so everything in it.
     is_included: bool,
 }
 
-/// Identifies a file or folder, by whatever path it is reached: device and inode.
+/// Identifies a file or directory, by whatever path it is reached: device and inode.
 type FileId = (u64, u64);
 
 struct Walker<'a> {
     filter: &'a FileFilter,
-    /// The folder that is walked, without links in its path.
+    /// The directory that is walked, without links in its path.
     root: PathBuf,
     found: Walk,
-    /// Folders that were read, or that the caller has excluded.
+    /// Directories that were read, or that the caller has excluded.
     known: BTreeSet<FileId>,
-    folders: Vec<Folder>,
-    /// Links wait until all real folders were read. A folder then keeps its own name, and links to it
+    dirs: Vec<Dir>,
+    /// Links wait until all real directories were read. A directory then keeps its own name, and links to it
     /// are left out.
-    links: VecDeque<Folder>,
+    links: VecDeque<Dir>,
 }
 
-/// Finds all files at or below `root` that the filter allows. Folders in `excluded` are not entered.
+/// Finds all files at or below `root` that the filter allows. Directories in `excluded` are not entered.
 ///
 /// # Errors
-/// The folder `root` itself cannot be read.
+/// The directory `root` itself cannot be read.
 pub(crate) fn walk(root: &Path, filter: &FileFilter, excluded: &[&Path]) -> io::Result<Walk> {
     let excluded = excluded.iter().filter_map(|path| fs::metadata(path).ok());
     let mut walker = Walker {
@@ -96,19 +96,19 @@ pub(crate) fn walk(root: &Path, filter: &FileFilter, excluded: &[&Path]) -> io::
         root: fs::canonicalize(root)?,
         found: Walk::default(),
         known: excluded.map(|metadata| file_id(&metadata)).collect(),
-        folders: Vec::new(),
+        dirs: Vec::new(),
         links: VecDeque::new(),
     };
     walker.known.insert(file_id(&fs::metadata(root)?));
-    walker.read(&Folder {
+    walker.read(&Dir {
         path: root.to_owned(),
         name: PathBuf::new(),
         is_included: false,
     })?;
 
-    while let Some(folder) = walker.next_folder() {
-        if let Err(error) = walker.read(&folder) {
-            walker.skip(folder.path, SkipReason::Unreadable(error));
+    while let Some(dir) = walker.next_dir() {
+        if let Err(error) = walker.read(&dir) {
+            walker.skip(dir.path, SkipReason::Unreadable(error));
         }
     }
 
@@ -123,36 +123,36 @@ pub(crate) fn walk(root: &Path, filter: &FileFilter, excluded: &[&Path]) -> io::
 // === impl Walker ===
 
 impl Walker<'_> {
-    fn next_folder(&mut self) -> Option<Folder> {
-        if let Some(folder) = self.folders.pop() {
-            return Some(folder);
+    fn next_dir(&mut self) -> Option<Dir> {
+        if let Some(dir) = self.dirs.pop() {
+            return Some(dir);
         }
         while let Some(link) = self.links.pop_front() {
             match self.enter_link(&link.path) {
                 Ok(true) => return Some(link),
-                Ok(false) => self.skip(link.path, SkipReason::RepeatedFolder),
+                Ok(false) => self.skip(link.path, SkipReason::RepeatedDir),
                 Err(error) => self.skip(link.path, SkipReason::Unreadable(error)),
             }
         }
         None
     }
 
-    /// Notes the folder to which a link leads. Returns whether its files are still to be found.
+    /// Notes the directory to which a link leads. Returns whether its files are still to be found.
     fn enter_link(&mut self, link: &Path) -> io::Result<bool> {
         let target = fs::canonicalize(link)?;
         let parent = fs::canonicalize(link.parent().unwrap_or(link))?;
-        // A folder around the link or around the root has files that were never meant.
+        // A directory around the link or around the root has files that were never meant.
         let is_loop = parent.starts_with(&target) || self.root.starts_with(&target);
         Ok(!is_loop && self.known.insert(file_id(&fs::metadata(link)?)))
     }
 
-    fn read(&mut self, folder: &Folder) -> io::Result<()> {
-        for entry in fs::read_dir(&folder.path)? {
+    fn read(&mut self, dir: &Dir) -> io::Result<()> {
+        for entry in fs::read_dir(&dir.path)? {
             let entry = entry?;
             let path = entry.path();
-            if let Err(error) = self.look_at(folder, &entry) {
+            if let Err(error) = self.look_at(dir, &entry) {
                 let reason = match error.kind() {
-                    // The entry was removed since the folder was read.
+                    // The entry was removed since the directory was read.
                     ErrorKind::NotFound if fs::symlink_metadata(&path).is_err() => continue,
                     ErrorKind::NotFound => SkipReason::BrokenLink,
                     _ if Errno::from_io_error(&error) == Some(Errno::LOOP) => {
@@ -166,18 +166,18 @@ impl Walker<'_> {
         Ok(())
     }
 
-    fn look_at(&mut self, folder: &Folder, entry: &DirEntry) -> io::Result<()> {
+    fn look_at(&mut self, dir: &Dir, entry: &DirEntry) -> io::Result<()> {
         let path = entry.path();
-        let name = folder.name.join(entry.file_name());
-        if self.filter.excludes(&name) || entry.file_name() == STATE_FOLDER {
+        let name = dir.name.join(entry.file_name());
+        if self.filter.excludes(&name) || entry.file_name() == STATE_DIR {
             return Ok(());
         }
 
         let metadata = fs::metadata(&path)?;
-        let is_included = folder.is_included || self.filter.includes(&name);
+        let is_included = dir.is_included || self.filter.includes(&name);
         if metadata.is_dir() {
             let is_link = entry.file_type()?.is_symlink();
-            let inner = Folder {
+            let inner = Dir {
                 path,
                 name,
                 is_included,
@@ -185,7 +185,7 @@ impl Walker<'_> {
             if is_link {
                 self.links.push_back(inner);
             } else if self.known.insert(file_id(&metadata)) {
-                self.folders.push(inner);
+                self.dirs.push(inner);
             }
             return Ok(());
         }
@@ -229,16 +229,13 @@ impl Display for Skipped {
         let path = self.path.display();
         match &self.reason {
             SkipReason::Unreadable(error) => write!(f, "{path} cannot be read: {error}"),
-            SkipReason::BrokenLink => write!(f, "{path} is a link that leads to no file"),
-            SkipReason::RepeatedFolder => write!(
+            SkipReason::BrokenLink => write!(f, "{path} is a broken symlink"),
+            SkipReason::RepeatedDir => write!(
                 f,
-                "{path} is a link to a folder whose files are found without the link"
+                "{path} is a symlink to a directory that is already included"
             ),
             SkipReason::NotAFile => write!(f, "{path} is a socket, a pipe or a device"),
-            SkipReason::OtherCase => write!(
-                f,
-                "{path} matches --include only if upper and lower case are the same"
-            ),
+            SkipReason::OtherCase => write!(f, "{path} differs from --include only in case"),
         }
     }
 }

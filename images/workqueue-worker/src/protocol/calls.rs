@@ -27,7 +27,7 @@ pub(crate) type Call = management::calls::Call<Scope, fn(&Received) -> Result<Re
 pub(crate) const QUEUE_HEADER: &str = "wq-queue";
 /// Header with the names of the optional members that a client wants, separated by commas.
 pub(crate) const INCLUDE_HEADER: &str = "wq-include";
-/// Name of the processor time and memory of a failed attempt.
+/// Name of the CPU time and memory of a failed attempt.
 pub(crate) const USAGE: &str = "usage";
 /// A worker with this name in [`INCLUDE_HEADER`] gets items of stages that publish to a bucket.
 pub(crate) const BUCKETS: &str = "buckets";
@@ -128,7 +128,7 @@ calls! {
         gives: Item,
     }
     get "/v1/causes" {
-        about: "Failed items, grouped by their causes",
+        about: "Dead-lettered items, grouped by cause",
         scope: Submit,
         request: (Request::Causes),
         gives: CauseList,
@@ -189,7 +189,7 @@ calls! {
         gives: Held,
     }
     post "/v1/requeue" {
-        about: "Try dead items again",
+        about: "Retry dead-lettered items",
         scope: Admin,
         takes: Body<Choice> = (choice),
         request: (Request::Requeue(choice)),
@@ -217,7 +217,7 @@ calls! {
         gives: Changed,
     }
     post "/v1/gc" {
-        about: "Remove items that finished longer than `retention` ago, and unneeded blobs",
+        about: "Remove finished items older than `retention`, and unreferenced blobs",
         scope: Admin,
         request: (Request::Collect),
         gives: Collected,
@@ -229,7 +229,7 @@ calls! {
         gives: Leftovers,
     }
     post "/v1/fsck" {
-        about: "Check whether the data of the queue is damaged, or blobs are missing",
+        about: "Check the queue for corruption and missing blobs",
         scope: Admin,
         request: (Request::Check),
         gives: Checked,

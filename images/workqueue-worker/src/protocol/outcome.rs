@@ -10,7 +10,7 @@ use serde::Serialize;
 pub(crate) struct RunOutcome {
     /// Files that are done.
     pub(crate) done: u64,
-    /// Files that were given up.
+    /// Files that were dead-lettered.
     pub(crate) dead: u64,
     /// Files that were cancelled.
     pub(crate) cancelled: u64,

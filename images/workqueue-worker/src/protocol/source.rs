@@ -9,18 +9,18 @@ use queue::ask::Ask;
 use queue::{Held, Item, Request};
 use tracing::warn;
 
-use crate::protocol::answer::{Answer, AskError, Pending};
+use crate::protocol::reply::{AskError, Pending, ReplyReceiver};
 
 const LOG_TARGET: &str = "workqueue_worker::source";
-/// Pause before a request is repeated, if the queue did not answer.
+/// Pause before a request is repeated, if the queue did not respond.
 pub(crate) const RETRY: Duration = Duration::from_secs(1);
 
 /// The queue of a worker: in this process, or at a URL.
 pub(crate) trait Source: Send + Sync {
-    /// Sends a request of any type, and returns a receiver for the answer. Workers call `ask` instead.
-    fn send(&self, request: Request) -> Answer;
+    /// Sends a request of any type, and returns a receiver for the response. Workers call `ask` instead.
+    fn send(&self, request: Request) -> ReplyReceiver;
 
-    /// Writes a blob to a file. If the store cannot be reached, the error contains [`crate::protocol::answer::Unavailable`].
+    /// Writes a blob to a file. If the store cannot be reached, the error contains [`crate::protocol::reply::Unavailable`].
     fn fetch(&self, key: &str, to: &Path) -> Result<()>;
 
     /// Stores a file as a blob, and may remove the file. Errors are those of [`Source::fetch`].
@@ -41,7 +41,7 @@ pub(crate) trait Source: Send + Sync {
 
 /// An output that is about to be published.
 pub(crate) struct Output {
-    /// Its encoded name below the folder for outputs.
+    /// Its encoded name below the directory for outputs.
     pub(crate) name: String,
     pub(crate) from: PathBuf,
     pub(crate) to: PathBuf,
@@ -66,7 +66,7 @@ impl dyn Source + '_ {
     }
 }
 
-/// Waits for the answer to a heartbeat or report, and returns whether the worker still has the item. While
+/// Waits for the response to a heartbeat or report, and returns whether the worker still has the item. While
 /// the queue cannot be reached, the request is repeated, so that a finished result is not lost.
 pub(crate) fn is_held<A: Ask<Reply = Held> + Clone>(
     item: &Item,
@@ -78,7 +78,7 @@ pub(crate) fn is_held<A: Ask<Reply = Held> + Clone>(
         match pending.blocking_reply() {
             Ok(Held { held }) => return held == [true],
             Err(AskError::Unavailable(error)) => {
-                warn!(target: LOG_TARGET, item = item.id, %error, "the queue does not answer; keeping the result and \
+                warn!(target: LOG_TARGET, item = item.id, %error, "the queue does not respond; keeping the result and \
                                                trying again");
                 thread::park_timeout(RETRY);
             }

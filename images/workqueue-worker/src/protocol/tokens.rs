@@ -8,7 +8,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use axum::http::HeaderMap;
 use management::{ConfigError, Location, Secret, WatchedFile, bearer, lock};
 
-/// Rights of a token. Each includes the ones before it.
+/// Permissions of a token. Each includes the ones before it.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum Scope {
     /// Submit files, and see how things stand.
@@ -19,12 +19,12 @@ pub(crate) enum Scope {
     Admin,
 }
 
-/// The accepted tokens with their rights, which follow the changes of their file. Without a file, all requests are
+/// The accepted tokens with their permissions, which follow the changes of their file. Without a file, all requests are
 /// allowed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tokens {
     file: Option<WatchedFile<Vec<(Scope, Secret)>>>,
-    /// The token to send, if the file has several with the most rights.
+    /// The token to send, if the file has several with the most permissions.
     preferred: Arc<Mutex<Option<Secret>>>,
 }
 
@@ -56,7 +56,7 @@ impl Tokens {
     }
 
     /// Fails if others could reach the queue and none would need a token.
-    pub(crate) fn suffice(&self, listen: SocketAddr) -> Result<(), ConfigError> {
+    pub(crate) fn ensure_protects(&self, listen: SocketAddr) -> Result<(), ConfigError> {
         if listen.ip().is_loopback() || self.file.is_some() {
             return Ok(());
         }
@@ -70,12 +70,12 @@ impl Tokens {
         ))
     }
 
-    /// The token to send: one with the most rights.
+    /// The token to send: one with the most permissions.
     pub(crate) fn best(&self) -> Option<Secret> {
         self.candidates().into_iter().next()
     }
 
-    /// All tokens with the most rights. The preferred one comes first, and then the last one of the file.
+    /// All tokens with the most permissions. The preferred one comes first, and then the last one of the file.
     pub(crate) fn candidates(&self) -> Vec<Secret> {
         let Some(file) = &self.file else {
             return Vec::new();
@@ -206,8 +206,8 @@ mod tests {
 
     #[test]
     fn a_file_of_windows_has_the_same_tokens() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("tokens");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("tokens");
         std::fs::write(&path, "\u{feff}# tokens\r\n\r\nadmin secret\r\n").unwrap();
         let tokens = Tokens::read(&path).unwrap();
         assert_eq!(tokens.best().unwrap().expose(), "secret");

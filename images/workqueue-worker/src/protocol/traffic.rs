@@ -32,10 +32,10 @@ pub(crate) struct QueueTraffic {
     /// Bytes in the bodies of requests and answers.
     pub(crate) bytes: Bytes,
     pub(crate) requests: AtomicU64,
-    pub(crate) answers: AtomicU64,
-    /// Requests without an answer, or with a status from 500.
+    pub(crate) responses: AtomicU64,
+    /// Requests without a response, or with a status from 500.
     pub(crate) errors: AtomicU64,
-    /// Requests that wait for their answer.
+    /// Requests that wait for their response.
     waiting: AtomicU64,
 }
 
@@ -177,7 +177,7 @@ impl TrafficSource for QueueTraffic {
             connections: self.connections.load(Relaxed),
             bytes_in: self.bytes.received.load(Relaxed),
             bytes_out: self.bytes.sent.load(Relaxed),
-            messages_in: self.answers.load(Relaxed),
+            messages_in: self.responses.load(Relaxed),
             messages_out: self.requests.load(Relaxed),
             errors: self.errors.load(Relaxed),
         }]

@@ -1,4 +1,4 @@
-//! Serves the queue over HTTP: the calls in [`crate::protocol::calls`], blobs, a stream of events, and the web page.
+//! Serves the queue over HTTP: the calls in [`crate::protocol::calls`], blobs, a stream of events, and the web UI.
 
 mod buckets;
 mod members;
@@ -28,9 +28,9 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::sync::watch;
 
-use crate::protocol::answer::Unavailable;
 use crate::protocol::calls::{CALLS, Call, QUEUE_HEADER, Received, SUBMITTED};
 use crate::protocol::outcome::RunOutcome;
+use crate::protocol::reply::Unavailable;
 use crate::protocol::tokens::{Scope, Tokens};
 use crate::server::broker::{Broker, WorkerList};
 use crate::storage::blobs::{Blobs, Removed};
@@ -40,10 +40,10 @@ const LOG_TARGET: &str = "workqueue_worker::api";
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Age from which on a blob that no item needs is removed. A worker reports its blobs earlier, or never.
 const BLOB_AGE: Duration = Duration::from_hours(1);
-/// How long a request for the causes of failed items may take. After this time, the answer has the causes
+/// How long a request for the causes of dead-lettered items may take. After this time, the response has the causes
 /// that were found so far.
 const CAUSES_WITHIN: Duration = Duration::from_millis(500);
-/// Submissions in one answer.
+/// Submissions in one response.
 const RUNS_LISTED_MAX: usize = 50;
 
 /// The queue, as its HTTP API uses it.
@@ -59,7 +59,7 @@ pub(crate) struct Api {
     pub(crate) outcome: Option<watch::Receiver<Option<RunOutcome>>>,
 }
 
-/// Rights of the token of a request.
+/// Permissions of the token of a request.
 #[derive(JsonSchema, Serialize)]
 struct Access {
     /// `submit`, `work` or `admin`. Queues without tokens allow everything, which is `admin`.
@@ -82,7 +82,7 @@ struct LastState {
 // === impl Api ===
 
 impl Api {
-    /// Checks whether a request may do what needs these rights.
+    /// Checks whether a request may do what needs these permissions.
     fn admit(&self, headers: &HeaderMap, scope: Scope) -> Result<(), Problem> {
         let refused = if is_from_own_page(headers) {
             let mut without_origin = headers.clone();
@@ -173,7 +173,7 @@ impl Api {
         }
     }
 
-    /// Waits until the token of a request has lost these rights.
+    /// Waits until the token of a request has lost these permissions.
     async fn until_refused(&self, headers: &HeaderMap, scope: Scope) -> Problem {
         const CHECK_EVERY: Duration = Duration::from_secs(1);
         loop {
@@ -209,8 +209,8 @@ impl Api {
         let _ = self.broker.ask(ask::Report(reports.collect())).await;
     }
 
-    /// Lists the causes of failed items. The queue reads many items in parts, so that workers get their
-    /// answers in between.
+    /// Lists the causes of dead-lettered items. The queue reads many items in parts, so that workers get their
+    /// responses in between.
     async fn causes(&self) -> Result<CauseList> {
         let start = Instant::now();
         let mut counted = 0;
@@ -295,7 +295,7 @@ impl Api {
     }
 }
 
-/// Refuses requests with which a client could do harm that its rights or its intention do not cover.
+/// Refuses requests with which a client could do harm that its permissions or its intention do not cover.
 fn refuse_dangerous(request: &Request) -> Result<(), Problem> {
     match request {
         // A client that may submit files must not read all files of a worker.
@@ -339,8 +339,8 @@ fn failed(error: &impl ToString) -> Problem {
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
 }
 
-/// The answer when the blob store has an error. Workers repeat a request only after status 503, so other errors,
-/// such as missing rights, must have another status.
+/// The response when the blob store has an error. Workers repeat a request only after status 503, so other errors,
+/// such as missing permissions, must have another status.
 fn blob_problem(error: &anyhow::Error) -> Problem {
     let detail = format!("{error:#}");
     if error.is::<Unavailable>() {
@@ -389,7 +389,7 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
 async fn with_common_headers(mut response: Response) -> Response {
     let status = response.status();
     let headers = response.headers_mut();
-    // A browser must not take a file for a web page because of its content.
+    // A browser must not take a file for a web UI because of its content.
     let no_sniffing = HeaderValue::from_static("nosniff");
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, no_sniffing);
     if status == StatusCode::SERVICE_UNAVAILABLE {
@@ -434,7 +434,7 @@ async fn outcome(
         Ok(result) => result.clone(),
         Err(_) => None,
     };
-    // From here on, the process waits until the answer was sent.
+    // From here on, the process waits until the response was sent.
     drop(waiting);
     drop(outcome);
     let Some(outcome) = result else {
@@ -492,14 +492,14 @@ async fn fetch(
     let found = found.map_err(|error| blob_problem(&error))?;
     let absent = || Problem::new(StatusCode::NOT_FOUND, format!("there is no blob {key}"));
     let (length, content) = found.ok_or_else(absent)?;
-    Ok(file_answer(length, Body::from_stream(content)))
+    Ok(file_response(length, Body::from_stream(content)))
 }
 
-/// The answer with a file of a user.
-fn file_answer(length: u64, content: Body) -> Response {
+/// The response with a file of a user.
+fn file_response(length: u64, content: Body) -> Response {
     let headers = [
         (header::CONTENT_LENGTH, length.to_string()),
-        // The file may be a web page. Its scripts must not use the queue.
+        // The file may be a web UI. Its scripts must not use the queue.
         (header::CONTENT_SECURITY_POLICY, "sandbox".to_owned()),
     ];
     (headers, content).into_response()
@@ -525,7 +525,7 @@ async fn store(
     let stored = match api.blobs.read(&key).await.map(|blob| blob.is_some()) {
         Ok(true) => Err(Problem::new(
             StatusCode::CONFLICT,
-            format!("the blob {key} exists already, and blobs cannot be replaced; use another key"),
+            format!("the blob {key} already exists, and blobs cannot be replaced; use another key"),
         )),
         Ok(false) => {
             let written = api.blobs.write(&key, length, &mut content).await;
@@ -534,7 +534,7 @@ async fn store(
         Err(error) => Err(blob_problem(&error)),
     };
     if stored.is_err() {
-        // Clients read the answer only after they have sent the whole body.
+        // Clients read the response only after they have sent the whole body.
         while content.try_next().await.is_ok_and(|chunk| chunk.is_some()) {}
     }
     stored.map(|()| StatusCode::CREATED)

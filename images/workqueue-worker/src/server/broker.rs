@@ -26,7 +26,7 @@ use self::owner_link::OwnerLink;
 use self::thread::QueueThread;
 use self::workers::WaitingWorkers;
 pub(crate) use self::workers::WorkerList;
-use crate::protocol::answer::{Answer, Pending, ReplyTo, Unavailable};
+use crate::protocol::reply::{Pending, ReplyReceiver, ReplyTo, Unavailable};
 use crate::protocol::tokens::Tokens;
 use queue_store::QueueStore;
 use queue_store::redis::Differences;
@@ -81,7 +81,7 @@ enum Service {
     Failed(String),
 }
 
-type AnswerSender = oneshot::Sender<Result<Reply, Unavailable>>;
+type ReplySender = oneshot::Sender<Result<Reply, Unavailable>>;
 
 /// A message from another thread to the thread of the queue.
 enum Message {
@@ -95,7 +95,7 @@ enum Message {
 
 struct PendingRequest {
     request: Request,
-    answer: AnswerSender,
+    response: ReplySender,
 }
 
 /// A request to write all records.
@@ -150,16 +150,16 @@ impl Broker {
 
     /// Does the same as [`Broker::ask`] for a client's request of any type.
     pub(crate) async fn relay(&self, request: Request) -> Result<Reply, Unavailable> {
-        let answer = self.send(request).await;
-        answer.unwrap_or_else(|_| Err(Unavailable::ending()))
+        let response = self.send(request).await;
+        response.unwrap_or_else(|_| Err(Unavailable::ending()))
     }
 
-    /// Sends a request, and returns a receiver for the answer.
-    pub(crate) fn send(&self, request: Request) -> Answer {
-        let (answer, receiver) = oneshot::channel();
+    /// Sends a request, and returns a receiver for the response.
+    pub(crate) fn send(&self, request: Request) -> ReplyReceiver {
+        let (response, receiver) = oneshot::channel();
         // Each process has its own configuration, which it needs when it takes over.
         let is_reload = matches!(request, Request::Adopt(_));
-        let pending = PendingRequest { request, answer };
+        let pending = PendingRequest { request, response };
         if self.is_elsewhere() && !is_reload {
             self.runtime.spawn(self.clone().forward(pending));
         } else {
@@ -169,7 +169,7 @@ impl Broker {
     }
 
     fn send_to_thread(&self, pending: PendingRequest) {
-        // If the thread has ended, the receiver of the answer returns an error.
+        // If the thread has ended, the receiver of the response returns an error.
         let _ = self.messages.send(Message::Ask(pending));
     }
 
@@ -218,7 +218,7 @@ impl Broker {
         self.latest.error()
     }
 
-    /// Why requests cannot be passed on to the process that serves the queue.
+    /// Why requests cannot be forwarded to the queue's owner.
     pub(crate) fn forwarding_error(&self) -> Option<String> {
         self.latest.owner_link()?.problem()
     }

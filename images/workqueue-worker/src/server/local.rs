@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 use queue::Request;
 
-use crate::protocol::answer::Answer;
+use crate::protocol::reply::ReplyReceiver;
 use crate::protocol::source::Source;
 use crate::server::broker::Broker;
 use crate::storage::blobs::Blobs;
@@ -17,7 +17,7 @@ pub(crate) struct Local {
 }
 
 impl Source for Local {
-    fn send(&self, request: Request) -> Answer {
+    fn send(&self, request: Request) -> ReplyReceiver {
         self.broker.send(request)
     }
 

@@ -43,9 +43,8 @@ pub(crate) fn read(statistics: &Statistics, families: &mut Families) {
     families.gauges(
         "workqueue_worker_items",
         &["stage", "state"],
-        "Items by state: ready (can start), leased (running), delayed (waits for a time, such as \
-         the next attempt), held (waits for an item with the same key), done, dead (given up) or \
-         cancelled",
+        "Items by state: ready, leased (running), delayed (such as by retry backoff), held (behind an item with \
+         the same key), done, dead (dead-letter queue) or cancelled",
         items,
     );
     let waited = status.stages.iter().map(|stage| {
@@ -54,7 +53,7 @@ pub(crate) fn read(statistics: &Statistics, families: &mut Families) {
             std::time::Duration::from_millis(stage.waited_ms).as_secs_f64(),
         )
     });
-    let help = "How long the next item of the stage has been ready to start. 0 if no item is ready";
+    let help = "How long the stage's next ready item has waited for a worker; 0 if none is ready";
     families.gauges("workqueue_worker_waited_seconds", &["stage"], help, waited);
     let paused = status
         .stages
@@ -63,20 +62,20 @@ pub(crate) fn read(statistics: &Statistics, families: &mut Families) {
     families.gauges(
         "workqueue_worker_paused",
         &["stage"],
-        "1 if the stage is paused and starts no items, otherwise 0. A stage pauses itself if its command cannot be run",
+        "1 if the stage is paused, otherwise 0. A stage pauses itself if its command cannot start",
         paused,
     );
     let demand = status
         .stages
         .iter()
         .map(|stage| ([stage.name.clone()], demand(stage)));
-    let help = "Items that are running or could start now. An autoscaler divides this by the --jobs of a \
-                worker to get the number of workers";
+    let help = "Items that are running or could start now. Divide by a worker's --jobs to get the desired \
+        number of workers";
     families.gauges("workqueue_worker_demand_items", &["stage"], help, demand);
     families.histograms(
         "workqueue_worker_wait_duration_seconds",
         &["stage"],
-        "Time for which an item was ready until a worker took it, for each attempt",
+        "Time from an item becoming ready until a worker claimed it, per attempt",
         statistics.latencies.waits(),
     );
     families.histograms(
@@ -92,18 +91,18 @@ pub(crate) fn read(statistics: &Statistics, families: &mut Families) {
     );
     families.counter(
         "workqueue_worker_failures_total",
-        "Attempts that failed, including crashes, expired leases and those that are tried again",
+        "Attempts that failed, including crashes, expired leases and attempts that are retried",
         counters.failed,
     );
-    let help = "Leases that expired because the worker did not renew them, for example after a \
-                crash. The item is tried again, up to `retry.crashes` times";
+    let help = "Leases that expired without renewal, for example after a worker crash. The item is retried up \
+        to `retry.crashes` times";
     families.counter("workqueue_worker_leases_lost_total", help, counters.lost);
-    let help = "Results that were rejected because the lease of the item had expired or the item \
+    let help = "Results rejected because the lease had expired or the item \
                 was cancelled";
     families.counter("workqueue_worker_fenced_total", help, counters.fenced);
     families.counter(
         "workqueue_worker_transactions_lost_total",
-        "Confirmed changes of the queue that the Redis server lost in a restart or failover",
+        "Acknowledged queue changes that Redis lost in a restart or failover",
         statistics.lost_transactions,
     );
 }
@@ -117,7 +116,7 @@ pub(crate) fn read_shared(statistics: &Statistics, kept_copies: usize, families:
     );
     families.gauge(
         "workqueue_worker_kept_copies",
-        "Files in --state with a copy of the queue whose changes the Redis server has lost. Import or remove them",
+        "Export files in --state with changes that Redis lost. Import or remove them",
         kept_copies as u64,
     );
 }

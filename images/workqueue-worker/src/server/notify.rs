@@ -1,5 +1,4 @@
-//! Notifications: a command or a webhook for each submission that has ended, and each item that was given
-//! up.
+//! Notifications: a command or a webhook for each submission that has ended, and each item that was dead-lettered.
 //!
 //! The queue stores the events together with the changes that cause them. This module delivers them, so
 //! that neither a slow webhook nor a restart loses one.
@@ -23,7 +22,7 @@ const EXPECTED: &str =
 pub(crate) struct NotifyKeys {
     /// Command or webhook for each submission that has ended.
     submission: Option<TargetValue>,
-    /// Command or webhook for each item that was given up.
+    /// Command or webhook for each item that was dead-lettered.
     dead: Option<TargetValue>,
 }
 

@@ -1,12 +1,12 @@
-//! Stores blobs in an object store or a folder. Blobs are files that are too large for the record of an item.
+//! Stores blobs in an object store or a directory. Blobs are files that are too large for the record of an item.
 //!
-//! Other programs may use the same bucket or folder. So each queue has a folder of its own below the configured
+//! Other programs may use the same bucket or directory. So each queue has a directory of its own below the configured
 //! URL, `workqueue-blobs/ID`, and removes nothing elsewhere. There is one exception: earlier versions wrote
 //! directly below the URL. Such a blob is removed if a record of the queue has named it.
 
 mod failure;
-mod home;
-mod place;
+mod location;
+mod namespace;
 mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,10 +28,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Handle;
 
 use self::failure::{explained, was_silent};
-use self::home::{Home, is_named_by_queue};
-pub(crate) use self::place::place;
+pub(crate) use self::location::location;
+use self::namespace::{Namespace, is_named_by_queue};
 pub(crate) use self::upload::upload;
-use crate::protocol::answer::Unavailable;
+use crate::protocol::reply::Unavailable;
 use queue_store::QueueStore;
 use queue_store::redis::Differences;
 
@@ -43,21 +43,21 @@ pub(crate) const TRIES: u32 = 6;
 /// Pause after the first failed request. Each further pause is longer by the same time.
 pub(crate) const RETRY: Duration = Duration::from_millis(200);
 
-/// Folder below the configured URL that has a folder for each queue.
-const QUEUES_FOLDER: &str = "workqueue-blobs";
+/// Directory below the configured URL that has a directory for each queue.
+const QUEUES_DIR: &str = "workqueue-blobs";
 /// How many requests for single objects are sent at the same time.
 const LOOKUPS_MAX: usize = 16;
-/// Longest list of objects in one answer.
+/// Longest list of objects in one response.
 const LISTED_MAX: usize = 10_000;
 
 /// The blobs of one queue.
 #[derive(Clone)]
 pub(crate) struct Blobs {
     store: Arc<dyn ObjectStore>,
-    /// The folder of the configured URL. Other programs may have objects there as well.
+    /// The directory of the configured URL. Other programs may have objects there as well.
     shared: Key,
     /// Changes if the whole queue on Redis is replaced by another one.
-    queue_folder: Arc<Mutex<QueueFolder>>,
+    queue_dir: Arc<Mutex<QueueDir>>,
     /// Tells whether the process that serves the queue has another store.
     differences: Arc<Mutex<Differences>>,
     runtime: Handle,
@@ -65,15 +65,15 @@ pub(crate) struct Blobs {
 
 /// Where in the store the blobs of a queue are.
 #[derive(Default)]
-struct QueueFolder {
-    /// The folder below [`Blobs::shared`] in which only this queue writes.
+struct QueueDir {
+    /// The directory below [`Blobs::shared`] in which only this queue writes.
     own: Key,
     /// Blobs of an earlier version, if it has served this queue.
-    earlier: Option<Arc<Earlier>>,
+    earlier: Option<Arc<LegacyBlobs>>,
 }
 
 /// Blobs that an earlier version has stored directly below the configured URL.
-struct Earlier {
+struct LegacyBlobs {
     /// When the earlier version was replaced. Objects that are newer belong to other programs.
     until: SystemTime,
     /// Whether the configuration still names the same store. Another store has no blobs of this queue.
@@ -99,48 +99,48 @@ struct Unneeded {
 // === impl Blobs ===
 
 impl Blobs {
-    /// Opens the blobs of the queue with these records. Without a `store`, the blobs are in `folder`.
+    /// Opens the blobs of the queue with these records. Without a `store`, the blobs are in `directory`.
     pub(crate) fn open(
         store: Option<&StoreConfig>,
-        folder: &Path,
+        dir: &Path,
         records: &mut QueueStore,
         runtime: &Handle,
     ) -> Result<Self> {
-        let default_config = StoreConfig::dir(folder);
+        let default_config = StoreConfig::dir(dir);
         let config = store.unwrap_or(&default_config);
         let (store, _) = object_storage::connect(config)?;
 
         let shared = below(&Key::default(), &config.prefix);
 
-        let queue_folder: Arc<Mutex<QueueFolder>> = Arc::default();
-        let followed_folder = Arc::clone(&queue_folder);
+        let queue_dir: Arc<Mutex<QueueDir>> = Arc::default();
+        let followed_dir = Arc::clone(&queue_dir);
         let followed_config = config.clone();
         let follow = move |record: &[u8]| {
-            *lock(&followed_folder) = QueueFolder::new(Home::parse(record)?, &followed_config);
+            *lock(&followed_dir) = QueueDir::new(Namespace::parse(record)?, &followed_config);
             Ok(())
         };
-        let find = |records: &mut dyn Records| Home::find(records, &config.id());
-        let home = records.constant(home::KEY, find, follow)?;
-        *lock(&queue_folder) = QueueFolder::new(home, config);
+        let find = |records: &mut dyn Records| Namespace::find(records, &config.id());
+        let home = records.constant(namespace::KEY, find, follow)?;
+        *lock(&queue_dir) = QueueDir::new(home, config);
 
         Ok(Self {
             store,
             shared,
-            queue_folder,
+            queue_dir,
             differences: records.differences(),
             runtime: runtime.clone(),
         })
     }
 
     fn own(&self) -> Key {
-        lock(&self.queue_folder).own.clone()
+        lock(&self.queue_dir).own.clone()
     }
 
-    fn earlier(&self) -> Option<Arc<Earlier>> {
-        lock(&self.queue_folder).earlier.clone()
+    fn earlier(&self) -> Option<Arc<LegacyBlobs>> {
+        lock(&self.queue_dir).earlier.clone()
     }
 
-    /// Fails if the process that serves the queue has another store. Another process may be able to answer.
+    /// Fails if the process that serves the queue has another store. Another process may be able to respond.
     fn ensure_same_store(&self) -> Result<()> {
         match lock(&self.differences).blobs.clone() {
             Some(difference) => Err(Unavailable(difference).into()),
@@ -151,7 +151,7 @@ impl Blobs {
     /// Returns the length of a blob and its content, or `None` if there is no such blob.
     ///
     /// # Errors
-    /// The error has [`Unavailable`] in it if the store may answer later.
+    /// The error has [`Unavailable`] in it if the store may respond later.
     pub(crate) async fn read(
         &self,
         key: &str,
@@ -176,7 +176,7 @@ impl Blobs {
         Ok(None)
     }
 
-    /// The objects that a blob may have in the queue's own folder. Long names are shortened, but earlier versions
+    /// The objects that a blob may have in the queue's own directory. Long names are shortened, but earlier versions
     /// have not done that.
     fn own_objects(&self, key: &str) -> Vec<Key> {
         let own = self.own();
@@ -211,16 +211,16 @@ impl Blobs {
     /// Whether a blob may be directly below the configured URL. Earlier versions have stored blobs there, and so do
     /// programs that submit an object by its key.
     fn may_be_shared(&self, key: &str) -> bool {
-        let is_of_queue = key.trim_start_matches('/').starts_with(QUEUES_FOLDER);
+        let is_of_queue = key.trim_start_matches('/').starts_with(QUEUES_DIR);
         !is_of_queue && (self.earlier().is_some() || !is_named_by_queue(key))
     }
 
-    /// Stores a blob. A client whose answer was lost may store the same blob again.
+    /// Stores a blob. A client whose response was lost may store the same blob again.
     ///
     /// `length` is the number of its bytes. Without it, S3 takes at most 78 GiB.
     ///
     /// # Errors
-    /// The error has [`Unavailable`] in it if the store may answer later.
+    /// The error has [`Unavailable`] in it if the store may respond later.
     pub(crate) async fn write<E>(
         &self,
         key: &str,
@@ -363,13 +363,13 @@ impl Blobs {
             return Ok(leftovers);
         }
 
-        let queues_folder = self.shared.clone().join(QUEUES_FOLDER);
+        let queues_dir = self.shared.clone().join(QUEUES_DIR);
         let needed: BTreeSet<Key> = needed.iter().map(|key| below(&self.shared, key)).collect();
         let removable: BTreeSet<&Key> = removable.iter().map(|object| &object.location).collect();
         let mut objects = self.store.list(Some(&self.shared));
         while let Some(object) = objects.try_next().await? {
             let location = &object.location;
-            let is_of_queue = location.prefix_matches(&queues_folder);
+            let is_of_queue = location.prefix_matches(&queues_dir);
             if is_of_queue || needed.contains(location) || removable.contains(location) {
                 continue;
             }
@@ -406,7 +406,7 @@ impl Blobs {
             });
         };
 
-        // If a record names a blob that is not in the queue's own folder, an earlier version has stored it.
+        // If a record names a blob that is not in the queue's own directory, an earlier version has stored it.
         let is_of_earlier = |key: &&String| {
             let mut objects = self.own_objects(key).into_iter();
             is_named_by_queue(key) && !objects.any(|object| own_objects.contains(&object))
@@ -430,35 +430,35 @@ impl Blobs {
         })
     }
 
-    /// The folders of other queues that have blobs below the same URL.
+    /// The directories of other queues that have blobs below the same URL.
     async fn other_queues(&self) -> Result<Vec<Key>> {
-        let queues_folder = self.shared.clone().join(QUEUES_FOLDER);
-        let listed = self.store.list_with_delimiter(Some(&queues_folder)).await;
+        let queues_dir = self.shared.clone().join(QUEUES_DIR);
+        let listed = self.store.list_with_delimiter(Some(&queues_dir)).await;
         let mut queues = match listed {
             Err(object_store::Error::NotFound { .. }) => Vec::new(),
             found => found?.common_prefixes,
         };
-        queues.retain(|folder| *folder != self.own());
+        queues.retain(|dir| *dir != self.own());
         Ok(queues)
     }
 }
 
-// === impl QueueFolder ===
+// === impl QueueDir ===
 
-impl QueueFolder {
-    fn new(home: Home, config: &StoreConfig) -> Self {
-        let earlier = home.earlier.map(|earlier| Earlier {
+impl QueueDir {
+    fn new(home: Namespace, config: &StoreConfig) -> Self {
+        let earlier = home.earlier.map(|earlier| LegacyBlobs {
             until: SystemTime::UNIX_EPOCH + Duration::from_millis(earlier.until_ms),
             is_same_store: earlier.store == config.id(),
             named: Mutex::default(),
         });
         let shared = below(&Key::default(), &config.prefix);
-        let own = shared.join(QUEUES_FOLDER).join(home.folder);
+        let own = shared.join(QUEUES_DIR).join(home.dir);
         tracing::info!(
             target: LOG_TARGET,
             store = config.url(),
             folder = %own,
-            "the queue stores large files, called blobs, in this folder"
+            "the queue stores large files, called blobs, in this directory"
         );
         Self {
             own,
@@ -488,11 +488,11 @@ fn add_to_list(list: &mut Vec<Leftover>, object: &ObjectMeta) {
     }
 }
 
-/// The object with this name below a folder. Characters that stores do not accept are escaped, but a long name is
+/// The object with this name below a directory. Characters that stores do not accept are escaped, but a long name is
 /// not shortened.
-fn below(folder: &Key, key: &str) -> Key {
+fn below(dir: &Key, key: &str) -> Key {
     let parts = key.split('/').filter(|part| !part.is_empty());
-    parts.fold(folder.clone(), |path, part| path.join(part))
+    parts.fold(dir.clone(), |path, part| path.join(part))
 }
 
 /// Reads a file in chunks.

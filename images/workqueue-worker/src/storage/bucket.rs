@@ -86,11 +86,7 @@ impl Bucket {
         let list = async || Ok(self.store.list(Some(&self.prefix)).try_collect().await?);
         let mut objects: Vec<ObjectMeta> = match with_retries(list).await {
             Ok(objects) => objects,
-            Err(error)
-                if error
-                    .downcast_ref()
-                    .is_some_and(StoreError::may_answer_later) =>
-            {
+            Err(error) if error.downcast_ref().is_some_and(StoreError::is_transient) => {
                 return Err(error);
             }
             // To read one object needs no permission to list the bucket.
@@ -104,7 +100,7 @@ impl Bucket {
 
         let mut files = Vec::with_capacity(objects.len());
         for object in &objects {
-            if object.size == 0 && self.is_folder(&object.location, &objects).await? {
+            if object.size == 0 && self.is_dir(&object.location, &objects).await? {
                 continue;
             }
             let name = object.location.as_ref().strip_prefix(self.prefix.as_ref());
@@ -138,13 +134,13 @@ impl Bucket {
             .collect()
     }
 
-    /// Web consoles create a folder as an empty object whose name ends with `/`. Lists have the name without it.
-    async fn is_folder(&self, key: &Key, sorted: &[ObjectMeta]) -> Result<bool> {
-        let folder = format!("{key}/");
-        let next = sorted.partition_point(|object| object.location.as_ref() < folder.as_str());
+    /// Web consoles create a directory as an empty object whose name ends with `/`. Lists have the name without it.
+    async fn is_dir(&self, key: &Key, sorted: &[ObjectMeta]) -> Result<bool> {
+        let dir = format!("{key}/");
+        let next = sorted.partition_point(|object| object.location.as_ref() < dir.as_str());
         let has_files = sorted
             .get(next)
-            .is_some_and(|object| object.location.as_ref().starts_with(&folder));
+            .is_some_and(|object| object.location.as_ref().starts_with(&dir));
         Ok(has_files || self.head(key).await?.is_none())
     }
 
@@ -188,7 +184,7 @@ pub(crate) fn version(object: &ObjectMeta) -> String {
 pub(crate) struct StoreError(Problem);
 
 impl StoreError {
-    pub(crate) fn may_answer_later(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         matches!(self.0.kind, ProblemKind::Silent | ProblemKind::Unavailable)
     }
 }

@@ -1,10 +1,10 @@
 //! Makes one attempt at an item: prepares its files, runs its command, and saves the outputs.
 //!
-//! Each attempt has a folder with `in`, `out`, `tmp` and `item.json`, which is emptied for the next attempt.
-//! If a worker finds such a folder when it starts, a crash may have cut off an attempt.
+//! Each attempt has a directory with `in`, `out`, `tmp` and `item.json`, which is emptied for the next attempt.
+//! If a worker finds such a directory when it starts, a crash may have cut off an attempt.
 
 mod bucket;
-mod folder;
+mod dir;
 mod outputs;
 mod partial;
 mod publish;
@@ -27,12 +27,12 @@ use queue::{Content, Failure, File, Item, Outcome, Usage, Verdict};
 use rustix::io::Errno;
 use serde_json::{Value, json};
 
-pub(crate) use self::folder::{AttemptFolder, remove};
+pub(crate) use self::dir::{AttemptDir, remove};
 pub(crate) use self::outputs::{INLINE_BYTES_MAX, inline};
 pub(crate) use self::partial::remove_partial;
 pub(crate) use self::publish::same_content;
 pub(crate) use self::sync_group::{GROUP_SIZE, SyncGroups};
-use crate::protocol::answer::Unavailable;
+use crate::protocol::reply::Unavailable;
 use crate::protocol::source::{OutputTaken, Source};
 use crate::worker::exec::memory::MemoryNote;
 use crate::worker::exec::persistent::Persistent;
@@ -42,8 +42,8 @@ use crate::worker::exec::{Ended, ExecTarget, Exit, Log, NotStarted, Record, Stop
 const LOG_TARGET: &str = "workqueue_worker::attempt";
 /// File that describes the item of an attempt. After a crash it tells the worker which attempt was cut off.
 pub(crate) const ITEM: &str = "item.json";
-/// Folders of an attempt: its inputs, its outputs, and temporary files of the command.
-const FOLDERS: [&str; 3] = ["in", "out", "tmp"];
+/// Directories of an attempt: its inputs, its outputs, and temporary files of the command.
+const DIRS: [&str; 3] = ["in", "out", "tmp"];
 /// File in which a command says when it wants to be tried again.
 const RETRY_AFTER: &str = "retry_after";
 /// How many bytes from the end of a command's output are stored with a failed item.
@@ -73,8 +73,8 @@ pub(crate) struct Attempt<'a> {
     pub(crate) item: &'a Item,
     pub(crate) stage: &'a Stage,
     pub(crate) run: &'a Run,
-    /// Folder that no other attempt uses at the same time.
-    pub(crate) folder: &'a AttemptFolder,
+    /// Directory that no other attempt uses at the same time.
+    pub(crate) dir: &'a AttemptDir,
     pub(crate) executors: &'a Executors,
     /// Number of the slot in which the command runs, from 0.
     pub(crate) slot: u64,
@@ -94,7 +94,7 @@ pub(crate) struct Executors {
 pub(crate) struct Finished {
     pub(crate) outcome: Outcome,
     pub(crate) log: Log,
-    /// The whole output, if the attempt was made for a folder.
+    /// The whole output, if the attempt was made for a directory.
     pub(crate) streams: Option<Streams>,
     /// Key of the blob with the whole output, for stages that keep it.
     pub(crate) log_key: Option<String>,
@@ -139,12 +139,12 @@ impl Attempt<'_> {
         let started = SystemTime::now();
         let clock = Instant::now();
         let mut record = Record::default();
-        let mut answer = None;
+        let mut response = None;
 
-        let result = self.run_command(source, stop, &mut process, &mut record, &mut answer);
+        let result = self.run_command(source, stop, &mut process, &mut record, &mut response);
         after_command(process);
         let log_key = if self.run.keep_log {
-            keep_log(self.item, self.folder.path(), source)
+            keep_log(self.item, self.dir.path(), source)
         } else {
             None
         };
@@ -155,7 +155,7 @@ impl Attempt<'_> {
         };
 
         let judgement = match result {
-            Ok(ended) => self.judge(ended, answer, source),
+            Ok(ended) => self.judge(ended, response, source),
             Err(error) => judge_error(&error),
         };
         let mut worker_error = None;
@@ -191,7 +191,7 @@ impl Attempt<'_> {
         }
     }
 
-    /// Runs the command to its end. `answer` gets the result that a command which keeps running has sent as
+    /// Runs the command to its end. `response` gets the result that a command which keeps running has sent as
     /// text.
     fn run_command(
         &self,
@@ -199,14 +199,14 @@ impl Attempt<'_> {
         stop: &Stop,
         process: &mut Option<Persistent>,
         record: &mut Record,
-        answer: &mut Option<String>,
+        response: &mut Option<String>,
     ) -> Result<Ended> {
         let (task, item) = self.prepare(source, process.is_some())?;
         if self.run.keep_log {
-            record.log = Log::whole(fs::File::create(self.folder.path().join(LOG))?);
+            record.log = Log::whole(fs::File::create(self.dir.path().join(LOG))?);
         }
-        if self.is_for_folder() {
-            record.streams = Some(Streams::new(self.folder.path()));
+        if self.is_for_dir() {
+            record.streams = Some(Streams::new(self.dir.path()));
         }
 
         let place = &self.executors.place;
@@ -215,7 +215,7 @@ impl Attempt<'_> {
                 .run_and_record(place, stop, record)
                 .with_context(|| place.run_failure()),
             Mode::Http(url) => {
-                let retry_after = self.folder.path().join(RETRY_AFTER);
+                let retry_after = self.dir.path().join(RETRY_AFTER);
                 let request = push(&self.executors.http, url, &task, &item, stop, &retry_after);
                 self.executors.runtime.block_on(request)
             }
@@ -230,28 +230,28 @@ impl Attempt<'_> {
                 let ended = process
                     .ask(&item, task.timeout, stop, &mut record.log)
                     .with_context(|| place.run_failure())?;
-                *answer = process.text.take().filter(|_| self.run.stdout);
+                *response = process.text.take().filter(|_| self.run.stdout);
                 Ok(ended)
             }
         }
     }
 
     /// Whether the command is one of `run --each`.
-    fn is_for_folder(&self) -> bool {
+    fn is_for_dir(&self) -> bool {
         self.run.inputs.is_some()
     }
 
     /// Saves the outputs of a command that has succeeded, or says what its end means.
-    fn judge(&self, ended: Ended, answer: Option<String>, source: &dyn Source) -> AttemptResult {
+    fn judge(&self, ended: Ended, response: Option<String>, source: &dyn Source) -> AttemptResult {
         let crashed = |cause: &str| AttemptResult::Failed(cause.to_owned(), Verdict::Crash);
         match ended {
             Ended::Stopped => AttemptResult::Released,
             Ended::OutOfMemory => crashed("out of memory"),
             Ended::Lost => {
-                let folder = self.folder.path();
-                let attempts = folder.parent().unwrap_or(folder);
+                let dir = self.dir.path();
+                let attempts = dir.parent().unwrap_or(dir);
                 if MemoryNote::read(attempts).is_suspect(&self.item.id) {
-                    crashed("the container that ran the command ended")
+                    crashed("the container that ran the command exited")
                 } else {
                     // Another command has probably filled the memory of the container.
                     AttemptResult::Released
@@ -268,7 +268,7 @@ impl Attempt<'_> {
             }
             Ended::Exit(code) => match self.meaning(code) {
                 Some((cause, verdict)) => AttemptResult::Failed(cause, verdict),
-                None => match outputs::take(self, answer, source) {
+                None => match outputs::take(self, response, source) {
                     Ok(files) => AttemptResult::Done(files),
                     Err(error) => judge_output_error(&error),
                 },
@@ -304,32 +304,31 @@ impl Attempt<'_> {
 
     /// When the command wants its item to be tried again.
     fn retry_after(&self) -> Option<u64> {
-        let text = management::read_text(&self.folder.path().join(RETRY_AFTER), 64).ok()?;
+        let text = management::read_text(&self.dir.path().join(RETRY_AFTER), 64).ok()?;
         duration::parse(text.trim()).ok().map(millis)
     }
 
-    /// Writes the inputs to the folder. Returns the command, and the description of the item for a command that
+    /// Writes the inputs to the directory. Returns the command, and the description of the item for a command that
     /// keeps running. If that command runs already, its words and variables are not needed.
     fn prepare(&self, source: &dyn Source, is_running: bool) -> Result<(Task, Value)> {
-        let [input_folder, output_folder, temporary_folder] =
-            FOLDERS.map(|name| self.folder.path().join(name));
-        self.folder
+        let [input_dir, output_dir, temporary_dir] = DIRS.map(|name| self.dir.path().join(name));
+        self.dir
             .write_item(&serde_json::to_vec(self.item)?)
             .context("writing item.json, the description of the item, failed")?;
 
-        let inputs = self.prepare_inputs(source, &input_folder)?;
+        let inputs = self.prepare_inputs(source, &input_dir)?;
         let first_input = inputs.first().cloned().unwrap_or_default();
         let text = self.input_text(&first_input)?;
-        let output = within(&output_folder, self.named())?;
+        let output = within(&output_dir, self.named())?;
         let item_paths = ItemPaths {
             item: self.item,
             input: &first_input,
-            input_folder: match (inputs.len(), first_input.parent()) {
+            input_dir: match (inputs.len(), first_input.parent()) {
                 (1, Some(parent)) => parent,
-                _ => &input_folder,
+                _ => &input_dir,
             },
             output: &output,
-            output_folder: &output_folder,
+            output_dir: &output_dir,
         };
 
         let (command, env) = if is_running {
@@ -337,7 +336,7 @@ impl Attempt<'_> {
         } else {
             (
                 item_paths.command(&self.run.command)?,
-                self.environment(&item_paths, &temporary_folder),
+                self.environment(&item_paths, &temporary_dir),
             )
         };
         let task = Task {
@@ -356,11 +355,11 @@ impl Attempt<'_> {
     }
 
     /// Brings all input files to this machine, and returns their paths.
-    fn prepare_inputs(&self, source: &dyn Source, folder: &Path) -> Result<Vec<PathBuf>> {
+    fn prepare_inputs(&self, source: &dyn Source, dir: &Path) -> Result<Vec<PathBuf>> {
         let files = &self.item.files;
         let mut inputs = Vec::with_capacity(files.len());
         for (index, file) in files.iter().enumerate() {
-            // A join or `reduce` needs a folder with exactly its own inputs.
+            // A join or `reduce` needs a directory with exactly its own inputs.
             if self.run.replace
                 && files.len() == 1
                 && self.stage.kind == Kind::Run
@@ -375,7 +374,7 @@ impl Attempt<'_> {
             } else {
                 numbered(&file.name, index + 1, files.len())
             };
-            let path = within(folder, &name)?;
+            let path = within(dir, &name)?;
             self.write_input(source, file, &path)?;
             inputs.push(path);
         }
@@ -388,7 +387,7 @@ impl Attempt<'_> {
                 let original = self.original_path(file, original);
                 fs::copy(&original, path).with_context(|| {
                     format!(
-                        "copying the input {} into the item's working folder failed",
+                        "copying the input {} into the item's working directory failed",
                         original.display()
                     )
                 })?;
@@ -410,11 +409,11 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Where an input file is that the queue has not stored. The input folder of `run --each` may have been moved
+    /// Where an input file is that the queue has not stored. The input directory of `run --each` may have been moved
     /// since the file was submitted.
     fn original_path(&self, file: &File, submitted_path: &str) -> PathBuf {
         match &self.run.inputs {
-            Some(folder) => decoded_path(folder).join(decoded_path(&file.name)),
+            Some(dir) => decoded_path(dir).join(decoded_path(&file.name)),
             None => decoded_path(submitted_path),
         }
     }
@@ -447,11 +446,11 @@ impl Attempt<'_> {
         let variables = [
             ("WQ_IN", item_paths.input.into()),
             ("WORK_ITEM_FILE", item_paths.input.into()),
-            ("WQ_IN_DIR", item_paths.input_folder.into()),
+            ("WQ_IN_DIR", item_paths.input_dir.into()),
             ("WQ_OUT", item_paths.output.into()),
-            ("WQ_OUT_DIR", item_paths.output_folder.into()),
-            ("WQ_ITEM", self.folder.path().join(ITEM).into()),
-            ("WQ_PROGRESS", self.folder.path().join("progress").into()),
+            ("WQ_OUT_DIR", item_paths.output_dir.into()),
+            ("WQ_ITEM", self.dir.path().join(ITEM).into()),
+            ("WQ_PROGRESS", self.dir.path().join("progress").into()),
             ("TMPDIR", temporary.into()),
             ("WQ_ITEM_ID", text(&item.id)),
             ("WQ_IDEMPOTENCY_KEY", text(&item.id)),
@@ -531,9 +530,9 @@ fn judge_output_error(error: &anyhow::Error) -> AttemptResult {
 pub(crate) struct ItemPaths<'a> {
     pub(crate) item: &'a Item,
     pub(crate) input: &'a Path,
-    pub(crate) input_folder: &'a Path,
+    pub(crate) input_dir: &'a Path,
     pub(crate) output: &'a Path,
-    pub(crate) output_folder: &'a Path,
+    pub(crate) output_dir: &'a Path,
 }
 
 impl ItemPaths<'_> {
@@ -544,9 +543,9 @@ impl ItemPaths<'_> {
             "stage": self.item.stage,
             "attempt": attempt_number(self.item),
             "in": self.input.to_string_lossy(),
-            "in_dir": self.input_folder.to_string_lossy(),
+            "in_dir": self.input_dir.to_string_lossy(),
             "out": self.output.to_string_lossy(),
-            "out_dir": self.output_folder.to_string_lossy(),
+            "out_dir": self.output_dir.to_string_lossy(),
             "meta": self.item.meta,
         })
     }
@@ -574,10 +573,10 @@ impl ItemPaths<'_> {
     fn value(&self, name: &str) -> Option<OsString> {
         Some(match name {
             "in" => self.input.into(),
-            "in_dir" => self.input_folder.into(),
+            "in_dir" => self.input_dir.into(),
             "out" => self.output.into(),
             "out." => self.output.with_extension("").into(),
-            "out_dir" => self.output_folder.into(),
+            "out_dir" => self.output_dir.into(),
             "id" => (&self.item.id).into(),
             "name" => self.input.file_name()?.into(),
             "name." => self.input.file_stem()?.into(),
@@ -587,8 +586,8 @@ impl ItemPaths<'_> {
 }
 
 /// Stores the whole output of a command, if there is a file with it.
-pub(crate) fn keep_log(item: &Item, folder: &Path, source: &dyn Source) -> Option<String> {
-    let log = folder.join(LOG);
+pub(crate) fn keep_log(item: &Item, dir: &Path, source: &dyn Source) -> Option<String> {
+    let log = dir.join(LOG);
     if !log.exists() {
         return None;
     }
@@ -607,17 +606,17 @@ pub(crate) fn keep_log(item: &Item, folder: &Path, source: &dyn Source) -> Optio
     }
 }
 
-/// Path of a file in a folder, from its encoded name. Creates the folders in which the file is.
+/// Path of a file in a directory, from its encoded name. Creates the directories in which the file is.
 ///
 /// # Errors
-/// The name leads out of the folder.
-pub(crate) fn within(folder: &Path, name: &str) -> Result<PathBuf> {
+/// The name leads out of the directory.
+pub(crate) fn within(dir: &Path, name: &str) -> Result<PathBuf> {
     if !is_inside(name) {
-        bail!("invalid file name {name:?}: expected a relative path that stays in its folder");
+        bail!("invalid file name {name:?}: expected a relative path that stays in its directory");
     }
-    let path = folder.join(OsString::from_vec(decoded(name)));
+    let path = dir.join(OsString::from_vec(decoded(name)));
     if let Some(parent) = path.parent()
-        && parent != folder
+        && parent != dir
         && let Err(error) = fs::create_dir_all(parent)
         && error.kind() != ErrorKind::AlreadyExists
     {
@@ -627,7 +626,7 @@ pub(crate) fn within(folder: &Path, name: &str) -> Result<PathBuf> {
 }
 
 /// Whether an error comes from the machine and not from the item, such as a full disk, too many processes, or
-/// a blob store that does not answer.
+/// a blob store that does not respond.
 fn is_of_machine(error: &anyhow::Error) -> bool {
     if error.downcast_ref::<Unavailable>().is_some() {
         return true;

@@ -7,11 +7,11 @@ mod descriptors;
 mod local;
 mod log;
 pub(crate) mod memory;
-mod order;
 pub(crate) mod persistent;
 pub(crate) mod push;
 mod record;
 pub(crate) mod shim;
+mod spawn_request;
 mod spool;
 pub(crate) mod supervisor;
 
@@ -38,7 +38,7 @@ pub(crate) use record::{Exit, Record, Streams};
 
 /// How long the output of a command is read after the command has ended. A process that escaped its
 /// supervisor could keep the output open for ever.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 64 * 1024;
 
 /// A command, and its limits.
@@ -214,9 +214,9 @@ impl Process {
     }
 
     /// Kills a command that did not end when it was asked to. The `shim` does this for its commands.
-    fn give_up(&mut self) {
+    fn abandon(&mut self) {
         if let Self::Here(local) = self {
-            local.give_up();
+            local.abandon();
         }
     }
 
@@ -305,11 +305,11 @@ impl Task {
         let ended = match watched {
             Ok(None) => process.wait()?,
             Ok(Some(reason)) => {
-                process.give_up();
+                process.abandon();
                 reason
             }
             Err(error) => {
-                process.give_up();
+                process.abandon();
                 return Err(error);
             }
         };
@@ -354,21 +354,21 @@ impl Task {
             let is_late = deadline.is_some_and(|at| at <= Instant::now());
             if !has_ended && is_ready[pipes.len()] {
                 has_ended = true;
-                deadline = Some(Instant::now() + LAST_WORDS);
+                deadline = Some(Instant::now() + OUTPUT_DRAIN_TIMEOUT);
             } else if reason.is_none() && stop.is_asked() {
                 reason = Some(Ended::Stopped);
                 deadline = Some(Instant::now() + self.grace);
-                send_order(control, supervisor::TERMINATE);
+                send_control(control, supervisor::TERMINATE);
             } else if is_late && has_ended {
                 return Ok(reason);
             } else if is_late && reason.is_some() {
                 has_ended = true;
-                deadline = Some(Instant::now() + LAST_WORDS);
-                send_order(control, supervisor::KILL);
+                deadline = Some(Instant::now() + OUTPUT_DRAIN_TIMEOUT);
+                send_control(control, supervisor::KILL);
             } else if is_late {
                 reason = Some(Ended::TimedOut);
                 deadline = Some(Instant::now() + self.grace);
-                send_order(control, supervisor::TERMINATE);
+                send_control(control, supervisor::TERMINATE);
             }
 
             for at in (0..pipes.len()).rev().filter(|at| is_ready[*at]) {
@@ -400,7 +400,7 @@ fn own_variables() -> impl Iterator<Item = OsString> {
 }
 
 /// Sends an order to a supervisor, which may have ended just now.
-fn send_order(control: &mut UnixStream, order: &[u8]) {
+fn send_control(control: &mut UnixStream, order: &[u8]) {
     let _ = control.write_all(order);
 }
 

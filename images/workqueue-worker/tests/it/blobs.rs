@@ -17,7 +17,7 @@ use object_store::{ObjectStore, ObjectStoreExt};
 use testing::server::Server;
 use testing::{http, seaweed, wait};
 
-use crate::harness::{CREDENTIALS, Served, told};
+use crate::harness::{CREDENTIALS, Served, summary};
 
 const PIPELINE: &str = r#"
 blobs: {url: "URL", endpoint: "ENDPOINT"}
@@ -51,12 +51,12 @@ impl Aged {
         let aged = Arc::new(AtomicBool::new(false));
         let ages = Arc::clone(&aged);
         let way = Server::streaming(move |request, client| {
-            let mut answer = Vec::new();
-            request.forward(([127, 0, 0, 1], port).into(), &mut answer)?;
+            let mut response = Vec::new();
+            request.forward(([127, 0, 0, 1], port).into(), &mut response)?;
             if ages.load(Ordering::Relaxed) {
-                age(&mut answer);
+                age(&mut response);
             }
-            client.write_all(&answer)?;
+            client.write_all(&response)?;
             client.shutdown(std::net::Shutdown::Both)
         });
         Self { way, aged, port }
@@ -118,13 +118,13 @@ fn wait_for<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// Moves the times in a listing to the year 2001, which changes no length.
-fn age(answer: &mut [u8]) {
+fn age(response: &mut [u8]) {
     const TAG: &[u8] = b"<LastModified>";
-    let found = answer.windows(TAG.len()).enumerate();
+    let found = response.windows(TAG.len()).enumerate();
     let found = found.filter(|(_, window)| *window == TAG);
     let ends: Vec<usize> = found.map(|(at, _)| at + TAG.len()).collect();
     for end in ends {
-        answer[end..end + 4].copy_from_slice(b"2001");
+        response[end..end + 4].copy_from_slice(b"2001");
     }
 }
 
@@ -139,10 +139,10 @@ fn served(url: &str, endpoint: &str, keep: &str) -> Served {
 
 /// Submits a file that is too large for an item, and waits until it was worked on.
 fn submit(served: &Served, text: &str) {
-    served.folder.write("large", &text.repeat(20_000));
-    let path = served.folder.path("large");
+    served.dir.write("large", &text.repeat(20_000));
+    let path = served.dir.path("large");
     let output = served.ask(&["submit", path.to_str().unwrap(), "--wait"]);
-    assert_eq!(told(&output).0, "done=1 dead=0 cancelled=0 left=0");
+    assert_eq!(summary(&output).0, "done=1 dead=0 cancelled=0 left=0");
 }
 
 fn error(output: &Output) -> String {
@@ -152,8 +152,8 @@ fn error(output: &Output) -> String {
 /// The environment of an application often names its bucket.
 #[test]
 fn a_bucket_that_the_environment_names_is_not_used() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let store = Aged::before(port);
@@ -172,7 +172,7 @@ fn a_bucket_that_the_environment_names_is_not_used() {
 
     store.set(true);
     let output = served.ask(&["gc"]);
-    assert_eq!(told(&output), ("gc: items=1".to_owned(), Some(0)));
+    assert_eq!(summary(&output), ("gc: items=1".to_owned(), Some(0)));
     assert_eq!(store.objects("app"), app, "nothing is removed there");
     assert_eq!(
         store.objects("bucket"),
@@ -185,8 +185,8 @@ fn a_bucket_that_the_environment_names_is_not_used() {
 /// Both number their items from 1, so their blobs have the same keys.
 #[test]
 fn two_queues_share_a_bucket() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let store = Aged::before(port);
@@ -198,7 +198,7 @@ fn two_queues_share_a_bucket() {
     });
     store.set(true);
     for (served, _, _) in &queues {
-        assert_eq!(told(&served.ask(&["gc"])).0, "gc: items=0");
+        assert_eq!(summary(&served.ask(&["gc"])).0, "gc: items=0");
     }
     for (served, _, name) in &queues {
         let items = served.items();
@@ -206,14 +206,14 @@ fn two_queues_share_a_bucket() {
         let key = output["blob"].as_str().unwrap();
         let blob = http::get(served.at, &format!("/v1/blobs/{key}")).unwrap();
         assert_eq!(blob.text(), name.repeat(20_000));
-        assert_eq!(told(&served.ask(&["fsck"])).1, Some(0));
+        assert_eq!(summary(&served.ask(&["fsck"])).1, Some(0));
     }
 }
 
-/// Sets the times of all files below a folder back by a day.
-fn age_files(folder: &Path) {
+/// Sets the times of all files below a directory back by a day.
+fn age_files(dir: &Path) {
     let yesterday = SystemTime::now() - Duration::from_hours(24);
-    for entry in fs::read_dir(folder).unwrap() {
+    for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             age_files(&path);
@@ -224,7 +224,7 @@ fn age_files(folder: &Path) {
 }
 
 #[test]
-fn a_folder_with_other_files_keeps_them() {
+fn a_directory_with_other_files_keeps_them() {
     let shared = tempfile::tempdir().unwrap();
     for name in FOREIGN {
         let path = shared.path().join(name);
@@ -245,7 +245,7 @@ fn a_folder_with_other_files_keeps_them() {
     assert!(files(shared.path()) > FOREIGN.len());
     age_files(shared.path());
     let output = served.ask(&["gc"]);
-    assert_eq!(told(&output).0, "gc: items=1");
+    assert_eq!(summary(&output).0, "gc: items=1");
     for name in FOREIGN {
         assert_eq!(
             fs::read_to_string(shared.path().join(name)).unwrap(),
@@ -257,7 +257,7 @@ fn a_folder_with_other_files_keeps_them() {
     assert_eq!(files(shared.path()), FOREIGN.len());
 }
 
-/// Stores a blob as a worker does; gives the status of the answer.
+/// Stores a blob as a worker does; gives the status of the response.
 fn put(at: SocketAddr, key: &str, text: &str) -> u16 {
     let path = format!("/v1/blobs/{key}");
     http::call(at, "PUT", &path, &[], text).unwrap().status
@@ -267,7 +267,7 @@ fn put(at: SocketAddr, key: &str, text: &str) -> u16 {
 fn a_blob_that_no_item_needs_is_listed_and_removed() {
     let served = Served::new("stages: {copy: {run: [cp, '{in}', '{out}']}}");
     let _queue = served.start("serve", "state", &[]);
-    let blobs = served.folder.path("state/blobs");
+    let blobs = served.dir.path("state/blobs");
     assert_eq!(put(served.at, "7.1/half", "of an attempt"), 201);
     let listed = served.ask(&["gc", "--dry-run"]);
     assert!(!String::from_utf8_lossy(&listed.stdout).contains("7.1/half"));
@@ -277,12 +277,12 @@ fn a_blob_that_no_item_needs_is_listed_and_removed() {
         let listed = served.ask(&["gc", "--dry-run"]);
         let text = String::from_utf8_lossy(&listed.stdout).into_owned();
         assert!(text.contains("7.1/half"), "{text}{}", error(&listed));
-        assert_eq!(served.folder.files("state/blobs").len(), 1);
+        assert_eq!(served.dir.files("state/blobs").len(), 1);
     }
     let output = served.ask(&["gc"]);
-    assert_eq!(told(&output).0, "gc: items=0");
+    assert_eq!(summary(&output).0, "gc: items=0");
     assert!(error(&output).contains("1 blob"), "{}", error(&output));
-    assert!(served.folder.files("state/blobs").is_empty());
+    assert!(served.dir.files("state/blobs").is_empty());
 }
 
 /// A program may submit its own files by their names below the configured URL.
@@ -296,15 +296,15 @@ fn a_submitted_file_of_another_program_stays() {
     let served = served(&url, "http://127.0.0.1:1", "1ms");
     let _queue = served.start("run", "state", &[]);
     let body = r#"{"items": [{"id": "a", "files": [{"name": "a.jpg", "blob": "photos/a.jpg"}]}]}"#;
-    let answer = http::post(served.at, "/v1/items", body).unwrap();
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    let response = http::post(served.at, "/v1/items", body).unwrap();
+    assert_eq!(response.status, 200, "{}", response.text());
     wait::until("it was worked on", || {
         served.items()["a"]["state"] == "done"
     });
     assert_eq!(served.items()["a"]["outputs"][0]["text"], "a photo");
 
     age_files(shared.path());
-    assert_eq!(told(&served.ask(&["gc"])).0, "gc: items=1");
+    assert_eq!(summary(&served.ask(&["gc"])).0, "gc: items=1");
     assert_eq!(fs::read_to_string(photo).unwrap(), "a photo");
 }
 
@@ -312,26 +312,26 @@ fn a_submitted_file_of_another_program_stays() {
 const SUBMITTED: &str = "submitted/66334371e08af/large.txt";
 
 /// A queue that the first version has left behind, with files of others beside its blobs. That version had
-/// no folder of its own: it stored directly below the URL.
+/// no directory of its own: it stored directly below the URL.
 fn left_by_the_first_version() -> Served {
     let served = Served::new("");
     let sample = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/tests/released/2c55cfe/queue-clean/state.tar.gz"
     );
-    let folder = served.folder.path("");
+    let dir = served.dir.path("");
     let unpacked = Command::new("tar")
-        .args(["-xzpf", sample, "-C", folder.to_str().unwrap()])
+        .args(["-xzpf", sample, "-C", dir.to_str().unwrap()])
         .status()
         .unwrap();
     assert!(unpacked.success());
-    let pipeline = fs::read_to_string(served.folder.path("pipeline.yml")).unwrap();
+    let pipeline = fs::read_to_string(served.dir.path("pipeline.yml")).unwrap();
     let pipeline = format!("{pipeline}\nretention: {{done: 1ms}}\n");
-    served.folder.write("pipeline.yaml", &pipeline);
+    served.dir.write("pipeline.yaml", &pipeline);
     for name in FOREIGN {
-        served.folder.write(&format!("queue/blobs/{name}"), name);
+        served.dir.write(&format!("queue/blobs/{name}"), name);
     }
-    age_files(&served.folder.path("queue/blobs"));
+    age_files(&served.dir.path("queue/blobs"));
     served
 }
 
@@ -340,8 +340,8 @@ fn end_all(served: &Served) {
     for stage in ["parts", "upper", "all", "turns", "one"] {
         served.ask(&["cancel", "--stage", stage]);
     }
-    assert_ne!(told(&served.ask(&["gc"])).0, "gc: items=0");
-    let files = served.folder.files("queue/blobs");
+    assert_ne!(summary(&served.ask(&["gc"])).0, "gc: items=0");
+    let files = served.dir.files("queue/blobs");
     for name in FOREIGN {
         assert_eq!(files[name], name);
     }
@@ -351,7 +351,7 @@ fn end_all(served: &Served) {
 fn blobs_of_the_first_version_are_found_and_removed() {
     let served = left_by_the_first_version();
     let _queue = served.start("serve", "queue", &[]);
-    assert_eq!(told(&served.ask(&["fsck"])).1, Some(0));
+    assert_eq!(summary(&served.ask(&["fsck"])).1, Some(0));
     let read = |key: &str| http::get(served.at, &format!("/v1/blobs/{key}")).unwrap();
     assert_eq!(read(SUBMITTED).body.len(), 36_330);
     assert_eq!(read("made/by-hand").status, 200);
@@ -371,11 +371,11 @@ fn blobs_of_the_first_version_stay_beside_another_queue() {
     let served = left_by_the_first_version();
     let other = "workqueue-blobs/0123456789abcdef";
     let of_other = format!("queue/blobs/{other}/1.1/a");
-    served.folder.write(&of_other, "of another queue");
-    age_files(&served.folder.path("queue/blobs"));
+    served.dir.write(&of_other, "of another queue");
+    age_files(&served.dir.path("queue/blobs"));
     let _queue = served.start("serve", "queue", &[]);
     end_all(&served);
-    let files = served.folder.files("queue/blobs");
+    let files = served.dir.files("queue/blobs");
     assert_eq!(files[SUBMITTED].len(), 36_330);
     assert_eq!(files[&format!("{other}/1.1/a")], "of another queue");
     let listed = served.ask(&["gc", "--dry-run"]);

@@ -10,7 +10,7 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use testing::server::{Server, respond};
 use testing::{http, wait};
 
-use crate::harness::{Folder, Served, told};
+use crate::harness::{Dir, Served, summary};
 
 /// Both lead to nothing, which hides the certificates of the machine.
 const NO_CERTIFICATES: [(&str, &str); 2] = [
@@ -19,14 +19,14 @@ const NO_CERTIFICATES: [(&str, &str); 2] = [
 ];
 
 #[test]
-fn a_folder_needs_no_certificates() {
-    let folder = Folder::new();
-    folder.write("in/a.txt", "a");
-    let mut command: Command = folder.each(&[], &["cp", "{in}", "{out}"]);
+fn a_directory_needs_no_certificates() {
+    let dir = Dir::new();
+    dir.write("in/a.txt", "a");
+    let mut command: Command = dir.each(&[], &["cp", "{in}", "{out}"]);
     let output = command.envs(NO_CERTIFICATES).output().unwrap();
     let error = String::from_utf8_lossy(&output.stderr);
     assert_eq!(
-        told(&output),
+        summary(&output),
         ("done=1 dead=0 cancelled=0 left=0".to_owned(), Some(0)),
         "{error}"
     );
@@ -44,8 +44,8 @@ stages:
     );
     served.env = NO_CERTIFICATES.to_vec();
     let _queue = served.start("run", "state", &[]);
-    served.folder.write("a.txt", "a");
-    let path = served.folder.path("a.txt");
+    served.dir.write("a.txt", "a");
+    let path = served.dir.path("a.txt");
     served.ask(&["submit", path.to_str().unwrap()]);
     wait::until("the local stage works", || {
         served.items().values().any(|item| item["state"] == "done")
@@ -89,9 +89,9 @@ fn login_service() -> (u16, String) {
             let mut lines = (&mut stream).lines().map_while(Result::ok);
             if lines.any(|line| line.is_empty()) {
                 let length = CREDENTIALS.len();
-                let answer =
+                let response =
                     format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{CREDENTIALS}");
-                stream.get_mut().write_all(answer.as_bytes()).unwrap();
+                stream.get_mut().write_all(response.as_bytes()).unwrap();
             }
         }
     });
@@ -121,9 +121,9 @@ stages: {{copy: {{run: [cp, '{{in}}', '{{out}}']}}}}
 ",
         store.address
     ));
-    served.folder.write("token", "a token of Kubernetes");
-    served.folder.write("ca.pem", &certificate);
-    let path = |name: &str| served.folder.path(name).display().to_string();
+    served.dir.write("token", "a token of Kubernetes");
+    served.dir.write("ca.pem", &certificate);
+    let path = |name: &str| served.dir.path(name).display().to_string();
     let (token, ca) = (path("token"), path("ca.pem"));
     let login: &str = format!("https://localhost:{login}").leak();
     let environment = [
@@ -133,8 +133,8 @@ stages: {{copy: {{run: [cp, '{{in}}', '{{out}}']}}}}
         ("AWS_METADATA_ENDPOINT", "http://127.0.0.1:1"),
     ];
     let put = |served: &Served| {
-        let answer = http::call(served.at, "PUT", "/v1/blobs/a", &[], "text").unwrap();
-        (answer.status, answer.text())
+        let response = http::call(served.at, "PUT", "/v1/blobs/a", &[], "text").unwrap();
+        (response.status, response.text())
     };
 
     served.env = [&environment[..], &NO_CERTIFICATES].concat();

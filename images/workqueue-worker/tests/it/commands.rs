@@ -5,7 +5,7 @@ use std::process::Command;
 
 use testing::{Child, http, wait};
 
-use crate::harness::{Served, program, told};
+use crate::harness::{Served, program, summary};
 
 const PICKY: &str = "
 stages:
@@ -16,20 +16,20 @@ stages:
 #[test]
 fn dead_items_are_listed_and_requeued() {
     let served = Served::new(PICKY);
-    let mended = served.folder.path("mended");
-    served.folder.write(
+    let mended = served.dir.path("mended");
+    served.dir.write(
         "pipeline.yaml",
         &PICKY.replace("mended", mended.to_str().unwrap()),
     );
     let _queue = served.start("run", "state", &[]);
-    served.folder.write("a.txt", "what is wrong with a");
-    let path = served.folder.path("a.txt");
+    served.dir.write("a.txt", "what is wrong with a");
+    let path = served.dir.path("a.txt");
     let path = path.to_str().unwrap();
     assert_eq!(
-        told(&served.ask(&["submit", path, "--run", "one"])).0,
+        summary(&served.ask(&["submit", path, "--run", "one"])).0,
         "run=one new=1 known=0"
     );
-    wait::until("it is given up", || {
+    wait::until("it is dead-lettered", || {
         served.items().values().any(|item| item["state"] == "dead")
     });
     let output = served.ask(&["logs", "--stage", "picky"]);
@@ -44,23 +44,23 @@ fn dead_items_are_listed_and_requeued() {
     assert!(paused.contains("no-such-program"), "{paused}");
 
     assert_eq!(
-        told(&served.ask(&["requeue", "--error", "another"])).0,
+        summary(&served.ask(&["requeue", "--error", "another"])).0,
         "items=0"
     );
     let output = served.ask(&["wait", "one", "--timeout", "100ms"]);
-    assert_eq!(told(&output).1, Some(124));
-    served.folder.write("mended", "");
+    assert_eq!(summary(&output).1, Some(124));
+    served.dir.write("mended", "");
     assert_eq!(
-        told(&served.ask(&["requeue", "--error", "wrong with a"])).0,
+        summary(&served.ask(&["requeue", "--error", "wrong with a"])).0,
         "items=1"
     );
     assert_eq!(
-        told(&served.ask(&["cancel", "--stage", "gone"])).0,
+        summary(&served.ask(&["cancel", "--stage", "gone"])).0,
         "items=1"
     );
     let output = served.ask(&["wait", "one"]);
     assert_eq!(
-        told(&output),
+        summary(&output),
         ("done=1 dead=0 cancelled=1 left=0".to_owned(), Some(0))
     );
 }
@@ -68,7 +68,7 @@ fn dead_items_are_listed_and_requeued() {
 #[test]
 fn an_unreachable_queue_is_reported_as_unavailable() {
     let served = Served::new(PICKY);
-    assert_eq!(told(&served.ask(&["status"])).1, Some(69));
+    assert_eq!(summary(&served.ask(&["status"])).1, Some(69));
 }
 
 #[test]
@@ -89,16 +89,16 @@ fn a_blob_cannot_be_overwritten() {
 fn fsck_reports_a_missing_blob() {
     let served = Served::new(PICKY);
     let _queue = served.start("serve", "state", &[]);
-    served.folder.write("large", &"x".repeat(40_000));
-    served.ask(&["submit", served.folder.path("large").to_str().unwrap()]);
+    served.dir.write("large", &"x".repeat(40_000));
+    served.ask(&["submit", served.dir.path("large").to_str().unwrap()]);
     // One item for each stage that takes what is submitted.
     assert_eq!(
-        told(&served.ask(&["fsck"])),
+        summary(&served.ask(&["fsck"])),
         ("fsck: items=2 problems=0".to_owned(), Some(0))
     );
-    fs::remove_dir_all(served.folder.path("state/blobs")).unwrap();
+    fs::remove_dir_all(served.dir.path("state/blobs")).unwrap();
     assert_eq!(
-        told(&served.ask(&["fsck"])),
+        summary(&served.ask(&["fsck"])),
         ("fsck: items=2 problems=1".to_owned(), Some(1))
     );
 }
@@ -107,10 +107,10 @@ fn fsck_reports_a_missing_blob() {
 fn a_truncated_blob_is_not_processed() {
     let served = Served::new(PICKY);
     let _queue = served.start("serve", "state", &[]);
-    served.folder.write("large", &"x".repeat(40_000));
-    served.ask(&["submit", served.folder.path("large").to_str().unwrap()]);
-    let blobs = served.folder.path("state/blobs");
-    let (name, _) = served.folder.files("state/blobs").pop_first().unwrap();
+    served.dir.write("large", &"x".repeat(40_000));
+    served.ask(&["submit", served.dir.path("large").to_str().unwrap()]);
+    let blobs = served.dir.path("state/blobs");
+    let (name, _) = served.dir.files("state/blobs").pop_first().unwrap();
     fs::write(blobs.join(name), "xxx").unwrap();
     let _worker = served.start("work", "worker", &[]);
     let causes = || {
@@ -125,10 +125,10 @@ fn a_truncated_blob_is_not_processed() {
 }
 
 #[test]
-fn two_workers_cannot_share_a_state_folder() {
+fn two_workers_cannot_share_a_state_directory() {
     let served = Served::new(PICKY);
     let _queue = served.start("run", "state", &[]);
-    let (state, url) = (served.folder.path("state"), served.url());
+    let (state, url) = (served.dir.path("state"), served.url());
     let args = ["work", "--state", state.to_str().unwrap(), "--url", &url];
     let output = program(&args).output().unwrap();
     let error = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -143,16 +143,16 @@ fn a_damaged_or_missing_write_ahead_log_is_reported() {
     let served = Served::new(PICKY);
     let mut queue = served.start("serve", "state", &[]);
     for name in ["a", "b", "c"] {
-        served.folder.write(name, "");
-        served.ask(&["submit", served.folder.path(name).to_str().unwrap()]);
+        served.dir.write(name, "");
+        served.ask(&["submit", served.dir.path(name).to_str().unwrap()]);
     }
     queue.kill();
-    let log = served.folder.path("state/queue.wal");
+    let log = served.dir.path("state/queue.wal");
     let mut bytes = fs::read(&log).unwrap();
     bytes[40] ^= 1;
     fs::write(&log, bytes).unwrap();
-    let state = served.folder.path("state");
-    let config = served.folder.path("pipeline.yaml");
+    let state = served.dir.path("state");
+    let config = served.dir.path("pipeline.yaml");
     let [state, config] = [&state, &config].map(|path| path.to_str().unwrap());
     let refused = || {
         let output = program(&["serve", "--config", config, "--state", state])
@@ -163,8 +163,8 @@ fn a_damaged_or_missing_write_ahead_log_is_reported() {
     let text = refused();
     assert!(text.contains("queue.wal is damaged at byte 0"), "{text}");
     fs::rename(
-        served.folder.path("state/queue.redb"),
-        served.folder.path("saved"),
+        served.dir.path("state/queue.redb"),
+        served.dir.path("saved"),
     )
     .unwrap();
     let text = refused();
@@ -173,8 +173,8 @@ fn a_damaged_or_missing_write_ahead_log_is_reported() {
         "{text}"
     );
     fs::rename(
-        served.folder.path("saved"),
-        served.folder.path("state/queue.redb"),
+        served.dir.path("saved"),
+        served.dir.path("state/queue.redb"),
     )
     .unwrap();
     fs::remove_file(log).unwrap();
@@ -190,10 +190,10 @@ stages:
   total: {kind: reduce, run: [sh, -c, 'cat \"$0\"/* | wc -l > \"$1\"', '{in_dir}', '{out}'], publish: totals, replace: true}
 ";
 
-/// Starts to submit the folder `in`, and kills the call when the queue has some of the files.
+/// Starts to submit the directory `in`, and kills the call when the queue has some of the files.
 fn interrupt_submission(served: &Served, flags: &[&str]) {
     // The call waits at a pipe without a writer. The pipe comes after the files of the first request.
-    let pipe = served.folder.path("pipe");
+    let pipe = served.dir.path("pipe");
     assert!(
         Command::new("mkfifo")
             .arg(&pipe)
@@ -201,7 +201,7 @@ fn interrupt_submission(served: &Served, flags: &[&str]) {
             .unwrap()
             .success()
     );
-    let (url, input) = (served.url(), served.folder.path("in"));
+    let (url, input) = (served.url(), served.dir.path("in"));
     let paths = [&input, &pipe].map(|path| path.to_str().unwrap());
     let args = [&["submit", "--url", &url], &paths[..], flags].concat();
     let mut child = Child::start(program(&args));
@@ -214,13 +214,13 @@ fn interrupt_submission(served: &Served, flags: &[&str]) {
 fn a_submission_that_was_interrupted_is_completed_by_the_next_call() {
     let served = Served::new(COUNTED);
     let _queue = served.start("run", "state", &[]);
-    (0..700).for_each(|at| served.folder.write(&format!("in/{at:03}"), "line\n"));
+    (0..700).for_each(|at| served.dir.write(&format!("in/{at:03}"), "line\n"));
     interrupt_submission(&served, &[]);
 
     // It may have changed meanwhile: one file more, and another one is gone.
-    served.folder.write("in/more", "line\n");
-    fs::remove_file(served.folder.path("in/699")).unwrap();
-    let input = served.folder.path("in");
+    served.dir.write("in/more", "line\n");
+    fs::remove_file(served.dir.path("in/699")).unwrap();
+    let input = served.dir.path("in");
     let input = input.to_str().unwrap();
     let output = served.ask(&["submit", "--wait", input, "--run", "other"]);
     let error = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -231,10 +231,10 @@ fn a_submission_that_was_interrupted_is_completed_by_the_next_call() {
     );
 
     // The total counts only the new version of this one.
-    served.folder.write("in/000", "three\nnew\nlines\n");
+    served.dir.write("in/000", "three\nnew\nlines\n");
     let output = served.ask(&["submit", "--wait", input]);
-    assert_eq!(told(&output).1, Some(0), "{output:?}");
-    let totals = served.folder.files("totals");
+    assert_eq!(summary(&output).1, Some(0), "{output:?}");
+    let totals = served.dir.files("totals");
     let totals: Vec<&str> = totals.values().map(|total| total.trim()).collect();
     assert_eq!(totals, ["702"]);
 }
@@ -243,8 +243,8 @@ fn a_submission_that_was_interrupted_is_completed_by_the_next_call() {
 fn nothing_is_submitted_if_a_named_file_cannot_be_read() {
     let served = Served::new(COUNTED);
     let _queue = served.start("serve", "state", &[]);
-    served.folder.write("in/a", "line\n");
-    let [input, missing] = ["in", "missing"].map(|name| served.folder.path(name));
+    served.dir.write("in/a", "line\n");
+    let [input, missing] = ["in", "missing"].map(|name| served.dir.path(name));
     let output = served.ask(&["submit", input.to_str().unwrap(), missing.to_str().unwrap()]);
     let error = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(
@@ -264,15 +264,15 @@ stages:
 #[test]
 fn submit_also_waits_for_files_that_another_call_has_submitted() {
     let served = Served::new("");
-    let go = served.folder.path("go");
+    let go = served.dir.path("go");
     let pipeline = WAITING.replace("GO", go.to_str().unwrap());
-    served.folder.write("pipeline.yaml", &pipeline);
+    served.dir.write("pipeline.yaml", &pipeline);
     let _queue = served.start("run", "state", &["-j", "4"]);
     let names = ["a", "b", "c"];
     names
         .iter()
-        .for_each(|name| served.folder.write(&format!("in/{name}"), name));
-    let [input, first] = ["in", "in/a"].map(|name| served.folder.path(name));
+        .for_each(|name| served.dir.write(&format!("in/{name}"), name));
+    let [input, first] = ["in", "in/a"].map(|name| served.dir.path(name));
     let [input, first] = [&input, &first].map(|path| path.to_str().unwrap());
     served.ask(&["submit", input]);
 
@@ -286,9 +286,9 @@ fn submit_also_waits_for_files_that_another_call_has_submitted() {
             child.log().iter().any(|line| line.ends_with(expected))
         });
     }
-    served.folder.write("go/a.go", "");
+    served.dir.write("go/a.go", "");
     assert_eq!(one.end().code(), Some(0));
-    assert_eq!(served.folder.files("results").len(), 1);
+    assert_eq!(served.dir.files("results").len(), 1);
     assert!(
         one.log()
             .iter()
@@ -299,9 +299,9 @@ fn submit_also_waits_for_files_that_another_call_has_submitted() {
 
     ["b", "c"]
         .iter()
-        .for_each(|name| served.folder.write(&format!("go/{name}.go"), ""));
+        .for_each(|name| served.dir.write(&format!("go/{name}.go"), ""));
     assert_eq!(all.end().code(), Some(0));
-    assert_eq!(served.folder.files("results").len(), 3);
+    assert_eq!(served.dir.files("results").len(), 3);
     assert!(
         all.log()
             .iter()

@@ -6,19 +6,19 @@ use std::process::Stdio;
 
 use testing::{Child, child, wait};
 
-use crate::harness::{Folder, program, told};
+use crate::harness::{Dir, program, summary};
 
 /// The state of the only item after a command has run for it.
 fn outcome(flags: &[&str], script: &str) -> (String, Option<i32>, String) {
-    let folder = Folder::new();
-    folder.write("in/a", "content");
-    let output = folder
+    let dir = Dir::new();
+    dir.write("in/a", "content");
+    let output = dir
         .each(flags, &["sh", "-c", script, "{in}", "{out}"])
         .output()
         .unwrap();
-    let (told, code) = told(&output);
+    let (summary, code) = summary(&output);
     (
-        told,
+        summary,
         code,
         String::from_utf8_lossy(&output.stderr).into_owned(),
     )
@@ -35,21 +35,21 @@ fn the_exit_code_decides_the_next_state_of_an_item() {
         ("kill -SEGV $$", 1, "signal 11"),
         ("kill -9 $$", 1, "signal 9"),
     ] {
-        let (told, code, error) = outcome(&once, script);
+        let (summary, code, error) = outcome(&once, script);
         assert_eq!(
-            told,
+            summary,
             format!("done={} dead={dead} cancelled=0 left=0", 1 - dead),
             "{script}"
         );
         assert_eq!(code, Some(dead), "{script}");
         assert!(error.contains(cause), "{script}: {error}");
     }
-    // What is tried again may work; what is permanent is not tried again.
+    // What is retried may work; what is permanent is not tried again.
     let count = "echo x >> \"${1%/*}/../../../../count\"; ";
-    let (told, ..) = outcome(&[], &format!("{count} test \"$WQ_ATTEMPT\" = 3"));
-    assert_eq!(told, "done=1 dead=0 cancelled=0 left=0");
-    let (told, _, error) = outcome(&[], "exit 65");
-    assert_eq!(told, "done=0 dead=1 cancelled=0 left=0");
+    let (summary, ..) = outcome(&[], &format!("{count} test \"$WQ_ATTEMPT\" = 3"));
+    assert_eq!(summary, "done=1 dead=0 cancelled=0 left=0");
+    let (summary, _, error) = outcome(&[], "exit 65");
+    assert_eq!(summary, "done=0 dead=1 cancelled=0 left=0");
     assert_eq!(error.matches("exit 65").count(), 1, "{error}");
 }
 
@@ -57,14 +57,14 @@ fn the_exit_code_decides_the_next_state_of_an_item() {
 fn background_processes_end_with_their_command() {
     // The second has made itself independent, and both hold the log open.
     let script = "sleep 1000 & setsid sleep 2000 & echo $! > \"$1\"; sleep 0.1";
-    let folder = Folder::new();
-    folder.write("in/a", "");
-    let output = folder
+    let dir = Dir::new();
+    dir.write("in/a", "");
+    let output = dir
         .each(&[], &["sh", "-c", script, "{in}", "{out}"])
         .output()
         .unwrap();
-    assert_eq!(told(&output).0, "done=1 dead=0 cancelled=0 left=0");
-    let pid = folder.files("out")["a"].trim().to_owned();
+    assert_eq!(summary(&output).0, "done=1 dead=0 cancelled=0 left=0");
+    let pid = dir.files("out")["a"].trim().to_owned();
     let command = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     assert!(!command.contains("2000"), "{command}");
 }
@@ -78,8 +78,8 @@ fn a_daemon_that_keeps_the_output_open_does_not_delay_the_item() {
     let version = versions.next().unwrap().unwrap();
     let postgres = version.path().join("bin");
     let [initdb, pg_ctl] = ["initdb", "pg_ctl"].map(|it| postgres.join(it).display().to_string());
-    let folder = Folder::new();
-    let data = folder.path("data").display().to_string();
+    let dir = Dir::new();
+    let data = dir.path("data").display().to_string();
     // It refuses to run as root.
     let user = ["unshare", "--user", "--map-user=1000"];
     let init = [
@@ -93,20 +93,17 @@ fn a_daemon_that_keeps_the_output_open_does_not_delay_the_item() {
         "{}",
         String::from_utf8_lossy(&init.stderr)
     );
-    folder.write("in/a", "");
+    dir.write("in/a", "");
     let options = format!("-c listen_addresses= -k {data}");
     let start = [
         &user[..],
         &[&pg_ctl, "-D", &data, "-w", "-o", &options, "start"],
     ]
     .concat();
-    let output = folder
-        .each(&["--max-attempts", "1"], &start)
-        .output()
-        .unwrap();
-    assert_eq!(told(&output).0, "done=1 dead=0 cancelled=0 left=0");
+    let output = dir.each(&["--max-attempts", "1"], &start).output().unwrap();
+    assert_eq!(summary(&output).0, "done=1 dead=0 cancelled=0 left=0");
     assert!(String::from_utf8_lossy(&output.stdout).contains("server started"));
-    let pid = fs::read_to_string(folder.path("data/postmaster.pid")).unwrap_or_default();
+    let pid = fs::read_to_string(dir.path("data/postmaster.pid")).unwrap_or_default();
     let pid = pid.lines().next().unwrap_or_default().to_owned();
     let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
     assert_ne!(
@@ -118,11 +115,11 @@ fn a_daemon_that_keeps_the_output_open_does_not_delay_the_item() {
 
 #[test]
 fn commands_end_when_their_worker_is_killed() {
-    let folder = Folder::new();
-    folder.write("in/a", "");
+    let dir = Dir::new();
+    dir.write("in/a", "");
     let script = "setsid sleep 3000 & echo $! > \"$0\"; wait";
-    let pid = folder.path("pid");
-    let mut child = Child::start(folder.each(&[], &["sh", "-c", script, pid.to_str().unwrap()]));
+    let pid = dir.path("pid");
+    let mut child = Child::start(dir.each(&[], &["sh", "-c", script, pid.to_str().unwrap()]));
     let pid = wait::until_some("it runs", || {
         fs::read_to_string(&pid)
             .ok()
@@ -139,11 +136,11 @@ fn commands_end_when_their_worker_is_killed() {
 /// Some hundred megabytes, and as many times more as the soak wants.
 #[test]
 fn all_output_is_passed_on_and_costs_little_memory() {
-    let folder = Folder::new();
-    folder.write("in/a", "");
+    let dir = Dir::new();
+    dir.write("in/a", "");
     let bytes = testing::rng::seeds(1).count() * 300_000_000;
     let script = format!("head -c {bytes} /dev/zero; echo the end");
-    let mut command = folder.each(&[], &["sh", "-c", &script]);
+    let mut command = dir.each(&[], &["sh", "-c", &script]);
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
 
     let status = format!("/proc/{}/status", child.id());
@@ -173,12 +170,12 @@ fn all_output_is_passed_on_and_costs_little_memory() {
 
 #[test]
 fn the_program_installs_itself() {
-    let folder = Folder::new();
-    let target = folder.path("bin");
+    let dir = Dir::new();
+    let target = dir.path("bin");
     let output = program(&["install", target.to_str().unwrap()])
         .output()
         .unwrap();
-    assert_eq!(told(&output).1, Some(0));
+    assert_eq!(summary(&output).1, Some(0));
     let copy = std::process::Command::new(target.join("workqueue-worker"))
         .arg("--version")
         .output();
@@ -187,21 +184,21 @@ fn the_program_installs_itself() {
 
 #[test]
 fn a_command_inherits_neither_the_processes_nor_the_memory_of_the_one_before() {
-    let folder = Folder::new();
-    folder.write("in/a", "");
-    folder.write("in/b", "");
+    let dir = Dir::new();
+    dir.write("in/a", "");
+    dir.write("in/b", "");
     let first =
         r#"dd if=/dev/zero of=/dev/null bs=100M count=1; setsid sleep 1000 & echo $! > "$0""#;
     let second = r#"test ! -e "/proc/$(cat "$0")""#;
     let script = format!("if [ {{name}} = a ]; then {first}; else {second}; fi");
-    let [daemon, joblog] = ["daemon", "jobs"].map(|name| folder.path(name).display().to_string());
+    let [daemon, joblog] = ["daemon", "jobs"].map(|name| dir.path(name).display().to_string());
     let flags = ["-j", "1", "--max-attempts", "1", "--joblog", &joblog];
-    let output = folder
+    let output = dir
         .each(&flags, &["sh", "-c", &script, &daemon])
         .output()
         .unwrap();
     assert_eq!(
-        told(&output).0,
+        summary(&output).0,
         "done=2 dead=0 cancelled=0 left=0",
         "{output:?}"
     );

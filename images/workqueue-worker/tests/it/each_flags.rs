@@ -5,14 +5,13 @@ use std::process::{Command, Output};
 
 use testing::{Child, wait};
 
-use crate::harness::{Folder, program, told};
+use crate::harness::{Dir, program, summary};
 
 /// Runs a shell text for each line of the file `list`.
-fn each_line(folder: &Folder, flags: &[&str], script: &str) -> Command {
+fn each_line(dir: &Dir, flags: &[&str], script: &str) -> Command {
     let mut call = program(&["run", "-j", "1", "--lines", "--each", "list", "out"]);
     call.args(flags).args(["--", "sh", "-c", script]);
-    call.current_dir(folder.path(""))
-        .env("PATH", "/usr/bin:/bin");
+    call.current_dir(dir.path("")).env("PATH", "/usr/bin:/bin");
     call
 }
 
@@ -25,15 +24,11 @@ fn assert_says(output: &Output, text: &str) {
 
 #[test]
 fn skipped_items_are_counted_and_again_runs_them() {
-    let folder = Folder::new();
-    let run = |flags| {
-        each_line(&folder, flags, "echo {meta.line}")
-            .output()
-            .unwrap()
-    };
-    folder.write("list", "a\nb\n");
+    let dir = Dir::new();
+    let run = |flags| each_line(&dir, flags, "echo {meta.line}").output().unwrap();
+    dir.write("list", "a\nb\n");
     assert_says(&run(&[]), "2 ran, 0 skipped");
-    folder.write("list", "a\nb\nc\n");
+    dir.write("list", "a\nb\nc\n");
     assert_says(&run(&[]), "1 ran, 2 skipped");
     let again = run(&["--again"]);
     assert_says(&again, "3 ran, 0 skipped");
@@ -42,29 +37,27 @@ fn skipped_items_are_counted_and_again_runs_them() {
 
 #[test]
 fn no_command_starts_after_the_limit_of_halt() {
-    let folder = Folder::new();
-    folder.write("list", &"line\n".repeat(3000));
-    let starts = folder.path("starts");
+    let dir = Dir::new();
+    dir.write("list", &"line\n".repeat(3000));
+    let starts = dir.path("starts");
     let script = format!("echo >> {}; exit 65", starts.display());
-    let output = each_line(&folder, &["--halt", "2"], &script)
-        .output()
-        .unwrap();
-    assert_eq!(told(&output).0, "done=0 dead=2 cancelled=0 left=2998");
+    let output = each_line(&dir, &["--halt", "2"], &script).output().unwrap();
+    assert_eq!(summary(&output).0, "done=0 dead=2 cancelled=0 left=2998");
     assert_eq!(fs::read(starts).unwrap().len(), 2);
 }
 
 #[test]
 fn an_item_during_which_the_process_is_always_killed_is_dead_lettered() {
-    let folder = Folder::new();
-    folder.write("list", "large\n");
-    let started = folder.path("started");
+    let dir = Dir::new();
+    dir.write("list", "large\n");
+    let started = dir.path("started");
     let script = format!("touch {}; exec sleep 20", started.display());
     for _ in 0..3 {
-        let mut call = Child::start(each_line(&folder, &["--name", "{meta.line}"], &script));
+        let mut call = Child::start(each_line(&dir, &["--name", "{meta.line}"], &script));
         wait::until("the command runs", || fs::remove_file(&started).is_ok());
         call.kill();
     }
-    let output = each_line(&folder, &["--name", "{meta.line}"], &script)
+    let output = each_line(&dir, &["--name", "{meta.line}"], &script)
         .output()
         .unwrap();
     assert_says(&output, "large failed: the run was killed 3 times");
@@ -73,9 +66,9 @@ fn an_item_during_which_the_process_is_always_killed_is_dead_lettered() {
 
 #[test]
 fn a_url_is_not_taken_for_a_directory() {
-    let folder = Folder::new();
+    let dir = Dir::new();
     let mut call = program(&["run", "--each", "in", "s3://bucket/out", "--", "true"]);
-    let output = call.current_dir(folder.path("")).output().unwrap();
+    let output = call.current_dir(dir.path("")).output().unwrap();
     assert_says(&output, "not a URL");
-    assert!(!folder.path("s3:").exists());
+    assert!(!dir.path("s3:").exists());
 }

@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use testing::server::{Request, Server, respond};
 use testing::{Child, free_address, wait};
 
-use crate::harness::{Folder, Served, program, told};
+use crate::harness::{Dir, Served, program, summary};
 use crate::mixed_versions::old_queue;
 
 /// Writes a file, and submits it with the name `files`.
 fn submit(served: &Served, url: &str, text: &str) {
-    served.folder.write("in/a", text);
-    let input = served.folder.path("in");
+    served.dir.write("in/a", text);
+    let input = served.dir.path("in");
     let output = program(&[
         "submit",
         "--run",
@@ -30,7 +30,7 @@ fn submit(served: &Served, url: &str, text: &str) {
 }
 
 fn start_worker(served: &Served, state: &str, flags: &[&str], env: &[(&str, &str)]) -> Child {
-    let state = served.folder.path(state);
+    let state = served.dir.path(state);
     let mut command = program(&[&["work", "--state", state.to_str().unwrap()], flags].concat());
     command
         .env("PATH", "/usr/bin:/bin")
@@ -59,11 +59,11 @@ fn a_worker_runs_only_its_stages() {
     let env = [("OWN", "b"), ("WORKQUEUE_WORKER_STAGE", "b")];
     let _second = start_worker(&served, "second", &["--url", &old_url], &env);
     assert_eq!(
-        told(&served.ask(&["wait", "files"])).0,
+        summary(&served.ask(&["wait", "files"])).0,
         "done=3 dead=0 cancelled=0 left=0"
     );
 
-    let state = served.folder.path("third");
+    let state = served.dir.path("third");
     let mut unknown = program(&["work", "--url", &url, "--state", state.to_str().unwrap()]);
     let output = unknown
         .env("WORKQUEUE_WORKER_STAGE", "a,x")
@@ -80,26 +80,26 @@ fn a_worker_runs_only_its_stages() {
 
 #[test]
 fn commands_that_run_at_the_same_time_have_different_slots() {
-    let folder = Folder::new();
+    let dir = Dir::new();
     for number in 0..40 {
-        folder.write(&format!("in/{number}"), "");
+        dir.write(&format!("in/{number}"), "");
     }
     // `mkdir` fails if another command has the same slot.
     let script = r#"mkdir "$0$WQ_SLOT" && echo $WQ_SLOT $PPID > {out} && rmdir "$0$WQ_SLOT""#;
-    let lock = folder.path("slot");
+    let lock = dir.path("slot");
     let command = ["sh", "-c", script, lock.to_str().unwrap()];
-    let output = folder
+    let output = dir
         .each(&["-j", "2", "--max-attempts", "1"], &command)
         .output()
         .unwrap();
     assert_eq!(
-        told(&output).0,
+        summary(&output).0,
         "done=40 dead=0 cancelled=0 left=0",
         "{output:?}"
     );
 
     let mut supervisors = BTreeSet::new();
-    for line in folder.files("out").into_values() {
+    for line in dir.files("out").into_values() {
         let (slot, supervisor) = line.rsplit_once(' ').unwrap();
         assert!(["0", "1"].contains(&slot), "{line}");
         supervisors.insert(supervisor.to_owned());
@@ -133,16 +133,16 @@ fn persistent_commands_and_commands_of_a_shim_know_their_slots() {
         let served = Served::new(SLOTS);
         let _queue = served.start("serve", "queue", &[]);
         for number in 0..4 {
-            served.folder.write(&format!("in/{number}"), "");
+            served.dir.write(&format!("in/{number}"), "");
         }
-        let input = served.folder.path("in");
+        let input = served.dir.path("in");
         served.ask(&["submit", "--run", "files", input.to_str().unwrap()]);
 
         let start = |arguments: &[&str]| {
             let mut command = program(arguments);
             command
                 .env("PATH", "/usr/bin:/bin")
-                .current_dir(served.folder.path(""));
+                .current_dir(served.dir.path(""));
             Child::start(command)
         };
         let url = served.url();
@@ -186,7 +186,7 @@ fn workers_and_commands_pass_over_addresses_that_refuse_hang_or_fail() {
     // A file of this size is a blob.
     submit(&served, &urls, &"x".repeat(100_000));
     assert_eq!(
-        told(&served.ask(&["wait", "files"])).0,
+        summary(&served.ask(&["wait", "files"])).0,
         "done=1 dead=0 cancelled=0 left=0"
     );
 }

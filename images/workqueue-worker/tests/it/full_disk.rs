@@ -10,7 +10,7 @@ use crate::harness::{Served, program};
 fn the_queue_waits_until_a_full_disk_has_free_space() {
     for is_stopped in [false, true] {
         let queue = Served::new("stages: {copy: {run: [cp, '{in}', '{out}']}}");
-        let [config, state] = ["pipeline.yaml", "state"].map(|it| queue.folder.path(it));
+        let [config, state] = ["pipeline.yaml", "state"].map(|it| queue.dir.path(it));
         let (config, state) = (config.to_str().unwrap(), state.to_str().unwrap());
         let listen = queue.at.to_string();
         let serve = program(&[
@@ -32,7 +32,7 @@ fn the_queue_waits_until_a_full_disk_has_free_space() {
             .status();
         assert!(raised.unwrap().success());
         wait::until("the queue is served", || {
-            testing::http::get(queue.at, "/v1/status").is_ok_and(|answer| answer.status == 200)
+            testing::http::get(queue.at, "/v1/status").is_ok_and(|response| response.status == 200)
         });
     }
 }

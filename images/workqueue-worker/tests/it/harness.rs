@@ -1,4 +1,4 @@
-//! What the tests share: folders, the program, a queue that is served.
+//! What the tests share: directories, the program, a queue that is served.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,14 +19,14 @@ pub(crate) const CREDENTIALS: [(&str, &str); 3] = [
     ("AWS_METADATA_ENDPOINT", "http://127.0.0.1:1"),
 ];
 
-/// A folder with one for inputs and one for outputs.
-pub(crate) struct Folder(TempDir);
+/// A directory with one for inputs and one for outputs.
+pub(crate) struct Dir(TempDir);
 
-impl Folder {
+impl Dir {
     pub(crate) fn new() -> Self {
-        let folder = Self(tempfile::tempdir().unwrap());
-        fs::create_dir(folder.path("in")).unwrap();
-        folder
+        let dir = Self(tempfile::tempdir().unwrap());
+        fs::create_dir(dir.path("in")).unwrap();
+        dir
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -39,7 +39,7 @@ impl Folder {
         fs::write(path, text).unwrap();
     }
 
-    /// All files of a folder but those of the queue.
+    /// All files of a directory but those of the queue.
     pub(crate) fn files(&self, name: &str) -> BTreeMap<String, String> {
         let (root, mut files) = (self.path(name), BTreeMap::new());
         read_all(&root, &root, &mut files);
@@ -57,8 +57,8 @@ impl Folder {
     }
 }
 
-fn read_all(root: &Path, folder: &Path, files: &mut BTreeMap<String, String>) {
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+fn read_all(root: &Path, dir: &Path, files: &mut BTreeMap<String, String>) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let path = entry.path();
         if path.is_dir() {
             if entry.file_name() != ".workqueue" {
@@ -93,7 +93,7 @@ pub(crate) fn program(args: &[&str]) -> Command {
 }
 
 /// The last line of what was printed, and the exit code.
-pub(crate) fn told(output: &Output) -> (String, Option<i32>) {
+pub(crate) fn summary(output: &Output) -> (String, Option<i32>) {
     let text = String::from_utf8_lossy(&output.stdout);
     (
         text.lines().last().unwrap_or_default().to_owned(),
@@ -103,17 +103,17 @@ pub(crate) fn told(output: &Output) -> (String, Option<i32>) {
 
 /// A queue with a pipeline.
 pub(crate) struct Served {
-    pub(crate) folder: Folder,
+    pub(crate) dir: Dir,
     pub(crate) env: Vec<(&'static str, &'static str)>,
     pub(crate) at: SocketAddr,
 }
 
 impl Served {
     pub(crate) fn new(pipeline: &str) -> Self {
-        let folder = Folder::new();
-        folder.write("pipeline.yaml", pipeline);
+        let dir = Dir::new();
+        dir.write("pipeline.yaml", pipeline);
         Self {
-            folder,
+            dir,
             env: Vec::new(),
             at: free_address(),
         }
@@ -121,7 +121,7 @@ impl Served {
 
     /// Starts `run`, `serve` or `work`, with a state of its own if it has a name.
     pub(crate) fn start(&self, role: &str, state: &str, flags: &[&str]) -> Child {
-        let [config, state] = ["pipeline.yaml", state].map(|it| self.folder.path(it));
+        let [config, state] = ["pipeline.yaml", state].map(|it| self.dir.path(it));
         let (listen, url) = (self.at.to_string(), self.url());
         let [config, state] = [&config, &state].map(|path| path.to_str().unwrap());
         let mut args = vec![role, "--state", state];
@@ -156,9 +156,9 @@ impl Served {
 
     /// What the queue says.
     pub(crate) fn get(&self, name: &str) -> Value {
-        let answer = http::get(self.at, &format!("/v1/{name}")).unwrap();
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        answer.json()
+        let response = http::get(self.at, &format!("/v1/{name}")).unwrap();
+        assert_eq!(response.status, 200, "{}", response.text());
+        response.json()
     }
 
     /// All items by their ids.

@@ -10,14 +10,14 @@ use testing::readme::examples_of_page;
 use testing::server::{Request, Server, respond};
 use testing::{http, seaweed, wait};
 
-use crate::harness::{CREDENTIALS, Folder, PROGRAM, Served, program, told};
+use crate::harness::{CREDENTIALS, Dir, PROGRAM, Served, program, summary};
 
 #[test]
 fn commands_of_the_manual_page_print_what_it_shows() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for example in examples_of_page("docs/workqueue-worker/inputs.md") {
         example
-            .run(PROGRAM, folder.path())
+            .run(PROGRAM, dir.path())
             .unwrap_or_else(|error| panic!("{error}"));
     }
 }
@@ -25,20 +25,19 @@ fn commands_of_the_manual_page_print_what_it_shows() {
 #[test]
 fn the_shown_command_of_a_row_works_in_a_shell() {
     const LINE: &str = "it's\t1 100% \\n $(date)\n";
-    let folder = Folder::new();
-    folder.write("list", LINE);
+    let dir = Dir::new();
+    dir.write("list", LINE);
     let run = |flag: &str, command: &[&str]| {
         let arguments = ["run", "--lines", "--each", "list", "out", flag, "--"];
         let mut run = program(&[&arguments, command].concat());
-        run.env("PATH", "/usr/bin:/bin")
-            .current_dir(folder.path(""));
+        run.env("PATH", "/usr/bin:/bin").current_dir(dir.path(""));
         String::from_utf8(run.output().unwrap().stdout).unwrap()
     };
 
     assert_eq!(run("--dry-run", &["echo", "word"]), "echo word\n");
     let planned = run("--dry-run", &["cat", "{in}"]);
     run("--joblog=log", &["cat", "{in}"]);
-    let log = std::fs::read_to_string(folder.path("log")).unwrap();
+    let log = std::fs::read_to_string(dir.path("log")).unwrap();
     let logged = log.lines().nth(1).unwrap().split('\t').nth(8).unwrap();
     assert_eq!(logged, planned.trim_end());
 
@@ -50,9 +49,9 @@ fn the_shown_command_of_a_row_works_in_a_shell() {
 fn rows_are_submitted_with_their_flags_or_not_at_all() {
     let served = Served::new("stages: {greet: {run: [echo, '{meta.who}', '{meta.tone}']}}");
     let _queue = served.start("serve", "queue", &[]);
-    served.folder.write("good.csv", "who\nAda\nAda\n");
-    served.folder.write("bad.csv", "who\nAlan\n\"Grace\n");
-    let [good, bad] = ["good.csv", "bad.csv"].map(|name| served.folder.path(name));
+    served.dir.write("good.csv", "who\nAda\nAda\n");
+    served.dir.write("bad.csv", "who\nAlan\n\"Grace\n");
+    let [good, bad] = ["good.csv", "bad.csv"].map(|name| served.dir.path(name));
     let [good, bad] = [&good, &bad].map(|path| path.to_str().unwrap());
 
     for (arguments, expected) in [
@@ -76,8 +75,8 @@ fn rows_are_submitted_with_their_flags_or_not_at_all() {
         "--priority=7",
         "--delay=1h",
     ];
-    assert!(told(&served.ask(&submit)).0.ends_with("new=2 known=0"));
-    assert!(told(&served.ask(&submit)).0.ends_with("new=0 known=2"));
+    assert!(summary(&served.ask(&submit)).0.ends_with("new=2 known=0"));
+    assert!(summary(&served.ask(&submit)).0.ends_with("new=0 known=2"));
     for item in served.items().values() {
         assert_eq!(item["meta"], json!({"who": "Ada", "tone": "a=b"}));
         assert_eq!(item["priority"], 7);
@@ -95,18 +94,18 @@ fn workers_that_know_no_buckets_get_only_the_other_stages() {
 
     let claim = r#"{"worker": "w", "max": 9}"#;
     for (headers, stage) in [(&[][..], "plain"), (&[("WQ-Include", "buckets")], "upload")] {
-        let answer = http::call(served.at, "POST", "/v1/claim", headers, claim)
+        let response = http::call(served.at, "POST", "/v1/claim", headers, claim)
             .unwrap()
             .json();
-        assert_eq!(answer["items"].as_array().unwrap().len(), 1, "{answer}");
-        assert_eq!(answer["items"][0]["stage"], stage);
+        assert_eq!(response["items"].as_array().unwrap().len(), 1, "{response}");
+        assert_eq!(response["items"][0]["stage"], stage);
     }
     let claim = r#"{"worker": "w", "max": 9, "stages": ["upload"]}"#;
-    let answer = http::post(served.at, "/v1/claim", claim).unwrap();
+    let response = http::post(served.at, "/v1/claim", claim).unwrap();
     assert!(
-        answer.text().contains("upgrade the worker"),
+        response.text().contains("upgrade the worker"),
         "{}",
-        answer.text()
+        response.text()
     );
 }
 
@@ -123,8 +122,8 @@ stages:
 
 #[test]
 fn objects_are_processed_and_each_result_is_in_the_bucket_once() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let store = SocketAddr::from(([127, 0, 0, 1], port));
@@ -151,9 +150,9 @@ fn objects_are_processed_and_each_result_is_in_the_bucket_once() {
             .collect::<Vec<Value>>()
     };
 
-    served.folder.write("in/sub/Zoë [1] 100%.txt", "small\n");
-    served.folder.write("in/large.txt", &"x".repeat(9_000_000));
-    let paths = sizes(&[served.folder.path("in").to_str().unwrap()]);
+    served.dir.write("in/sub/Zoë [1] 100%.txt", "small\n");
+    served.dir.write("in/large.txt", &"x".repeat(9_000_000));
+    let paths = sizes(&[served.dir.path("in").to_str().unwrap()]);
     assert_eq!(
         paths,
         [
@@ -174,7 +173,7 @@ fn objects_are_processed_and_each_result_is_in_the_bucket_once() {
             "s3://bucket/sizes/",
         ]);
         let output = read.envs(served.env.iter().copied()).output().unwrap();
-        assert!(told(&output).0.ends_with(expected), "{output:?}");
+        assert!(summary(&output).0.ends_with(expected), "{output:?}");
     }
     let files: Vec<Value> = reader
         .items()
@@ -200,7 +199,7 @@ fn objects_are_processed_and_each_result_is_in_the_bucket_once() {
         served
             .get("causes")
             .to_string()
-            .contains("exists already with other content")
+            .contains("already exists with different content")
     });
     let output = submit(&["s3://bucket/nothing"]);
     assert!(
@@ -211,8 +210,8 @@ fn objects_are_processed_and_each_result_is_in_the_bucket_once() {
 
 #[test]
 fn an_upload_in_parts_does_not_replace_an_object_that_has_arrived_meanwhile() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let store = SocketAddr::from(([127, 0, 0, 1], port));
@@ -241,15 +240,15 @@ fn an_upload_in_parts_does_not_replace_an_object_that_has_arrived_meanwhile() {
     let _queue = served.start("run", "queue", &[]);
 
     for (text, expected_code) in [("first", 0), ("second", 1)] {
-        served.folder.write("in/a", text);
+        served.dir.write("in/a", text);
         is_hidden.store(true, SeqCst);
-        let input = served.folder.path("in");
+        let input = served.dir.path("in");
         let output = served.ask(&["submit", "--wait", input.to_str().unwrap()]);
         assert_eq!(output.status.code(), Some(expected_code), "{output:?}");
     }
     let causes = served.get("causes").to_string();
     assert!(
-        causes.contains("exists already with other content"),
+        causes.contains("already exists with different content"),
         "{causes}"
     );
 }

@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
-use crate::harness::{Folder, Served, program};
+use crate::harness::{Dir, Served, program};
 
 /// Runs a command, and returns what each of its writes to standard output and standard error had.
 fn writes(mut command: Command) -> Vec<String> {
@@ -37,9 +37,9 @@ fn assert_whole_lines(command: Command, expected: &[&str]) {
 fn commands_for_a_queue_write_whole_lines() {
     let served = Served::new("stages: {a: {run: [sh, -c, 'seq 500; exit 65']}}");
     let _queue = served.start("run", "queue", &[]);
-    served.folder.write("in/a", "");
-    symlink("nowhere", served.folder.path("in/link")).unwrap();
-    let input = served.folder.path("in");
+    served.dir.write("in/a", "");
+    symlink("nowhere", served.dir.path("in/link")).unwrap();
+    let input = served.dir.path("in");
     let input = input.to_str().unwrap();
     let url = served.url();
     let command = |arguments: &[&str]| program(&[arguments, &["--url", &url]].concat());
@@ -48,16 +48,16 @@ fn commands_for_a_queue_write_whole_lines() {
         command(&["submit", "--wait", input]),
         &["left out", "dead=1"],
     );
-    assert_whole_lines(command(&["submit", input]), &["given up before"]);
+    assert_whole_lines(command(&["submit", input]), &["dead-lettered earlier"]);
     assert_whole_lines(command(&["logs"]), &["500"]);
     assert_whole_lines(command(&["logs", "--json"]), &["500"]);
     assert_whole_lines(command(&["gc"]), &["removed"]);
 }
 
 #[test]
-fn run_for_a_folder_writes_whole_lines() {
-    let folder = Folder::new();
-    folder.write("in/a", "");
-    let each = folder.each(&["--max-attempts", "1"], &["false", "{in}"]);
+fn run_for_a_directory_writes_whole_lines() {
+    let dir = Dir::new();
+    dir.write("in/a", "");
+    let each = dir.each(&["--max-attempts", "1"], &["false", "{in}"]);
     assert_whole_lines(each, &["a failed", "dead=1"]);
 }

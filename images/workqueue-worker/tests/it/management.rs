@@ -32,12 +32,8 @@ fn subject() -> Subject {
     }
 }
 
-fn setup(folder: &Path, host: &str) -> Setup {
-    let (file, state, api) = (
-        folder.join("pipeline.yml"),
-        folder.join("state"),
-        free_address(),
-    );
+fn setup(dir: &Path, host: &str) -> Setup {
+    let (file, state, api) = (dir.join("pipeline.yml"), dir.join("state"), free_address());
     std::fs::write(&file, "stages: {copy: {run: [cp, \"{in}\", \"{out}\"]}}\n").unwrap();
     let ask = "GET /v1/status HTTP/1.1\r\nHost: localhost\r\n\r\n";
     Setup {
@@ -62,8 +58,8 @@ fn setup(folder: &Path, host: &str) -> Setup {
 
 #[test]
 fn ends_although_a_worker_waits_for_an_item() {
-    let folder = tempfile::tempdir().unwrap();
-    let setup = setup(folder.path(), "127.0.0.1");
+    let dir = tempfile::tempdir().unwrap();
+    let setup = setup(dir.path(), "127.0.0.1");
     let [probe, admin] = std::array::from_fn(|_| free_address().to_string());
     let management = [
         "--probe-addr",
@@ -79,7 +75,7 @@ fn ends_although_a_worker_waits_for_an_item() {
         &args,
     ));
     let api = setup.ports[0].at;
-    let status = || http::get(api, "/v1/status").is_ok_and(|answer| answer.status == 200);
+    let status = || http::get(api, "/v1/status").is_ok_and(|response| response.status == 200);
     wait::until("it serves the queue", status);
 
     let claim = r#"{"worker": "a", "max": 1, "wait_ms": 60000}"#;

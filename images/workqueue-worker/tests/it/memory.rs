@@ -59,12 +59,12 @@ fn only_the_item_that_filled_the_memory_loses_attempts() {
     let served = Served::new(PIPELINE);
     let mut worker = served.start("run", "state", &["-j", "4"]);
     for name in ["large", "small-1", "small-2", "small-3"] {
-        served.folder.write(&format!("in/{name}"), name);
+        served.dir.write(&format!("in/{name}"), name);
     }
-    let input = served.folder.path("in");
+    let input = served.dir.path("in");
     served.ask(&["submit", input.to_str().unwrap()]);
 
-    let note = served.folder.path("state/attempts/memory.json");
+    let note = served.dir.path("state/attempts/memory.json");
     for crashes in 1..=2 {
         wait::until(
             "all commands were measured, and `large` is the largest",
@@ -113,7 +113,7 @@ fn only_the_item_that_filled_the_memory_loses_attempts() {
 #[test]
 fn a_container_that_only_runs_commands_is_killed_in_the_same_way() {
     let served = Served::new(PIPELINE);
-    let socket = served.folder.path("shim.sock");
+    let socket = served.dir.path("shim.sock");
     let socket = socket.to_str().unwrap();
     let mut shim = program(&["shim", socket]);
     shim.env("PATH", "/usr/bin:/bin");
@@ -121,12 +121,12 @@ fn a_container_that_only_runs_commands_is_killed_in_the_same_way() {
     wait::until("the shim listens", || Path::new(socket).exists());
     let _worker = served.start("run", "state", &["-j", "3", "--shim", socket]);
     for name in ["large", "small-1", "small-2"] {
-        served.folder.write(&format!("in/{name}"), name);
+        served.dir.write(&format!("in/{name}"), name);
     }
-    let input = served.folder.path("in");
+    let input = served.dir.path("in");
     served.ask(&["submit", input.to_str().unwrap()]);
 
-    let note = served.folder.path("state/attempts/memory.json");
+    let note = served.dir.path("state/attempts/memory.json");
     wait::until("all commands were measured", || {
         let note = fs::read_to_string(&note).unwrap_or_default();
         note.contains(r#""largest":"large@"#) && note.matches("small-").count() == 2

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use testing::server::{Request, Server, respond};
 use testing::{Child, http, wait};
 
-use crate::harness::{Served, program, told};
+use crate::harness::{Served, program, summary};
 
 /// Members of a failed attempt in 2c55cfe.
 const FAILURE: &str = "cause verdict log took_ms after_ms at_ms";
@@ -76,9 +76,9 @@ fn old_workers_and_commands_get_no_member_that_they_refuse() {
     let served = Served::new("stages: {a: {run: ['false'], retry: {base: 1ms}}}");
     let _queue = served.start("serve", "queue", &[]);
     let post = |name: &str, body: Value| {
-        let answer = http::post(served.at, &format!("/v1/{name}"), &body.to_string()).unwrap();
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        answer.json()
+        let response = http::post(served.at, &format!("/v1/{name}"), &body.to_string()).unwrap();
+        assert_eq!(response.status, 200, "{}", response.text());
+        response.json()
     };
     let claim = || post("claim", json!({"worker": "w", "max": 1, "wait_ms": 60_000}));
     let file = json!({"name": "x", "text": ""});
@@ -113,17 +113,17 @@ fn worker_and_commands_work_with_an_old_queue() {
     let command = |arguments: &[&str]| {
         let mut command = program(&[arguments, &["--url", &url]].concat());
         command.env("PATH", "/usr/bin:/bin");
-        command.current_dir(served.folder.path(""));
+        command.current_dir(served.dir.path(""));
         command
     };
     let ask = |arguments: &[&str]| command(arguments).output().unwrap();
     let _worker = Child::start(command(&["work"]));
-    served.folder.write("watched/a", "good");
+    served.dir.write("watched/a", "good");
     let _watch = Child::start(command(&["submit", "--watch", "watched"]));
 
-    served.folder.write("in/good", "good");
-    served.folder.write("in/bad", "bad");
-    let (last_line, _) = told(&ask(&["submit", "--wait", "in"]));
+    served.dir.write("in/good", "good");
+    served.dir.write("in/bad", "bad");
+    let (last_line, _) = summary(&ask(&["submit", "--wait", "in"]));
     assert_eq!(last_line, "done=1 dead=1 cancelled=0 left=0");
     for arguments in [
         "logs",
@@ -144,7 +144,7 @@ fn worker_and_commands_work_with_an_old_queue() {
     for arguments in [&["submit", "--again", "in"][..], &["gc", "--dry-run"]] {
         let output = ask(arguments);
         let message = String::from_utf8_lossy(&output.stderr);
-        assert!(message.contains("of an earlier version"), "{message}");
+        assert!(message.contains("runs an earlier version"), "{message}");
         assert_eq!(output.status.code(), Some(1));
     }
 }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use testing::server::Server;
 use testing::{Child, Signal, free_address, wait};
 
-use crate::harness::{Served, program, told};
+use crate::harness::{Served, program, summary};
 
 /// What is done says where it was done.
 const ELSEWHERE: &str = r#"
@@ -24,29 +24,29 @@ stages:
 #[test]
 fn commands_run_in_another_container() {
     let served = Served::new(ELSEWHERE);
-    let socket = served.folder.path("shim.sock");
+    let socket = served.dir.path("shim.sock");
     let socket = socket.to_str().unwrap();
     let there = || {
         let mut shim: Command = program(&["shim", socket]);
         shim.env("PATH", "/usr/bin:/bin")
             .env("WHERE", "there")
-            .current_dir(served.folder.path(""));
+            .current_dir(served.dir.path(""));
         Child::start(shim)
     };
     let _queue = served.start("serve", "queue", &[]);
     // It is there before the commands are.
     let _worker = served.start("work", "worker", &["--shim", socket]);
-    served.folder.write("text", "done ");
-    let text = served.folder.path("text");
+    served.dir.write("text", "done ");
+    let text = served.dir.path("text");
     let output = served.ask(&["submit", "--run", "one", text.to_str().unwrap()]);
-    assert_eq!(told(&output).0, "run=one new=1 known=0");
+    assert_eq!(summary(&output).0, "run=one new=1 known=0");
     let mut shim = there();
-    wait::until("a command runs", || served.folder.path("begun").exists());
+    wait::until("a command runs", || served.dir.path("begun").exists());
     shim.kill();
     let _shim = there();
     let output = served.ask(&["wait", "one"]);
     assert_eq!(
-        told(&output),
+        summary(&output),
         ("done=2 dead=0 cancelled=0 left=0".to_owned(), Some(0))
     );
     let items = served.items();
@@ -58,7 +58,7 @@ fn commands_run_in_another_container() {
         (&slow["crashes"], &slow["attempts"][0]["cause"]),
         (
             &1.into(),
-            &"the container that ran the command ended".into()
+            &"the container that ran the command exited".into()
         )
     );
     let memory_bytes = slow["usage"]["memory_bytes"].as_u64();
@@ -85,12 +85,12 @@ fn a_server_is_sent_a_request_for_each_item() {
     let served = Served::new(&format!("stages: {{upper: {stage}}}"));
     let _queue = served.start("run", "queue", &[]);
     for text in ["good", "bad", "busy"] {
-        served.folder.write(&format!("texts/{text}"), text);
+        served.dir.write(&format!("texts/{text}"), text);
     }
-    let texts = served.folder.path("texts");
+    let texts = served.dir.path("texts");
     let output = served.ask(&["submit", "--wait", texts.to_str().unwrap()]);
     assert_eq!(
-        told(&output),
+        summary(&output),
         ("done=2 dead=1 cancelled=0 left=0".to_owned(), Some(1))
     );
     let items = served.items();
@@ -101,7 +101,7 @@ fn a_server_is_sent_a_request_for_each_item() {
     let dead = items.values().find(|item| item["state"] == "dead").unwrap();
     assert_eq!(
         dead["attempts"][0]["cause"],
-        "the server answered 422 Unprocessable Entity: it is bad"
+        "the server responded with status 422 Unprocessable Entity: it is bad"
     );
 }
 
@@ -112,9 +112,9 @@ fn an_unreachable_server_costs_no_attempt_and_delays_no_other_item() {
         "stages: {{away: {{mode: http, url: '{away}'}}, here: {{run: ['true']}}}}"
     ));
     let _queue = served.start("run", "queue", &[]);
-    served.folder.write("texts/one", "");
-    served.folder.write("texts/two", "");
-    served.ask(&["submit", served.folder.path("texts").to_str().unwrap()]);
+    served.dir.write("texts/one", "");
+    served.dir.write("texts/two", "");
+    served.ask(&["submit", served.dir.path("texts").to_str().unwrap()]);
     wait::until("the other stage is done", || {
         served.get("status")["stages"][1]["items"]["done"] == 2
     });
@@ -135,8 +135,8 @@ fn an_unreachable_server_costs_no_attempt_and_delays_no_other_item() {
 fn logs_keep_stores_the_whole_output_of_a_command() {
     let served = Served::new("stages: {a: {run: [seq, '200000'], logs: keep}}");
     let _queue = served.start("run", "queue", &[]);
-    served.folder.write("text", "");
-    let text = served.folder.path("text");
+    served.dir.write("text", "");
+    let text = served.dir.path("text");
     served.ask(&["submit", "--wait", text.to_str().unwrap()]);
     let items = served.items();
     let output = served.ask(&["logs", items.keys().next().unwrap()]);
@@ -157,10 +157,10 @@ fn workers_follow_a_change_of_the_pipeline() {
     let queue = served.start("serve", "queue", &[]);
     let _worker = served.start("work", "worker", &[]);
     let made = |name: &str| {
-        served.folder.write(name, "");
-        let path = served.folder.path(name);
+        served.dir.write(name, "");
+        let path = served.dir.path(name);
         assert_eq!(
-            told(&served.ask(&["submit", "--wait", path.to_str().unwrap()])).1,
+            summary(&served.ask(&["submit", "--wait", path.to_str().unwrap()])).1,
             Some(0)
         );
         let items = served.items();
@@ -172,13 +172,13 @@ fn workers_follow_a_change_of_the_pipeline() {
             .to_owned()
     };
     assert_eq!(made("one"), "old");
-    served.folder.write("pipeline.yaml", &stage("new"));
+    served.dir.write("pipeline.yaml", &stage("new"));
     queue.signal(Signal::SIGHUP);
     queue.logged("configuration reloaded");
     assert_eq!(made("two"), "new");
     // What is wrong changes nothing.
     served
-        .folder
+        .dir
         .write("pipeline.yaml", "stages: {a: {needs: [a], run: [x]}}");
     queue.signal(Signal::SIGHUP);
     queue.logged("reloading the configuration failed; the old one stays in use");

@@ -1,4 +1,4 @@
-//! Notifications about submissions that have ended, and about items that were given up.
+//! Notifications about submissions that have ended, and about items that were dead-lettered.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -9,7 +9,7 @@ use std::thread;
 use serde_json::Value;
 use testing::{free_address, wait};
 
-use crate::harness::{Served, told};
+use crate::harness::{Served, summary};
 
 const PIPELINE: &str = r#"
 notify:
@@ -25,44 +25,44 @@ fn calls_that_wait_send_a_notification_at_their_end() {
     let bodies = start_webhook(address);
     let url = format!("http://{address}/hook");
     let served = Served::new("stages: {copy: {run: [grep, -q, good, '{in}'], retry: {max: 1}}}\n");
-    served.folder.write("in/a", "good");
-    served.folder.write("in/b", "bad");
-    let input = served.folder.path("in");
+    served.dir.write("in/a", "good");
+    served.dir.write("in/b", "bad");
+    let input = served.dir.path("in");
     let input = input.to_str().unwrap();
 
     // The server refuses the first request, so the call tries again.
     let output = served
-        .folder
+        .dir
         .each(
             &["--max-attempts", "1", "--notify", &url],
             &["grep", "good", "{in}"],
         )
         .output()
         .unwrap();
-    assert_eq!(told(&output).1, Some(1), "{output:?}");
+    assert_eq!(summary(&output).1, Some(1), "{output:?}");
     let refused = bodies.recv_timeout(wait::LONGEST).unwrap();
     let event = bodies.recv_timeout(wait::LONGEST).unwrap();
     assert_eq!(refused, event);
-    let text = format!("the run for {input} has ended: 1 files done, 1 given up");
+    let text = format!("the run for {input} has ended: 1 files done, 1 dead-lettered");
     assert_eq!(event["text"], text);
 
     let _queue = served.start("run", "state", &[]);
     let output = served.ask(&["submit", "--wait", "--run", "x", "--notify", &url, input]);
-    assert_eq!(told(&output).1, Some(1), "{output:?}");
+    assert_eq!(summary(&output).1, Some(1), "{output:?}");
     let event = bodies.recv_timeout(wait::LONGEST).unwrap();
     let numbers = [&event["done"], &event["dead"]];
     assert_eq!(numbers, [1, 1], "{event}");
     assert_eq!(event["run"], "x");
 
     // A command is run by a shell, and gets the result in variables.
-    let file = served.folder.path("result");
+    let file = served.dir.path("result");
     let command = format!("printf %s \"$WQ_TEXT\" > '{}'", file.display());
     let again = ["submit", "--wait", "--again", "--notify", &command, input];
     let output = served.ask(&again);
-    assert_eq!(told(&output).1, Some(1), "{output:?}");
+    assert_eq!(summary(&output).1, Some(1), "{output:?}");
     let text = fs::read_to_string(file).unwrap();
     assert!(
-        text.ends_with(" has ended: 1 items done, 1 given up"),
+        text.ends_with(" has ended: 1 items done, 1 dead-lettered"),
         "{text}"
     );
 
@@ -89,9 +89,9 @@ fn start_webhook(address: SocketAddr) -> Receiver<Value> {
                 }
             };
             let status = if number == 0 { "500 Busy" } else { "200 OK" };
-            let answer =
+            let response =
                 format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
-            stream.write_all(answer.as_bytes()).unwrap();
+            stream.write_all(response.as_bytes()).unwrap();
             if sender.send(body).is_err() {
                 return;
             }
@@ -105,19 +105,19 @@ fn notifications_are_repeated_until_they_are_delivered() {
     let address = free_address();
     let bodies = start_webhook(address);
     let served = Served::new("");
-    let [file, ready] = ["told", "ready"].map(|name| served.folder.path(name));
+    let [file, ready] = ["told", "ready"].map(|name| served.dir.path(name));
     let pipeline = PIPELINE
         .replace("TOLD", file.to_str().unwrap())
         .replace("READY", ready.to_str().unwrap())
         .replace("ADDRESS", &address.to_string());
-    served.folder.write("pipeline.yaml", &pipeline);
+    served.dir.write("pipeline.yaml", &pipeline);
     let mut queue = served.start("run", "state", &[]);
-    served.folder.write("in/good", "good");
-    served.folder.write("in/$(touch surprise);`x`", "bad");
-    let input = served.folder.path("in");
+    served.dir.write("in/good", "good");
+    served.dir.write("in/$(touch surprise);`x`", "bad");
+    let input = served.dir.path("in");
     let run = "$(touch surprise)";
     let output = served.ask(&["submit", "--wait", "--run", run, input.to_str().unwrap()]);
-    assert_eq!(told(&output).1, Some(1), "{output:?}");
+    assert_eq!(summary(&output).1, Some(1), "{output:?}");
 
     let first = bodies.recv_timeout(wait::LONGEST).unwrap();
     let second = bodies.recv_timeout(wait::LONGEST).unwrap();
@@ -132,12 +132,12 @@ fn notifications_are_repeated_until_they_are_delivered() {
     queue.logged("sending a notification failed; trying again until it succeeds");
     queue.kill();
     let before = lines().lines().count();
-    served.folder.write("ready", "");
+    served.dir.write("ready", "");
     let queue = served.start("run", "state", &[]);
     wait::until("the command is called again", || {
         lines().lines().count() > before
     });
-    let expected = format!("{run}|1|1|submission {run} has ended: 1 items done, 1 given up");
+    let expected = format!("{run}|1|1|submission {run} has ended: 1 items done, 1 dead-lettered");
     assert!(lines().lines().all(|line| line == expected), "{}", lines());
     drop(queue);
 }

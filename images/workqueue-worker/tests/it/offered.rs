@@ -3,7 +3,7 @@
 use testing::http;
 use testing::offered::Offered;
 
-use crate::harness::{Folder, PROGRAM, Served, told};
+use crate::harness::{Dir, PROGRAM, Served, summary};
 
 /// Paths that the queue answers at once. The OpenAPI document has all others, with the members of their answers.
 const PATHS: [&str; 14] = [
@@ -49,13 +49,13 @@ fn answers_offered_by_released_versions() {
 
     let served = Served::new("stages: {copy: {run: [cp, \"{in}\", \"{out}\"]}}\n");
     let _child = served.start("run", "state", &[]);
-    served.folder.write("in/a", "a");
-    let (url, input) = (served.url(), served.folder.path("in"));
+    served.dir.write("in/a", "a");
+    let (url, input) = (served.url(), served.dir.path("in"));
     let output = offered.add_exit(
         "a submission is done",
         &["submit", "--wait", "--url", &url, input.to_str().unwrap()],
     );
-    let (last, _) = told(&output);
+    let (last, _) = summary(&output);
     for member in last
         .split_whitespace()
         .filter_map(|word| word.split_once('='))
@@ -72,17 +72,17 @@ fn answers_offered_by_released_versions() {
         }
     }
 
-    let folder = Folder::new();
-    folder.write("in/a", "a");
+    let dir = Dir::new();
+    dir.write("in/a", "a");
     for (when, command) in [
         ("each command succeeded", ["cp", "{in}", "{out}"]),
         ("a command failed", ["false", "{in}", "{out}"]),
     ] {
-        let output = folder
+        let output = dir
             .each(&["--max-attempts", "1"], &command)
             .output()
             .unwrap();
-        let (last, code) = told(&output);
+        let (last, code) = summary(&output);
         offered.add(format!("exit {} when {when}", code.unwrap()));
         for member in last
             .split_whitespace()

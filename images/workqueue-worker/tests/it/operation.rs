@@ -7,7 +7,7 @@ use std::process::Output;
 use serde_json::{Value, json};
 use testing::{Child, Signal, http, wait};
 
-use crate::harness::{Folder, PROGRAM, Served, program, told};
+use crate::harness::{Dir, PROGRAM, Served, program, summary};
 
 const COPY: &str = "stages: {copy: {run: [cat, '{in}'], stdout: out}}";
 
@@ -18,7 +18,7 @@ fn admin(process: &Child) -> SocketAddr {
 fn wait_for_readiness(process: &Child, status: u16) {
     let probe = process.address("probe");
     wait::until("the readiness is as expected", || {
-        http::get(probe, "/readyz").is_ok_and(|answer| answer.status == status)
+        http::get(probe, "/readyz").is_ok_and(|response| response.status == status)
     });
 }
 
@@ -40,12 +40,12 @@ fn ctl(process: &Child, args: &[&str]) -> Output {
 fn submit(served: &Served, ids: Range<u32>) {
     let item = |id: u32| json!({"id": id.to_string(), "files": [{"name": "a", "text": "a"}]});
     let items: Vec<Value> = ids.map(item).collect();
-    let answer = http::post(
+    let response = http::post(
         served.at,
         "/v1/items",
         &json!({ "items": items }).to_string(),
     );
-    assert_eq!(answer.unwrap().status, 200);
+    assert_eq!(response.unwrap().status, 200);
 }
 
 fn count(served: &Served, state: &str) -> u64 {
@@ -55,8 +55,8 @@ fn count(served: &Served, state: &str) -> u64 {
 
 fn claim(served: &Served, wait_ms: u64) -> Vec<Value> {
     let claim = json!({"worker": "a", "max": 1, "wait_ms": wait_ms});
-    let answer = http::post(served.at, "/v1/claim", &claim.to_string()).unwrap();
-    answer.json()["items"].as_array().unwrap().clone()
+    let response = http::post(served.at, "/v1/claim", &claim.to_string()).unwrap();
+    response.json()["items"].as_array().unwrap().clone()
 }
 
 #[test]
@@ -71,8 +71,8 @@ fn a_paused_queue_gives_no_items_and_accepts_everything_else() {
     submit(&served, 2..3);
     let lease = json!([{"id": item["id"], "epoch": item["epoch"]}]).to_string();
     for path in ["/v1/beat", "/v1/complete"] {
-        let answer = http::post(served.at, path, &lease).unwrap();
-        assert_eq!(answer.json()["held"], json!([true]), "{path}");
+        let response = http::post(served.at, path, &lease).unwrap();
+        assert_eq!(response.json()["held"], json!([true]), "{path}");
     }
     assert_eq!(count(&served, "ready"), 2);
 
@@ -84,7 +84,7 @@ fn a_paused_queue_gives_no_items_and_accepts_everything_else() {
 fn pauses_of_a_worker_and_its_shim_cost_no_attempts() {
     let served = Served::new(COPY);
     let _queue = served.start("serve", "queue", &[]);
-    let socket = served.folder.path("shim.sock");
+    let socket = served.dir.path("shim.sock");
     let socket = socket.to_str().unwrap();
     let mut shim = program(&["shim", socket]);
     shim.env("PATH", "/usr/bin:/bin");
@@ -110,26 +110,26 @@ fn pauses_of_a_worker_and_its_shim_cost_no_attempts() {
 }
 
 #[test]
-fn a_run_over_a_folder_continues_after_a_pause() {
-    let folder = Folder::new();
+fn a_run_over_a_directory_continues_after_a_pause() {
+    let dir = Dir::new();
     for name in ["a", "b", "c"] {
-        folder.write(&format!("in/{name}"), name);
+        dir.write(&format!("in/{name}"), name);
     }
-    let gate = folder.path("gate");
+    let gate = dir.path("gate");
     let script = r#"until test -e "$2"; do sleep 0.02; done; cp "$0" "$1""#;
     let command = ["sh", "-c", script, "{in}", "{out}", gate.to_str().unwrap()];
-    let mut run = Child::start(folder.each(&["--jobs", "1", "--log", "info"], &command));
+    let mut run = Child::start(dir.each(&["--jobs", "1", "--log", "info"], &command));
 
     pause(&run, "1s");
-    folder.write("gate", "");
+    dir.write("gate", "");
     assert_eq!(run.end().code(), Some(0));
-    assert_eq!(folder.files("out").len(), 3);
+    assert_eq!(dir.files("out").len(), 3);
 }
 
 #[test]
 fn the_saved_state_fills_only_a_new_queue() {
     let served = Served::new(COPY);
-    let save_dir = served.folder.path("saved");
+    let save_dir = served.dir.path("saved");
     let flags = ["--save-dir", save_dir.to_str().unwrap()];
     let mut first = served.start("serve", "first", &flags);
     submit(&served, 0..900);
@@ -150,7 +150,7 @@ fn the_saved_state_fills_only_a_new_queue() {
 #[test]
 fn every_item_that_is_confirmed_during_a_stop_is_in_the_saved_state() {
     let served = Served::new(COPY);
-    let save_dir = served.folder.path("saved");
+    let save_dir = served.dir.path("saved");
     let flags = ["--save-dir", save_dir.to_str().unwrap()];
     let mut first = served.start("serve", "first", &flags);
     wait_for_readiness(&first, 200);
@@ -168,7 +168,7 @@ fn every_item_that_is_confirmed_during_a_stop_is_in_the_saved_state() {
             &[("Content-Type", "application/json")],
             &body,
         );
-        if !http::exchange(connection, &request).is_ok_and(|answer| answer.status == 200) {
+        if !http::exchange(connection, &request).is_ok_and(|response| response.status == 200) {
             break;
         }
         confirmed += 1;
@@ -188,7 +188,7 @@ fn every_item_that_is_confirmed_during_a_stop_is_in_the_saved_state() {
 #[test]
 fn an_item_that_a_preemption_cuts_off_is_saved_as_ready() {
     let served = Served::new("stages: {wait: {run: [sleep, '600']}}");
-    let save_dir = served.folder.path("saved");
+    let save_dir = served.dir.path("saved");
     let flags = ["--save-dir", save_dir.to_str().unwrap()];
     let mut first = served.start("run", "first", &flags);
     submit(&served, 0..1);
@@ -210,7 +210,7 @@ fn a_snapshot_is_refused_by_a_running_queue_and_accepted_by_import() {
     let served = Served::new(COPY);
     let queue = served.start("serve", "queue", &[]);
     submit(&served, 0..3);
-    let [file, state] = ["snapshot", "other"].map(|name| served.folder.path(name));
+    let [file, state] = ["snapshot", "other"].map(|name| served.dir.path(name));
     let [file, state] = [&file, &state].map(|path| path.to_str().unwrap());
     let saved = ctl(&queue, &["state", "save", file]);
     assert_eq!(saved.status.code(), Some(0), "{saved:?}");
@@ -234,7 +234,7 @@ fn a_snapshot_is_refused_by_a_running_queue_and_accepted_by_import() {
     assert!(message.contains("checksum does not match"), "{message}");
 
     std::fs::write(file, whole).unwrap();
-    assert_eq!(told(&import()), ("items=3".to_owned(), Some(0)));
+    assert_eq!(summary(&import()), ("items=3".to_owned(), Some(0)));
 }
 
 #[test]

@@ -1,10 +1,10 @@
-//! The web page at `/`, used in a real browser, and the parts of the API that only it needs.
+//! The web UI at `/`, used in a real browser, and the parts of the API that only it needs.
 
 use serde_json::{Value, json};
 use testing::chromium::Browser;
 use testing::{Child, Signal, free_address, http, wait};
 
-use crate::harness::{Folder, Served};
+use crate::harness::{Dir, Served};
 
 /// Fails as long as the file `mended` is missing.
 const PICKY: &str = "
@@ -18,14 +18,14 @@ stages:
 /// A queue in which these files have failed. They are done when the file `mended` exists.
 fn queue_with_failed(names: &[&str]) -> (Served, Child) {
     let served = Served::new("");
-    let mended = served.folder.path("mended");
+    let mended = served.dir.path("mended");
     let pipeline = PICKY.replace("MENDED", mended.to_str().unwrap());
-    served.folder.write("pipeline.yaml", &pipeline);
+    served.dir.write("pipeline.yaml", &pipeline);
     let queue = served.start("run", "state", &[]);
     for name in names {
-        served.folder.write(&format!("in/{name}"), name);
+        served.dir.write(&format!("in/{name}"), name);
     }
-    let input = served.folder.path("in");
+    let input = served.dir.path("in");
     served.ask(&["submit", "--run", "monday", input.to_str().unwrap()]);
     wait::until("all items have failed", || {
         served.get("status")["stages"][0]["items"]["dead"] == names.len()
@@ -37,8 +37,8 @@ fn queue_with_failed(names: &[&str]) -> (Served, Child) {
 fn the_workers_and_the_failed_items_are_in_the_status() {
     let (served, queue) = queue_with_failed(&["a.txt"]);
     let admin = |path: &str| {
-        let answer = http::get(queue.address("admin"), &format!("/mgmt/v1/{path}"));
-        answer.unwrap().json()
+        let response = http::get(queue.address("admin"), &format!("/mgmt/v1/{path}"));
+        response.unwrap().json()
     };
     wait::until("the worker waits for an item", || {
         served.get("workers")["workers"][0]["free"].as_u64() > Some(0)
@@ -50,7 +50,7 @@ fn the_workers_and_the_failed_items_are_in_the_status() {
     assert_eq!(service["tables"][0]["rows"][0]["cells"][0], name);
     assert_eq!(
         service["tables"][1]["rows"][0]["cells"][1],
-        "has failed items"
+        "has dead-lettered items"
     );
     assert_eq!(
         admin("config")["values"]["stages"]["value"][0]["name"],
@@ -89,10 +89,10 @@ fn a_failed_item_is_found_read_and_retried() {
     browser.until(&says("#item details[open] pre", "<b>cannot</b> read /"));
     assert_eq!(browser.run("document.querySelectorAll('img, b').length"), 0);
 
-    served.folder.write("mended", "");
+    served.dir.write("mended", "");
     browser.click(&button("#item", "Retry"));
     browser.until(&says("#item-state", "done in stage check"));
-    browser.until(&says("#failures-note", "No item has failed."));
+    browser.until(&says("#failures-note", "The dead-letter queue is empty."));
     browser.until(&says("#submissions", "1 of 1 item done"));
     assert_eq!(browser.errors(), [""; 0]);
 }
@@ -107,16 +107,16 @@ fn items_with_the_same_cause_are_retried_or_cancelled_together() {
     browser.until(&says("#failures", "3 items in stage check"));
     browser.click(&button("#failures", "Cancel all"));
     browser.click(&button("#question", "Cancel items"));
-    browser.until(&says("#failures-note", "No item has failed."));
+    browser.until(&says("#failures-note", "The dead-letter queue is empty."));
     assert_eq!(served.get("runs/monday")["cancelled"], 3);
 
     // Cancelled items can only be retried one by one, or by their ids. They fail again.
     let ids: Vec<String> = served.items().into_keys().collect();
-    let answer = http::post(served.at, "/v1/requeue", &json!({ "ids": ids }).to_string());
-    assert_eq!(answer.unwrap().json()["changed"], 3);
+    let response = http::post(served.at, "/v1/requeue", &json!({ "ids": ids }).to_string());
+    assert_eq!(response.unwrap().json()["changed"], 3);
     browser.until(&says("#failures", "3 items in stage check"));
 
-    served.folder.write("mended", "");
+    served.dir.write("mended", "");
     browser.click(&button("#failures", "Retry all"));
     browser.until(&says("#message", "Retried 3 items."));
     browser.until(&says("#submissions", "3 of 3 items done"));
@@ -149,7 +149,7 @@ fn the_page_can_be_used_with_the_keyboard_alone() {
 
     browser.press("Enter");
     browser.until("document.activeElement.id === 'item-name'");
-    served.folder.write("mended", "");
+    served.dir.write("mended", "");
     browser.tab_to("document.querySelector('#item-retry')");
     browser.press("Enter");
     browser.until(&says("#item-state", "done in stage check"));
@@ -203,17 +203,15 @@ fn an_unreachable_queue_is_reported_until_it_answers() {
 }
 
 #[test]
-fn a_token_is_asked_for_and_its_rights_are_explained() {
+fn a_token_is_asked_for_and_its_permissions_are_explained() {
     let served = Served::new(PICKY);
-    served
-        .folder
-        .write("tokens", "submit reader\nadmin owner\n");
-    let tokens = served.folder.path("tokens");
+    served.dir.write("tokens", "submit reader\nadmin owner\n");
+    let tokens = served.dir.path("tokens");
     let _queue = served.start("run", "state", &["--token-file", tokens.to_str().unwrap()]);
     // Clients such as those of Microsoft wait for this header before they send a token.
-    let answer = http::get(served.at, "/v1/status").unwrap();
+    let response = http::get(served.at, "/v1/status").unwrap();
     assert_eq!(
-        (answer.status, answer.header("www-authenticate")),
+        (response.status, response.header("www-authenticate")),
         (401, Some("Bearer"))
     );
 
@@ -250,14 +248,14 @@ fn only_the_own_page_may_change_something() {
             ("Origin", origin),
             ("Content-Type", "application/json"),
         ];
-        let answer = http::call(
+        let response = http::call(
             served.at,
             "POST",
             "/v1/requeue",
             &headers,
             r#"{"name": "ONE"}"#,
         );
-        answer.unwrap().status
+        response.unwrap().status
     };
     assert_eq!(requeue("http://example.org"), 403);
     assert_eq!(requeue("null"), 403);
@@ -276,17 +274,17 @@ fn lists_of_items_can_be_filtered_by_name_and_shortened() {
     );
     assert_eq!(item["attempts"][0].get("log"), None);
 
-    let answer = http::get(served.at, "/v1/items?limit=many").unwrap();
-    assert_eq!(answer.status, 400);
-    assert!(answer.text().contains("many"), "{}", answer.text());
+    let response = http::get(served.at, "/v1/items?limit=many").unwrap();
+    assert_eq!(response.status, 400);
+    assert!(response.text().contains("many"), "{}", response.text());
 }
 
 #[test]
 fn only_published_results_can_be_downloaded() {
     let served = Served::new("stages: {copy: {run: [cp, '{in}', '{out}'], publish: results}}\n");
     let _queue = served.start("serve", "state", &[]);
-    served.folder.write("results/inside.txt", "a result");
-    served.folder.write("outside.txt", "a file of the machine");
+    served.dir.write("results/inside.txt", "a result");
+    served.dir.write("outside.txt", "a file of the machine");
 
     // A worker reports the paths of its results, and may be wrong.
     for (name, expected) in [
@@ -295,25 +293,27 @@ fn only_published_results_can_be_downloaded() {
         ("missing.txt", 404),
     ] {
         let post = |call: &str, body: Value| {
-            let answer = http::post(served.at, &format!("/v1/{call}"), &body.to_string()).unwrap();
-            assert_eq!(answer.status, 200, "{}", answer.text());
-            answer.json()
+            let response =
+                http::post(served.at, &format!("/v1/{call}"), &body.to_string()).unwrap();
+            assert_eq!(response.status, 200, "{}", response.text());
+            response.json()
         };
         let file = json!({"name": "a", "text": ""});
         post("items", json!({"items": [{"id": name, "files": [file]}]}));
         let item = post("claim", json!({"worker": "w", "max": 1}))["items"][0].clone();
-        let output = json!({"name": "a.txt", "path": served.folder.path(name)});
+        let output = json!({"name": "a.txt", "path": served.dir.path(name)});
         post(
             "complete",
             json!([{"id": name, "epoch": item["epoch"], "outputs": [output]}]),
         );
 
-        let answer = http::get(served.at, &format!("/v1/results?item={name}&name=a.txt")).unwrap();
-        assert_eq!(answer.status, expected, "{name}: {}", answer.text());
+        let response =
+            http::get(served.at, &format!("/v1/results?item={name}&name=a.txt")).unwrap();
+        assert_eq!(response.status, expected, "{name}: {}", response.text());
         if expected == 200 {
-            assert_eq!(answer.text(), "a result");
-            // A result may be a web page, whose scripts must not use the queue.
-            assert_eq!(answer.header("content-security-policy"), Some("sandbox"));
+            assert_eq!(response.text(), "a result");
+            // A result may be a web UI, whose scripts must not use the queue.
+            assert_eq!(response.header("content-security-policy"), Some("sandbox"));
         }
     }
 }
@@ -336,29 +336,29 @@ fn metadata_keeps_all_digits_of_its_numbers() {
 
 #[test]
 fn the_end_of_a_run_reaches_open_pages() {
-    let folder = Folder::new();
-    folder.write("in/one.txt", "one");
-    folder.write("in/two.txt", "two");
+    let dir = Dir::new();
+    dir.write("in/one.txt", "one");
+    dir.write("in/two.txt", "two");
     let address = free_address();
     // The commands wait until a page is open.
-    let gate = folder.path("gate");
+    let gate = dir.path("gate");
     let gate = gate.display();
     let script = format!("until test -e '{gate}'; do sleep 0.05; done; cp \"$0\" \"$1\"");
     let flags = ["--listen", &address.to_string()];
-    let run = folder.each(&flags, &["sh", "-c", &script, "{in}", "{out}"]);
+    let run = dir.each(&flags, &["sh", "-c", &script, "{in}", "{out}"]);
     let mut run = Child::start(run);
     wait::until("the page is served", || http::get(address, "/").is_ok());
 
     let browser = Browser::open(&format!("http://{address}"));
     if let Some(mut browser) = browser {
         browser.until(&says("#connection", "Connected"));
-        folder.write("gate", "");
+        dir.write("gate", "");
         assert!(run.end().success());
         browser.until(&says("#connection", "The run has ended: 2 done."));
         browser.until(&says("#stages", "2 done"));
         assert_eq!(browser.errors(), [""; 0]);
     } else {
-        folder.write("gate", "");
+        dir.write("gate", "");
         assert!(run.end().success());
     }
 }

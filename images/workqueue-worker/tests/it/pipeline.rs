@@ -7,7 +7,7 @@ use serde_json::json;
 use testing::proxy::{Fault, FaultProxy};
 use testing::{Signal, http, wait};
 
-use crate::harness::{Served, told};
+use crate::harness::{Served, summary};
 
 /// Counts the words of texts, each in three pieces.
 const WORDS: &str = "
@@ -33,13 +33,13 @@ fn words_are_counted_by_workers_that_are_killed() {
             .map(|line| format!("some {line} words\n"))
             .collect::<String>();
         served
-            .folder
+            .dir
             .write(&format!("texts/{at}.txt"), &lines.repeat(10));
     }
-    let folder = served.folder.path("texts");
-    let output = served.ask(&["submit", folder.to_str().unwrap(), "--run", "all"]);
+    let dir = served.dir.path("texts");
+    let output = served.ask(&["submit", dir.to_str().unwrap(), "--run", "all"]);
     assert_eq!(
-        told(&output),
+        summary(&output),
         (format!("run=all new={texts} known=0"), Some(0))
     );
     let mut workers: Vec<_> = (0..3)
@@ -54,12 +54,12 @@ fn words_are_counted_by_workers_that_are_killed() {
     let output = served.ask(&["wait", "all"]);
     let items = texts * 5;
     assert_eq!(
-        told(&output),
+        summary(&output),
         (format!("done={items} dead=0 cancelled=0 left=0"), Some(0))
     );
     workers[1].signal(Signal::SIGCONT);
     // One result for each text, and each is right.
-    let results = served.folder.files("results");
+    let results = served.dir.files("results");
     let mut totals: Vec<u32> = results
         .values()
         .map(|total| total.trim().parse().unwrap())
@@ -69,7 +69,7 @@ fn words_are_counted_by_workers_that_are_killed() {
     assert_eq!(totals, expected);
     let output = served.ask(&["fsck"]);
     assert_eq!(
-        told(&output),
+        summary(&output),
         (format!("fsck: items={items} problems=0"), Some(0))
     );
 }
@@ -79,13 +79,13 @@ fn an_autoscaler_learns_how_many_workers_a_stage_needs() {
     let served = Served::new("stages: {sleep: {run: [sleep, '60']}}");
     let _queue = served.start("serve", "queue", &[]);
     for name in ["a", "b", "c", "d", "e"] {
-        served.folder.write(&format!("files/{name}"), name);
+        served.dir.write(&format!("files/{name}"), name);
     }
-    let files = served.folder.path("files");
+    let files = served.dir.path("files");
     let _ = served.ask(&["submit", files.to_str().unwrap()]);
     let scale = |path: &str| {
-        let answer = http::get(served.at, &format!("/scale{path}")).unwrap();
-        (answer.status, answer.json())
+        let response = http::get(served.at, &format!("/scale{path}")).unwrap();
+        (response.status, response.json())
     };
 
     let expected = json!({"backlog": 5, "inflight": 0, "desired": 5});
@@ -148,14 +148,14 @@ fn a_persistent_command_gets_one_item_after_the_other() {
     let served = Served::new(STAYS);
     let _queue = served.start("run", "state", &["-j", "1"]);
     for at in 0..100 {
-        served.folder.write(&format!("texts/{at}"), "good ");
+        served.dir.write(&format!("texts/{at}"), "good ");
     }
-    served.folder.write("texts/bad", "bad");
-    served.folder.write("texts/deadly", "deadly");
-    let folder = served.folder.path("texts");
-    let output = served.ask(&["submit", folder.to_str().unwrap(), "--wait"]);
+    served.dir.write("texts/bad", "bad");
+    served.dir.write("texts/deadly", "deadly");
+    let dir = served.dir.path("texts");
+    let output = served.ask(&["submit", dir.to_str().unwrap(), "--wait"]);
     assert_eq!(
-        told(&output),
+        summary(&output),
         ("done=202 dead=1 cancelled=0 left=0".to_owned(), Some(1))
     );
     let items = served.items();
@@ -187,14 +187,14 @@ fn the_next_stage_reads_files_that_a_stage_has_published() {
     let served = Served::new(PUBLISHED);
     let _queue = served.start("serve", "queue", &[]);
     let _worker = served.start("work", "worker", &["-j", "3"]);
-    served.folder.write("text", &"x".repeat(30_000));
-    let path = served.folder.path("text");
+    served.dir.write("text", &"x".repeat(30_000));
+    let path = served.dir.path("text");
     let output = served.ask(&["submit", path.to_str().unwrap(), "--wait"]);
     assert_eq!(
-        told(&output),
+        summary(&output),
         ("done=5 dead=0 cancelled=0 left=0".to_owned(), Some(0))
     );
-    assert_eq!(served.folder.files("copies").len(), 3);
+    assert_eq!(served.dir.files("copies").len(), 3);
     let items = served.items();
     let joined = items.values().find(|item| item["stage"] == "join").unwrap();
     assert_eq!(
@@ -212,9 +212,9 @@ stages:
 /// It goes on when the file `go` is there.
 fn slow() -> Served {
     let served = Served::new(SLOW);
-    let go = served.folder.path("go;");
+    let go = served.dir.path("go;");
     served
-        .folder
+        .dir
         .write("pipeline.yaml", &SLOW.replace("go;", &go.to_string_lossy()));
     served
 }
@@ -223,35 +223,35 @@ fn slow() -> Served {
 fn the_result_of_a_cancelled_item_is_not_published() {
     let served = slow();
     let worker = served.start("run", "state", &[]);
-    served.folder.write("text", "late");
-    let path = served.folder.path("text");
+    served.dir.write("text", "late");
+    let path = served.dir.path("text");
     served.ask(&["submit", path.to_str().unwrap(), "--run", "one"]);
     wait::until("it is under way", || {
         served.items().values().any(|it| it["state"] == "leased")
     });
     served.ask(&["cancel", "--run", "one"]);
-    served.folder.write("go", "");
+    served.dir.write("go", "");
     worker.logged("the item was cancelled, or its lease had expired; the result was discarded");
-    assert_eq!(served.folder.files("results"), [].into());
+    assert_eq!(served.dir.files("results"), [].into());
 }
 
 #[test]
 fn a_retry_does_not_overwrite_an_existing_file() {
     let served = slow();
-    served.folder.write("go", "");
-    served.folder.write("results/text", "precious");
+    served.dir.write("go", "");
+    served.dir.write("results/text", "precious");
     let _worker = served.start("run", "state", &[]);
-    // Two files that differ in their folders alone are two items.
-    for folder in ["a", "b"] {
-        served.folder.write(&format!("{folder}/text"), folder);
+    // Two files that differ in their directories alone are two items.
+    for dir in ["a", "b"] {
+        served.dir.write(&format!("{dir}/text"), dir);
     }
-    let [a, b] = ["a", "b"].map(|name| served.folder.path(name).to_string_lossy().into_owned());
+    let [a, b] = ["a", "b"].map(|name| served.dir.path(name).to_string_lossy().into_owned());
     let output = served.ask(&["submit", &a, &b, "--wait"]);
     assert_eq!(
-        told(&output),
+        summary(&output),
         ("done=0 dead=2 cancelled=0 left=0".to_owned(), Some(1))
     );
-    assert_eq!(served.folder.files("results")["text"], "precious");
+    assert_eq!(served.dir.files("results")["text"], "precious");
 }
 
 /// Blobs in a real server that speaks S3.
@@ -283,15 +283,15 @@ fn large_files_go_through_an_object_store() {
     ];
     let _queue = served.start("run", "queue", &[]);
     let text = "a text that is larger than what an item holds\n".repeat(1000);
-    served.folder.write("text", &text);
-    let path = served.folder.path("text");
+    served.dir.write("text", &text);
+    let path = served.dir.path("text");
     let output = served.ask(&["submit", path.to_str().unwrap(), "--wait"]);
     assert_eq!(
-        told(&output),
+        summary(&output),
         ("done=2 dead=0 cancelled=0 left=0".to_owned(), Some(0))
     );
-    served.folder.write("grown", &text.repeat(300));
-    let grown = served.folder.path("grown");
+    served.dir.write("grown", &text.repeat(300));
+    let grown = served.dir.path("grown");
     let expected = std::process::Command::new("sha256sum")
         .arg(grown)
         .output()
@@ -321,14 +321,14 @@ fn file_names_never_become_code_in_the_commands_of_stages() {
         "it's",
     ];
     for name in names {
-        served.folder.write(&format!("in/{name}"), name);
+        served.dir.write(&format!("in/{name}"), name);
     }
-    let input = served.folder.path("in");
+    let input = served.dir.path("in");
     let output = served.ask(&["submit", "--wait", input.to_str().unwrap()]);
     // One name would end a string of the second program.
     let expected = ("done=7 dead=1 cancelled=0 left=0".to_owned(), Some(1));
-    assert_eq!(told(&output), expected, "{output:?}");
-    let results = served.folder.files("results");
+    assert_eq!(summary(&output), expected, "{output:?}");
+    let results = served.dir.files("results");
     assert!(
         results.iter().all(|(name, text)| name == text),
         "{results:?}"
@@ -356,12 +356,12 @@ stages:
 fn results_of_one_submission_never_replace_each_other() {
     let served = Served::new(SAME_NAME);
     let _queue = served.start("run", "queue", &[]);
-    served.folder.write("pictures/a.png", "first");
-    served.folder.write("pictures/a.jpg", "second");
-    let folder = served.folder.path("pictures");
-    let submit = || served.ask(&["submit", "--wait", folder.to_str().unwrap()]);
+    served.dir.write("pictures/a.png", "first");
+    served.dir.write("pictures/a.jpg", "second");
+    let dir = served.dir.path("pictures");
+    let submit = || served.ask(&["submit", "--wait", dir.to_str().unwrap()]);
     let output = submit();
-    let last = told(&output);
+    let last = summary(&output);
     assert_eq!(
         last,
         ("done=1 dead=1 cancelled=0 left=0".to_owned(), Some(1))
@@ -370,10 +370,10 @@ fn results_of_one_submission_never_replace_each_other() {
     assert!(log.contains("belongs to the same submission"), "{log}");
 
     // A later submission replaces the result, as the stage asks for.
-    std::fs::remove_file(folder.join("a.jpg")).unwrap();
-    served.folder.write("pictures/a.png", "a longer text");
-    assert_eq!(told(&submit()).1, Some(0));
-    assert_eq!(served.folder.files("results")["a.webp"], "a longer text");
+    std::fs::remove_file(dir.join("a.jpg")).unwrap();
+    served.dir.write("pictures/a.png", "a longer text");
+    assert_eq!(summary(&submit()).1, Some(0));
+    assert_eq!(served.dir.files("results")["a.webp"], "a longer text");
 }
 
 #[test]
@@ -388,12 +388,12 @@ stages:
     let _queue = served.start("serve", "queue", &[]);
     let _worker = served.start("work", "worker", &[]);
     for name in ["in/a", "in/b"] {
-        served.folder.write(name, "x");
+        served.dir.write(name, "x");
     }
 
-    let inputs = served.folder.path("in");
+    let inputs = served.dir.path("in");
     let output = served.ask(&["submit", "--wait", inputs.to_str().unwrap()]);
     assert!(output.status.success(), "{output:?}");
-    let results: Vec<String> = served.folder.files("results").into_values().collect();
+    let results: Vec<String> = served.dir.files("results").into_values().collect();
     assert_eq!(results, ["xx"]);
 }

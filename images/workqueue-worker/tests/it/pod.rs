@@ -12,15 +12,15 @@ use crate::harness::{Served, program};
 fn until_readiness(process: &Child, status: u16, text: &str) {
     let probe = process.address("probe");
     wait::until(&format!("/readyz has {status} and {text:?}"), || {
-        let answer = http::get(probe, "/readyz").unwrap();
-        answer.status == status && answer.text().contains(text)
+        let response = http::get(probe, "/readyz").unwrap();
+        response.status == status && response.text().contains(text)
     });
 }
 
 #[test]
 fn idle_clients_are_not_ready_between_the_update_of_the_queue_and_their_own() {
     let served = Served::new("");
-    let [of_queue, of_clients] = ["", "in"].map(|name| served.folder.path(name));
+    let [of_queue, of_clients] = ["", "in"].map(|name| served.dir.path(name));
     let mount_queue = |stage: &str, tokens| {
         let pipeline = format!("stages: {{{stage}: {{run: [cat]}}}}");
         mount(
@@ -74,13 +74,13 @@ fn idle_clients_are_not_ready_between_the_update_of_the_queue_and_their_own() {
 #[test]
 fn a_queue_saves_before_it_waits_for_its_commands_and_says_so() {
     let mut served = Served::new("stages: {wait: {run: [sleep, '600']}}");
-    served.folder.write("message", "");
-    let message = served.folder.path("message");
+    served.dir.write("message", "");
+    let message = served.dir.path("message");
     served.env = vec![
         ("KUBERNETES_SERVICE_HOST", "127.0.0.1"),
         ("TEST_TERMINATION_LOG", message.display().to_string().leak()),
     ];
-    let save_dir = format!("--save-dir={}", served.folder.path("saved").display());
+    let save_dir = format!("--save-dir={}", served.dir.path("saved").display());
     let flags = [&save_dir, "--pre-drain=0s", "--grace=1h"];
     let first = served.start("run", "first", &flags);
     let items = json!({"items": [{"id": "x", "files": [{"name": "x", "text": "x"}]}]});

@@ -59,35 +59,35 @@ impl Addresses {
     }
 }
 
-/// The pages run in one folder and in their order, because later ones use the files and the queue of
+/// The pages run in one directory and in their order, because later ones use the files and the queue of
 /// `quickstart.md`.
 #[test]
 fn commands_of_the_manual_print_what_it_shows() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mut examples = examples(PROGRAM);
     examples.retain(|example| ![INPUTS_PAGE, REDIS_PAGE].contains(&example.page.as_str()));
 
-    let servers = follow(examples, folder.path());
+    let servers = follow(examples, dir.path());
     assert!(!servers.is_empty(), "the manual starts no queue");
 }
 
 #[test]
 fn the_queue_of_the_page_on_redis_becomes_ready() {
-    let folder = tempfile::tempdir().unwrap();
-    let blobs = folder.path().join("blobs");
+    let dir = tempfile::tempdir().unwrap();
+    let blobs = dir.path().join("blobs");
     let pipeline = format!(
         "stages: {{copy: {{run: [cat]}}}}\nblobs: {{url: \"file://{}\"}}\n",
         blobs.display()
     );
-    std::fs::write(folder.path().join("pipeline.yml"), pipeline).unwrap();
-    std::fs::write(folder.path().join("tokens"), "admin LONG-RANDOM-TEXT\n").unwrap();
+    std::fs::write(dir.path().join("pipeline.yml"), pipeline).unwrap();
+    std::fs::write(dir.path().join("tokens"), "admin LONG-RANDOM-TEXT\n").unwrap();
 
     let redis = Redis::start(&[]);
     let mut examples = examples_of_page(REDIS_PAGE);
     for example in &mut examples {
         example.replace(&[("redis://redis:6379", redis.url())]);
     }
-    assert_eq!(follow(examples, folder.path()).len(), 1);
+    assert_eq!(follow(examples, dir.path()).len(), 1);
 }
 
 #[test]
@@ -100,13 +100,13 @@ fn gnu_parallel_and_its_replacement_print_what_their_page_shows() {
         return;
     }
 
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mut examples = examples_of_page("docs/migrate/gnu-parallel.md");
     for example in &mut examples {
         // GNU parallel keeps files in the home directory.
         example.commands.insert_str(0, "export HOME=\"$PWD\"\n");
     }
-    follow(examples, folder.path());
+    follow(examples, dir.path());
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn celery_and_its_replacement_print_what_their_page_shows() {
     let Some(programs) = python::programs(REDIS_APPLICATIONS) else {
         return;
     };
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let redis = Redis::start(&[]);
     let python = programs.join("python").display().to_string();
 
@@ -128,17 +128,17 @@ fn celery_and_its_replacement_print_what_their_page_shows() {
 
     // The call of the task waits for the worker, so the test does not have to.
     let mut rest = examples.split_off(1);
-    follow(examples, folder.path());
+    follow(examples, dir.path());
     let celery = rest.remove(0).commands;
     assert!(celery.starts_with("celery "), "{celery}");
-    let _worker = start(&format!("exec {python} -m {celery}"), folder.path());
+    let _worker = start(&format!("exec {python} -m {celery}"), dir.path());
 
-    assert_eq!(follow(rest, folder.path()).len(), 1);
+    assert_eq!(follow(rest, dir.path()).len(), 1);
 }
 
 /// Runs examples one after the other, and returns the queues and workers that they have started.
 /// Commands that need Docker are left to the tests in `tests/e2e`.
-fn follow(examples: Vec<Example>, folder: &Path) -> Vec<Child> {
+fn follow(examples: Vec<Example>, dir: &Path) -> Vec<Child> {
     let addresses = Addresses::free();
     let mut servers = Vec::new();
 
@@ -154,18 +154,18 @@ fn follow(examples: Vec<Example>, folder: &Path) -> Vec<Child> {
             let script = example
                 .commands
                 .replace("\nworkqueue-worker ", &format!("\nexec {PROGRAM} "));
-            servers.push(start(&script, folder));
+            servers.push(start(&script, dir));
             let probe = if is_second_worker {
                 addresses.second_probe
             } else {
                 addresses.probe
             };
             wait::until("the server of the manual is ready", || {
-                http::get(probe, "/readyz").is_ok_and(|answer| answer.status == 200)
+                http::get(probe, "/readyz").is_ok_and(|response| response.status == 200)
             });
         } else {
             example
-                .run(PROGRAM, folder)
+                .run(PROGRAM, dir)
                 .unwrap_or_else(|error| panic!("{error}"));
         }
     }
@@ -182,8 +182,8 @@ fn keeps_running(example: &Example) -> bool {
 }
 
 /// Starts a script. Its last command must begin with `exec`, so that the program ends with the test.
-fn start(script: &str, folder: &Path) -> Child {
+fn start(script: &str, dir: &Path) -> Child {
     let mut command = child::command("sh", &["-e", "-c", script]);
-    command.env("PATH", "/usr/bin:/bin").current_dir(folder);
+    command.env("PATH", "/usr/bin:/bin").current_dir(dir);
     Child::start(command)
 }

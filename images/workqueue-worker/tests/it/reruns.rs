@@ -15,7 +15,7 @@ use testing::redis::Redis;
 use testing::rng::{Rng, seeds};
 use testing::{Child, http, seaweed, wait};
 
-use crate::harness::{CREDENTIALS, Folder, Served, program};
+use crate::harness::{CREDENTIALS, Dir, Served, program};
 
 const NAMES: [&str; 4] = ["a", "b", "c", "d"];
 const ROUNDS: usize = 5;
@@ -50,7 +50,7 @@ enum Mode {
 struct Project {
     kind: Kind,
     seed: u64,
-    folder: Folder,
+    dir: Dir,
     versions: BTreeMap<&'static str, usize>,
     command: usize,
 }
@@ -79,7 +79,7 @@ impl Project {
         self.versions.remove(name);
         self.versions.extend(version.map(|it| (name, it)));
         let text = version.map_or_else(String::new, |it| format!("{name} {it}\n"));
-        let path = self.folder.path("in").join(name);
+        let path = self.dir.path("in").join(name);
         match (self.kind, version) {
             (Kind::Files, None) => drop(fs::remove_file(path)),
             (Kind::Files, Some(version)) => {
@@ -94,7 +94,7 @@ impl Project {
                     .iter()
                     .map(|(id, value)| format!("{id},{value}\n"))
                     .collect();
-                self.folder
+                self.dir
                     .write("rows.csv", &format!("id,value\n{}", rows.concat()));
             }
             (Kind::Objects(store), _) => {
@@ -115,8 +115,8 @@ impl Project {
 
     fn location(&self) -> String {
         match self.kind {
-            Kind::Files => self.folder.path("in").display().to_string(),
-            Kind::Rows => self.folder.path("rows.csv").display().to_string(),
+            Kind::Files => self.dir.path("in").display().to_string(),
+            Kind::Rows => self.dir.path("rows.csv").display().to_string(),
             Kind::Objects(_) => format!("s3://bucket/{}/", self.seed),
         }
     }
@@ -134,7 +134,7 @@ impl Installation {
     }
 
     fn script(&self, project: &Project) -> String {
-        let starts = self.served.folder.path("starts");
+        let starts = self.served.dir.path("starts");
         format!(
             "echo >> {}; echo {} | cat - {{in}} > {{out}}",
             starts.display(),
@@ -144,7 +144,7 @@ impl Installation {
 
     /// How many commands have started for inputs.
     fn starts(&self) -> usize {
-        fs::read(self.served.folder.path("starts")).map_or(0, |it| it.len())
+        fs::read(self.served.dir.path("starts")).map_or(0, |it| it.len())
     }
 
     /// Makes sure that the queue runs with the current command.
@@ -174,7 +174,7 @@ impl Installation {
             "lease: 2s, retry: {base: 10ms, crashes: 20}, run: [sh, -c,",
         )
         .replace("SCRIPT", &self.script(project));
-        self.served.folder.write("pipeline.yaml", &pipeline);
+        self.served.dir.write("pipeline.yaml", &pipeline);
 
         let url = self.redis.as_ref().map(Redis::url);
         let flags: Vec<&str> = url.iter().flat_map(|url| ["--store", url]).collect();
@@ -191,7 +191,7 @@ impl Installation {
         };
         if self.mode == Mode::Each {
             let mut call = program(&["run", "--each", &project.location()]);
-            call.arg(self.served.folder.path("out"))
+            call.arg(self.served.dir.path("out"))
                 .args(flags)
                 .args(extra_flags);
             call.args(["--", "sh", "-c", &self.script(project)])
@@ -230,12 +230,12 @@ impl Installation {
 
     /// Deletes some outputs, or all of them.
     fn delete_outputs(&self, rng: &mut Rng) {
-        let folder = &self.served.folder;
+        let dir = &self.served.dir;
         let deletes_all = rng.one_in(2);
-        for name in folder.files("out").into_keys() {
+        for name in dir.files("out").into_keys() {
             if deletes_all || rng.one_in(2) {
                 eprintln!("deleting the output {name}");
-                fs::remove_file(folder.path("out").join(name)).unwrap();
+                fs::remove_file(dir.path("out").join(name)).unwrap();
             }
         }
     }
@@ -244,7 +244,7 @@ impl Installation {
     fn finish(&mut self, project: &Project, flags: &[&str]) -> BTreeMap<String, String> {
         let mut call = Child::start(self.call(project, flags));
         assert!(call.end().success(), "{:?}", call.log());
-        self.served.folder.files("out")
+        self.served.dir.files("out")
     }
 }
 
@@ -254,7 +254,7 @@ fn check(seed: u64, kind: Kind, mode: Mode) {
     let mut project = Project {
         kind,
         seed,
-        folder: Folder::new(),
+        dir: Dir::new(),
         versions: BTreeMap::new(),
         command: 0,
     };
@@ -312,8 +312,8 @@ fn submit_to_a_queue_on_redis_equals_a_run_from_scratch() {
 
 #[test]
 fn submit_of_objects_equals_a_run_from_scratch() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::start(dir.path()) else {
         return;
     };
     let objects = Kind::Objects(SocketAddr::from(([127, 0, 0, 1], port)));
@@ -330,11 +330,11 @@ fn submit_of_objects_equals_a_run_from_scratch() {
 fn a_conflicting_output_fails_at_once_and_names_the_remedy() {
     let served = Served::new("stages: {copy: {run: [cp, '{in}', '{out}'], publish: out}}");
     let _queue = served.start("run", "queue", &[]);
-    let input = served.folder.path("in").display().to_string();
-    served.folder.write("in/a", "first");
+    let input = served.dir.path("in").display().to_string();
+    served.dir.write("in/a", "first");
     assert!(served.ask(&["submit", "--wait", &input]).status.success());
 
-    served.folder.write("in/a", "edited");
+    served.dir.write("in/a", "edited");
     let output = served.ask(&["submit", "--wait", &input]);
     let message = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1));
@@ -352,16 +352,16 @@ fn a_reduce_computes_expired_intermediate_results_again() {
          publish: out, replace: true}}",
     );
     let _queue = served.start("run", "queue", &[]);
-    let input = served.folder.path("in").display().to_string();
-    served.folder.write("in/a", "a\n");
-    served.folder.write("in/b", "b\n");
+    let input = served.dir.path("in").display().to_string();
+    served.dir.write("in/a", "a\n");
+    served.dir.write("in/b", "b\n");
     assert!(served.ask(&["submit", "--wait", &input]).status.success());
     wait::until("the finished items have expired", || {
         served.ask(&["gc"]);
         served.items().is_empty()
     });
 
-    served.folder.write("in/c", "c\n");
+    served.dir.write("in/c", "c\n");
     assert!(served.ask(&["submit", "--wait", &input]).status.success());
-    assert_eq!(served.folder.files("out")["total"], "a\nb\nc\n");
+    assert_eq!(served.dir.files("out")["total"], "a\nb\nc\n");
 }

@@ -20,7 +20,7 @@ struct Deployment {
 }
 
 impl Deployment {
-    fn answer(&self, request: &Request) -> (u16, String) {
+    fn response(&self, request: &Request) -> (u16, String) {
         if request.path != PATH {
             return (404, json!({"message": "not found"}).to_string());
         }
@@ -66,12 +66,12 @@ fn submit(served: &Served, ids: std::ops::Range<u32>) {
 fn the_replicas_follow_the_queue_and_stay_while_it_is_unreachable() {
     let deployment = Arc::new(Deployment::default());
     let answering = Arc::clone(&deployment);
-    let server = Server::start(move |request| answering.answer(request));
+    let server = Server::start(move |request| answering.response(request));
     let served = Served::new("stages: {copy: {run: [cat]}}");
     let mut queue = served.start("serve", "queue", &[]);
-    served.folder.write("account/namespace", "media\n");
+    served.dir.write("account/namespace", "media\n");
 
-    let account = served.folder.path("account");
+    let account = served.dir.path("account");
     let arguments = [
         ["scale", "--deployment=worker"],
         ["--min=0", "--max=4"],
@@ -98,8 +98,8 @@ fn the_replicas_follow_the_queue_and_stay_while_it_is_unreachable() {
     deployment.is_forbidden.store(true, Ordering::Relaxed);
     let probes = scaler.address("probe");
     wait::until("the health check has the reason of Kubernetes", || {
-        let answer = http::get(probes, "/readyz").unwrap();
-        answer.status == 503 && answer.text().contains("is forbidden")
+        let response = http::get(probes, "/readyz").unwrap();
+        response.status == 503 && response.text().contains("is forbidden")
     });
     deployment.is_forbidden.store(false, Ordering::Relaxed);
 
@@ -114,13 +114,13 @@ fn the_replicas_follow_the_queue_and_stay_while_it_is_unreachable() {
 fn the_replicas_follow_a_queue_of_an_earlier_version() {
     let deployment = Arc::new(Deployment::default());
     let answering = Arc::clone(&deployment);
-    let server = Server::start(move |request| answering.answer(request));
+    let server = Server::start(move |request| answering.response(request));
     let served = Served::new("stages: {copy: {run: [cat]}}");
     let _queue = served.start("serve", "queue", &[]);
-    served.folder.write("account/namespace", "media\n");
+    served.dir.write("account/namespace", "media\n");
     submit(&served, 0..5);
 
-    let account = served.folder.path("account");
+    let account = served.dir.path("account");
     let arguments = [
         ["scale", "--deployment=worker"],
         ["--max=4", "--slots=2"],

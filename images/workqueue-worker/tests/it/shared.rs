@@ -17,7 +17,7 @@ use serde_json::json;
 use testing::http::{self, Answer};
 use testing::{Child, Signal, free_address};
 
-use crate::harness::{Served, program, told};
+use crate::harness::{Served, program, summary};
 
 /// Copies each file, and takes a moment for it.
 const COPY: &str = "stages: {copy: {run: [sh, -c, 'sleep 0.1; cat \"$0\" > \"$1\"', '{in}', '{out}'], lease: 2s, \
@@ -44,23 +44,23 @@ fn stop(mut process: Child) {
 }
 
 fn metrics(process: &Child) -> String {
-    let answer = http::get(process.address("probe"), "/metrics");
-    answer.unwrap().text()
+    let response = http::get(process.address("probe"), "/metrics");
+    response.unwrap().text()
 }
 
 /// The status of `/readyz`, and its text with the reasons of all checks that fail.
 fn readiness(process: &Child) -> (u16, String) {
-    let answer = http::get(process.address("admin"), "/readyz").unwrap();
-    (answer.status, answer.text())
+    let response = http::get(process.address("admin"), "/readyz").unwrap();
+    (response.status, response.text())
 }
 
-/// Writes files to submit, and returns their folder.
+/// Writes files to submit, and returns their directory.
 fn write_files(served: &Served, count: u32) -> String {
     for number in 0..count {
         let text = format!("content {number}");
-        served.folder.write(&format!("files/{number}.txt"), &text);
+        served.dir.write(&format!("files/{number}.txt"), &text);
     }
-    served.folder.path("files").to_str().unwrap().to_owned()
+    served.dir.path("files").to_str().unwrap().to_owned()
 }
 
 fn expected_results(count: u32) -> BTreeMap<String, String> {
@@ -76,22 +76,22 @@ fn submit(queue: SocketAddr, id: u32) -> Answer {
     http::post(queue, "/v1/items", &body.to_string()).unwrap()
 }
 
-/// Number of items in a state. `None` while the queue does not answer.
+/// Number of items in a state. `None` while the queue does not respond.
 fn count(queue: SocketAddr, state: &str) -> Option<u64> {
-    let answer = http::get(queue, "/v1/status").ok()?;
-    answer.json()["stages"][0]["items"][state].as_u64()
+    let response = http::get(queue, "/v1/status").ok()?;
+    response.json()["stages"][0]["items"][state].as_u64()
 }
 
 /// Checks that the queue has this number of items, and no damage.
 fn assert_whole(served: &Served, items: u32) {
     let expected = format!("fsck: items={items} problems=0");
     let output = served.ask(&["fsck"]);
-    assert_eq!(told(&output), (expected, Some(0)), "{output:?}");
+    assert_eq!(summary(&output), (expected, Some(0)), "{output:?}");
 }
 
 /// The command line of a queue at an address of its own.
 fn serve_command(served: &Served, state: &str, flags: &[&str]) -> Command {
-    let [config, state] = ["pipeline.yaml", state].map(|name| served.folder.path(name));
+    let [config, state] = ["pipeline.yaml", state].map(|name| served.dir.path(name));
     let [config, state] = [&config, &state].map(|path| path.to_str().unwrap());
     let listen = free_address().to_string();
     let arguments = [

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 
 use testing::{Child, child, wait};
 
-use crate::harness::{PROGRAM, Served, program, told};
+use crate::harness::{PROGRAM, Served, program, summary};
 
 const TOTAL: &str = "
 stages:
@@ -45,14 +45,14 @@ fn user_id() -> u32 {
 fn a_file_that_cannot_be_read_is_named_and_can_follow_later() {
     let served = Served::new(TOTAL);
     let _queue = served.start("run", "state", &[]);
-    let input = served.folder.path("in");
+    let input = served.dir.path("in");
     let root = input.parent().unwrap();
     fs::set_permissions(root, fs::Permissions::from_mode(0o755)).unwrap();
-    (0..9).for_each(|at| served.folder.write(&format!("in/{at}"), "line\n"));
+    (0..9).for_each(|at| served.dir.write(&format!("in/{at}"), "line\n"));
     // These lead to no file, so nothing is missing without them.
-    symlink("nothing", served.folder.path("in/dangling")).unwrap();
-    symlink(".", served.folder.path("in/loop")).unwrap();
-    let closed = served.folder.path("in/5");
+    symlink("nothing", served.dir.path("in/dangling")).unwrap();
+    symlink(".", served.dir.path("in/loop")).unwrap();
+    let closed = served.dir.path("in/5");
     fs::set_permissions(&closed, fs::Permissions::from_mode(0o000)).unwrap();
 
     let path = input.to_str().unwrap();
@@ -68,12 +68,12 @@ fn a_file_that_cannot_be_read_is_named_and_can_follow_later() {
         assert!(error.contains(text), "{text}: {error}");
     }
     assert_eq!(served.items().len(), 8);
-    assert_eq!(served.folder.files("totals"), [].into());
+    assert_eq!(served.dir.files("totals"), [].into());
 
     fs::set_permissions(&closed, fs::Permissions::from_mode(0o644)).unwrap();
     let output = ask_as_user(&served, &["submit", "--wait", path]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
-    let totals = served.folder.files("totals");
+    let totals = served.dir.files("totals");
     assert_eq!(totals.values().next().unwrap().trim(), "9");
 }
 
@@ -86,16 +86,16 @@ stages:
 #[test]
 fn results_are_made_again_after_a_change() {
     let served = Served::new("");
-    served.folder.write("factor", "1\n");
-    let factor = served.folder.path("factor");
+    served.dir.write("factor", "1\n");
+    let factor = served.dir.path("factor");
     let pipeline = SUM.replace("FACTOR", factor.to_str().unwrap());
-    served.folder.write("pipeline.yaml", &pipeline);
+    served.dir.write("pipeline.yaml", &pipeline);
     let mut queue = served.start("run", "state", &[]);
-    (1..=4).for_each(|at| served.folder.write(&format!("in/{at}"), &format!("{at}\n")));
-    let input = served.folder.path("in");
+    (1..=4).for_each(|at| served.dir.write(&format!("in/{at}"), &format!("{at}\n")));
+    let input = served.dir.path("in");
     let input = input.to_str().unwrap();
     let sum = || {
-        let sums = served.folder.files("sums");
+        let sums = served.dir.files("sums");
         sums.values().next().map(|sum| sum.trim().to_owned())
     };
     let submit = |flags: &[&str]| {
@@ -107,7 +107,7 @@ fn results_are_made_again_after_a_change() {
     assert_eq!(sum().as_deref(), Some("10"));
 
     // The data of the first command has changed, which the queue cannot know.
-    served.folder.write("factor", "10\n");
+    served.dir.write("factor", "10\n");
     let explained = submit(&[]);
     assert!(
         explained.contains("not processed again: 4 files"),
@@ -120,9 +120,9 @@ fn results_are_made_again_after_a_change() {
 
     // The command of the last stage changes, and the results of the first one stay.
     queue.kill();
-    served.folder.write("factor", "1000\n");
+    served.dir.write("factor", "1000\n");
     served
-        .folder
+        .dir
         .write("pipeline.yaml", &pipeline.replace("-sd+", "-sd*"));
     let _queue = served.start("run", "state", &[]);
     let status = served.ask(&["status"]);
@@ -135,7 +135,7 @@ fn results_are_made_again_after_a_change() {
     submit(&["--again"]);
     assert_eq!(sum().as_deref(), Some("240000"));
     let fsck = served.ask(&["fsck"]);
-    assert_eq!(told(&fsck).1, Some(0), "{fsck:?}");
+    assert_eq!(summary(&fsck).1, Some(0), "{fsck:?}");
 }
 
 const COPY: &str = "
@@ -147,13 +147,13 @@ stages:
 #[test]
 fn a_watched_file_is_processed_once_and_again_when_it_changes() {
     let served = Served::new("");
-    let runs = served.folder.path("runs");
+    let runs = served.dir.path("runs");
     let pipeline = COPY.replace("RUNS", runs.to_str().unwrap());
-    served.folder.write("pipeline.yaml", &pipeline);
+    served.dir.write("pipeline.yaml", &pipeline);
     let _queue = served.start("run", "state", &["-j", "1"]);
-    served.folder.write("in/a", "a1 ");
+    served.dir.write("in/a", "a1 ");
     let url = served.url();
-    let input = served.folder.path("in");
+    let input = served.dir.path("in");
     let watch = || {
         let args = ["submit", "--watch", "--url", &url, input.to_str().unwrap()];
         Child::start(program(&args))
@@ -171,14 +171,14 @@ fn a_watched_file_is_processed_once_and_again_when_it_changes() {
     let script = "exec 3> \"$OUT\"; printf b >&3; read line; printf '1 ' >&3";
     let mut writer = Command::new("sh")
         .args(["-c", script])
-        .env("OUT", served.folder.path("in/b"))
+        .env("OUT", served.dir.path("in/b"))
         .stdin(std::process::Stdio::piped())
         .spawn()
         .unwrap();
     wait::until("the other file is begun", || {
-        served.folder.path("in/b").exists()
+        served.dir.path("in/b").exists()
     });
-    served.folder.write("in/c", "c1 ");
+    served.dir.write("in/c", "c1 ");
     is_done("a1 c1 ");
     drop(writer.stdin.take());
     writer.wait().unwrap();
@@ -189,6 +189,6 @@ fn a_watched_file_is_processed_once_and_again_when_it_changes() {
     served.ask(&["gc"]);
     assert!(served.items().is_empty());
     let _second = watch();
-    served.folder.write("in/a", "a2 ");
+    served.dir.write("in/a", "a2 ");
     is_done("a1 c1 b1 a2 ");
 }

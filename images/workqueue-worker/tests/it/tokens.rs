@@ -26,18 +26,18 @@ fn wait_for_readyz(probe: SocketAddr, status: u16) {
 #[test]
 fn a_token_that_has_left_the_file_is_refused_at_once() {
     let queue = Served::new("stages: {copy: {run: [cat]}}");
-    queue.folder.write("tokens", "admin old\n");
-    let file = queue.folder.path("tokens");
+    queue.dir.write("tokens", "admin old\n");
+    let file = queue.dir.path("tokens");
     let child = queue.start("serve", "state", &["--token-file", file.to_str().unwrap()]);
     let statuses =
         || ["old", "new"].map(|token| ask(&queue, token, "GET", "/v1/status", "").status);
     assert_eq!(statuses(), [200, 401]);
 
-    queue.folder.write("tokens", "admin new\n");
+    queue.dir.write("tokens", "admin new\n");
     assert_eq!(statuses(), [401, 200]);
 
     // An empty file neither opens the queue to all nor keeps the last token.
-    queue.folder.write("tokens", "");
+    queue.dir.write("tokens", "");
     assert_eq!(statuses(), [401, 401]);
     wait_for_readyz(child.address("probe"), 503);
     let reload = http::post(child.address("admin"), "/mgmt/v1/reload", "").unwrap();
@@ -47,33 +47,33 @@ fn a_token_that_has_left_the_file_is_refused_at_once() {
 #[test]
 fn a_worker_keeps_its_result_until_it_has_the_new_token() {
     let queue = Served::new("");
-    let folder = queue.folder.path("");
-    let folder = folder.display();
-    let script = format!("echo >> {folder}/runs; until test -e {folder}/go; do sleep 0.05; done");
+    let dir = queue.dir.path("");
+    let dir = dir.display();
+    let script = format!("echo >> {dir}/runs; until test -e {dir}/go; do sleep 0.05; done");
     let pipeline = json!({"stages": {"wait": {"run": ["sh", "-c", script], "lease": "10m"}}});
-    queue.folder.write("pipeline.yaml", &pipeline.to_string());
+    queue.dir.write("pipeline.yaml", &pipeline.to_string());
     let [of_queue, of_worker] = ["queue-tokens", "worker-tokens"].map(|name| {
-        queue.folder.write(name, "admin old\n");
-        queue.folder.path(name).display().to_string()
+        queue.dir.write(name, "admin old\n");
+        queue.dir.path(name).display().to_string()
     });
     let _server = queue.start("serve", "state", &["--token-file", &of_queue]);
     let worker = queue.start("work", "worker", &["--token-file", &of_worker]);
     let items = json!({"items": [{"id": "x", "files": [{"name": "x", "text": "x"}]}]});
     ask(&queue, "old", "POST", "/v1/items", &items.to_string());
-    wait::until("the command runs", || queue.folder.path("runs").exists());
+    wait::until("the command runs", || queue.dir.path("runs").exists());
 
-    queue.folder.write("queue-tokens", "admin new\n");
-    queue.folder.write("go", "");
-    worker.logged("the queue does not answer; keeping the result and trying again");
+    queue.dir.write("queue-tokens", "admin new\n");
+    queue.dir.write("go", "");
+    worker.logged("the queue does not respond; keeping the result and trying again");
     wait_for_readyz(worker.address("probe"), 503);
 
-    queue.folder.write("worker-tokens", "admin new\n");
+    queue.dir.write("worker-tokens", "admin new\n");
     wait::until("the item is done", || {
         ask(&queue, "new", "GET", "/v1/items", "").json()["items"][0]["state"] == "done"
     });
     wait_for_readyz(worker.address("probe"), 200);
     assert_eq!(
-        std::fs::read_to_string(queue.folder.path("runs")).unwrap(),
+        std::fs::read_to_string(queue.dir.path("runs")).unwrap(),
         "\n"
     );
 }
@@ -81,8 +81,8 @@ fn a_worker_keeps_its_result_until_it_has_the_new_token() {
 #[test]
 fn a_claim_whose_token_is_revoked_while_it_waits_gets_no_item() {
     let queue = Served::new("stages: {copy: {run: [cat], lease: 10m}}");
-    queue.folder.write("tokens", "work old\nadmin new\n");
-    let file = queue.folder.path("tokens");
+    queue.dir.write("tokens", "work old\nadmin new\n");
+    let file = queue.dir.path("tokens");
     let _child = queue.start("serve", "state", &["--token-file", file.to_str().unwrap()]);
     let claim = json!({"worker": "w", "max": 1, "wait_ms": 50_000}).to_string();
     let headers = [
@@ -95,11 +95,11 @@ fn a_claim_whose_token_is_revoked_while_it_waits_gets_no_item() {
     // The queue reads requests in the order of their connections, so the claim waits after this answer.
     ask(&queue, "new", "GET", "/v1/status", "");
 
-    queue.folder.write("tokens", "admin new\n");
+    queue.dir.write("tokens", "admin new\n");
     let items = json!({"items": [{"id": "x", "files": [{"name": "x", "text": "x"}]}]});
     ask(&queue, "new", "POST", "/v1/items", &items.to_string());
     assert_eq!(http::exchange(waiting, b"").unwrap().status, 401);
 
-    let answer = ask(&queue, "new", "POST", "/v1/claim", &claim).json();
-    assert_eq!(answer["items"][0]["id"], "x");
+    let response = ask(&queue, "new", "POST", "/v1/claim", &claim).json();
+    assert_eq!(response["items"][0]["id"], "x");
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 use testing::server::{Request, Server, respond};
 use testing::{Child, http, seaweed, wait};
 
-use crate::harness::{CREDENTIALS, Served, told};
+use crate::harness::{CREDENTIALS, Served, summary};
 
 /// The command repeats the line of its input up to a size.
 const PIPELINE: &str = r#"
@@ -24,14 +24,14 @@ const SMALL_BLOB: usize = 40_000;
 /// Needs three parts.
 const LARGE_BLOB: usize = 20_000_000;
 
-/// Status and code of an answer that takes the place of the store's own.
+/// Status and code of a response that takes the place of the store's own.
 type Refusal = (u16, &'static str);
 
 /// A real store behind a server that notes all requests, and refuses some.
 struct Store {
     way: Server,
     requests: Arc<Mutex<Vec<String>>>,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
     _store: Child,
 }
 
@@ -40,8 +40,8 @@ impl Store {
     fn start(
         refuse: impl Fn(&Request, usize) -> Option<Refusal> + Send + Sync + 'static,
     ) -> Option<Self> {
-        let folder = tempfile::tempdir().unwrap();
-        let (store, port) = seaweed::start(folder.path())?;
+        let dir = tempfile::tempdir().unwrap();
+        let (store, port) = seaweed::start(dir.path())?;
         let requests = Arc::new(Mutex::new(Vec::new()));
         let noted = Arc::clone(&requests);
         let way = Server::streaming(move |request, client| {
@@ -60,7 +60,7 @@ impl Store {
         Some(Self {
             way,
             requests,
-            _folder: folder,
+            _dir: dir,
             _store: store,
         })
     }
@@ -90,10 +90,10 @@ fn serve(url: &str, endpoint: &str, size: usize) -> (Served, Child) {
 
 /// Submits a file with a line, and returns its item when the command has ended.
 fn process(served: &Served, name: &OsStr, line: &str) -> Value {
-    let path = served.folder.path("in").join(name);
+    let path = served.dir.path("in").join(name);
     std::fs::write(&path, line).unwrap();
-    let folder = served.folder.path("in");
-    let output = served.ask(&["submit", folder.to_str().unwrap(), "--wait"]);
+    let dir = served.dir.path("in");
+    let output = served.ask(&["submit", dir.to_str().unwrap(), "--wait"]);
     std::fs::remove_file(path).unwrap();
     let items = served.items().into_values();
     let latest = items.max_by_key(|item| item["number"].as_u64());
@@ -110,10 +110,10 @@ fn is_complete(at: SocketAddr, item: &Value, line: &str, size: usize) -> bool {
             byte => format!("%{byte:02X}"),
         })
         .collect();
-    let answer = http::get(at, &format!("/v1/blobs/{key}")).unwrap();
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    let response = http::get(at, &format!("/v1/blobs/{key}")).unwrap();
+    assert_eq!(response.status, 200, "{}", response.text());
     let expected = format!("{line}\n").into_bytes();
-    answer.body.len() == size && answer.body.iter().eq(expected.iter().cycle().take(size))
+    response.body.len() == size && response.body.iter().eq(expected.iter().cycle().take(size))
 }
 
 /// Names that the library makes three times as long, or that are not text at all.
@@ -132,13 +132,13 @@ fn names_of_any_kind_are_stored(served: &Served) {
         assert_eq!(item["state"], "done", "{shown}: {item}");
         assert!(is_complete(served.at, &item, &line, SMALL_BLOB), "{shown}");
     }
-    assert_eq!(told(&served.ask(&["fsck"])).1, Some(0));
+    assert_eq!(summary(&served.ask(&["fsck"])).1, Some(0));
 }
 
 #[test]
-fn a_folder_stores_files_of_any_name() {
-    let folder = tempfile::tempdir().unwrap();
-    let url = format!("file://{}", folder.path().display());
+fn a_directory_stores_files_of_any_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", dir.path().display());
     let (served, _queue) = serve(&url, "http://127.0.0.1:1", SMALL_BLOB);
     names_of_any_kind_are_stored(&served);
 }

@@ -2,10 +2,10 @@
 
 use testing::{Child, wait};
 
-use crate::harness::{Served, program, told};
+use crate::harness::{Served, program, summary};
 
 fn start_submit(served: &Served) -> Child {
-    let input = served.folder.path("in");
+    let input = served.dir.path("in");
     let url = served.url();
     Child::start(program(&[
         "submit",
@@ -31,28 +31,28 @@ stages:
 #[test]
 fn a_restart_of_the_queue_does_not_end_the_waiting() {
     let served = Served::new("");
-    let go = served.folder.path("go");
+    let go = served.dir.path("go");
     let pipeline = SLOW.replace("GO", go.to_str().unwrap());
-    served.folder.write("pipeline.yaml", &pipeline);
+    served.dir.write("pipeline.yaml", &pipeline);
     let mut queue = served.start("run", "state", &[]);
-    served.folder.write("in/a", "a");
+    served.dir.write("in/a", "a");
     let mut submit = start_submit(&served);
     wait::until("the file is submitted", || !served.items().is_empty());
 
     queue.kill();
     wait_for_line(&submit, &["not reachable since", &served.url()]);
-    served.folder.write("go", "");
+    served.dir.write("go", "");
     let _queue = served.start("run", "state", &[]);
     assert_eq!(submit.end().code(), Some(0));
     wait_for_line(&submit, &["done=1 dead=0"]);
-    assert_eq!(served.folder.files("results").len(), 1);
+    assert_eq!(served.dir.files("results").len(), 1);
 }
 
 #[test]
 fn a_paused_stage_is_named_with_its_reason() {
     let served = Served::new("stages: {shrink: {run: [not-installed, '{in}', '{out}']}}\n");
     let _queue = served.start("run", "state", &[]);
-    served.folder.write("in/a", "a");
+    served.dir.write("in/a", "a");
     let submit = start_submit(&served);
     wait_for_line(
         &submit,
@@ -64,12 +64,16 @@ fn a_paused_stage_is_named_with_its_reason() {
     for stage in [&["shrink"][..], &["--stage", "shrink"]] {
         for command in ["pause", "drain", "resume"] {
             let output = served.ask(&[&[command], stage].concat());
-            assert_eq!(told(&output), ("stages=1".to_owned(), Some(0)), "{command}");
+            assert_eq!(
+                summary(&output),
+                ("stages=1".to_owned(), Some(0)),
+                "{command}"
+            );
         }
     }
-    assert_eq!(told(&served.ask(&["requeue", "shrink"])).0, "items=0");
-    assert_eq!(told(&served.ask(&["logs", "shrink"])).1, Some(0));
-    assert_eq!(told(&served.ask(&["logs", "unknown"])).1, Some(1));
+    assert_eq!(summary(&served.ask(&["requeue", "shrink"])).0, "items=0");
+    assert_eq!(summary(&served.ask(&["logs", "shrink"])).1, Some(0));
+    assert_eq!(summary(&served.ask(&["logs", "unknown"])).1, Some(1));
 }
 
 const ROUTES: &str = "
@@ -84,20 +88,20 @@ fn files_that_match_no_route_are_counted() {
     let served = Served::new(ROUTES);
     let _queue = served.start("run", "state", &[]);
     for name in ["1.JPG", "2.JPG", "3.jpg"] {
-        served.folder.write(&format!("in/{name}"), name);
+        served.dir.write(&format!("in/{name}"), name);
     }
-    let input = served.folder.path("in");
+    let input = served.dir.path("in");
     let submit = || served.ask(&["submit", "--wait", input.to_str().unwrap()]);
     let line = "done=4 dead=0 cancelled=0 left=0 unrouted=2".to_owned();
-    assert_eq!(told(&submit()), (line.clone(), Some(0)));
+    assert_eq!(summary(&submit()), (line.clone(), Some(0)));
     let status = served.ask(&["status"]);
     let status = String::from_utf8_lossy(&status.stdout).into_owned();
     let kinds = status.lines().find(|line| line.starts_with("kinds:"));
     assert!(kinds.unwrap().ends_with(" unrouted=2"), "{status}");
 
-    // An item that is tried again counts once.
+    // An item that is retried counts once.
     let ids: Vec<String> = served.items().into_keys().collect();
     let copied = ids.iter().find(|id| id.starts_with("1.JPG")).unwrap();
-    assert_eq!(told(&served.ask(&["requeue", copied])).0, "items=1");
-    assert_eq!(told(&submit()), (line, Some(0)));
+    assert_eq!(summary(&served.ask(&["requeue", copied])).0, "items=1");
+    assert_eq!(summary(&submit()), (line, Some(0)));
 }

@@ -283,7 +283,7 @@ fn starts_interpreter(arguments: &[&str]) -> bool {
     })
 }
 
-/// Name of a program without its folder and its version: `/usr/bin/python3.11` is `python`.
+/// Name of a program without its directory and its version: `/usr/bin/python3.11` is `python`.
 fn program_name(word: &str) -> &str {
     let name = word.rsplit('/').next().unwrap_or(word);
     name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.' || c == '-')

@@ -39,7 +39,7 @@ pub fn outputs(command: &[String], values: Values<'_>) -> Option<Vec<PathBuf>> {
 /// The outputs that a command names, also if it adds something to their names, as `tesseract` does with
 /// `{out.}`. Names that only the command can complete are left out.
 pub fn named_outputs(command: &[String], values: Values<'_>) -> Vec<PathBuf> {
-    let folder = values("out_dir").map(PathBuf::from);
+    let dir = values("out_dir").map(PathBuf::from);
     let words: Vec<&str> = command.iter().map(String::as_str).collect();
     let mut found = Vec::new();
     for (reader, word) in readers(&words).into_iter().zip(words) {
@@ -59,7 +59,7 @@ pub fn named_outputs(command: &[String], values: Values<'_>) -> Vec<PathBuf> {
             _ => {}
         }
     }
-    found.retain(|path| Some(path) != folder.as_ref());
+    found.retain(|path| Some(path) != dir.as_ref());
     found
 }
 
@@ -71,7 +71,7 @@ pub fn has_program(command: &[String]) -> bool {
 }
 
 fn in_shell_text(text: &str, values: Values<'_>, found: &mut Vec<PathBuf>) -> Option<()> {
-    // In folders, files get their names in other ways.
+    // In directories, files get their names in other ways.
     if ["WQ_OUT_DIR", "mkdir", "cd "]
         .iter()
         .any(|sign| text.contains(sign))

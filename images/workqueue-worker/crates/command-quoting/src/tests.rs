@@ -33,11 +33,11 @@ const NAMES: [&[u8]; 22] = [
     b"! #x%s\\n",
 ];
 
-/// Runs a filled command in a folder of its own, and gives what it prints.
-fn run(folder: &Path, command: &[OsString]) -> Vec<u8> {
+/// Runs a filled command in a directory of its own, and gives what it prints.
+fn run(dir: &Path, command: &[OsString]) -> Vec<u8> {
     let output = Command::new(&command[0])
         .args(&command[1..])
-        .current_dir(folder)
+        .current_dir(dir)
         .env("WQ_IN", "unused")
         .stdin(Stdio::null())
         .output()
@@ -120,14 +120,14 @@ const STARTS: [&[&str]; 12] = [
 
 /// Prints the content of a file with this name by a shell text, and fails if the name was run.
 fn check(start: &[&str], text: &str, name: &[u8]) {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join(OsStr::from_bytes(name));
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join(OsStr::from_bytes(name));
     std::fs::write(&path, "content").unwrap();
     let command = filled(&[start, &[text]].concat(), path.as_os_str().as_bytes()).unwrap();
-    let printed = run(folder.path(), &command);
+    let printed = run(dir.path(), &command);
     let printed = String::from_utf8_lossy(&printed).trim_end().to_owned();
     assert_eq!(printed, "content", "{start:?} {text}: {command:?}");
-    let files = std::fs::read_dir(folder.path()).unwrap().count();
+    let files = std::fs::read_dir(dir.path()).unwrap().count();
     assert_eq!(files, 1, "{start:?} {text}: {command:?}");
 }
 
@@ -188,8 +188,8 @@ fn a_name_in_another_language_changes_nothing_or_is_refused() {
     let can_run = |program: &str| is_there(if program == "sh" { "python3" } else { program });
     for program in PROGRAMS.iter().filter(|program| can_run(program[0])) {
         for name in NAMES.into_iter().chain([&b"$ENV{PATH}"[..]]) {
-            let folder = tempfile::tempdir().unwrap();
-            let path = folder.path().join(OsStr::from_bytes(name));
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join(OsStr::from_bytes(name));
             std::fs::write(&path, "content").unwrap();
             let Ok(command) = filled(program, path.as_os_str().as_bytes()) else {
                 let is_ordinary = [&b"plain.txt"[..], b"two words.txt", b"a;touch surprise;b"];
@@ -205,10 +205,10 @@ fn a_name_in_another_language_changes_nothing_or_is_refused() {
                 // It prints the file after a line of its input.
                 continue;
             }
-            let printed = run(folder.path(), &command);
+            let printed = run(dir.path(), &command);
             let printed = String::from_utf8_lossy(&printed).trim_end().to_owned();
             assert_eq!(printed, "content", "{program:?}: {command:?}");
-            assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
+            assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
         }
     }
     assert!(refused > 0);

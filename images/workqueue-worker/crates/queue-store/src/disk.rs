@@ -26,9 +26,9 @@ use tracing::error;
 use crate::wal::{Changes, Wal};
 
 const LOG_TARGET: &str = "workqueue_worker::store::disk";
-/// Name of the database in the state folder.
+/// Name of the database in the state directory.
 const DATABASE_FILE: &str = "queue.redb";
-/// Name of the write-ahead log in the state folder.
+/// Name of the write-ahead log in the state directory.
 const LOG_FILE: &str = "queue.wal";
 /// Version of the format. It changes when earlier versions could not read the file.
 const FORMAT: &[u8] = b"2";
@@ -44,11 +44,11 @@ const META: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("meta")
 pub(crate) struct Disk {
     /// `None` after an error, until the files are opened again.
     open: Option<OpenFiles>,
-    /// `None` if the files are not in a folder, as in tests.
-    state: Option<StateFolder>,
+    /// `None` if the files are not in a directory, as in tests.
+    state: Option<StateDir>,
 }
 
-struct StateFolder {
+struct StateDir {
     path: PathBuf,
     /// Lock that keeps other processes out, as long as the file is open.
     _lock: File,
@@ -93,23 +93,23 @@ pub fn is_full(error: &anyhow::Error) -> bool {
 // === impl Disk ===
 
 impl Disk {
-    /// Opens the queue in `folder`, and creates the folder if it is missing.
+    /// Opens the queue in `directory`, and creates the directory if it is missing.
     ///
     /// # Errors
-    /// Another process uses the folder, the disk has failed, or a later version has written the files.
-    pub(crate) fn open(folder: &Path) -> Result<Self> {
-        let open_failed = || format!("opening the queue in {} failed", folder.display());
-        create_folder(folder).with_context(open_failed)?;
-        let lock = lock(folder)?;
+    /// Another process uses the directory, the disk has failed, or a later version has written the files.
+    pub(crate) fn open(dir: &Path) -> Result<Self> {
+        let open_failed = || format!("opening the queue in {} failed", dir.display());
+        create_dir(dir).with_context(open_failed)?;
+        let lock = lock(dir)?;
         let mut disk = Self {
             open: None,
-            state: Some(StateFolder {
-                path: folder.to_owned(),
+            state: Some(StateDir {
+                path: dir.to_owned(),
                 _lock: lock,
             }),
         };
         disk.open_again().with_context(open_failed)?;
-        sync_folder(folder).with_context(open_failed)?;
+        sync_dir(dir).with_context(open_failed)?;
         Ok(disk)
     }
 
@@ -311,20 +311,20 @@ impl OpenFiles {
     }
 }
 
-/// Creates the state folder if it is missing.
-pub(crate) fn create_folder(folder: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)
+/// Creates the state directory if it is missing.
+pub(crate) fn create_dir(dir: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
-/// Keeps other processes out of a state folder, as long as the returned file is open.
-pub(crate) fn lock(folder: &Path) -> Result<File> {
-    let failed = || format!("locking the state folder {} failed", folder.display());
-    let lock = open_file(&folder.join("lock")).with_context(failed)?;
+/// Keeps other processes out of a state directory, as long as the returned file is open.
+pub(crate) fn lock(dir: &Path) -> Result<File> {
+    let failed = || format!("locking the state directory {} failed", dir.display());
+    let lock = open_file(&dir.join("lock")).with_context(failed)?;
     match lock.try_lock() {
         Ok(()) => Ok(lock),
         Err(TryLockError::WouldBlock) => bail!(
             "another process uses the queue in {}; stop it, or use another --state",
-            folder.display()
+            dir.display()
         ),
         Err(TryLockError::Error(error)) => Err(error).with_context(failed),
     }
@@ -350,8 +350,8 @@ fn discard_unfinished(database: &File) -> io::Result<()> {
 }
 
 /// Waits until the names of new files are on the disk. Without them, the files would be lost in a power failure.
-fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
+fn sync_dir(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
 }
 
 /// Opens a file that only its owner may read. Creates the file if it is missing.

@@ -5,7 +5,7 @@
 
 mod disk;
 pub mod export;
-pub mod kept;
+pub mod kept_copies;
 mod pieces;
 mod recorder;
 pub mod redis;

@@ -11,13 +11,13 @@ mod certificates;
 mod config;
 mod connection;
 mod description;
-mod fitness;
 mod history;
 mod keys;
 mod membership;
 mod ownership;
 mod recent;
 mod repair;
+mod requirements;
 mod script_call;
 mod server;
 mod settings;
@@ -38,17 +38,17 @@ pub use self::certificates::TlsSettings;
 pub use self::config::{Contact, Durability, RedisConfig};
 pub(crate) use self::description::Description;
 use self::description::{FORMAT, FORMAT_WITH_PIECES, Fields};
-use self::fitness::{Info, UnsuitableServer};
 use self::history::{History, Position};
 use self::keys::HASHES;
 use self::membership::Member;
 pub use self::ownership::Owner;
 pub(crate) use self::ownership::{CopyState, random_name};
 use self::recent::RecentTransactions;
+use self::requirements::{Info, UnsuitableServer};
 use self::script_call::ScriptCall;
 use self::server::Server;
 pub use self::settings::other_pipeline;
-pub use self::settings::{BlobPlace, Differences};
+pub use self::settings::{BlobLocation, Differences};
 use crate::disk::Disk;
 use crate::pieces::is_piece;
 use crate::recorder::Changes;
@@ -85,7 +85,7 @@ pub(crate) struct RedisRecords {
     settled_at: Instant,
     /// Random name of this process.
     pub(crate) process: String,
-    /// Name of the process that had the same state folder before. Its lease need not be waited for.
+    /// Name of the process that had the same state directory before. Its lease need not be waited for.
     predecessor: String,
     /// URL at which other processes reach this one.
     contact_url: String,
@@ -95,7 +95,7 @@ pub(crate) struct RedisRecords {
     /// Number of transactions since the queue was created.
     version: u64,
     /// If the server has one of these owners and this `version`, it has the same records as the copy of this process.
-    /// There are two names while the answer to a takeover is missing.
+    /// There are two names while the response to a takeover is missing.
     equal_owners: Vec<String>,
     /// Name of another owner that is alive, and has the same URL as this process.
     owner_with_same_url: String,
@@ -156,7 +156,7 @@ impl RedisRecords {
     /// Connects to the server, and checks whether it can keep a queue.
     ///
     /// # Errors
-    /// The server does not answer ([`TemporaryError`]), or is unfit ([`ConfigError`]).
+    /// The server does not respond ([`TemporaryError`]), or is unfit ([`ConfigError`]).
     pub(crate) fn connect(
         config: &RedisConfig,
         process: String,
@@ -261,7 +261,7 @@ impl RedisRecords {
         // If the server has gone back to an older state meanwhile, the copy is a mixture of both.
         let stored = self.describe()?;
         if stored.owner != self.owner || stored.version != self.version {
-            let reason = "the Redis server has got another state while the queue was read";
+            let reason = "the state on the Redis server changed while the queue was being read";
             return Err(TemporaryError(reason.to_owned()).into());
         }
         self.history = stored.history;
@@ -310,7 +310,7 @@ impl RedisRecords {
         self.server.call(COMMIT_WITHIN, |connection| {
             match script.invoke(connection) {
                 Err(error) if error.code() == Some("OOM") => Ok(false),
-                answer => answer,
+                response => response,
             }
         })
     }

@@ -16,7 +16,7 @@ use telemetry::lock;
 use tracing::{error, warn};
 
 use crate::disk::{self, Disk};
-use crate::kept;
+use crate::kept_copies;
 use crate::pieces::{Pieces, has_pieces, is_piece};
 use crate::recorder::{Recorder, apply};
 use crate::redis::{
@@ -26,7 +26,7 @@ use crate::redis::{
 use crate::sorter::Sorter;
 
 const LOG_TARGET: &str = "workqueue_worker::store::shared";
-/// File in the state folder with the name under which the last process was known to the Redis server.
+/// File in the state directory with the name under which the last process was known to the Redis server.
 const PROCESS_FILE: &str = "process";
 /// How often a takeover is tried at once if the queue changes between the decision and the call.
 const ATTEMPTS_MAX: u32 = 5;
@@ -34,15 +34,15 @@ const ATTEMPTS_MAX: u32 = 5;
 /// Records that other processes can take over.
 pub(crate) struct Shared {
     pub(crate) records: RedisRecords,
-    /// Folder for the copy.
+    /// Directory for the copy.
     state: PathBuf,
     /// The copy from the time when this process was the owner, until it was compared with the server.
     copy: Option<Disk>,
-    /// Whether the next process in the same state folder would find this copy.
+    /// Whether the next process in the same state directory would find this copy.
     is_copy_saved: bool,
     pub(crate) constant: Option<Constant>,
     pub(crate) differences: Arc<Mutex<Differences>>,
-    /// Lock that keeps other processes out of this folder, as long as the file is open.
+    /// Lock that keeps other processes out of this directory, as long as the file is open.
     _lock: File,
 }
 
@@ -61,10 +61,10 @@ struct OnServer<'a>(RefCell<&'a mut RedisRecords>);
 // === impl Shared ===
 
 impl Shared {
-    /// Connects to the server, and opens the copy that an earlier process has saved in the folder `state`.
+    /// Connects to the server, and opens the copy that an earlier process has saved in the directory `state`.
     pub(crate) fn connect(config: &RedisConfig, state: &Path) -> Result<Self> {
-        disk::create_folder(state)
-            .with_context(|| format!("creating the state folder {} failed", state.display()))?;
+        disk::create_dir(state)
+            .with_context(|| format!("creating the state directory {} failed", state.display()))?;
         let lock = disk::lock(state)?;
 
         let predecessor = fs::read_to_string(state.join(PROCESS_FILE)).unwrap_or_default();
@@ -87,7 +87,7 @@ impl Shared {
         Ok(shared)
     }
 
-    /// Lets the next process in the same state folder know that this one has ended.
+    /// Lets the next process in the same state directory know that this one has ended.
     pub(crate) fn write_process_file(&self) -> Result<()> {
         let path = self.state.join(PROCESS_FILE);
         fs::write(&path, &self.records.process).with_context(|| {
@@ -280,8 +280,8 @@ impl Shared {
             .copy
             .as_mut()
             .context("this process has no copy of the queue")?;
-        let (file, items) = kept::write(copy, &self.state, still_alive)?;
-        error!(target: LOG_TARGET, items, "{}", kept::advice(&file));
+        let (file, items) = kept_copies::write(copy, &self.state, still_alive)?;
+        error!(target: LOG_TARGET, items, "{}", kept_copies::advice(&file));
         self.discard_copy()
     }
 

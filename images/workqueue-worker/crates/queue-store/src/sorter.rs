@@ -13,7 +13,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use queue::records::Record;
 
-/// Name of the temporary file in the state folder. It is removed as soon as it is open.
+/// Name of the temporary file in the state directory. It is removed as soon as it is open.
 const FILE: &str = "sorting";
 /// Size of the batches in which the sorted records are passed on.
 const BATCH_BYTES: usize = 1024 * 1024;
@@ -35,8 +35,8 @@ struct Run<'a> {
 // === impl Sorter ===
 
 impl Sorter {
-    pub(crate) fn new(folder: &Path) -> Result<Self> {
-        let path = folder.join(FILE);
+    pub(crate) fn new(dir: &Path) -> Result<Self> {
+        let path = dir.join(FILE);
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(true);
         let file = options.mode(0o600).open(&path);
@@ -132,9 +132,9 @@ mod tests {
 
     #[test]
     fn all_records_come_out_in_the_order_of_their_keys() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let record = |number: u8| (vec![number], vec![number; usize::from(number) * 100]);
-        let mut sorter = Sorter::new(folder.path()).unwrap();
+        let mut sorter = Sorter::new(dir.path()).unwrap();
         for rest in [2, 0, 7, 1] {
             let numbers = (0..=255).rev().filter(|number| number % 3 == rest);
             sorter.add(numbers.map(record).collect()).unwrap();
@@ -147,6 +147,6 @@ mod tests {
         });
         result.unwrap();
         assert!(sorted.into_iter().eq((0..=255).map(record)));
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

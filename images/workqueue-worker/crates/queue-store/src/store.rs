@@ -9,7 +9,9 @@ use queue::pipeline::Pipeline;
 use queue::records::{MemoryRecords, Records};
 
 use crate::disk::Disk;
-use crate::redis::{BlobPlace, Contact, Differences, Owner, Purpose, RedisConfig, TemporaryError};
+use crate::redis::{
+    BlobLocation, Contact, Differences, Owner, Purpose, RedisConfig, TemporaryError,
+};
 use crate::shared::{Constant, Shared};
 
 /// Error when the records are needed, and this process does not have them.
@@ -24,10 +26,10 @@ pub struct QueueStore {
 }
 
 impl QueueStore {
-    /// Opens the files in the folder `state`.
+    /// Opens the files in the directory `state`.
     ///
     /// # Errors
-    /// Another process uses the folder, the disk has failed, or a later version has written the files.
+    /// Another process uses the directory, the disk has failed, or a later version has written the files.
     pub fn files(state: &Path) -> Result<Self> {
         Ok(Self {
             disk: Some(Disk::open(state)?),
@@ -36,7 +38,7 @@ impl QueueStore {
     }
 
     /// Connects to a Redis server. A process with an API must call [`QueueStore::join`] next. One without an API takes
-    /// the queue over at once, unless another process owns it, and copies its records to the folder `state`.
+    /// the queue over at once, unless another process owns it, and copies its records to the directory `state`.
     ///
     /// # Errors
     /// The server cannot be used. If a later call may succeed, the error is [`TemporaryError`].
@@ -56,7 +58,7 @@ impl QueueStore {
     ///
     /// # Errors
     /// The settings do not fit the queue, or see [`QueueStore::redis`].
-    pub fn join(&mut self, pipeline: &Pipeline, blobs: BlobPlace, keep_ms: u64) -> Result<()> {
+    pub fn join(&mut self, pipeline: &Pipeline, blobs: BlobLocation, keep_ms: u64) -> Result<()> {
         let Some(shared) = &mut self.redis else {
             return Ok(());
         };
@@ -70,7 +72,7 @@ impl QueueStore {
     fn open_if_free(&mut self) -> Result<()> {
         let owner = self.take_over(&|| {});
         if let Some(shared) = &self.redis {
-            // The server may know this process as the owner, even if its answer was an error.
+            // The server may know this process as the owner, even if its response was an error.
             shared.write_process_file()?;
         }
         if owner? == Owner::This {
@@ -254,7 +256,7 @@ impl QueueStore {
     /// Tells the Redis server that this process still serves the queue. Must be called every few seconds.
     ///
     /// # Errors
-    /// The server does not answer, or another process has taken over the queue.
+    /// The server does not respond, or another process has taken over the queue.
     pub fn renew(&mut self) -> Result<()> {
         match &mut self.redis {
             None => Ok(()),
@@ -270,7 +272,7 @@ impl QueueStore {
     }
 
     /// Does the same as [`QueueStore::release`] at the end of the process. If the Redis server may lack changes, leaves
-    /// the copy for the next process in the same state folder.
+    /// the copy for the next process in the same state directory.
     pub fn close(&mut self) {
         if let Some(shared) = &mut self.redis {
             shared.close(self.disk.take());
@@ -288,7 +290,7 @@ impl QueueStore {
     /// Whether new items may be added. Those that exist can be finished and removed in any case.
     ///
     /// # Errors
-    /// The Redis server does not answer.
+    /// The Redis server does not respond.
     pub fn has_free_memory(&mut self) -> Result<bool> {
         match &mut self.redis {
             None => Ok(true),

@@ -17,10 +17,10 @@ const REDIS: [&str; 2] = ["redis-server", "redis-cli"];
 
 #[test]
 fn memory_and_disk_end_in_equal_states() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for seed in testing::rng::seeds(1) {
         println!("TEST_SEED={seed}");
-        let store = QueueStore::files(&folder.path().join(seed.to_string())).unwrap();
+        let store = QueueStore::files(&dir.path().join(seed.to_string())).unwrap();
         compare_with_memory(store, seed);
     }
 }
@@ -66,7 +66,7 @@ fn memory_and_a_cluster_end_in_equal_states() {
 
 /// Compares queues on these servers with one in memory.
 fn compare_on_redis(url: &str, durability: Durability) {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for seed in testing::rng::seeds(1) {
         println!("TEST_SEED={seed}");
         let config = RedisConfig {
@@ -80,7 +80,7 @@ fn compare_on_redis(url: &str, durability: Durability) {
             contact: Contact::Unreachable,
         };
         let open = |name: &str| {
-            let state = folder.path().join(format!("{name}-{seed}"));
+            let state = dir.path().join(format!("{name}-{seed}"));
             // A new replica confirms changes only a moment after it has connected.
             wait::until_some("the queue is open", || {
                 QueueStore::redis(&config, &state).ok()

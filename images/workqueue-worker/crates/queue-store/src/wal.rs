@@ -84,7 +84,7 @@ impl Wal {
     }
 
     /// Calls `change` for all changes of the generation, in their order. Returns false if the file does not
-    /// have this generation. The last entry may be incomplete. Its requests were not answered.
+    /// have this generation. The last entry may be incomplete. Its requests were not acknowledged.
     pub(crate) fn replay(
         &mut self,
         mut change: impl FnMut(&[u8], Option<&[u8]>) -> Result<()>,
@@ -117,7 +117,7 @@ impl Wal {
             ensure!(
                 at < self.end || more.is_none_or(<[u8]>::is_empty),
                 "queue.wal is damaged at byte {}, and confirmed changes follow; restore the state \
-                 folder from a backup, or delete queue.wal to continue without these changes",
+                 directory from a backup, or delete queue.wal to continue without these changes",
                 self.end
             );
         }

@@ -52,7 +52,7 @@ pub enum State {
     Leased,
     /// The item succeeded, and its outputs are saved.
     Done,
-    /// The item was given up. `requeue` tries it again.
+    /// The item was dead-lettered. `requeue` tries it again.
     Dead,
     /// The item was cancelled, or expired before it started.
     Cancelled,
@@ -143,7 +143,7 @@ pub struct Item {
     /// How long the attempt took that succeeded, in milliseconds.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub took_ms: u64,
-    /// Processor time and memory of the attempt that succeeded.
+    /// CPU time and memory of the attempt that succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
     /// Version of the stage that has run the last attempt. It changes when the stage has another command, or
@@ -220,16 +220,16 @@ pub struct Failure {
     /// When the failure was reported, in milliseconds since 1970.
     #[serde(default)]
     pub at_ms: u64,
-    /// Processor time and memory that the attempt has used. A claim gets this only with the header
+    /// CPU time and memory that the attempt has used. A claim gets this only with the header
     /// `WQ-Include: usage`, and a list with that header or a `User-Agent`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
 }
 
-/// Processor time and memory that an attempt has used.
+/// CPU time and memory that an attempt has used.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
 pub struct Usage {
-    /// Processor time of the command and of all processes that it started, in milliseconds.
+    /// CPU time of the command and of all processes that it started, in milliseconds.
     pub cpu_ms: u64,
     /// Largest amount of memory that one of these processes used at any time, in bytes.
     pub memory_bytes: u64,
@@ -239,16 +239,16 @@ pub struct Usage {
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// The item is tried again, up to `retry.max` times.
+    /// The item is retried, up to `retry.max` times.
     #[default]
     Retry,
-    /// The item is given up.
+    /// The item is dead-lettered.
     Dead,
-    /// The command or its worker crashed. The item is tried again, up to `retry.crashes` times.
+    /// The command or its worker crashed. The item is retried, up to `retry.crashes` times.
     Crash,
     /// The command cannot be started. The whole stage pauses, and the item loses no attempt.
     Misconfigured,
-    /// The attempt could not begin. The item is tried again and loses no attempt.
+    /// The attempt could not begin. The item is retried and loses no attempt.
     Postponed,
 }
 
@@ -261,7 +261,7 @@ pub struct Run {
     pub left: u64,
     /// Items that are done.
     pub done: u64,
-    /// Items that were given up.
+    /// Items that were dead-lettered.
     pub dead: u64,
     /// Items that were cancelled.
     pub cancelled: u64,
@@ -293,7 +293,7 @@ pub(crate) struct Group {
     pub parts: u64,
     /// Number of intermediate steps so far, if the stage has a `fan`.
     pub rounds: u64,
-    /// Number of items that were given up, and for which the group does not wait.
+    /// Number of items that were dead-lettered, and for which the group does not wait.
     pub dead: u64,
     /// Whether all parts were passed on.
     pub fired: bool,

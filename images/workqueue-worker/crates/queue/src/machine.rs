@@ -105,9 +105,9 @@ pub enum Timing {
 /// Result of a transaction.
 #[derive(Debug, Default)]
 pub struct TransactionResult {
-    /// The answers to the requests.
+    /// The responses to the requests.
     pub replies: Vec<Reply>,
-    /// The answers to the claims of waiting workers.
+    /// The responses to the claims of waiting workers.
     pub claim_replies: Vec<Reply>,
     /// Number of items in each stage and state.
     pub status: Status,
@@ -370,7 +370,7 @@ impl Queue {
         {
             let id = report.id.escape_debug();
             return Ok(Reply::Refused(format!(
-                "item \"{id}\": the name of an output leads out of its folder; use relative names \
+                "item \"{id}\": an output name escapes its directory; use relative names \
                  without `..`"
             )));
         }

@@ -37,7 +37,7 @@ pub fn decoded(text: &str) -> Vec<u8> {
     percent_encoding::percent_decode_str(text).collect()
 }
 
-/// Whether an encoded name stays below the folder in which it is used.
+/// Whether an encoded name stays below the directory in which it is used.
 pub fn is_inside(name: &str) -> bool {
     let name = PathBuf::from(OsString::from_vec(decoded(name)));
     let inside = name
@@ -46,8 +46,8 @@ pub fn is_inside(name: &str) -> bool {
     inside && !name.as_os_str().is_empty()
 }
 
-/// The encoded name of one of several files that stand in one folder: a number, which keeps their order,
-/// and the name of the file without its folders. A name that would be too long loses its middle.
+/// The encoded name of one of several files that stand in one directory: a number, which keeps their order,
+/// and the name of the file without its directories. A name that would be too long loses its middle.
 pub fn numbered(name: &str, number: usize, count: usize) -> String {
     let width = count.to_string().len().max(4);
     let prefix = format!("{number:0width$}-");

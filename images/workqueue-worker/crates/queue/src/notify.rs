@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct Notify {
     /// All items of a submission have ended.
     pub submission: Option<Target>,
-    /// An item was given up.
+    /// An item was dead-lettered.
     pub dead: Option<Target>,
 }
 
@@ -34,11 +34,11 @@ pub struct Event {
     pub text: String,
     /// Items of the submission that are done.
     pub done: u64,
-    /// Items of the submission that were given up.
+    /// Items of the submission that were dead-lettered.
     pub dead: u64,
     /// Items of the submission that were cancelled.
     pub cancelled: u64,
-    /// Id of the item that was given up.
+    /// Id of the item that was dead-lettered.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub item: String,
     /// Stage of this item.
@@ -61,7 +61,7 @@ pub enum EventKind {
     /// All items of a submission have ended.
     #[default]
     Submission,
-    /// An item was given up.
+    /// An item was dead-lettered.
     Dead,
 }
 
@@ -74,7 +74,7 @@ impl Event {
         Self {
             event: EventKind::Submission,
             run: run.to_owned(),
-            text: format!("submission {run} has ended: {done} items done, {dead} given up"),
+            text: format!("submission {run} has ended: {done} items done, {dead} dead-lettered"),
             done,
             dead,
             cancelled,

@@ -42,7 +42,7 @@ pub struct Stage {
     pub kind: Kind,
     /// The command that runs for each item. Stages that only pass files on have none.
     pub run: Option<Run>,
-    /// When failed attempts are repeated, and how often.
+    /// Retry policy for failed attempts.
     pub retry: Retry,
     /// Milliseconds after which an item is given to another worker if its worker sends no heartbeat.
     pub lease_ms: u64,
@@ -53,7 +53,7 @@ pub struct Stage {
     pub concurrency: Option<u64>,
     /// How many items may start per second.
     pub rate: Option<f64>,
-    /// Processor time and memory that an item needs.
+    /// CPU time and memory that an item needs.
     pub needs_of_machine: Resources,
     /// The order in which a `join` or `reduce` gets its files.
     // The default is left out, so that a pipeline without this key has the same version in all releases.
@@ -103,7 +103,7 @@ pub enum Kind {
     Gather {
         /// Which items are collected together.
         per: Scope,
-        /// What happens when an item that should be collected is given up.
+        /// What happens when an item that should be collected is dead-lettered.
         on_dead: OnDead,
         /// If set, the command runs as soon as this many items are there, and its results are collected
         /// again.
@@ -122,7 +122,7 @@ pub enum Scope {
     Run,
 }
 
-/// What happens to collected items when another one is given up.
+/// What happens to collected items when another one is dead-lettered.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnDead {
@@ -131,7 +131,7 @@ pub enum OnDead {
     Wait,
     /// They are passed on without the dead item.
     Skip,
-    /// They are given up too.
+    /// They are dead-lettered too.
     Fail,
 }
 
@@ -166,16 +166,16 @@ pub struct Run {
     pub exit_codes: BTreeMap<u8, ExitMeaning>,
     /// Additional environment variables for the command.
     pub env: BTreeMap<String, String>,
-    /// Folder for the outputs. Without it, the queue stores them.
+    /// Directory for the outputs. Without it, the queue stores them.
     pub publish: Option<String>,
-    /// Whether outputs may replace existing files in the folder `publish`.
+    /// Whether outputs may replace existing files in the directory `publish`.
     pub replace: bool,
     /// Whether all output that the command prints is stored. Otherwise only its end is.
     pub keep_log: bool,
-    /// Folder with the input files, if commands read them in place.
+    /// Directory with the input files, if commands read them in place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inputs: Option<String>,
-    /// Bucket for the outputs. `publish` then names a folder that cannot exist, so that a worker that does not know
+    /// Bucket for the outputs. `publish` then names a directory that cannot exist, so that a worker that does not know
     /// this member fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bucket: Option<Bucket>,
@@ -209,18 +209,18 @@ pub enum Mode {
 pub enum ExitMeaning {
     /// The item is done.
     Ok,
-    /// The attempt failed, and the item is tried again.
+    /// The attempt failed, and the item is retried.
     Retry,
-    /// The item is given up at once.
+    /// The item is dead-lettered at once.
     Dead,
 }
 
-/// When failed attempts are repeated, and how often.
+/// Retry policy for failed attempts.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
 pub struct Retry {
-    /// Failed attempts after which an item is given up.
+    /// Failed attempts after which an item is dead-lettered.
     pub max: u64,
-    /// Attempts that ended with a crash of the worker, after which an item is given up.
+    /// Attempts that ended with a crash of the worker, after which an item is dead-lettered.
     pub crashes: u64,
     /// Milliseconds to wait after the first failure. The time doubles with each further failure.
     pub base_ms: u64,
@@ -228,10 +228,10 @@ pub struct Retry {
     pub cap_ms: u64,
 }
 
-/// Processor time and memory.
+/// CPU time and memory.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
 pub struct Resources {
-    /// Processors, in thousandths: 1000 is one processor.
+    /// CPUs, in thousandths: 1000 is one CPU.
     pub cpu: u64,
     /// Memory in bytes.
     pub memory: u64,

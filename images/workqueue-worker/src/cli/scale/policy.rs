@@ -23,7 +23,7 @@ impl Policy {
         }
     }
 
-    /// Returns the number of workers that should run. `needed` is `None` if the queue did not answer.
+    /// Returns the number of workers that should run. `needed` is `None` if the queue did not respond.
     pub(super) fn decide(&mut self, needed: Option<u64>, current: u64, now: Instant) -> u64 {
         // The workers that run at the start may have been needed a moment ago.
         if !self.has_decided {
@@ -48,12 +48,12 @@ impl Policy {
 mod tests {
     use super::*;
 
-    /// The number of workers after each answer of the queue, which is asked once a second.
-    fn follow(mut current: u64, answers: &[Option<u64>]) -> Vec<u64> {
+    /// The number of workers after each response of the queue, which is asked once a second.
+    fn follow(mut current: u64, responses: &[Option<u64>]) -> Vec<u64> {
         let mut policy = Policy::new(1..=10, Duration::from_secs(3));
         let start = Instant::now();
         let mut numbers = Vec::new();
-        for (second, needed) in (0..).zip(answers) {
+        for (second, needed) in (0..).zip(responses) {
             current = policy.decide(*needed, current, start + Duration::from_secs(second));
             numbers.push(current);
         }
@@ -62,14 +62,14 @@ mod tests {
 
     #[test]
     fn workers_start_at_once_and_stop_after_a_while() {
-        let answers = [4, 50, 2, 6, 0, 0, 0, 0].map(Some);
-        assert_eq!(follow(1, &answers), [4, 10, 10, 10, 6, 6, 1, 1]);
+        let responses = [4, 50, 2, 6, 0, 0, 0, 0].map(Some);
+        assert_eq!(follow(1, &responses), [4, 10, 10, 10, 6, 6, 1, 1]);
     }
 
     #[test]
     fn no_worker_stops_while_the_queue_does_not_answer() {
-        let answers = [Some(5), None, None, None, None, Some(0), Some(0), Some(0)];
-        assert_eq!(follow(1, &answers), [5, 5, 5, 5, 5, 5, 5, 1]);
+        let responses = [Some(5), None, None, None, None, Some(0), Some(0), Some(0)];
+        assert_eq!(follow(1, &responses), [5, 5, 5, 5, 5, 5, 5, 1]);
     }
 
     #[test]

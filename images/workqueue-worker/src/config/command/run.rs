@@ -17,7 +17,7 @@ pub(super) fn command() -> Command {
         .args([
             flag(
                 "each",
-                "Run COMMAND for each file in the folder IN, and write the results to the folder \
+                "Run COMMAND for each file in the directory IN, and write the results to the directory \
                  OUT",
             )
             .num_args(2)
@@ -28,34 +28,33 @@ pub(super) fn command() -> Command {
                 .num_args(1..)
                 .value_name("COMMAND")
                 .help(
-                    "Program and arguments. {in} stands for the input file, {out} for the output \
-                     file, {out.} for the output file without its extension",
+                    "Program and arguments. {in} is the input file, {out} the output file, and {out.} the \
+                     output file without its extension",
                 ),
             number(
                 "max-attempts",
-                "Failed attempts after which a file is given up",
+                "Failed attempts after which a file is dead-lettered",
             )
             .default_value("3"),
-            number("halt", "Stop the run when this many files were given up"),
+            number("halt", "Stop the run when this many files were dead-lettered"),
             set(
                 "again",
-                "Also process the files that are done, for example after a change of the program",
+                "Also process finished files, for example after editing the program",
             )
             .requires("each")
             .conflicts_with("only-missing"),
             set("dry-run", "Print the commands without running them"),
             set(
                 "only-missing",
-                "Skip files whose output exists already. The output must be an argument of its \
-                 own, such as {out.}.jpg",
+                "Skip files whose output already exists. The command line must name the output, as in {out.}.jpg",
             ),
             flag(
                 "joblog",
-                "File for a log with one line per finished command, in the format of GNU parallel",
+                "Append one line per attempt to this file, in GNU parallel's job log format",
             )
             .value_name("FILE")
             .value_parser(local_path()),
-            notify("When the run of --each has ended").requires("each"),
+            notify("When the --each run finishes").requires("each"),
         ])
         .args(FileFilter::args());
     crate::inputs::rows::with_flags(command).mut_group("rows", |group| {

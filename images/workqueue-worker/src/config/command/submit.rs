@@ -13,23 +13,21 @@ pub(super) fn command() -> Command {
                 .required(true)
                 .num_args(1..)
                 .value_name("FILE")
-                .help("Files to submit. A folder, or a URL such as s3://BUCKET/PREFIX, stands for all files below it")
+                .help("Files to submit. Directories and URLs such as s3://BUCKET/PREFIX are searched recursively")
                 .value_parser(clap::value_parser!(std::path::PathBuf)),
-            flag("run", "Name for this submission [default: a new one]").value_name("RUN"),
+            flag("run", "Name for this submission [default: generated]").value_name("RUN"),
             set(
                 "wait",
-                "Wait until all items have ended. The exit code is 1 if some were given up",
+                "Wait for all items to finish. Exits with 1 if any were dead-lettered",
             ),
-            notify("When all items have ended").requires("wait"),
+            notify("When all items have finished").requires("wait"),
             set(
                 "again",
-                "Also process files whose results are known. If the pipeline was changed, only the \
-                 results that are out of date are made again",
+                "Reprocess known files. After a pipeline change, only outdated results are recomputed",
             ),
             set(
                 "watch",
-                "Watch folders, and submit each file when it is complete, and again when it changes. \
-                 Runs until it is stopped",
+                "Keep watching the directories, and submit each new or changed file once it is complete",
             )
             .conflicts_with_all(["run", "wait", "again", "rows"]),
             flag("delay", "Time to wait before the new items can start, such as 10m")
@@ -38,7 +36,7 @@ pub(super) fn command() -> Command {
             flag("priority", "Priority of the new items from 0 to 9. Each step doubles their share of starts [default: 0]")
                 .value_name("N")
                 .value_parser(clap::value_parser!(u64).range(..=9)),
-            flag("meta", "Metadata for all items, which commands get as {meta.NAME}. Can be given several times")
+            flag("meta", "Metadata for all items, which commands get as {meta.NAME}. Repeatable")
                 .value_name("NAME=VALUE")
                 .action(ArgAction::Append)
                 .value_parser(name_and_value),

@@ -99,7 +99,7 @@ fn configuration_errors_name_their_location() {
         ("stages:\n  a: {run: [x], needs: [b]}", "p.yaml:2"),
         (
             "stages:\n  a: {run: [x], needs: [b]}\n  b: {run: [x], needs: [a]}",
-            "circle: a, b",
+            "cycle: a, b",
         ),
         (
             "stages:\n  a: {kind: filter, when: 'size=1'}",
@@ -138,7 +138,7 @@ fn configuration_errors_name_their_location() {
         ),
         (
             "stages:\n  a: {run: [x], publish: 'ftp://b/c'}",
-            "a folder, or s3://",
+            "a directory, or s3://",
         ),
         (
             "stages:\n  a: {run: [x], exit_codes: {300: ok}}",

@@ -24,31 +24,30 @@ pub(crate) struct StageKeys {
     /// Kind of the stage: `run`, `filter`, `split`, `shard`, `join` or `reduce`.
     #[serde(default)]
     pub(super) kind: KindName,
-    /// Stages whose files this stage gets, each as `STAGE` or `STAGE.PORT`. Without this key, the stage gets submitted
-    /// files.
+    /// Source stages, each as `STAGE` or `STAGE.PORT`. Without it, the stage gets the submitted files.
     #[serde(default)]
     pub(super) needs: Texts,
     /// `exec` starts the command for each item. `persistent` and `http` are for
-    /// [programs that keep running](#persistent-and-http-modes).
+    /// [long-running programs](#persistent-and-http-modes).
     #[serde(default)]
     pub(super) mode: ModeName,
-    /// If a worker is not heard of for this time, another one gets its item.
+    /// Visibility timeout: how long after a worker's last heartbeat its item is redelivered. At least `1s`.
     #[serde(default = "Time::seconds::<30>")]
     pub(super) lease: Time,
-    /// When failed attempts are repeated, and how often.
+    /// Retry policy for failed attempts.
     #[serde(default)]
     pub(super) retry: RetryKeys,
-    /// A property, as in conditions. Items with different keys take turns.
+    /// Property that groups items for fair scheduling: `name`, `root`, `run` or `meta.X`.
     pub(super) key: Option<PropertyValue>,
-    /// How many items with the same key may run at the same time. With 1, they run in their order.
+    /// Maximum number of running items per key. With 1, they run in order (FIFO).
     pub(super) concurrency: Option<Number<1, 1_000_000>>,
-    /// How many items may start, per second (`0.5`) or with a time (`30/m`, `1000/h`).
+    /// Rate limit for starting items, per second (`0.5`) or per unit (`30/m`, `1000/h`).
     pub(super) rate: Option<Rate>,
-    /// Processors that an item needs, such as `0.5` or `500m`. A worker starts only as many items as fit its machine or
+    /// CPU request per item, such as `0.5` or `500m`. A worker starts only as many items as fit its machine or
     /// container.
     pub(super) cpu: Option<Processors>,
-    /// Memory that an item needs, such as `2GiB`. A worker starts only as many items as fit its machine or container.
-    /// Further items wait [when memory is full](#out-of-memory-oom).
+    /// Memory request per item, such as `2GiB`. It limits concurrency as `cpu` does, to prevent
+    /// [OOM kills](#out-of-memory-oom).
     pub(super) memory: Option<Bytes<0, { 1 << 50 }>>,
 }
 
@@ -76,14 +75,13 @@ pub(super) enum ModeName {
 #[derive(Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct RetryKeys {
-    /// Failed attempts after which an item is given up.
+    /// Failed attempts after which an item is dead-lettered.
     pub(super) max: Number<1, 1_000_000>,
-    /// Attempts in which the worker crashed or [ran out of memory](#out-of-memory-oom), after which an item is given
-    /// up.
+    /// Worker crashes and [OOM kills](#out-of-memory-oom) after which an item is dead-lettered.
     pub(super) crashes: Number<1, 1_000_000>,
-    /// Pause after the first failure. The pause doubles with each failure.
+    /// Backoff after the first failure; doubles with each further one.
     pub(super) base: Time,
-    /// Longest pause between two attempts.
+    /// Maximum backoff.
     pub(super) cap: Time,
 }
 
@@ -109,13 +107,14 @@ pub(crate) struct RunKeys {
     pub(super) stdin: Option<Stdin>,
     /// With `stdout: out`, the command writes the result to standard output.
     pub(super) stdout: Option<Stdout>,
-    /// Folder or [bucket](inputs.md#results-in-a-bucket) for the results, which keep their names. `~/` is the home directory, and other relative paths begin at
-    /// the folder of the configuration file. Without `publish`, the queue [stores them](#results-and-blobs).
+    /// Directory or [bucket](inputs.md#results-in-a-bucket) for the results. `~/` is the home directory; other relative
+    /// paths start at the configuration file's directory. Without `publish`, the queue
+    /// [stores them](#results-and-blobs).
     pub(super) publish: Option<Deferred<FilePath>>,
-    /// Whether results may replace other files in `publish`. Otherwise a file with other content is an error.
+    /// Whether results may overwrite files in `publish`. Otherwise a file with different content is an error.
     #[serde(default)]
     pub(super) replace: bool,
-    /// Longest time for a command. `0s` means no limit.
+    /// Time limit for a command. `0s` means no limit.
     #[schemars(extend("default" = "none"))]
     pub(super) timeout: Option<TimeLimit>,
     /// Time from `SIGTERM` to `SIGKILL` when a command is stopped.
@@ -124,10 +123,10 @@ pub(crate) struct RunKeys {
     /// `keep` stores the whole output of the command, for `logs ITEM`. `end` stores only its end.
     #[serde(default)]
     pub(super) logs: KeepLog,
-    /// Additional variables for the command.
+    /// Additional environment variables.
     #[serde(default)]
     pub(super) env: BTreeMap<String, String>,
-    /// Other meanings of [exit codes](#exit-codes-and-retries), such as `{3: ok, 10-19: dead}`.
+    /// Overrides for [exit codes](#exit-codes-and-retries), such as `{3: ok, 10-19: dead}`.
     #[serde(default)]
     pub(super) exit_codes: Entries<ExitMeaning>,
 }
@@ -158,7 +157,7 @@ pub(super) struct ShardKeys {
 pub(super) struct GatherKeys {
     /// Which files are collected together. The default is `root` for `join`, and `run` for `reduce`.
     pub(super) by: Option<Scope>,
-    /// How the stage goes on when one of its parts was given up.
+    /// What the stage does when one of its parts is dead-lettered.
     #[serde(default)]
     pub(super) on_dead: OnDead,
     /// The command gets this many files at a time, and then its own results.

@@ -12,7 +12,7 @@ const URL: &str = "a URL such as http://127.0.0.1:8080/";
 const PROPERTY: &str = "name, root, run or meta.NAME";
 pub(super) const COMMAND: &str = "a program and its arguments, such as [cp, \"{in}\", \"{out}\"]";
 const RATE: &str = "a number of items per second such as 0.5, or with a time such as 10/m";
-const PROCESSORS: &str = "a number of processors, such as 0.5";
+const PROCESSORS: &str = "a number of CPUs, such as 0.5";
 
 /// A command is a list. Any other value gives an error that says how to write the list.
 #[derive(Deserialize)]
@@ -110,7 +110,7 @@ fn rate(text: &str) -> Option<f64> {
     (0.000_01..=1_000_000.0).contains(&rate).then_some(rate)
 }
 
-/// Reads a number of processors, such as `0.5` or, as in Kubernetes, `500m`. Returns thousandths.
+/// Reads a number of CPUs, such as `0.5` or, as in Kubernetes, `500m`. Returns thousandths.
 fn cpu(text: &str) -> Option<u64> {
     let thousandths: f64 = match text.strip_suffix('m') {
         Some(thousandths) => thousandths.parse().ok()?,

@@ -123,7 +123,7 @@ fn equal_lines_are_items_of_their_own_and_new_lines_rename_no_others() {
 }
 
 #[test]
-fn names_from_columns_must_differ_and_stay_in_their_folder() {
+fn names_from_columns_must_differ_and_stay_in_their_directory() {
     let flags = ["--jsonl", "--name={meta.id}.txt"];
     let rows = read(
         &flags,

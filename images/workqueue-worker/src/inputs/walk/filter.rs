@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use clap::{Arg, ArgAction, ArgMatches};
 use globset::{Glob, GlobBuilder, GlobSet, GlobSetBuilder};
 
-/// Files and folders that desktops and file systems create by themselves. Users rarely know of them, and
+/// Files and directories that desktops and file systems create by themselves. Users rarely know of them, and
 /// never mean them.
 const SYSTEM_FILES: [&str; 16] = [
     // macOS
@@ -54,7 +54,7 @@ struct Pattern {
 // === impl FileFilter ===
 
 impl FileFilter {
-    /// The flags `--include` and `--exclude`, for each command that walks a folder.
+    /// The flags `--include` and `--exclude`, for each command that walks a directory.
     pub(crate) fn args() -> [Arg; 2] {
         let patterns = |name, help| {
             Arg::new(name)
@@ -67,13 +67,11 @@ impl FileFilter {
         [
             patterns(
                 "include",
-                "Use only files whose names match, such as '*.jpg' or 'photos/**'. Can be given \
-                 several times",
+                "Use only files whose names match, such as '*.jpg' or 'photos/**'. Repeatable",
             ),
             patterns(
                 "exclude",
-                "Leave out files and folders whose names match, such as '.*' for hidden ones. Can \
-                 be given several times",
+                "Skip files and directories whose names match, such as '.*' for hidden ones. Repeatable",
             ),
         ]
     }
@@ -106,14 +104,14 @@ impl FileFilter {
         })
     }
 
-    /// Whether a file or folder is left out, with everything in it.
+    /// Whether a file or directory is left out, with everything in it.
     pub(super) fn excludes(&self, name: &Path) -> bool {
         let is_unwanted_system_file =
             self.system_files.is_match(name) && !self.named_system_files.is_match(name);
         is_unwanted_system_file || self.exclude.is_match(name)
     }
 
-    /// Whether a file is wanted, for a list of names that has no entries for folders.
+    /// Whether a file is wanted, for a list of names that has no entries for directories.
     pub(crate) fn wants(&self, name: &Path) -> bool {
         let mut names = name.ancestors().filter(|name| !name.as_os_str().is_empty());
         !names.clone().any(|name| self.excludes(name)) && names.any(|name| self.includes(name))
@@ -124,7 +122,7 @@ impl FileFilter {
         self.include.is_some()
     }
 
-    /// Whether a file is wanted, or everything in a folder.
+    /// Whether a file is wanted, or everything in a directory.
     pub(super) fn includes(&self, name: &Path) -> bool {
         self.include
             .as_ref()
@@ -151,7 +149,7 @@ fn set<'a>(globs: impl Iterator<Item = &'a Glob>) -> Result<GlobSet> {
 // === impl Pattern ===
 
 impl Pattern {
-    /// A pattern without `/` is for names in any folder. Other patterns are for the path below the folder.
+    /// A pattern without `/` is for names in any directory. Other patterns are for the path below the directory.
     fn parse(text: &str) -> Result<Self, String> {
         let path = text.strip_prefix("./").unwrap_or(text);
         let path = path.trim_end_matches('/');

@@ -7,7 +7,7 @@ use std::path::Path;
 use super::filter::tests::filter;
 use super::{Skipped, Walk, walk};
 
-/// Makes files, with the folders around them.
+/// Makes files, with the directories around them.
 fn write(root: &Path, names: &[&str]) {
     for name in names {
         let path = root.join(name);
@@ -31,10 +31,10 @@ fn skipped(root: &Path, found: &Walk) -> BTreeSet<String> {
 
 #[test]
 fn links_in_a_circle_lead_to_each_file_once() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = &folder.path().join("in");
+    let dir = tempfile::tempdir().unwrap();
+    let root = &dir.path().join("in");
     write(root, &["x", "a/y", "c/z"]);
-    write(folder.path(), &["beside", "outside/v"]);
+    write(dir.path(), &["beside", "outside/v"]);
     let links = [
         (".", "self"),
         ("..", "parent"),
@@ -47,7 +47,7 @@ fn links_in_a_circle_lead_to_each_file_once() {
     for (target, link) in links {
         symlink(target, root.join(link)).unwrap();
     }
-    symlink("../in", folder.path().join("outside/back")).unwrap();
+    symlink("../in", dir.path().join("outside/back")).unwrap();
 
     let found = walk(root, &filter(&[]), &[]).unwrap();
     assert_eq!(names(&found).len(), 4, "{found:?}");
@@ -61,8 +61,8 @@ fn links_in_a_circle_lead_to_each_file_once() {
 
 #[test]
 fn a_bad_entry_is_named_and_does_not_hide_the_others() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path();
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path();
     write(root, &["a", "sub/b", "z"]);
     symlink("nowhere", root.join("dangling")).unwrap();
     symlink("loop", root.join("loop")).unwrap();
@@ -77,8 +77,8 @@ fn a_bad_entry_is_named_and_does_not_hide_the_others() {
 
 #[test]
 fn queues_and_results_are_no_inputs() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path();
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path();
     write(
         root,
         &["a", ".workqueue/queue.redb", "out/a", "sub/.workqueue/b"],
@@ -89,6 +89,6 @@ fn queues_and_results_are_no_inputs() {
 }
 
 #[test]
-fn a_folder_that_is_missing_is_an_error() {
+fn a_directory_that_is_missing_is_an_error() {
     assert!(walk(Path::new("/nowhere"), &filter(&[]), &[]).is_err());
 }

@@ -16,7 +16,7 @@ pub(super) struct Ended<T> {
     /// Key of a blob with the whole output of the command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) log_key: Option<String>,
-    /// Processor time and memory that the attempt has used.
+    /// CPU time and memory that the attempt has used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) usage: Option<Usage>,
     #[serde(flatten)]

@@ -1,4 +1,4 @@
-//! Keeps the items of stages that publish to a bucket from workers that can only publish to folders.
+//! Keeps the items of stages that publish to a bucket from workers that can only publish to directories.
 
 use axum::http::HeaderMap;
 use management::Problem;

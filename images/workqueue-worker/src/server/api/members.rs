@@ -1,4 +1,4 @@
-//! Leaves members out of an answer unless the client has asked for them.
+//! Leaves members out of a response unless the client has asked for them.
 //!
 //! Workers and commands of the first version refuse a whole list of items if a failed attempt has a member that they
 //! do not know. Clients ask with a header, because queues of earlier versions refuse unknown members and parameters.

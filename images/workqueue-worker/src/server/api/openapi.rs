@@ -18,7 +18,7 @@ pub(super) fn description() -> Value {
     let security = json!([{"token": [Scope::Submit.as_str()]}]);
     let bytes =
         json!({"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}});
-    let file_answer = json!({
+    let file_response = json!({
         "200": {"description": "Content of the file", "content": bytes},
         "default": {"description": "Error, as problem details of RFC 9457"},
     });
@@ -27,7 +27,7 @@ pub(super) fn description() -> Value {
             "summary": about,
             "security": security,
             "parameters": [{"name": "key", "in": "path", "required": true, "schema": {"type": "string"}}],
-            "responses": file_answer,
+            "responses": file_response,
         })
     };
     let mut json_answer = |about: &str, schema: Describe| {
@@ -45,7 +45,7 @@ pub(super) fn description() -> Value {
     let text_parameter = |name: &str, about: &str| json!({"name": name, "in": "query", "required": true, "description": about, "schema": {"type": "string"}});
     let mut paths = json!({
         "/v1/access": {"get": json_answer(
-            "Rights of the token of this request",
+            "Permissions of this request's token",
             SchemaGenerator::subschema_for::<Access>,
         )},
         "/v1/workers": {"get": json_answer(
@@ -57,13 +57,13 @@ pub(super) fn description() -> Value {
             SchemaGenerator::subschema_for::<LastState>,
         )},
         "/v1/results": {"get": {
-            "summary": "Get a result that a stage has published to a folder",
+            "summary": "Get a result that a stage has published to a directory",
             "security": security,
             "parameters": [
                 text_parameter("item", "Id of the item"),
                 text_parameter("name", "Name of the output file"),
             ],
-            "responses": file_answer,
+            "responses": file_response,
         }},
         "/v1/blobs/{key}": {
             "get": blob("Get the content of a blob"),
@@ -71,14 +71,14 @@ pub(super) fn description() -> Value {
         },
         "/v1/events": {"get": {
             "security": security,
-            "summary": "Stream of server-sent events: the answer of `/v1/status` after each change",
+            "summary": "Stream of server-sent events: the response of `/v1/status` after each change",
             "responses": {"200": {"description": "A stream of type text/event-stream"}},
         }},
     });
     let upload = &mut paths["/v1/blobs/{key}"]["put"];
     upload["requestBody"] = json!({"required": true, "content": bytes});
     upload["responses"] =
-        json!({"201": {"description": "The blob was stored"}, "default": file_answer["default"]});
+        json!({"201": {"description": "The blob was stored"}, "default": file_response["default"]});
     upload["description"] =
         format!("The key of a file that is to be submitted must begin with `{SUBMITTED}`.").into();
     for call in CALLS {

@@ -1,4 +1,4 @@
-//! Serves the web page of the queue: its markup, style and scripts, which are parts of the program.
+//! Serves the web UI of the queue: its markup, style and scripts, which are parts of the program.
 
 use axum::Router;
 use axum::routing::get;

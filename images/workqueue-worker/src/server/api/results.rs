@@ -1,4 +1,4 @@
-//! Serves the results that stages have published to folders, if this machine has these folders.
+//! Serves the results that stages have published to directories, if this machine has these directories.
 
 use std::ffi::OsString;
 use std::io::ErrorKind;
@@ -15,8 +15,8 @@ use queue::name::decoded;
 use queue::{Content, File, ask};
 use serde::Deserialize;
 
-use super::{Api, failed, file_answer};
-use crate::protocol::answer::unless_refused;
+use super::{Api, failed, file_response};
+use crate::protocol::reply::unless_refused;
 use crate::protocol::tokens::Scope;
 use crate::storage::blobs::chunks;
 
@@ -49,7 +49,7 @@ pub(super) async fn fetch(
     };
     let Content::Path(path) = content else {
         return Err(absent(format!(
-            "the result {} was not published to a folder; the item has its text or the key of its blob",
+            "the result {} was not published to a directory; the item has its text or the key of its blob",
             query.name
         )));
     };
@@ -62,17 +62,17 @@ pub(super) async fn fetch(
     let published = published_file(&api, &item.stage, path).await?;
     let Some(path) = published else {
         return Err(absent(format!(
-            "the file {path} is not on the machine of the queue, or outside of the folder `publish` \
+            "the file {path} is not on the machine of the queue, or outside of the directory `publish` \
              of its stage"
         )));
     };
     let file = tokio::fs::File::open(&path).await;
     let file = file.map_err(|error| failed(&format!("opening {}: {error}", path.display())))?;
     let length = file.metadata().await.map_err(|error| failed(&error))?.len();
-    Ok(file_answer(length, Body::from_stream(chunks(file))))
+    Ok(file_response(length, Body::from_stream(chunks(file))))
 }
 
-/// Returns the real path of a file if it is in the folder to which the stage publishes. Workers report
+/// Returns the real path of a file if it is in the directory to which the stage publishes. Workers report
 /// the paths of results, and a worker must not be able to name any other file of this machine.
 async fn published_file(api: &Api, stage: &str, path: &str) -> Result<Option<PathBuf>, Problem> {
     let reply = api.broker.ask(ask::Pipeline).await;
@@ -81,17 +81,16 @@ async fn published_file(api: &Api, stage: &str, path: &str) -> Result<Option<Pat
     };
     let stage = pipeline.index(stage).map(|index| &pipeline.stages[index]);
     let run = stage.and_then(|stage| stage.run.as_ref());
-    let Some(folder) = run.and_then(|run| run.publish.as_deref()) else {
+    let Some(dir) = run.and_then(|run| run.publish.as_deref()) else {
         return Ok(None);
     };
 
-    let [folder, path] =
-        [folder, path].map(|path| PathBuf::from(OsString::from_vec(decoded(path))));
+    let [dir, path] = [dir, path].map(|path| PathBuf::from(OsString::from_vec(decoded(path))));
     let real_paths = async {
-        let folder = tokio::fs::canonicalize(folder).await?;
+        let dir = tokio::fs::canonicalize(dir).await?;
         let path = tokio::fs::canonicalize(path).await?;
         let is_file = tokio::fs::metadata(&path).await?.is_file();
-        std::io::Result::Ok((is_file && path.starts_with(folder)).then_some(path))
+        std::io::Result::Ok((is_file && path.starts_with(dir)).then_some(path))
     };
     match real_paths.await {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),

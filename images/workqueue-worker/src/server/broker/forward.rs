@@ -8,7 +8,7 @@ use queue::{Outcome, Reply, Report, Request};
 use super::owner_link::WRONG_ADDRESS;
 use super::{Broker, PendingRequest, Service};
 use crate::client::{Client, may_be_repeated};
-use crate::protocol::answer::Unavailable;
+use crate::protocol::reply::Unavailable;
 
 /// How long a request waits if the owner refuses connections. After a crash, its lease ends in this time.
 const TAKEN_OVER_WITHIN: Duration = Duration::from_secs(15);
@@ -32,8 +32,8 @@ impl Broker {
             let result = tokio::select! {
                 biased;
                 result = owner.call(pending.request.clone()) => result,
-                () = pending.answer.closed(), if is_claim => return,
-                // A process that hangs, or whose machine is gone, would never answer.
+                () = pending.response.closed(), if is_claim => return,
+                // A process that hangs, or whose machine is gone, would never respond.
                 _ = services.changed() => {
                     if may_be_repeated(&pending.request) {
                         continue;
@@ -47,7 +47,7 @@ impl Broker {
             }
 
             let result = result.map_err(|error| unreachable(&owner.client, &error));
-            if let Err(Ok(reply)) = pending.answer.send(result)
+            if let Err(Ok(reply)) = pending.response.send(result)
                 && is_claim
             {
                 release(&owner.client, reply).await;
@@ -64,7 +64,7 @@ fn unreachable(owner: &Client, error: &Error) -> Unavailable {
         Error::Lost(_) => "",
     };
     Unavailable(format!(
-        "passing the request on to the process that serves it failed: {reason}{remedy}"
+        "forwarding the request to the queue's owner failed: {reason}{remedy}"
     ))
 }
 

@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tracing::error;
 
 use crate::client::Client;
-use crate::protocol::answer::{AskError, typed};
+use crate::protocol::reply::{AskError, typed};
 use crate::protocol::tokens::Tokens;
 
 const LOG_TARGET: &str = "workqueue_worker::broker::owner_link";
@@ -22,7 +22,7 @@ const TEST_EVERY: Duration = Duration::from_secs(1);
 /// Time between two tests while requests are held back.
 const RETRY_EVERY: Duration = Duration::from_millis(250);
 /// Time limit for a test.
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// End of a message about an owner that cannot be reached.
 pub(super) const WRONG_ADDRESS: &str =
@@ -43,10 +43,10 @@ pub(super) struct OwnerLink {
 /// The result of the tests. Each text says why the link does not work.
 #[derive(Clone)]
 enum LinkState {
-    /// The owner has not answered yet.
+    /// The owner has not responded yet.
     Unconfirmed(String),
     Working,
-    /// The owner has answered earlier and still renews its lease, but does not answer this process.
+    /// The owner has responded earlier and still renews its lease, but does not respond to this process.
     Interrupted(String),
     TokenRefused(String),
     OtherPipeline(String),
@@ -60,7 +60,7 @@ impl OwnerLink {
         pipeline: String,
         runtime: &Handle,
     ) -> Arc<Self> {
-        let reason = "it has not answered yet".to_owned();
+        let reason = "it has not responded yet".to_owned();
         let link = Arc::new(Self {
             client,
             tokens,
@@ -97,7 +97,7 @@ impl OwnerLink {
             LinkState::TokenRefused(reason) | LinkState::OtherPipeline(reason) => (reason, ""),
         };
         Some(format!(
-            "requests cannot be passed on to the process that serves the queue at {}: {reason}{remedy}",
+            "requests cannot be forwarded to the queue's owner at {}: {reason}{remedy}",
             self.client.shown()
         ))
     }
@@ -139,11 +139,12 @@ impl OwnerLink {
         result
     }
 
-    /// Asks the owner for its pipeline. The error says why it has not answered.
+    /// Asks the owner for its pipeline. The error says why it has not responded.
     async fn test(&self) -> Result<LinkState, String> {
-        let answer = tokio::time::timeout(ANSWER_WITHIN, self.client.call(Request::Pipeline)).await;
-        let answer = answer.map_err(|_| "it does not answer in time".to_owned())?;
-        let reply = answer.map_err(|error| error.to_string())?;
+        let response =
+            tokio::time::timeout(RESPONSE_TIMEOUT, self.client.call(Request::Pipeline)).await;
+        let response = response.map_err(|_| "it does not respond in time".to_owned())?;
+        let reply = response.map_err(|error| error.to_string())?;
         match typed::<ask::Pipeline>(reply) {
             Ok(pipeline) if pipeline.name == self.pipeline => Ok(LinkState::Working),
             Ok(pipeline) => {
@@ -153,7 +154,7 @@ impl OwnerLink {
             Err(AskError::Refused(reason)) => Ok(LinkState::TokenRefused(format!(
                 "it refuses this process ({reason}); all processes of a queue need the same tokens"
             ))),
-            Err(_) => Err("its answer is not that of a queue".to_owned()),
+            Err(_) => Err("its response is not that of a queue".to_owned()),
         }
     }
 }

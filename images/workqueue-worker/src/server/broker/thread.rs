@@ -1,7 +1,7 @@
 //! The thread that owns the queue. It answers requests in groups.
 //!
 //! All requests of a group are handled in one transaction. While this transaction is being written to the disk,
-//! the requests of the next group arrive. An answer is sent when its transaction is on the disk.
+//! the requests of the next group arrive. A response is sent when its transaction is on the disk.
 //!
 //! If there is no item for a worker, its request waits here. The worker gets the first item that another
 //! transaction makes ready.
@@ -35,8 +35,8 @@ use self::pipeline::open_queue;
 use self::recovery::Closed;
 use self::unstorable::Suspects;
 use super::workers::WaitingWorkers;
-use super::{AnswerSender, Broker, Latest, Message, PendingExport, PendingRequest, Service};
-use crate::protocol::answer::Unavailable;
+use super::{Broker, Latest, Message, PendingExport, PendingRequest, ReplySender, Service};
+use crate::protocol::reply::Unavailable;
 use crate::protocol::tokens::Tokens;
 use crate::server::notify::Notifier;
 
@@ -55,7 +55,7 @@ const MEMORY_FULL: &str = "the memory of the Redis server is full, so new items 
 struct WaitingWorker {
     claim: Claim,
     until: Instant,
-    answer: AnswerSender,
+    response: ReplySender,
 }
 
 /// The state of the thread that owns the queue.
@@ -76,7 +76,7 @@ pub(super) struct QueueThread {
     /// Whether the last export before the end of the process was written.
     is_saved_for_good: bool,
     waiting_workers: Vec<WaitingWorker>,
-    /// Items that go back to the queue, because their workers did not get the answer with them.
+    /// Items that go back to the queue, because their workers did not get the response with them.
     returned_items: Vec<Item>,
     suspects: Suspects,
     latest: Arc<Latest>,
@@ -176,8 +176,8 @@ impl QueueThread {
                     self.exports.push(export);
                     None
                 }
-                Ok(Message::WaitingWorkers(answer)) => {
-                    self.tell_waiting_workers(answer);
+                Ok(Message::WaitingWorkers(response)) => {
+                    self.tell_waiting_workers(response);
                     None
                 }
                 Ok(Message::End(end)) => {
@@ -195,7 +195,7 @@ impl QueueThread {
             let batch = self.batch(first);
             let is_due = due_ms.is_some_and(|due_ms| due_ms <= self.clock.now_ms());
             if self.is_saved_for_good {
-                // Without an answer, the callers report that the process is ending.
+                // Without a response, the callers report that the process is ending.
                 drop(batch);
                 self.waiting_workers.clear();
                 due_ms = None;
@@ -233,14 +233,14 @@ impl QueueThread {
         }
     }
 
-    fn tell_waiting_workers(&self, answer: oneshot::Sender<WaitingWorkers>) {
+    fn tell_waiting_workers(&self, response: oneshot::Sender<WaitingWorkers>) {
         let connected = self
             .waiting_workers
             .iter()
-            .filter(|worker| !worker.answer.is_closed());
+            .filter(|worker| !worker.response.is_closed());
         let workers = connected.map(|worker| (worker.claim.worker.clone(), worker.claim.max));
         // The caller may have gone.
-        let _ = answer.send(workers.collect());
+        let _ = response.send(workers.collect());
     }
 
     /// How long the thread may sleep if no request arrives.
@@ -267,14 +267,14 @@ impl QueueThread {
             match next {
                 Message::Ask(next) => batch.push(next),
                 Message::Export(export) => self.exports.push(export),
-                Message::WaitingWorkers(answer) => self.tell_waiting_workers(answer),
+                Message::WaitingWorkers(response) => self.tell_waiting_workers(response),
                 Message::End(end) => self.end = Some(end),
             }
         }
         batch
     }
 
-    /// Whether a worker must get an answer, although there is no item for it.
+    /// Whether a worker must get a response, although there is no item for it.
     fn has_waited_enough(&self) -> bool {
         let now = Instant::now();
         self.waiting_workers
@@ -294,8 +294,8 @@ impl QueueThread {
         let repaired = match self.prepare_store(&mut batch) {
             Ok(repaired) => repaired,
             Err(error) => {
-                let answers = batch.into_iter().map(|pending| pending.answer);
-                return Some(self.fail(&error, answers.collect()));
+                let responses = batch.into_iter().map(|pending| pending.response);
+                return Some(self.fail(&error, responses.collect()));
             }
         };
 
@@ -315,16 +315,16 @@ impl QueueThread {
         let now_ms = self.clock.now_ms();
         // The workers that have waited longest come first.
         let mut workers = std::mem::take(&mut self.waiting_workers);
-        workers.retain(|worker| !worker.answer.is_closed());
+        workers.retain(|worker| !worker.response.is_closed());
 
         let mut requests = vec![self.release_returned_items()];
-        let mut answers = Vec::new();
-        for PendingRequest { request, answer } in batch {
+        let mut responses = Vec::new();
+        for PendingRequest { request, response } in batch {
             if let Request::Claim(claim) = request {
-                workers.push(WaitingWorker::new(claim, answer));
+                workers.push(WaitingWorker::new(claim, response));
             } else {
                 requests.push(request);
-                answers.push(answer);
+                responses.push(response);
             }
         }
 
@@ -343,8 +343,8 @@ impl QueueThread {
                 self.return_items(reply);
             }
             self.suspect(possible_causes);
-            answers.extend(workers.into_iter().map(|worker| worker.answer));
-            return Some(self.fail(&error, answers));
+            responses.extend(workers.into_iter().map(|worker| worker.response));
+            return Some(self.fail(&error, responses));
         }
         self.returned_items.clear();
 
@@ -354,15 +354,15 @@ impl QueueThread {
             status,
             due,
         } = done;
-        // The status is published first, so that a client with an answer sees the effect of its request.
+        // The status is published first, so that a client with a response sees the effect of its request.
         self.publish(status);
         // The first reply is that for the returned items.
-        for (answer, mut reply) in answers.into_iter().zip(replies.into_iter().skip(1)) {
+        for (response, mut reply) in responses.into_iter().zip(replies.into_iter().skip(1)) {
             if let Reply::Checked(checked) = &mut reply {
                 checked.mended = repaired;
             }
             // The caller may have gone.
-            let _ = answer.send(Ok(reply));
+            let _ = response.send(Ok(reply));
         }
         // During a pause, the queue has not seen the claims of the workers.
         claim_replies.resize_with(workers.len(), || Reply::Items(Page::default()));
@@ -388,7 +388,7 @@ impl QueueThread {
             }
             if self.is_full {
                 let submissions = batch.extract_if(.., |pending| adds_items(pending));
-                refuse(submissions.map(|pending| pending.answer), MEMORY_FULL);
+                refuse(submissions.map(|pending| pending.response), MEMORY_FULL);
             }
         }
 
@@ -449,7 +449,7 @@ impl QueueThread {
                 continue;
             }
 
-            if let Err(Ok(unsent)) = worker.answer.send(Ok(reply)) {
+            if let Err(Ok(unsent)) = worker.response.send(Ok(reply)) {
                 // The worker has disconnected, so others get its items.
                 self.return_items(unsent);
             }
@@ -482,26 +482,26 @@ impl QueueThread {
 }
 
 /// Answers requests with an error.
-fn refuse(answers: impl IntoIterator<Item = AnswerSender>, reason: &str) {
-    for answer in answers {
+fn refuse(responses: impl IntoIterator<Item = ReplySender>, reason: &str) {
+    for response in responses {
         // The caller may have gone.
-        let _ = answer.send(Err(Unavailable(reason.to_owned())));
+        let _ = response.send(Err(Unavailable(reason.to_owned())));
     }
 }
 
 // === impl WaitingWorker ===
 
 impl WaitingWorker {
-    fn new(claim: Claim, answer: AnswerSender) -> Self {
+    fn new(claim: Claim, response: ReplySender) -> Self {
         let wait = Duration::from_millis(claim.wait_ms.min(WAIT_MAX_MS));
         Self {
             claim,
             until: Instant::now() + wait,
-            answer,
+            response,
         }
     }
 
-    /// Milliseconds after which the worker gets an answer in any case.
+    /// Milliseconds after which the worker gets a response in any case.
     fn left_ms(&self) -> u64 {
         let left = self.until.saturating_duration_since(Instant::now());
         millis(left) + 1

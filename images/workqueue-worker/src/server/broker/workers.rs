@@ -10,9 +10,9 @@ use serde::Serialize;
 use tokio::sync::oneshot;
 
 use super::{Broker, Message};
-use crate::protocol::answer::AskError;
+use crate::protocol::reply::AskError;
 
-/// Running items that are read with one request. Workers get their answers between two requests.
+/// Running items that are read with one request. Workers get their responses between two requests.
 const ITEMS_PER_REQUEST: u64 = 200;
 /// Most requests for one list.
 const REQUESTS_MAX: usize = 5;

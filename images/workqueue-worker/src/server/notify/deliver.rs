@@ -13,7 +13,7 @@ use reqwest::Url;
 use retry_policy::RetryPolicy;
 use tracing::{info, warn};
 
-use crate::protocol::answer::{Answer, Pending, ReplyTo};
+use crate::protocol::reply::{Pending, ReplyReceiver, ReplyTo};
 use crate::worker::exec::{Ended, ExecTarget, Log, Stop, Task};
 
 const LOG_TARGET: &str = "workqueue_worker::notify::deliver";
@@ -32,7 +32,7 @@ const TRIES: u32 = 3;
 const LOG_BYTES: usize = 1024;
 
 /// Sends a request to the queue.
-type SendRequest = Box<dyn Fn(Request) -> Answer + Send>;
+type SendRequest = Box<dyn Fn(Request) -> ReplyReceiver + Send>;
 
 /// Delivers the events of a queue.
 pub(crate) struct Notifier {
@@ -165,14 +165,14 @@ async fn send(target: &Target, event: &Event) -> Result<()> {
 async fn post(url: &str, event: &Event) -> Result<()> {
     let url: Url = url.parse()?;
     let client = http_client::build(http_client::builder(&[url.as_str()]).timeout(TIMEOUT))?;
-    let answer = client.post(url.clone()).json(event).send().await;
+    let response = client.post(url.clone()).json(event).send().await;
     // The path of a webhook often is its secret.
     let host = url.host_str().unwrap_or_default();
-    let answer = answer.map_err(|error| http_client::Error::from(error.without_url()));
-    let answer = answer.with_context(|| format!("the webhook at {host} cannot be reached"))?;
-    let status = answer.status();
+    let response = response.map_err(|error| http_client::Error::from(error.without_url()));
+    let response = response.with_context(|| format!("the webhook at {host} cannot be reached"))?;
+    let status = response.status();
     if !status.is_success() {
-        bail!("the webhook at {host} answered {status}");
+        bail!("the webhook at {host} responded with status {status}");
     }
     Ok(())
 }
@@ -197,7 +197,7 @@ fn run_command(command: &[String], event: &Event) -> Result<()> {
         Ended::Exit(code) => {
             let output = log.end(LOG_BYTES);
             bail!(
-                "the notification command {program} ended with exit code {code}: {}",
+                "the notification command {program} exited with code {code}: {}",
                 output.trim()
             )
         }
@@ -206,7 +206,7 @@ fn run_command(command: &[String], event: &Event) -> Result<()> {
             TIMEOUT.as_secs()
         ),
         Ended::OutOfMemory => {
-            bail!("the notification command {program} was killed, because the memory was full")
+            bail!("the notification command {program} was killed because it ran out of memory")
         }
         Ended::Away(reason) | Ended::Refused(reason, _) => {
             bail!("the notification command {program} failed: {reason}")

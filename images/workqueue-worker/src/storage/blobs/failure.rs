@@ -1,4 +1,4 @@
-//! Tells a store that cannot answer at the moment from one that refuses a request.
+//! Tells a store that cannot respond at the moment from one that refuses a request.
 //!
 //! A worker waits for the first, and its item loses no attempt. The second is a failure of the item, because the
 //! same request would fail again.
@@ -8,19 +8,19 @@ use std::io;
 use anyhow::Error;
 use object_storage::{Problem, ProblemKind};
 
-use crate::protocol::answer::Unavailable;
+use crate::protocol::reply::Unavailable;
 
-/// Adds [`Unavailable`] to the error of a store that may answer later, and a readable reason to all errors of a
+/// Adds [`Unavailable`] to the error of a store that may respond later, and a readable reason to all errors of a
 /// store. Other errors, such as those of a local file, stay as they are.
 pub(super) fn explained(error: Error) -> Error {
     let Some(of_store) = of_store(&error) else {
         return error;
     };
     let Problem { kind, reason, .. } = Problem::new(of_store);
-    let may_answer_later = matches!(kind, ProblemKind::Silent | ProblemKind::Unavailable);
-    match may_answer_later && !is_about_name(of_store) {
+    let is_transient = matches!(kind, ProblemKind::Silent | ProblemKind::Unavailable);
+    match is_transient && !is_about_name(of_store) {
         true => error.context(Unavailable(format!(
-            "the queue's blob store does not answer: {reason}"
+            "the queue's blob store does not respond: {reason}"
         ))),
         false => error.context(format!(
             "the blob store did not store or return a file: {reason}"
@@ -37,7 +37,7 @@ fn of_store(error: &Error) -> Option<&object_store::Error> {
     error.chain().find_map(|cause| cause.downcast_ref())
 }
 
-/// Whether a folder refuses a file because of its name or its rights, which does not change by itself.
+/// Whether a directory refuses a file because of its name or its permissions, which does not change by itself.
 fn is_about_name(error: &object_store::Error) -> bool {
     let mut cause = std::error::Error::source(error);
     while let Some(error) = cause {

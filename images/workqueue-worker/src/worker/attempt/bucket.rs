@@ -1,7 +1,7 @@
 //! Uploads the outputs of a command to the bucket `publish`, without replacing objects that must stay.
 //!
 //! The metadata of each object says which item has made it. After a crash, the next attempt of this item replaces
-//! the object, so each result is there once. The other rules are those for folders, in [`super::publish`].
+//! the object, so each result is there once. The other rules are those for directories, in [`super::publish`].
 
 use std::collections::BTreeMap;
 use std::io;
@@ -122,7 +122,8 @@ impl<'a> BucketTarget<'a> {
             bail!(Conflict(reason.to_owned()));
         }
         if !is_same_item && !self.attempt.run.replace {
-            let reason = "the object exists already with other content; add `replace: true` to the stage to replace such objects";
+            let reason = "the object already exists with different content; add `replace: true` to the stage to \
+                replace such objects";
             bail!(Conflict(reason.to_owned()));
         }
         Ok(Some(PutMode::Overwrite))
@@ -172,10 +173,7 @@ impl<'a> BucketTarget<'a> {
 
     fn explained(&self, error: Error, key: &Key) -> Error {
         let failed = format!("publishing {} failed", self.bucket.url_of(key));
-        if error
-            .downcast_ref()
-            .is_some_and(StoreError::may_answer_later)
-        {
+        if error.downcast_ref().is_some_and(StoreError::is_transient) {
             // This error of the system returns the item to the queue without the loss of an attempt.
             return Error::new(io::Error::from(Errno::AGAIN)).context(format!("{failed}: {error}"));
         }

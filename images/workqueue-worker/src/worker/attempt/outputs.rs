@@ -1,4 +1,4 @@
-//! Finds the output files of a command, and saves them in the queue, in the blob store, in a folder or in a bucket.
+//! Finds the output files of a command, and saves them in the queue, in the blob store, in a directory or in a bucket.
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -27,15 +27,15 @@ const META_BYTES_MAX: u64 = 64 * 1024;
 /// Ending of files with the metadata of an output, as in `a.jpg.meta.json`.
 const META: &str = ".meta.json";
 
-/// Saves the outputs of a command: the text of its answer, or else all files below `out`, in the order of
+/// Saves the outputs of a command: the text of its response, or else all files below `out`, in the order of
 /// their names.
 pub(super) fn take(
     attempt: &Attempt<'_>,
-    said: Option<String>,
+    response_text: Option<String>,
     source: &dyn Source,
 ) -> Result<Vec<File>> {
-    let folder = attempt.folder.path().join("out");
-    match said {
+    let dir = attempt.dir.path().join("out");
+    match response_text {
         Some(text) if text.len() as u64 <= INLINE_BYTES_MAX && attempt.run.publish.is_none() => {
             let (name, size) = (attempt.named().to_owned(), text.len() as u64);
             return Ok(vec![File {
@@ -45,11 +45,11 @@ pub(super) fn take(
                 ..File::default()
             }]);
         }
-        Some(text) => fs::write(within(&folder, attempt.named())?, text)?,
+        Some(text) => fs::write(within(&dir, attempt.named())?, text)?,
         None => {}
     }
     let mut paths = Vec::new();
-    find(&folder, &mut paths)?;
+    find(&dir, &mut paths)?;
     paths.sort();
     // An intermediate result of a `reduce` stage is not published.
     let target = attempt
@@ -68,7 +68,7 @@ pub(super) fn take(
         let mut outputs = Vec::with_capacity(paths.len());
         let mut planned = Vec::new();
         for path in &paths {
-            let name = path.strip_prefix(&folder).unwrap_or(path);
+            let name = path.strip_prefix(&dir).unwrap_or(path);
             let unchanged = refuse(attempt, path, &to.join(name))?;
             planned.extend(plan(attempt, source, path, name, unchanged)?);
             outputs.push(Output {
@@ -80,16 +80,16 @@ pub(super) fn take(
         source.reserve(attempt.item, &outputs)?;
         ensure_lease(attempt, source, planned)?;
         fs::create_dir_all(to)
-            .with_context(|| format!("creating the folder {} failed", to.display()))?;
+            .with_context(|| format!("creating the directory {} failed", to.display()))?;
     }
-    let bucket = publish_to_bucket(attempt, source, &folder, &paths)?;
+    let bucket = publish_to_bucket(attempt, source, &dir, &paths)?;
     let mut files = Vec::new();
     let mut inline_budget = INLINE_BYTES_IN_ALL;
     for path in &paths {
         if is_meta_file(path) {
             continue;
         }
-        let relative = path.strip_prefix(&folder).unwrap_or(path);
+        let relative = path.strip_prefix(&dir).unwrap_or(path);
         let name = encoded(relative.as_os_str().as_bytes());
         let size = path.metadata()?.len();
         let meta = meta(path)?;
@@ -120,9 +120,9 @@ pub(super) fn take(
         });
     }
     member
-        .sync_folders()
+        .sync_dirs()
         .map_err(io::Error::from)
-        .context("flushing a folder of published results to disk (fsync) failed")?;
+        .context("flushing a directory of published results to disk (fsync) failed")?;
     Ok(files)
 }
 
@@ -131,7 +131,7 @@ pub(super) fn take(
 fn publish_to_bucket<'a>(
     attempt: &'a Attempt<'a>,
     source: &dyn Source,
-    folder: &Path,
+    dir: &Path,
     paths: &[PathBuf],
 ) -> Result<Option<BucketTarget<'a>>> {
     let Some(bucket) = attempt
@@ -144,7 +144,7 @@ fn publish_to_bucket<'a>(
     };
     let mut outputs = Vec::with_capacity(paths.len());
     for path in paths.iter().filter(|path| !is_meta_file(path)) {
-        outputs.push((path.as_path(), path.strip_prefix(folder)?));
+        outputs.push((path.as_path(), path.strip_prefix(dir)?));
     }
     let mut planned = Vec::new();
     for (path, name) in &outputs {
@@ -216,15 +216,15 @@ fn is_meta_file(path: &Path) -> bool {
     output.is_some_and(|output| Path::new(OsStr::from_bytes(output)).is_file())
 }
 
-fn find(folder: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn find(dir: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let kind = entry.file_type()?;
         match (kind.is_dir(), kind.is_file()) {
             (true, _) => find(&entry.path(), found)?,
             (_, true) => found.push(entry.path()),
             _ => bail!(
-                "the output {} is a link or a device; only files and folders can be saved",
+                "the output {} is a link or a device; only files and directories can be saved",
                 entry.path().display()
             ),
         }

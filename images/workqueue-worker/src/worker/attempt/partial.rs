@@ -1,4 +1,4 @@
-//! Removes copies of outputs that a crash has left in the folder of the results.
+//! Removes copies of outputs that a crash has left in the directory of the results.
 //!
 //! An output on another file system is copied before it gets its name. Until then, the copy has the name that
 //! this module gives it.
@@ -13,17 +13,17 @@ pub(super) fn partial_name(item: &Item) -> String {
     format!(".{}.{}.part", item.number, item.epoch)
 }
 
-/// Removes the unfinished copies of an item whose attempt was cut off. `outputs` is the folder from which they
+/// Removes the unfinished copies of an item whose attempt was cut off. `outputs` is the directory from which they
 /// were copied to `results`.
 pub(crate) fn remove_partial(item: &Item, outputs: &Path, results: &Path) {
-    let mut folders = vec![PathBuf::new()];
-    while let Some(folder) = folders.pop() {
+    let mut dirs = vec![PathBuf::new()];
+    while let Some(dir) = dirs.pop() {
         // Usually there is no such file.
-        let _ = fs::remove_file(results.join(&folder).join(partial_name(item)));
-        let entries = fs::read_dir(outputs.join(&folder)).into_iter().flatten();
+        let _ = fs::remove_file(results.join(&dir).join(partial_name(item)));
+        let entries = fs::read_dir(outputs.join(&dir)).into_iter().flatten();
         for entry in entries.flatten() {
             if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                folders.push(folder.join(entry.file_name()));
+                dirs.push(dir.join(entry.file_name()));
             }
         }
     }
@@ -38,8 +38,8 @@ mod tests {
 
     #[test]
     fn only_the_copies_of_the_item_are_removed() {
-        let folder = tempfile::tempdir().unwrap();
-        let (outputs, results) = (folder.path().join("out"), folder.path().join("results"));
+        let dir = tempfile::tempdir().unwrap();
+        let (outputs, results) = (dir.path().join("out"), dir.path().join("results"));
         for path in [&outputs, &results] {
             fs::create_dir_all(path.join("a/b")).unwrap();
         }

@@ -1,4 +1,4 @@
-//! Moves the outputs of a command to the folder `publish`, without replacing files that must stay.
+//! Moves the outputs of a command to the directory `publish`, without replacing files that must stay.
 //!
 //! A stage with `replace: true` may replace the results of earlier submissions, but two files of one submission
 //! must not have the same result: the second one would replace the first without a word. So each published file
@@ -55,7 +55,7 @@ pub(super) fn refuse(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<bo
         return Ok(false);
     }
     bail!(Conflict(format!(
-        "{} exists already with other content; add `replace: true` to the stage to replace such \
+        "{} already exists with different content; add `replace: true` to the stage to replace such \
          files",
         to.display()
     )))
@@ -72,8 +72,8 @@ fn may_replace(attempt: &Attempt<'_>, to: &Path) -> bool {
     attempt.run.replace || (attempt.item.crashes > 0 && is_new())
 }
 
-/// Moves an output to the folder of the results, in one step. Returns its encoded path.
-/// The new name is on the disk after [`Member::sync_folders`].
+/// Moves an output to the directory of the results, in one step. Returns its encoded path.
+/// The new name is on the disk after [`Member::sync_dirs`].
 pub(super) fn publish(
     attempt: &Attempt<'_>,
     member: &mut Member,

@@ -1,8 +1,8 @@
 //! Lets short commands write their results to the disk together.
 //!
-//! A result needs three syncs: of its file, of its folder, and of the queue's log. Together they take as much processor
-//! time as a short command. The attempts of a group sync their files at the same time and each folder once. They then
-//! report at the same time, so they also share the sync of the log.
+//! A result needs three syncs: of its file, of its directory, and of the queue's log. Together they take as much CPU
+//! time as a short command. The attempts of a group sync their files at the same time and each directory once. They
+//! then report at the same time, so they also share the sync of the log.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -27,8 +27,8 @@ pub(crate) struct SyncGroups {
 /// An attempt that publishes its results. The group does not wait for a member that is dropped.
 pub(super) struct Member {
     group: Arc<Group>,
-    /// Folders that have got new files.
-    folders: BTreeSet<PathBuf>,
+    /// Directories that have got new files.
+    dirs: BTreeSet<PathBuf>,
 }
 
 #[derive(Default)]
@@ -43,8 +43,8 @@ struct State {
     publishing: u64,
     /// Whether further attempts must form a new group.
     is_closed: bool,
-    folders: BTreeSet<PathBuf>,
-    /// Result of the sync of all folders.
+    dirs: BTreeSet<PathBuf>,
+    /// Result of the sync of all directories.
     synced: Option<Result<(), Errno>>,
 }
 
@@ -100,17 +100,17 @@ impl Member {
     fn of(group: Arc<Group>) -> Self {
         Self {
             group,
-            folders: BTreeSet::new(),
+            dirs: BTreeSet::new(),
         }
     }
 
     /// Notes that a file was moved to this path.
     pub(super) fn add(&mut self, published: &Path) {
-        self.folders.extend(published.parent().map(Path::to_owned));
+        self.dirs.extend(published.parent().map(Path::to_owned));
     }
 
     /// Waits until the names of all published files of the group are on the disk.
-    pub(super) fn sync_folders(self) -> Result<(), Errno> {
+    pub(super) fn sync_dirs(self) -> Result<(), Errno> {
         let group = Arc::clone(&self.group);
         drop(self);
 
@@ -126,23 +126,23 @@ impl Member {
 }
 
 impl Drop for Member {
-    /// The last member syncs the folders of all.
+    /// The last member syncs the directories of all.
     fn drop(&mut self) {
         let mut state = lock(&self.group.state);
-        state.folders.append(&mut self.folders);
+        state.dirs.append(&mut self.dirs);
         state.publishing -= 1;
         if state.publishing > 0 {
             return;
         }
-        state.synced = Some(state.folders.iter().try_for_each(|it| sync_folder(it)));
+        state.synced = Some(state.dirs.iter().try_for_each(|it| sync_dir(it)));
         drop(state);
         self.group.changed.notify_all();
     }
 }
 
-fn sync_folder(folder: &Path) -> Result<(), Errno> {
+fn sync_dir(dir: &Path) -> Result<(), Errno> {
     let flags = OFlags::RDONLY | OFlags::CLOEXEC;
-    fsync(open(folder, flags, Mode::empty())?)
+    fsync(open(dir, flags, Mode::empty())?)
 }
 
 #[cfg(test)]
@@ -169,24 +169,24 @@ mod tests {
 
     #[test]
     fn a_group_that_does_not_fill_up_syncs_too() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let groups = SyncGroups::default();
         for name in ["first", "second"] {
             let mut member = groups.join();
-            member.add(&folder.path().join(name));
-            assert_eq!(member.sync_folders(), Ok(()));
+            member.add(&dir.path().join(name));
+            assert_eq!(member.sync_dirs(), Ok(()));
         }
     }
 
     #[test]
     fn a_member_waits_for_the_last_one_and_learns_of_a_failed_sync() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let groups = SyncGroups::default();
         let [mut first, last] = [(); 2].map(|()| Member::of(groups.enter().0));
         let group = Arc::clone(&last.group);
 
-        first.add(&folder.path().join("missing/result"));
-        let waiting = thread::spawn(|| first.sync_folders());
+        first.add(&dir.path().join("missing/result"));
+        let waiting = thread::spawn(|| first.sync_dirs());
         testing::wait::until("the first member has published", || {
             lock(&group.state).publishing == 1
         });

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use queue::Item;
 
-use super::{AttemptFolder, FOLDERS, ITEM, ItemPaths, within};
+use super::{AttemptDir, DIRS, ITEM, ItemPaths, within};
 
 #[test]
 fn names_in_braces_are_replaced_and_others_stay() {
@@ -19,9 +19,9 @@ fn names_in_braces_are_replaced_and_others_stay() {
     let item_paths = ItemPaths {
         item: &item,
         input: path("/i/a b.tar.gz"),
-        input_folder: path("/i"),
+        input_dir: path("/i"),
         output: path("/o/a b.tar.gz"),
-        output_folder: path("/o"),
+        output_dir: path("/o"),
     };
     for (word, expected) in [
         ("{in}", "/i/a b.tar.gz"),
@@ -37,14 +37,14 @@ fn names_in_braces_are_replaced_and_others_stay() {
 }
 
 #[test]
-fn no_name_leads_out_of_its_folder() {
-    let folder = tempfile::tempdir().unwrap();
+fn no_name_leads_out_of_its_directory() {
+    let dir = tempfile::tempdir().unwrap();
     for name in ["", "/etc/passwd", "../x", "a/../../x", "%2e%2e/x", "%2fx"] {
-        assert!(within(folder.path(), name).is_err(), "{name}");
+        assert!(within(dir.path(), name).is_err(), "{name}");
     }
     assert_eq!(
-        within(folder.path(), "a/b%25").unwrap(),
-        folder.path().join("a/b%")
+        within(dir.path(), "a/b%25").unwrap(),
+        dir.path().join("a/b%")
     );
 }
 
@@ -52,8 +52,8 @@ fn no_name_leads_out_of_its_folder() {
 fn an_attempt_leaves_no_file_for_the_next_one() {
     let parent = tempfile::tempdir().unwrap();
     let other = tempfile::tempdir().unwrap();
-    let mut folder = AttemptFolder::create(parent.path().join("attempt")).unwrap();
-    let path = folder.path().to_owned();
+    let mut dir = AttemptDir::create(parent.path().join("attempt")).unwrap();
+    let path = dir.path().to_owned();
     let at = |name: &str| path.join(name);
     fs::write(at(ITEM), "known").unwrap();
     let kept = other.path().join("kept");
@@ -73,18 +73,18 @@ fn an_attempt_leaves_no_file_for_the_next_one() {
                 .unwrap()
         },
     ];
-    // At first, each attempt leaves files at once. Later, the folders stay empty for a while before that.
+    // At first, each attempt leaves files at once. Later, the directories stay empty for a while before that.
     let pauses = [Duration::ZERO, Duration::from_millis(1100)];
     let attempts = pauses
         .iter()
         .flat_map(|pause| left.iter().map(move |leave| (pause, leave)));
     for (pause, leave) in attempts {
         thread::park_timeout(*pause);
-        folder.clear().unwrap();
+        dir.clear().unwrap();
         leave();
-        folder.clear().unwrap();
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 4);
-        for name in FOLDERS {
+        dir.clear().unwrap();
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 4);
+        for name in DIRS {
             assert!(at(name).symlink_metadata().unwrap().is_dir(), "{name}");
             assert_eq!(fs::read_dir(at(name)).unwrap().count(), 0, "{name}");
         }

@@ -1,7 +1,7 @@
 //! Starts a command in this container, and observes it through its [`supervisor`].
 //!
 //! A supervisor whose command has ended waits for the next one, because starting it takes longer than many commands.
-//! For each command, it gets a pipe for its [`Notice`]s. This pipe closes when the command or the supervisor has
+//! For each command, it gets a pipe for its [`SupervisorEvent`]s. This pipe closes when the command or the supervisor has
 //! ended, so no optional call of the kernel is needed to wait.
 
 use std::io::{self, PipeReader, Read};
@@ -19,8 +19,8 @@ use rustix::io::retry_on_intr;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::memory::{self, MeasuredItem};
-use super::supervisor::{self, Notice};
-use super::{Ended, NotStarted, Spawn, order, own_variables, timespec};
+use super::supervisor::{self, SupervisorEvent};
+use super::{Ended, NotStarted, Spawn, own_variables, spawn_request, timespec};
 use crate::IMAGE;
 
 /// How long a supervisor may take to end the processes of its command, before it is killed itself.
@@ -100,8 +100,8 @@ impl Local {
         let _ = self.notices.read_to_end(&mut text);
         memory::remove(supervisor.child.id());
 
-        let last_notice = Notice::read_all(&text).pop();
-        if let Some(Notice::Ended {
+        let last_notice = SupervisorEvent::read_all(&text).pop();
+        if let Some(SupervisorEvent::Ended {
             code,
             is_reusable: true,
         }) = last_notice
@@ -115,7 +115,7 @@ impl Local {
         // beside the next attempt. A persistent command may have ended long ago, and another process may have its
         // id; it ends by itself when its input closes.
         if !self.is_persistent
-            && let Some(Notice::Started(id)) = last_notice
+            && let Some(SupervisorEvent::Started(id)) = last_notice
             && let Some(group) = Pid::from_raw(id.cast_signed())
         {
             let _ = kill_process_group(group, Signal::KILL);
@@ -124,13 +124,16 @@ impl Local {
 
         match last_notice {
             None => {
-                let reason = format!("the worker's supervisor process ended at once ({status})");
+                let reason =
+                    format!("the worker's supervisor process exited immediately ({status})");
                 Err(NotStarted(reason).into())
             }
-            Some(Notice::NotStarted(reason)) => Err(NotStarted(reason).into()),
-            Some(Notice::Invalid(reason)) => Err(io::Error::other(reason)),
-            Some(Notice::Starting | Notice::Started(_)) => Ok(self.ended_with(supervisor::KILLED)),
-            Some(Notice::Ended { code, .. }) => Ok(self.ended_with(code)),
+            Some(SupervisorEvent::NotStarted(reason)) => Err(NotStarted(reason).into()),
+            Some(SupervisorEvent::Invalid(reason)) => Err(io::Error::other(reason)),
+            Some(SupervisorEvent::Starting | SupervisorEvent::Started(_)) => {
+                Ok(self.ended_with(supervisor::KILLED))
+            }
+            Some(SupervisorEvent::Ended { code, .. }) => Ok(self.ended_with(code)),
         }
     }
 
@@ -142,7 +145,7 @@ impl Local {
     }
 
     /// Waits for a supervisor that was told to kill its command, and kills the supervisor if that takes too long.
-    pub(super) fn give_up(&mut self) {
+    pub(super) fn abandon(&mut self) {
         let time_limit = timespec(CLEAN_UP_MAX);
         let has_ended = retry_on_intr(|| poll(&mut [self.end_event()], Some(&time_limit))) == Ok(1);
         if !has_ended && let Some(supervisor) = &mut self.supervisor {
@@ -162,7 +165,7 @@ impl SupervisorProcess {
             let idle = lock(&IDLE).pop();
             let is_new = idle.is_none();
             let supervisor = idle.map_or_else(Self::start, Ok)?;
-            let Err(error) = order::send(&supervisor.socket, spawn, files) else {
+            let Err(error) = spawn_request::send(&supervisor.socket, spawn, files) else {
                 return Ok(supervisor);
             };
             // A supervisor may have been killed while it waited.

@@ -20,14 +20,14 @@ use serde::{Deserialize, Serialize};
 
 use super::Spawn;
 
-/// File with the note, in the folder of all attempts.
+/// File with the note, in the directory of all attempts.
 const FILE: &str = "memory.json";
 /// Shortest pause between two measurements.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 /// Longest pause between two measurements.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Between its limits, the pause is this many times as long as a measurement, so that the measurements take at
-/// most 1% of a processor.
+/// most 1% of a CPU.
 const PAUSE_FACTOR: u32 = 100;
 /// How many generations of processes are followed from a process up to its supervisor.
 const GENERATIONS_MAX: usize = 100;
@@ -41,7 +41,7 @@ static STARTED: Condvar = Condvar::new();
 #[derive(Clone, Debug)]
 pub(super) struct MeasuredItem {
     id: String,
-    /// The folder of all attempts, which gets the note.
+    /// The directory of all attempts, which gets the note.
     attempts: PathBuf,
 }
 
@@ -67,7 +67,7 @@ pub(crate) fn start_measuring() -> anyhow::Result<()> {
     let measuring = thread::Builder::new().name("memory".to_owned());
     measuring
         .spawn(measure_forever)
-        .context("starting a thread failed; raise the limit of processes")?;
+        .context("starting a thread failed; raise the process limit")?;
     Ok(())
 }
 
@@ -239,9 +239,9 @@ mod tests {
         assert!(!note.is_suspect("small"));
         assert!(note.is_suspect("began after the measurement"));
 
-        let folder = tempfile::tempdir().unwrap();
-        assert!(MemoryNote::read(folder.path()).is_suspect("small"));
-        note.write(folder.path()).unwrap();
-        assert_eq!(MemoryNote::read(folder.path()), note);
+        let dir = tempfile::tempdir().unwrap();
+        assert!(MemoryNote::read(dir.path()).is_suspect("small"));
+        note.write(dir.path()).unwrap();
+        assert_eq!(MemoryNote::read(dir.path()), note);
     }
 }

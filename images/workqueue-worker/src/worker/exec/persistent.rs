@@ -16,7 +16,7 @@ use super::{Ended, ExecTarget, Log, NotStarted, Process, Spawn, Stop, supervisor
 const READ_BYTES: usize = 16 * 1024;
 /// `PIPE_BUF` of Linux: a pipe that is ready takes at least this many bytes at once.
 const PIPE_BYTES: usize = 4096;
-/// Longest line that a command may answer.
+/// Longest line that a command may send.
 const LINE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A command that keeps running.
@@ -24,21 +24,21 @@ const LINE_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub(crate) struct Persistent {
     process: Process,
     items: PipeWriter,
-    answers: PipeReader,
+    responses: PipeReader,
     log: PipeReader,
-    /// The beginning of an answer whose line has not ended yet.
-    said: Vec<u8>,
+    /// The beginning of a response whose line has not ended yet.
+    received: Vec<u8>,
     buffer: Box<[u8]>,
     /// The command has answered for each of its items, so it can get the next one.
     pub(crate) ready: bool,
-    /// The result in its last answer.
+    /// The result in its last response.
     pub(crate) text: Option<String>,
 }
 
 /// Answer of a command. `{}` says that the item is done.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Answer {
+pub(super) struct ItemResponse {
     error: Option<String>,
     /// Whether another attempt may help.
     retry: Option<bool>,
@@ -46,10 +46,10 @@ pub(super) struct Answer {
     text: Option<String>,
 }
 
-// === impl Answer ===
+// === impl ItemResponse ===
 
-impl Answer {
-    /// Reads an answer: how the item ended, and its result.
+impl ItemResponse {
+    /// Reads a response: how the item ended, and its result.
     pub(super) fn read(line: &[u8]) -> (Ended, Option<String>) {
         match serde_json::from_slice::<Self>(line) {
             Ok(Self {
@@ -64,7 +64,7 @@ impl Answer {
                 let line = String::from_utf8_lossy(line).trim().to_owned();
                 (
                     Ended::Refused(
-                        format!("the command answered with invalid JSON: {line:.200}"),
+                        format!("the command responded with invalid JSON: {line:.200}"),
                         true,
                     ),
                     None,
@@ -83,7 +83,8 @@ impl Persistent {
         command: &[OsString],
         env: &[(String, OsString)],
     ) -> io::Result<Self> {
-        let [(told, items), (answers, says), (log, logs)] = [io::pipe()?, io::pipe()?, io::pipe()?];
+        let [(told, items), (responses, says), (log, logs)] =
+            [io::pipe()?, io::pipe()?, io::pipe()?];
         let stdin = PathBuf::from(supervisor::FORWARDED);
         let (words, env) = (command.to_vec(), env.to_vec());
         let spawn = Spawn {
@@ -93,20 +94,20 @@ impl Persistent {
             env,
         };
         let process = place.start(&spawn, [told.into(), says.into(), logs.into()])?;
-        let (said, buffer) = (Vec::new(), vec![0; READ_BYTES].into_boxed_slice());
+        let (received, buffer) = (Vec::new(), vec![0; READ_BYTES].into_boxed_slice());
         Ok(Self {
             process,
             items,
-            answers,
+            responses,
             log,
-            said,
+            received,
             buffer,
             ready: true,
             text: None,
         })
     }
 
-    /// Sends an item, and waits for the answer.
+    /// Sends an item, and waits for the response.
     pub(crate) fn ask(
         &mut self,
         item: &serde_json::Value,
@@ -130,30 +131,30 @@ impl Persistent {
         let deadline = timeout.map(|timeout| Instant::now() + timeout);
         self.ready = false;
         let line = format!("{item}\n");
-        let mut unsaid = line.as_bytes();
+        let mut unsent = line.as_bytes();
         let mut has_ended = false;
         loop {
-            if let Some(end) = self.said.iter().position(|byte| *byte == b'\n') {
-                let line: Vec<u8> = self.said.drain(..=end).collect();
+            if let Some(end) = self.received.iter().position(|byte| *byte == b'\n') {
+                let line: Vec<u8> = self.received.drain(..=end).collect();
                 self.ready = true;
-                let (ended, text) = Answer::read(&line);
+                let (ended, text) = ItemResponse::read(&line);
                 self.text = text;
                 return Ok(ended);
             }
-            if self.said.len() > LINE_BYTES_MAX {
+            if self.received.len() > LINE_BYTES_MAX {
                 return Ok(Ended::Refused(
-                    "the command sent more than 16 MiB without the end of a line".to_owned(),
+                    "the command sent a line longer than 16 MiB".to_owned(),
                     true,
                 ));
             }
             let mut ready = vec![
-                PollFd::new(&self.answers, PollFlags::IN),
+                PollFd::new(&self.responses, PollFlags::IN),
                 PollFd::new(&self.log, PollFlags::IN),
                 PollFd::new(&stop.event, PollFlags::IN),
                 self.process.end_event(),
             ];
-            // The command may write an answer before it has read the whole line.
-            ready.extend((!unsaid.is_empty()).then(|| PollFd::new(&self.items, PollFlags::OUT)));
+            // The command may write a response before it has read the whole line.
+            ready.extend((!unsent.is_empty()).then(|| PollFd::new(&self.items, PollFlags::OUT)));
             let left = deadline.map(|at| timespec(at.saturating_duration_since(Instant::now())));
             match poll(&mut ready, left.as_ref()) {
                 Err(rustix::io::Errno::INTR) => continue,
@@ -167,22 +168,22 @@ impl Persistent {
             }
             if reads {
                 // The pipe breaks when the command ends. Its answers end then as well, and say so below.
-                let part = unsaid.len().min(PIPE_BYTES);
-                unsaid = self
+                let part = unsent.len().min(PIPE_BYTES);
+                unsent = self
                     .items
-                    .write(&unsaid[..part])
-                    .map_or(&[], |length| &unsaid[length..]);
+                    .write(&unsent[..part])
+                    .map_or(&[], |length| &unsent[length..]);
             }
             if answered {
-                match self.answers.read(&mut self.buffer)? {
+                match self.responses.read(&mut self.buffer)? {
                     0 => return self.ended(log),
-                    length => self.said.extend(&self.buffer[..length]),
+                    length => self.received.extend(&self.buffer[..length]),
                 }
             } else if has_ended {
                 // A daemon that has escaped the supervisor keeps the pipe of answers open.
                 return self.ended(log);
             } else if has_event {
-                // The last answer may have come just now, so the pipe is polled once more.
+                // The last response may have come just now, so the pipe is polled once more.
                 has_ended = true;
             } else if stop.is_asked() {
                 return Ok(Ended::Stopped);
@@ -192,7 +193,7 @@ impl Persistent {
         }
     }
 
-    /// Reads the last output of a command that has ended without an answer.
+    /// Reads the last output of a command that has ended without a response.
     fn ended(&mut self, log: &mut Log) -> io::Result<Ended> {
         let ended = self.process.wait();
         // Reading must not block, because a daemon that has escaped the supervisor could keep the pipe open.
@@ -204,7 +205,7 @@ impl Persistent {
         match ended {
             Err(error) if NotStarted::is_cause_of(&error) => Err(error),
             Err(_) | Ok(Ended::Exit(0)) => Ok(Ended::Refused(
-                "the command ended without answering for this item".to_owned(),
+                "the command exited without responding for this item".to_owned(),
                 true,
             )),
             Ok(ended) => Ok(ended),

@@ -9,17 +9,17 @@ use reqwest::{Response, StatusCode};
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
 
-use super::persistent::Answer;
+use super::persistent::ItemResponse;
 use super::{Ended, Stop, Task};
 use crate::storage::blobs::chunks;
 
 /// Longest answer, except for answers that are an output.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
-/// Sends an item and waits for the answer.
+/// Sends an item and waits for the response.
 ///
 /// The variables for commands, such as `WQ_IN`, are headers. With `stdin: in`, the body of the request is the
-/// input; otherwise it is a description of the item as JSON. With `stdout: out`, the body of the answer is
+/// input; otherwise it is a description of the item as JSON. With `stdout: out`, the body of the response is
 /// the output.
 pub(crate) async fn push(
     client: &http_client::Client,
@@ -56,7 +56,7 @@ pub(crate) async fn push(
     };
     let exchange = async {
         match request.send().await.map_err(http_client::Error::from) {
-            Ok(answer) => judge(answer, task.stdout.as_deref(), retry_after).await,
+            Ok(response) => judge(response, task.stdout.as_deref(), retry_after).await,
             // The server may be starting. This costs neither the item nor other stages an attempt.
             Err(http_client::Error::NotSent(reason)) => Ok(Ended::Away(format!(
                 "the server at the `url` of this stage cannot be reached: {reason}"
@@ -71,57 +71,57 @@ pub(crate) async fn push(
     }
 }
 
-async fn judge(answer: Response, output: Option<&Path>, retry_after: &Path) -> Result<Ended> {
-    let status = answer.status();
+async fn judge(response: Response, output: Option<&Path>, retry_after: &Path) -> Result<Ended> {
+    let status = response.status();
     if status.is_success()
         && let Some(output) = output
     {
-        return save(answer, output).await;
+        return save(response, output).await;
     }
-    if let Some(after) = http_client::retry_after(answer.headers()) {
+    if let Some(after) = http_client::retry_after(response.headers()) {
         std::fs::write(retry_after, format!("{}s", after.as_secs()))?;
     }
-    let body = match http_client::body(answer, ANSWER_BYTES_MAX).await {
+    let body = match http_client::body(response, ANSWER_BYTES_MAX).await {
         Ok(body) => body,
         Err(error) => return Ok(Ended::Refused(error.to_string(), true)),
     };
     if status.is_success() {
         return Ok(match body.is_empty() {
             true => Ended::Exit(0),
-            false => Answer::read(&body).0,
+            false => ItemResponse::read(&body).0,
         });
     }
     let again = status.is_server_error()
         || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
-    let said: String = String::from_utf8_lossy(&body)
+    let excerpt: String = String::from_utf8_lossy(&body)
         .trim()
         .chars()
         .take(500)
         .collect();
     Ok(Ended::Refused(
-        format!("the server answered {status}: {said}"),
+        format!("the server responded with status {status}: {excerpt}"),
         again,
     ))
 }
 
-/// Writes the body of an answer to the output file.
-async fn save(mut answer: Response, output: &Path) -> Result<Ended> {
-    if answer.status() == StatusCode::NO_CONTENT {
+/// Writes the body of a response to the output file.
+async fn save(mut response: Response, output: &Path) -> Result<Ended> {
+    if response.status() == StatusCode::NO_CONTENT {
         return Ok(Ended::Exit(0));
     }
     let mut file = File::create(output)
         .await
-        .context("writing the answer of the stage's `url` to the result file failed")?;
+        .context("writing the response of the stage's `url` to the result file failed")?;
     loop {
-        match answer.chunk().await.map_err(http_client::Error::from) {
+        match response.chunk().await.map_err(http_client::Error::from) {
             Ok(Some(chunk)) => file
                 .write_all(&chunk)
                 .await
-                .context("writing the answer of the stage's `url` to the result file failed")?,
+                .context("writing the response of the stage's `url` to the result file failed")?,
             Ok(None) => break,
             Err(error) => {
                 return Ok(Ended::Refused(
-                    format!("the connection ended within the server's answer: {error}"),
+                    format!("the connection closed during the server's response: {error}"),
                     true,
                 ));
             }

@@ -85,11 +85,11 @@ impl Record {
 // === impl Streams ===
 
 impl Streams {
-    /// Long streams are kept in files below `folder`.
-    pub(crate) fn new(folder: &Path) -> Self {
+    /// Long streams are kept in files below `directory`.
+    pub(crate) fn new(dir: &Path) -> Self {
         Self {
-            stdout: Spool::new(folder.to_owned()),
-            stderr: Spool::new(folder.to_owned()),
+            stdout: Spool::new(dir.to_owned()),
+            stderr: Spool::new(dir.to_owned()),
         }
     }
 }

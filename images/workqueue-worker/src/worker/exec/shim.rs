@@ -2,7 +2,7 @@
 //!
 //! `workqueue-worker shim SOCKET` runs in the container that has the commands. The worker, which has the
 //! credentials and the network, runs in the other one. Both mount a volume with the socket and with the
-//! folders of attempts. For each command, the worker sends its pipes through the socket. When one of the
+//! directories of attempts. For each command, the worker sends its pipes through the socket. When one of the
 //! containers ends, the pipes close, so the other one notices.
 
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ use anyhow::{Context, Result, ensure};
 use management::{Drain, Load, lock};
 use rustix::io::Errno;
 
-use super::{Ended, Local, NotStarted, Spawn, end_idle_supervisors, order};
+use super::{Ended, Local, NotStarted, Spawn, end_idle_supervisors, spawn_request};
 
 const LOG_TARGET: &str = "workqueue_worker::exec::shim";
 /// Answer for commands that end because their container was asked to stop. If a text follows, the command was not
@@ -52,23 +52,23 @@ pub(super) fn start(socket: &Path, spawn: &Spawn, stdio: &[OwnedFd; 3]) -> io::R
         ErrorKind::NotFound => Errno::CONNREFUSED.into(),
         _ => error,
     })?;
-    order::send(&stream, spawn, &stdio.each_ref().map(AsFd::as_fd))?;
+    spawn_request::send(&stream, spawn, &stdio.each_ref().map(AsFd::as_fd))?;
     Ok(stream)
 }
 
 /// Waits for the end of a command.
 pub(super) fn wait(stream: &mut UnixStream) -> io::Result<Ended> {
-    let mut answer = [0; 2];
-    match stream.read_exact(&mut answer) {
+    let mut response = [0; 2];
+    match stream.read_exact(&mut response) {
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(Ended::Lost),
         Err(error) if error.kind() == ErrorKind::ConnectionReset => Ok(Ended::Lost),
         Err(error) => Err(error),
-        Ok(()) if answer == ENDING => match read_reason(stream) {
+        Ok(()) if response == ENDING => match read_reason(stream) {
             Some(reason) => Err(NotStarted(reason).into()),
             None => Ok(Ended::Stopped),
         },
-        Ok(()) if answer[1] > 0 => Ok(Ended::OutOfMemory),
-        Ok(()) => Ok(Ended::Exit(answer[0])),
+        Ok(()) if response[1] > 0 => Ok(Ended::OutOfMemory),
+        Ok(()) => Ok(Ended::Exit(response[0])),
     }
 }
 
@@ -119,7 +119,9 @@ impl Shim {
         thread::Builder::new()
             .name("shim".to_owned())
             .spawn(move || accepting.accept(&listener))
-            .context("starting the shim's thread that accepts commands failed; raise the limit of processes")?;
+            .context(
+                "starting the shim's thread that accepts commands failed; raise the process limit",
+            )?;
         Ok(shim)
     }
 
@@ -237,17 +239,17 @@ fn refuse(mut stream: &UnixStream, reason: &str) {
 
 /// Runs a command as a worker asks, and tells how it ended.
 fn run_command(mut stream: &UnixStream) -> io::Result<()> {
-    let order = order::receive(stream)
+    let order = spawn_request::receive(stream)
         .map_err(|error| NotStarted(format!("the shim did not get the command: {error}")))?;
     let Some((spawn, stdio)) = order else {
         // Another shim has checked whether this socket is in use.
         return Ok(());
     };
-    let answer = match Local::start(&spawn, stdio)?.wait()? {
+    let response = match Local::start(&spawn, stdio)?.wait()? {
         Ended::OutOfMemory => [0, 1],
         Ended::Exit(code) => [code, 0],
-        // The connection closes without an answer, which the worker takes for a crash.
+        // The connection closes without a response, which the worker takes for a crash.
         _ => return Ok(()),
     };
-    stream.write_all(&answer)
+    stream.write_all(&response)
 }

@@ -13,18 +13,18 @@ pub(crate) struct Spool {
     /// The bytes that come after those in memory.
     file: Option<File>,
     /// Where the file is made.
-    folder: PathBuf,
+    dir: PathBuf,
     last: Option<u8>,
 }
 
 // === impl Spool ===
 
 impl Spool {
-    pub(super) fn new(folder: PathBuf) -> Self {
+    pub(super) fn new(dir: PathBuf) -> Self {
         Self {
             memory: Vec::new(),
             file: None,
-            folder,
+            dir,
             last: None,
         }
     }
@@ -41,7 +41,7 @@ impl Spool {
         }
         let file = match &mut self.file {
             Some(file) => file,
-            None => self.file.insert(nameless_file(&self.folder.join("spool"))?),
+            None => self.file.insert(nameless_file(&self.dir.join("spool"))?),
         };
         file.write_all(bytes)
     }
@@ -86,19 +86,19 @@ mod tests {
 
     #[test]
     fn spooled_bytes_are_read_back_in_order() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let all: Vec<u8> = (0..3 * MEMORY_BYTES_MAX)
             .map(|at| (at % 251) as u8)
             .collect();
         for length in [0, 10, MEMORY_BYTES_MAX, MEMORY_BYTES_MAX + 1, all.len()] {
-            let mut spool = Spool::new(folder.path().to_owned());
+            let mut spool = Spool::new(dir.path().to_owned());
             for chunk in all[..length].chunks(1000) {
                 spool.push(chunk).unwrap();
             }
             let mut copy = Vec::new();
             spool.copy_to(&mut copy).unwrap();
             assert!(copy == all[..length], "{length} bytes");
-            assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
+            assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
         }
     }
 }

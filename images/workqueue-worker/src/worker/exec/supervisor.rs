@@ -2,12 +2,12 @@
 //! with it.
 //!
 //! The worker starts `workqueue-worker supervise`, whose standard input is a socket. The supervisor ends when this
-//! socket closes. Each command arrives there as an [`order`] with four open files:
+//! socket closes. Each command arrives there as a [`spawn_request`] with four open files:
 //!
-//! - A stream with orders such as [`TERMINATE`]. When it closes, the worker has ended or gives the command up. If the
+//! - A stream with orders such as [`TERMINATE`]. When it closes, the worker has exited or abandons the command. If the
 //!   input of the command is [`FORWARDED`], this stream is the standard input of the command instead.
 //! - The standard output and the standard error of the command.
-//! - A pipe for the [`Notice`]s, which closes when all processes of the command have ended.
+//! - A pipe for the [`SupervisorEvent`]s, which closes when all processes of the command have ended.
 //!
 //! The supervisor is a child subreaper: the kernel makes it the parent of every process whose parent ends.
 //! Thus it also finds daemons. Where the kernel refuses this, only the process group of the command is ended.
@@ -36,7 +36,7 @@ use signal_hook::consts::SIGCHLD;
 use wait4::{ResUse, Wait4};
 
 use super::record::{Exit, ExitReport};
-use super::{Spawn, is_not_offered, order, timespec};
+use super::{Spawn, is_not_offered, spawn_request, timespec};
 
 const LOG_TARGET: &str = "workqueue_worker::exec::supervisor";
 /// First argument of a process that is a supervisor.
@@ -50,7 +50,7 @@ pub(super) const KILL: &[u8] = b"k";
 /// Exit code of a command that `SIGKILL` has ended.
 pub(super) const KILLED: u8 = 128 + 9;
 /// How long a command may run after its last item.
-const LAST_WORDS: Duration = Duration::from_millis(500);
+const EXIT_GRACE: Duration = Duration::from_millis(500);
 /// Exit codes of shells for a program that does not exist, or that cannot be run.
 const NOT_FOUND: u8 = 127;
 const NOT_RUN: u8 = 126;
@@ -67,11 +67,11 @@ const SHORTAGES: [Errno; 6] = [
 ];
 
 /// Longest time between two looks at a command. It matters only if the worker was started with `SIGCHLD` blocked.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A message from a supervisor to its parent.
 #[derive(Debug, Deserialize, Serialize)]
-pub(super) enum Notice {
+pub(super) enum SupervisorEvent {
     /// The supervisor is about to start the command. Without this notice, the command has certainly not run.
     Starting,
     /// The command runs with this process id, which is also the id of its process group.
@@ -88,15 +88,15 @@ pub(super) enum Notice {
 struct Supervisor {
     /// Gets a byte for each `SIGCHLD`.
     child_signals: UnixStream,
-    /// Processor time of all earlier commands, in microseconds.
+    /// CPU time of all earlier commands, in microseconds.
     cpu_micros: u64,
     /// Memory of the largest process of all earlier commands.
     memory_bytes: u64,
 }
 
-// === impl Notice ===
+// === impl SupervisorEvent ===
 
-impl Notice {
+impl SupervisorEvent {
     fn send(&self, mut pipe: &File) {
         if let Ok(text) = serde_json::to_vec(self) {
             // If the parent has ended, the stream of orders closes too, which ends the command.
@@ -137,13 +137,13 @@ fn serve() -> io::Result<()> {
         memory_bytes: 0,
     };
 
-    while let Some((spawn, files)) = order::receive(&socket)? {
+    while let Some((spawn, files)) = spawn_request::receive(&socket)? {
         // The outputs stay open to the end, because the worker takes their end for the end of the command.
         let [orders, stdout, stderr, notices] = files.map(|file: OwnedFd| File::from(file));
-        Notice::Starting.send(&notices);
+        SupervisorEvent::Starting.send(&notices);
         let last_notice = match start(&spawn, &orders, &stdout, &stderr) {
             Ok(child) => {
-                Notice::Started(child.id()).send(&notices);
+                SupervisorEvent::Started(child.id()).send(&notices);
                 supervisor.observe(child, &orders, spawn.is_persistent())
             }
             Err(error) => start_failed(&error, &stderr),
@@ -186,24 +186,24 @@ fn start(spawn: &Spawn, orders: &File, stdout: &File, stderr: &File) -> Result<C
 }
 
 /// Returns the notice for an error of [`start`].
-fn start_failed(error: &anyhow::Error, mut stderr: &File) -> Notice {
+fn start_failed(error: &anyhow::Error, mut stderr: &File) -> SupervisorEvent {
     let cause = error.downcast_ref::<io::Error>();
     let number = cause.and_then(Errno::from_io_error);
     // The parent reads the notices at the end, so they must fit into the pipe.
     let reason = format!("{:.500}", format!("{error:#}"));
     if number.is_some_and(|number| SHORTAGES.contains(&number)) {
-        return Notice::NotStarted(reason);
+        return SupervisorEvent::NotStarted(reason);
     }
     let has_zero_byte =
         number.is_none() && cause.is_some_and(|it| it.kind() == ErrorKind::InvalidInput);
     if has_zero_byte || number == Some(Errno::TOOBIG) {
-        return Notice::Invalid(reason);
+        return SupervisorEvent::Invalid(reason);
     }
 
     // The worker may have ended.
     let _ = stderr.write_all(format!("{}: {error:#}\n", crate::IMAGE.name).as_bytes());
     let is_missing = number == Some(Errno::NOENT);
-    Notice::Ended {
+    SupervisorEvent::Ended {
         code: if is_missing { NOT_FOUND } else { NOT_RUN },
         is_reusable: true,
     }
@@ -213,7 +213,7 @@ fn start_failed(error: &anyhow::Error, mut stderr: &File) -> Notice {
 
 impl Supervisor {
     /// Waits for the end of a command, ends its other processes, and reports to the worker.
-    fn observe(&mut self, child: Child, mut orders: &File, is_persistent: bool) -> Notice {
+    fn observe(&mut self, child: Child, mut orders: &File, is_persistent: bool) -> SupervisorEvent {
         let command = Pid::from_child(&child);
         self.follow_orders(command, orders, is_persistent);
         // Until the command is waited for, no other process can get the number of its group.
@@ -222,7 +222,7 @@ impl Supervisor {
         kill_and_reap(&[]);
 
         let Ok(ended) = ended else {
-            return Notice::Ended {
+            return SupervisorEvent::Ended {
                 code: KILLED,
                 is_reusable: false,
             };
@@ -231,7 +231,7 @@ impl Supervisor {
             // A worker of an earlier version cannot read it.
             let _ = orders.write_all(&text);
         }
-        Notice::Ended {
+        SupervisorEvent::Ended {
             code: code(ended.status),
             is_reusable: !has_children(),
         }
@@ -251,7 +251,7 @@ impl Supervisor {
                 PollFd::new(orders, interest),
             ];
             // After an error, such as an interruption by the signal, nothing is ready.
-            let _ = poll(&mut watched, Some(&timespec(LOOK_EVERY)));
+            let _ = poll(&mut watched, Some(&timespec(POLL_INTERVAL)));
             let [has_signal, has_order] = watched.map(|it| !it.revents().is_empty());
             if self.has_ended(command, has_signal) {
                 return;
@@ -274,7 +274,7 @@ impl Supervisor {
 
     /// Gives a persistent command some time to end by itself, after the worker has closed its standard input.
     fn wait_for_last_words(&self, command: Pid) {
-        let deadline = Instant::now() + LAST_WORDS;
+        let deadline = Instant::now() + EXIT_GRACE;
         while let Some(left) = deadline.checked_duration_since(Instant::now()) {
             let mut watched = [PollFd::new(&self.child_signals, PollFlags::IN)];
             let has_signal = poll(&mut watched, Some(&timespec(left))) == Ok(1);

@@ -79,7 +79,7 @@ fn fail_over(cluster: &Cluster) {
     cluster.wait_until_whole();
     let replica = &cluster.nodes[cluster.replica_of(cluster.primary_of(QUEUE_KEY))];
     wait::until("the replica is the primary", || {
-        // A failover that does not succeed within 5 seconds is given up.
+        // A failover that does not succeed within 5 seconds is abandoned.
         replica.ask(&["cluster", "failover"]);
         (0..200).any(|_| replica.is_primary())
     });
@@ -128,7 +128,7 @@ fn survives_all_faults(durability: &str) {
     wait::until("all confirmed items are done", || {
         count(served.at, "done") == Some(confirmed.into())
     });
-    assert_eq!(served.folder.files("results"), expected_results(confirmed));
+    assert_eq!(served.dir.files("results"), expected_results(confirmed));
 
     // Another process only has what is in the cluster.
     queue.signal(Signal::SIGTERM);

@@ -32,9 +32,9 @@ fn transactions_that_the_server_has_lost_are_written_again_after_a_long_outage()
     redis.kill();
     // An autoscaler must never read 0 for a queue that cannot be asked.
     wait::until("the queue reports the outage", || {
-        let answer = http::get(served.at, "/scale/copy").unwrap();
-        assert!(answer.status == 503 || answer.json()["desired"] == 5);
-        answer.status == 503
+        let response = http::get(served.at, "/scale/copy").unwrap();
+        assert!(response.status == 503 || response.json()["desired"] == 5);
+        response.status == 503
     });
     let probes = queue.address("probe");
     assert_eq!(http::get(probes, "/livez").unwrap().status, 200);
@@ -67,7 +67,7 @@ fn a_full_server_refuses_new_items_and_lets_the_others_finish() {
     let _successor = replace(queue, &served, &store);
     let _worker = served.start("work", "worker", &[]);
     wait::until("all items are done", || count(served.at, "done") == Some(5));
-    assert_eq!(served.folder.files("results"), expected_results(5));
+    assert_eq!(served.dir.files("results"), expected_results(5));
 
     redis.ask(&["config", "set", "maxmemory", "0"]);
     assert_eq!(submit(served.at, 5).status, 200);

@@ -6,7 +6,7 @@ use testing::redis::Redis;
 use testing::{Signal, http, wait};
 
 use super::{COPY, QUEUE_KEY, add_process, assert_whole, count, metrics, readiness, stop, submit};
-use crate::harness::{Served, program, told};
+use crate::harness::{Served, program, summary};
 
 #[test]
 fn the_owner_restores_a_snapshot_from_before_its_takeover() {
@@ -45,9 +45,9 @@ fn the_owner_restores_a_snapshot_from_before_its_takeover() {
 fn a_process_that_has_created_an_empty_queue_gives_way_and_finds_the_blobs() {
     let redis = Redis::start(&[]);
     let mut served = Served::new(COPY);
-    let blobs = served.folder.path("blobs");
+    let blobs = served.dir.path("blobs");
     let pipeline = format!("{COPY}\nblobs: {{url: 'file://{}'}}", blobs.display());
-    served.folder.write("pipeline.yaml", &pipeline);
+    served.dir.write("pipeline.yaml", &pipeline);
     let store = ["--store", &redis.url()];
     let (owner, address) = add_process(&mut served, "serve", "owner", &store);
     assert_eq!(submit(address, 0).status, 200);
@@ -60,12 +60,15 @@ fn a_process_that_has_created_an_empty_queue_gives_way_and_finds_the_blobs() {
     wait::until("the item is back", || {
         count(second_address, "ready") == Some(1)
     });
-    wait::until("the new process has changed its folder for blobs", || {
-        let log = newcomer.log().into_iter();
-        log.filter(|line| line.contains("called blobs, in this folder"))
-            .count()
-            == 2
-    });
+    wait::until(
+        "the new process has changed its directory for blobs",
+        || {
+            let log = newcomer.log().into_iter();
+            log.filter(|line| line.contains("called blobs, in this directory"))
+                .count()
+                == 2
+        },
+    );
 
     let path = "/v1/blobs/submitted/1/large";
     let stored = http::call(second_address, "PUT", path, &[], "content").unwrap();
@@ -98,7 +101,7 @@ fn a_copy_is_kept_in_a_file_if_another_process_has_gone_on_without_it() {
         !text.contains("workqueue_worker_transactions_lost_total 0"),
         "{text}"
     );
-    let entries = fs::read_dir(served.folder.path("owner")).unwrap();
+    let entries = fs::read_dir(served.dir.path("owner")).unwrap();
     let mut paths = entries.map(|entry| entry.unwrap().path().display().to_string());
     let file = paths.find(|path| path.contains("kept-queue-")).unwrap();
     wait::until("the status names the file", || {
@@ -106,11 +109,15 @@ fn a_copy_is_kept_in_a_file_if_another_process_has_gone_on_without_it() {
     });
     assert!(owner.log().iter().any(|line| line.contains(&file)));
 
-    let rescued = format!("redb:{}", served.folder.path("rescued").display());
+    let rescued = format!("redb:{}", served.dir.path("rescued").display());
     let output = program(&["import", &file, "--store", &rescued])
         .output()
         .unwrap();
-    assert_eq!(told(&output), ("items=3".to_owned(), Some(0)), "{output:?}");
+    assert_eq!(
+        summary(&output),
+        ("items=3".to_owned(), Some(0)),
+        "{output:?}"
+    );
     fs::remove_file(file).unwrap();
     assert!(metrics(&owner).contains("workqueue_worker_kept_copies 0"));
 }

@@ -7,21 +7,21 @@ use testing::Signal;
 use testing::redis::Redis;
 
 use super::{COPY, stderr, try_to_serve, write_files};
-use crate::harness::{Served, program, told};
+use crate::harness::{Served, program, summary};
 
 /// Runs `export` or `import` with a file of the test.
 fn transfer(served: &Served, command: &str, file: &str, store: &str) -> Output {
-    let [file, state] = [file, "copy"].map(|name| served.folder.path(name));
+    let [file, state] = [file, "copy"].map(|name| served.dir.path(name));
     let [file, state] = [&file, &state].map(|path| path.to_str().unwrap());
     let arguments = [command, file, "--store", store, "--state", state];
     program(&arguments).output().unwrap()
 }
 
-fn folder_store(served: &Served, name: &str) -> String {
-    format!("redb:{}", served.folder.path(name).display())
+fn dir_store(served: &Served, name: &str) -> String {
+    format!("redb:{}", served.dir.path(name).display())
 }
 
-/// Fills a queue in the folder `old` with 7 items, and exports it to the file `first`.
+/// Fills a queue in the directory `old` with 7 items, and exports it to the file `first`.
 fn export_seven_items(served: &Served) -> serde_json::Value {
     let mut queue = served.start("serve", "old", &[]);
     let _ = served.ask(&["submit", &write_files(served, 7)]);
@@ -29,8 +29,8 @@ fn export_seven_items(served: &Served) -> serde_json::Value {
     queue.signal(Signal::SIGTERM);
     queue.end();
 
-    let output = transfer(served, "export", "first", &folder_store(served, "old"));
-    assert_eq!(told(&output), ("items=7".to_owned(), Some(0)));
+    let output = transfer(served, "export", "first", &dir_store(served, "old"));
+    assert_eq!(summary(&output), ("items=7".to_owned(), Some(0)));
     items
 }
 
@@ -53,13 +53,16 @@ fn a_queue_moves_from_files_to_redis_and_back() {
     for (command, file, store) in [
         ("import", "first", redis.url()),
         ("export", "second", redis.url()),
-        ("import", "second", folder_store(&served, "new")),
+        ("import", "second", dir_store(&served, "new")),
     ] {
         let output = transfer(&served, command, file, &store);
-        assert_eq!(told(&output), ("items=7".to_owned(), Some(0)), "{output:?}");
+        assert_eq!(
+            summary(&output),
+            ("items=7".to_owned(), Some(0)),
+            "{output:?}"
+        );
     }
-    let [first, second] =
-        ["first", "second"].map(|name| fs::read(served.folder.path(name)).unwrap());
+    let [first, second] = ["first", "second"].map(|name| fs::read(served.dir.path(name)).unwrap());
     assert_eq!(first, second);
 
     let refusal = transfer(&served, "import", "first", &redis.url());
@@ -72,11 +75,11 @@ fn a_queue_moves_from_files_to_redis_and_back() {
 fn a_place_without_a_queue_is_not_exported() {
     let redis = Redis::start(&[]);
     let served = Served::new(COPY);
-    for store in [redis.url(), folder_store(&served, "misspelt")] {
+    for store in [redis.url(), dir_store(&served, "misspelt")] {
         let output = transfer(&served, "export", "file", &store);
         assert_eq!(output.status.code(), Some(1));
         assert!(stderr(&output).contains("there is no queue"), "{output:?}");
-        assert!(!served.folder.path("file").exists());
+        assert!(!served.dir.path("file").exists());
     }
 }
 
@@ -100,7 +103,7 @@ fn an_interrupted_import_is_not_served_and_can_be_repeated() {
     );
 
     let output = transfer(&served, "import", "first", &redis.url());
-    assert_eq!(told(&output), ("items=7".to_owned(), Some(0)));
+    assert_eq!(summary(&output), ("items=7".to_owned(), Some(0)));
     let _queue = served.start("serve", "queue", &store);
     assert_eq!(served.get("items"), items);
 }

@@ -10,7 +10,7 @@ use super::{
     COPY, SERVES, add_process, assert_whole, count, expected_results, readiness, submit,
     write_files,
 };
-use crate::harness::{Served, told};
+use crate::harness::{Served, summary};
 
 #[test]
 fn each_process_answers_for_the_whole_queue() {
@@ -57,8 +57,8 @@ fn each_process_answers_for_the_whole_queue() {
         .iter()
         .map(|item| json!({"id": item["id"], "epoch": item["epoch"]}));
     let reports = json!(reports.collect::<Vec<_>>()).to_string();
-    let answer = http::post(second_address, "/v1/complete", &reports).unwrap();
-    assert_eq!(answer.json(), json!({"held": [true, true]}));
+    let response = http::post(second_address, "/v1/complete", &reports).unwrap();
+    assert_eq!(response.json(), json!({"held": [true, true]}));
     assert_eq!(count(first_address, "done"), Some(2));
     assert_whole(&served, 2);
 
@@ -71,9 +71,9 @@ fn a_process_that_passes_requests_on_checks_their_tokens() {
     let redis = Redis::start(&[]);
     let mut served = Served::new(COPY);
     served
-        .folder
+        .dir
         .write("tokens", "submit little-token\nadmin mighty-token\n");
-    let tokens = served.folder.path("tokens");
+    let tokens = served.dir.path("tokens");
     let flags = [
         "--store",
         &redis.url(),
@@ -83,15 +83,15 @@ fn a_process_that_passes_requests_on_checks_their_tokens() {
     let _first = add_process(&mut served, "serve", "first", &flags);
     // The owner does not have the last token of the second process yet.
     let more_tokens = "submit little-token\nadmin mighty-token\nadmin new-token\n";
-    served.folder.write("more-tokens", more_tokens);
-    let tokens = served.folder.path("more-tokens");
+    served.dir.write("more-tokens", more_tokens);
+    let tokens = served.dir.path("more-tokens");
     let flags = [&flags[..3], &[tokens.to_str().unwrap()]].concat();
     let (_second, address) = add_process(&mut served, "serve", "second", &flags);
 
     for (token, status) in [("wrong", 401), ("little-token", 403), ("mighty-token", 200)] {
         let header = ("Authorization", &*format!("Bearer {token}"));
-        let answer = http::call(address, "POST", "/v1/resume", &[header], "{}").unwrap();
-        assert_eq!(answer.status, status, "{}", answer.text());
+        let response = http::call(address, "POST", "/v1/resume", &[header], "{}").unwrap();
+        assert_eq!(response.status, status, "{}", response.text());
     }
 }
 
@@ -126,8 +126,8 @@ fn another_process_goes_on_when_the_first_one_is_killed() {
     second.logged(SERVES);
     wait::until("all files are done", || count(address, "done") == Some(41));
     let expected = "done=40 dead=0 cancelled=0 left=0".to_owned();
-    assert_eq!(told(&served.ask(&["wait", "all"])), (expected, Some(0)));
-    assert_eq!(served.folder.files("results"), expected_results(41));
+    assert_eq!(summary(&served.ask(&["wait", "all"])), (expected, Some(0)));
+    assert_eq!(served.dir.files("results"), expected_results(41));
     assert_whole(&served, 41);
 }
 
@@ -146,11 +146,14 @@ fn a_process_that_was_paused_changes_nothing_and_joins_the_new_owner() {
 
     first.signal(Signal::SIGCONT);
     // If the first process still took itself for the owner, it would confirm the item as new.
-    let answer = wait::until_some("the first process answers again", || {
-        let answer = submit(first_address, 0);
-        (answer.status == 200).then(|| answer.json())
+    let response = wait::until_some("the first process responds again", || {
+        let response = submit(first_address, 0);
+        (response.status == 200).then(|| response.json())
     });
-    assert_eq!((&answer["new"], &answer["known"]), (&json!(0), &json!(1)));
+    assert_eq!(
+        (&response["new"], &response["known"]),
+        (&json!(0), &json!(1))
+    );
     assert_whole(&served, 1);
 }
 
@@ -239,10 +242,10 @@ fn a_process_takes_over_with_the_pipeline_that_it_has_reloaded() {
     let (second, _) = add_process(&mut served, "serve", "second", &store);
 
     let pipeline = "stages: {renamed: {run: [cat]}}";
-    fs::write(served.folder.path("pipeline.yaml"), pipeline).unwrap();
+    fs::write(served.dir.path("pipeline.yaml"), pipeline).unwrap();
     let admin = second.address("admin");
-    let answer = http::call(admin, "POST", "/mgmt/v1/reload", &[("X-Mgmt", "1")], "").unwrap();
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    let response = http::call(admin, "POST", "/mgmt/v1/reload", &[("X-Mgmt", "1")], "").unwrap();
+    assert_eq!(response.status, 200, "{}", response.text());
 
     first.signal(Signal::SIGTERM);
     assert!(first.end().success());

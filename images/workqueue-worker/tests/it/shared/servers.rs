@@ -8,7 +8,7 @@ use testing::{Child, free_port, wait};
 use super::{
     COPY, QUEUE_KEY, assert_whole, readiness, serve_command, stderr, stop, submit, try_to_serve,
 };
-use crate::harness::{Served, program, told};
+use crate::harness::{Served, program, summary};
 
 const MANUAL: &str = include_str!("../../../../../docs/workqueue-worker/redis.md");
 
@@ -23,7 +23,7 @@ fn user_of_manual(user: &str, password: &str) -> Vec<String> {
     line.split(' ').map(str::to_owned).collect()
 }
 
-/// Creates the user `queue` with the password `first`, and with only the rights that the manual lists.
+/// Creates the user `queue` with the password `first`, and with only the permissions that the manual lists.
 fn add_user(redis: &Redis) {
     let command = user_of_manual("queue", "first");
     let command: Vec<&str> = command.iter().map(String::as_str).collect();
@@ -39,8 +39,8 @@ fn write_certificate(served: &Served, name: &str) -> [String; 2] {
     let certificate = parameters.self_signed(&key).unwrap();
     [("crt", certificate.pem()), ("key", key.serialize_pem())].map(|(ending, text)| {
         let file = format!("{name}.{ending}");
-        served.folder.write(&file, &text);
-        served.folder.path(&file).display().to_string()
+        served.dir.write(&file, &text);
+        served.dir.path(&file).display().to_string()
     })
 }
 
@@ -62,15 +62,15 @@ fn an_unfit_server_is_refused_with_the_setting_to_change() {
     }
 }
 
-/// Cloud providers forbid commands such as `CONFIG` and `KEYS`. The manual names the rights of this user.
+/// Cloud providers forbid commands such as `CONFIG` and `KEYS`. The manual names the permissions of this user.
 #[test]
-fn a_user_with_few_rights_goes_on_after_the_password_has_changed() {
+fn a_user_with_few_permissions_goes_on_after_the_password_has_changed() {
     let redis = Redis::start(&[]);
     add_user(&redis);
     let served = Served::new(COPY);
-    served.folder.write("password", "first\r\n");
+    served.dir.write("password", "first\r\n");
     let url = redis.url().replace("//", "//queue@") + "/3";
-    let file = served.folder.path("password");
+    let file = served.dir.path("password");
     let store = [
         "--store",
         &url,
@@ -84,7 +84,7 @@ fn a_user_with_few_rights_goes_on_after_the_password_has_changed() {
     redis.ask(&["client", "kill", "user", "queue"]);
     wait::until("the idle queue is not ready", || readiness(&queue).0 == 503);
 
-    served.folder.write("password", "second word\n");
+    served.dir.write("password", "second word\n");
     wait::until("the queue is ready again", || readiness(&queue).0 == 200);
     wait::until("the queue takes items", || {
         submit(served.at, 1).status == 200
@@ -106,7 +106,7 @@ fn a_wrong_password_ends_the_start_and_is_not_shown() {
 }
 
 #[test]
-fn the_rights_of_the_manual_are_enough_to_repair_move_and_take_over_a_queue() {
+fn the_permissions_of_the_manual_are_enough_to_repair_move_and_take_over_a_queue() {
     let valkey = Redis::valkey(&["--appendonly", "yes", "--appendfsync", "always"]);
     add_user(&valkey);
     valkey.ask(&["acl", "setuser", "queue", "+waitaof"]);
@@ -121,11 +121,10 @@ fn the_rights_of_the_manual_are_enough_to_repair_move_and_take_over_a_queue() {
     });
     stop(queue);
 
-    let [file, state] =
-        ["export", "queue"].map(|name| served.folder.path(name).display().to_string());
+    let [file, state] = ["export", "queue"].map(|name| served.dir.path(name).display().to_string());
     for command in ["export", "import"] {
         let output = program(&[&[command, &file, "--state", &state], &store[..]].concat()).output();
-        assert_eq!(told(&output.unwrap()), ("items=2".to_owned(), Some(0)));
+        assert_eq!(summary(&output.unwrap()), ("items=2".to_owned(), Some(0)));
         if command == "export" {
             valkey.ask(&["flushall"]);
         }
@@ -136,7 +135,7 @@ fn the_rights_of_the_manual_are_enough_to_repair_move_and_take_over_a_queue() {
 }
 
 #[test]
-fn the_rights_of_the_manual_are_enough_while_a_cluster_moves_the_queue() {
+fn the_permissions_of_the_manual_are_enough_while_a_cluster_moves_the_queue() {
     let cluster = Cluster::start();
     cluster.nodes.iter().for_each(add_user);
     let served = Served::new(COPY);
@@ -237,8 +236,8 @@ fn sentinel_may_have_a_login_of_its_own() {
     }
 
     let served = Served::new(COPY);
-    served.folder.write("password", "other\n");
-    let file = served.folder.path("password");
+    served.dir.write("password", "other\n");
+    let file = served.dir.path("password");
     let flags = [
         ["--store", &sentinel.url().replace("//", "//queue:first@")],
         ["--redis-sentinel-user", "finder"],

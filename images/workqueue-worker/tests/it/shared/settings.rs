@@ -11,7 +11,7 @@ use crate::harness::Served;
 
 /// Writes the pipeline for the next start or reload.
 fn configure(served: &Served, pipeline: &str) {
-    served.folder.write("pipeline.yaml", pipeline);
+    served.dir.write("pipeline.yaml", pipeline);
 }
 
 fn reload(process: &Child) -> http::Answer {
@@ -32,7 +32,7 @@ fn a_process_of_another_queue_does_not_start() {
     let store = ["--store", &redis.url()];
     let owner = served.start("serve", "owner", &store);
 
-    let blobs = served.folder.path("elsewhere");
+    let blobs = served.dir.path("elsewhere");
     let other_name = format!("pipeline: invoices\n{COPY}");
     let other_blobs = format!("{COPY}\nblobs: {{url: 'file://{}'}}", blobs.display());
     for (pipeline, remedy) in [
@@ -89,7 +89,7 @@ fn the_pipeline_that_was_loaded_last_stays_in_use() {
 }
 
 #[test]
-fn a_process_with_a_blob_folder_of_its_own_takes_only_small_files() {
+fn a_process_with_a_blob_directory_of_its_own_takes_only_small_files() {
     let redis = Redis::start(&[]);
     let mut served = Served::new(COPY);
     let store = ["--store", &redis.url()];
@@ -112,8 +112,8 @@ fn a_process_with_a_blob_folder_of_its_own_takes_only_small_files() {
 fn a_process_that_cannot_use_the_owner_is_not_ready() {
     let redis = Redis::start(&[]);
     let mut served = Served::new(COPY);
-    served.folder.write("tokens", "admin secret\n");
-    let tokens = served.folder.path("tokens").display().to_string();
+    served.dir.write("tokens", "admin secret\n");
+    let tokens = served.dir.path("tokens").display().to_string();
     let url = redis.url();
     let nowhere = format!("http://{}", free_address());
 
@@ -162,8 +162,8 @@ fn a_request_that_is_meant_for_another_queue_is_refused() {
         &["--store", &redis.url(), "--redis-prefix", "photos"],
     );
     let status = |queue| {
-        let answer = http::call(served.at, "GET", "/v1/status", &[("WQ-Queue", queue)], "");
-        answer.unwrap().status
+        let response = http::call(served.at, "GET", "/v1/status", &[("WQ-Queue", queue)], "");
+        response.unwrap().status
     };
     assert_eq!([status("photos"), status("invoices")], [200, 421]);
 }

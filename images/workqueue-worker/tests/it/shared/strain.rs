@@ -18,15 +18,15 @@ const SMALL_VALUES: [&str; 2] = ["--proto-max-bulk-len", "1mb"];
 
 fn claim(queue: SocketAddr) -> Option<Value> {
     let claim = json!({"worker": "test", "max": 1});
-    let answer = http::post(queue, "/v1/claim", &claim.to_string()).ok()?;
-    answer.json()["items"].get(0).cloned()
+    let response = http::post(queue, "/v1/claim", &claim.to_string()).ok()?;
+    response.json()["items"].get(0).cloned()
 }
 
-/// Reports the result of an item until the queue answers.
+/// Reports the result of an item until the queue responds.
 fn complete(queue: SocketAddr, item: &Value, files: &Value) {
     let report = json!([{"id": item["id"], "epoch": item["epoch"], "outputs": files}]).to_string();
     wait::until("the report is answered", || {
-        http::post(queue, "/v1/complete", &report).is_ok_and(|answer| answer.status == 200)
+        http::post(queue, "/v1/complete", &report).is_ok_and(|response| response.status == 200)
     });
 }
 
@@ -107,19 +107,19 @@ fn a_submission_that_can_never_be_stored_is_refused_and_others_are_accepted() {
     let redis = Redis::start(&SMALL_VALUES);
     let served = Served::new(JOIN);
     let _queue = served.start("serve", "queue", &["--store", &redis.url()]);
-    let final_answer = |id: &str, run: &str| {
+    let final_response = |id: &str, run: &str| {
         let items = json!([{"id": id, "files": [{"name": "a", "text": ""}]}]);
         let submission = json!({"run": run, "items": items}).to_string();
         wait::until_some("the submission gets a final answer", || {
-            let answer = http::post(served.at, "/v1/items", &submission).ok();
-            answer.filter(|answer| answer.status != 503)
+            let response = http::post(served.at, "/v1/items", &submission).ok();
+            response.filter(|response| response.status != 503)
         })
     };
 
     thread::scope(|scope| {
-        scope.spawn(|| assert_eq!(final_answer("good", "short").status, 200));
+        scope.spawn(|| assert_eq!(final_response("good", "short").status, 200));
         // The name of a submission becomes part of a key, which cannot be stored in pieces.
-        let refusal = final_answer("bad", &"r".repeat(1_100_000));
+        let refusal = final_response("bad", &"r".repeat(1_100_000));
         let reason = refusal.text();
         assert_eq!(refusal.status, 422, "{reason}");
         assert!(

@@ -11,11 +11,11 @@ use redb::{Builder, DatabaseError, ReadableTable, StorageBackend};
 
 use super::{
     CACHE_BYTES, Disk, LOG_BYTES_MAX, META, OpenFiles, Recent, begin, check_format, open_file,
-    sync_folder,
+    sync_dir,
 };
 use crate::wal::Wal;
 
-/// Name of the database in the state folder.
+/// Name of the database in the state directory.
 const COPY_FILE: &str = "copy.redb";
 /// Name of the same file while it is complete on the disk.
 const SAVED_FILE: &str = "saved-copy.redb";
@@ -34,15 +34,10 @@ impl Disk {
     /// Creates an empty database for a copy. A copy of an earlier process is overwritten, unless it was saved.
     ///
     /// # Errors
-    /// Another process uses the folder, or the file cannot be written.
-    pub(crate) fn copy(folder: &Path) -> Result<Self> {
-        let open_failed = || {
-            format!(
-                "creating a copy of the queue in {} failed",
-                folder.display()
-            )
-        };
-        let path = folder.join(COPY_FILE);
+    /// Another process uses the directory, or the file cannot be written.
+    pub(crate) fn copy(dir: &Path) -> Result<Self> {
+        let open_failed = || format!("creating a copy of the queue in {} failed", dir.display());
+        let path = dir.join(COPY_FILE);
         // The last copy may still be open, so its file is not written again.
         ignore_missing(fs::remove_file(&path)).with_context(open_failed)?;
         let file = open_file(&path).with_context(open_failed)?;
@@ -52,7 +47,7 @@ impl Disk {
 
     /// Writes this copy to the disk with a label, for [`Disk::saved_copy`]. The records must not change until
     /// [`Disk::forget_saved_copy`] is called.
-    pub(crate) fn save_copy(&mut self, folder: &Path, label: &[u8]) -> Result<()> {
+    pub(crate) fn save_copy(&mut self, dir: &Path, label: &[u8]) -> Result<()> {
         let files = self
             .open
             .take()
@@ -60,32 +55,31 @@ impl Disk {
         files.transaction.open_table(META)?.insert("label", label)?;
         self.open = Some(files.commit()?);
 
-        let path = folder.join(COPY_FILE);
+        let path = dir.join(COPY_FILE);
         File::open(&path)?.sync_all()?;
-        fs::rename(&path, folder.join(SAVED_FILE))?;
-        Ok(sync_folder(folder)?)
+        fs::rename(&path, dir.join(SAVED_FILE))?;
+        Ok(sync_dir(dir)?)
     }
 
-    /// Opens the copy that an earlier process has saved in this folder, and returns it with its label.
-    pub(crate) fn saved_copy(folder: &Path) -> Result<Option<(Self, Vec<u8>)>> {
-        let path = folder.join(SAVED_FILE);
+    /// Opens the copy that an earlier process has saved in this directory, and returns it with its label.
+    pub(crate) fn saved_copy(dir: &Path) -> Result<Option<(Self, Vec<u8>)>> {
+        let path = dir.join(SAVED_FILE);
         if !path.exists() {
             return Ok(None);
         }
         open_saved(&path).map(Some).with_context(|| {
             format!(
-                "opening the copy of the queue in {} failed; remove this file to go on with the queue that the \
-                 Redis server has",
+                "opening the copy of the queue in {} failed; remove this file to continue with the queue on Redis",
                 path.display()
             )
         })
     }
 
-    /// Lets the next process ignore the copy in this folder.
-    pub(crate) fn forget_saved_copy(folder: &Path) -> Result<()> {
-        let path = folder.join(SAVED_FILE);
-        ignore_missing(fs::rename(&path, folder.join(COPY_FILE)))
-            .and_then(|()| sync_folder(folder))
+    /// Lets the next process ignore the copy in this directory.
+    pub(crate) fn forget_saved_copy(dir: &Path) -> Result<()> {
+        let path = dir.join(SAVED_FILE);
+        ignore_missing(fs::rename(&path, dir.join(COPY_FILE)))
+            .and_then(|()| sync_dir(dir))
             .with_context(|| {
                 format!(
                     "renaming the saved copy of the queue {} failed",

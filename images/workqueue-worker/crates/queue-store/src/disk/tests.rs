@@ -201,9 +201,9 @@ fn confirmed_transactions_survive_a_power_failure() {
 
 #[test]
 fn a_second_process_and_a_newer_format_are_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut disk = Disk::open(folder.path()).unwrap();
-    let error = format!("{:#}", Disk::open(folder.path()).err().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let mut disk = Disk::open(dir.path()).unwrap();
+    let error = format!("{:#}", Disk::open(dir.path()).err().unwrap());
     assert!(error.contains("another process uses the queue"), "{error}");
     let transaction = disk.open.take().unwrap().transaction;
     transaction
@@ -217,7 +217,7 @@ fn a_second_process_and_a_newer_format_are_refused() {
     // A program that another test starts just then keeps the lock for a moment.
     let mut error = String::new();
     testing::wait::until("the lock is free", || {
-        error = format!("{:#}", Disk::open(folder.path()).err().unwrap());
+        error = format!("{:#}", Disk::open(dir.path()).err().unwrap());
         !error.contains("another process uses the queue")
     });
     assert!(
@@ -250,13 +250,13 @@ fn the_disk_space_of_removed_items_is_reused() {
 
 #[test]
 fn a_database_that_was_never_finished_is_created_again() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join(DATABASE_FILE);
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join(DATABASE_FILE);
     // redb makes the file as long as it will be, and writes its first bytes last.
     fs::write(&file, vec![0; 64 * 1024]).unwrap();
-    drop(Disk::open(folder.path()).unwrap());
+    drop(Disk::open(dir.path()).unwrap());
     // Any other file is left alone.
     fs::write(&file, "something else").unwrap();
-    assert!(Disk::open(folder.path()).is_err());
+    assert!(Disk::open(dir.path()).is_err());
     assert_eq!(fs::read(&file).unwrap(), b"something else");
 }

@@ -11,8 +11,8 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 /// Longest wait for a connection.
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
-/// Longest wait for the answer to a small command.
-pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// Longest wait for the response to a small command.
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The server gets one more second for this number of bytes in a command.
 const BYTES_PER_SECOND: u64 = 8 * 1024 * 1024;
 
@@ -26,7 +26,7 @@ pub(super) struct Connection {
     socket: TcpStream,
     stream: Box<dyn Stream>,
     parser: Parser,
-    answer_within: Duration,
+    response_timeout: Duration,
 }
 
 impl Connection {
@@ -56,15 +56,15 @@ impl Connection {
             socket,
             stream,
             parser: Parser::new(),
-            answer_within: ANSWER_WITHIN,
+            response_timeout: RESPONSE_TIMEOUT,
         }
     }
 
     fn send(&mut self, command: &[u8]) -> RedisResult<()> {
-        let answer_within = ANSWER_WITHIN + time_for(command.len());
-        if answer_within != self.answer_within {
-            self.socket.set_read_timeout(Some(answer_within))?;
-            self.answer_within = answer_within;
+        let response_timeout = RESPONSE_TIMEOUT + time_for(command.len());
+        if response_timeout != self.response_timeout {
+            self.socket.set_read_timeout(Some(response_timeout))?;
+            self.response_timeout = response_timeout;
         }
 
         let sent = self.stream.write_all(command);
@@ -115,13 +115,13 @@ pub(super) fn time_for(bytes: usize) -> Duration {
 }
 
 fn connect(address: &(String, u16)) -> io::Result<TcpStream> {
-    let mut last_error = io::Error::new(ErrorKind::NotFound, "its name has no address");
+    let mut last_error = io::Error::new(ErrorKind::NotFound, "its host name does not resolve");
     for address in address.to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, CONNECT_WITHIN) {
             Ok(socket) => {
                 socket.set_nodelay(true)?;
-                socket.set_read_timeout(Some(ANSWER_WITHIN))?;
-                socket.set_write_timeout(Some(ANSWER_WITHIN))?;
+                socket.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+                socket.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
                 return Ok(socket);
             }
             Err(error) => last_error = error,

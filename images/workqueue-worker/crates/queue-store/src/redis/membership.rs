@@ -10,7 +10,7 @@ use settings::{ConfigError, Location};
 use tracing::{error, warn};
 
 use super::description::{Description, Fields};
-use super::settings::{BlobPlace, Differences, LoadedPipeline, Settings};
+use super::settings::{BlobLocation, Differences, LoadedPipeline, Settings};
 use super::{READ_WITHIN, RedisRecords, Transaction, keys};
 
 const LOG_TARGET: &str = "workqueue_worker::store::redis::membership";
@@ -34,7 +34,7 @@ impl RedisRecords {
     pub(crate) fn join(
         &mut self,
         pipeline: &Pipeline,
-        blobs: BlobPlace,
+        blobs: BlobLocation,
         keep_ms: u64,
     ) -> Result<()> {
         let stored = self.describe()?;
@@ -92,7 +92,7 @@ impl RedisRecords {
         Ok(())
     }
 
-    /// Only the last owner, or its successor in the same state folder, may give the pipeline another name.
+    /// Only the last owner, or its successor in the same state directory, may give the pipeline another name.
     fn objection_to_name(&self, own: &LoadedPipeline, stored: &Description) -> Option<String> {
         if self.was_owned_from_here(stored) {
             return None;
@@ -188,7 +188,7 @@ fn log_changes(previous: &Settings, settings: &Settings) {
             target: LOG_TARGET,
             previous = previous.pipeline.version,
             version = settings.pipeline.version,
-            "the queue goes on with another version of the pipeline, which this process has loaded"
+            "switching the queue to the pipeline version that this process has loaded"
         );
     }
     if settings.blobs.difference(&previous.blobs).is_some() {
@@ -197,7 +197,7 @@ fn log_changes(previous: &Settings, settings: &Settings) {
             previous = previous.blobs.url,
             store = settings.blobs.url,
             "this process has another store for files above 32 KiB (blobs) than the last one; copy the blobs to it, \
-             because items whose blobs are missing are given up"
+             because items whose blobs are missing are dead-lettered"
         );
     }
 }

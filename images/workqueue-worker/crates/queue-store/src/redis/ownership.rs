@@ -45,7 +45,7 @@ pub(crate) enum CopyState {
     Undecided,
 }
 
-/// Describes a copy of the records for the next process in the same state folder.
+/// Describes a copy of the records for the next process in the same state directory.
 #[derive(Deserialize, Serialize)]
 struct CopyLabel {
     prefix: String,
@@ -120,12 +120,12 @@ impl RedisRecords {
         );
     }
 
-    /// Whether another process has a valid lease. The last process in the same state folder has ended.
+    /// Whether another process has a valid lease. The last process in the same state directory has ended.
     pub(super) fn has_other_owner(&self, stored: &Description) -> bool {
         stored.until_ms > stored.now_ms && !self.was_owned_from_here(stored)
     }
 
-    /// Whether the last owner has used the state folder of this process.
+    /// Whether the last owner has used the state directory of this process.
     pub(super) fn was_owned_from_here(&self, stored: &Description) -> bool {
         !stored.process.is_empty() && [&self.process, &self.predecessor].contains(&&stored.process)
     }
@@ -173,8 +173,8 @@ impl RedisRecords {
             return Ok(Owner::Unreachable);
         }
         let reason = format!(
-            "another process serves the queue, but has the same address {} as this one, so requests cannot be passed \
-             on; start all processes with `--listen 0.0.0.0:8650` and a --token-file, or give each its own \
+            "another process serves the queue, but has the same address {} as this one, so requests cannot be \
+             forwarded; start all processes with `--listen 0.0.0.0:8650` and a --token-file, or give each its own \
              --advertise-url",
             stored.url
         );

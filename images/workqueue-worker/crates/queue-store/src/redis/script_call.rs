@@ -43,14 +43,14 @@ impl<'a> ScriptCall<'a> {
         connection: &mut dyn ConnectionLike,
     ) -> RedisResult<T> {
         let command = self.packed();
-        let answer = match connection.req_packed_command(&command)?.extract_error() {
+        let response = match connection.req_packed_command(&command)?.extract_error() {
             Err(error) if error.kind() == ErrorKind::Server(ServerErrorKind::NoScript) => {
                 self.script.load(connection)?;
                 connection.req_packed_command(&command)?.extract_error()
             }
-            answer => answer,
+            response => response,
         };
-        Ok(redis::from_redis_value(answer?)?)
+        Ok(redis::from_redis_value(response?)?)
     }
 
     /// The command in the protocol of Redis: an array of bulk strings.

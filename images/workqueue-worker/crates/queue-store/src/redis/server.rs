@@ -1,4 +1,4 @@
-//! Finds the Redis server that has the queue, and repeats calls that another server or a later time can answer.
+//! Finds the Redis server that has the queue, and repeats calls that another server or a later attempt can serve.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use redis::{ErrorKind, FromRedisValue, RedisError, RedisResult, ServerErrorKind,
 use settings::{ConfigError, Location, read_text};
 
 use super::certificates::{Connector, TlsSettings, explain};
-use super::connection::{ANSWER_WITHIN, Connection};
-use super::fitness::{Info, UnsuitableServer};
+use super::connection::{Connection, RESPONSE_TIMEOUT};
+use super::requirements::{Info, UnsuitableServer};
 use super::url::{Kind, RedisUrl};
 use super::{Durability, RedisConfig, TemporaryError, keys};
 
@@ -20,7 +20,7 @@ use super::{Durability, RedisConfig, TemporaryError, keys};
 const PAUSE: Duration = Duration::from_millis(50);
 /// Time between two questions to Sentinel whether the server still is the primary.
 const CONFIRM_EVERY: Duration = Duration::from_secs(1);
-/// Pause after Sentinel has not answered. Each such question may hold up the queue for seconds.
+/// Pause after Sentinel has not responded. Each such question may hold up the queue for seconds.
 const CONFIRM_AFTER_ERROR: Duration = Duration::from_secs(5);
 /// Time between two checks of the server's settings, which `CONFIG SET` can change at any time.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -106,7 +106,7 @@ impl Server {
     /// Makes a call, and repeats it for at most this time. The call must have the same effect if it is made twice.
     ///
     /// # Errors
-    /// The server refuses the call, no server has answered, or the server could lose the queue ([`UnsuitableServer`]).
+    /// The server refuses the call, no server has responded, or the server could lose the queue ([`UnsuitableServer`]).
     pub(super) fn call<T: FromRedisValue>(
         &mut self,
         within: Duration,
@@ -119,7 +119,7 @@ impl Server {
         self.confirm_primary();
         let mut referrals = 0;
         loop {
-            let answer = match self.objection() {
+            let response = match self.objection() {
                 Ok(None) => self.connection_for_key().and_then(&call),
                 Ok(Some(objection)) => {
                     self.last_interruption = Some(Instant::now());
@@ -132,8 +132,8 @@ impl Server {
                 }
                 Err(error) => Err(error),
             };
-            let error = match answer {
-                Ok(answer) => return Ok(answer),
+            let error = match response {
+                Ok(response) => return Ok(response),
                 Err(error) => error,
             };
 
@@ -141,7 +141,10 @@ impl Server {
             let can_repeat = self.redirect(&error);
             if !can_repeat {
                 let error = explain(error.to_string());
-                return Err(anyhow!("the Redis server {} answers: {error}", self.url));
+                return Err(anyhow!(
+                    "the Redis server {} returned an error: {error}",
+                    self.url
+                ));
             }
             if self.node.is_some() && referrals < REFERRALS_MAX {
                 referrals += 1;
@@ -149,7 +152,7 @@ impl Server {
             }
             if Instant::now() >= until || self.is_ending.load(Ordering::Relaxed) {
                 let reason = if error.is_timeout() {
-                    "it does not answer in time".to_owned()
+                    "it does not respond in time".to_owned()
                 } else {
                     explain(error.to_string())
                 };
@@ -295,7 +298,7 @@ impl Server {
                 self.log_in_to_sentinel(&mut sentinel)?;
                 command.query(&mut sentinel)?
             }
-            answer => answer?,
+            response => response?,
         };
         primary.ok_or_else(|| {
             let kind = ErrorKind::MasterNameNotFoundBySentinel;
@@ -317,7 +320,7 @@ impl Server {
             Err(error) if error.code() == Some("WRONGPASS") => {
                 // While the password is changed, another Sentinel may accept it.
                 self.next_host += 1;
-                let reason = "Sentinel refuses the login; check --redis-sentinel-password-file and \
+                let reason = "Sentinel authentication failed; check --redis-sentinel-password-file and \
                               --redis-sentinel-user";
                 Err((ErrorKind::AuthenticationFailed, reason).into())
             }
@@ -369,7 +372,7 @@ impl Server {
         let Some(connection) = &mut self.connection else {
             return Err((ErrorKind::Io, "the connection was closed").into());
         };
-        let limit_ms = (ANSWER_WITHIN / 4).as_millis() as u64;
+        let limit_ms = (RESPONSE_TIMEOUT / 4).as_millis() as u64;
         match self.durability {
             Durability::Async => Ok(None),
             Durability::Replicas(expected) => {
@@ -396,8 +399,8 @@ fn read_password(path: &Path) -> RedisResult<String> {
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// Reads the node in an answer such as `MOVED 3999 10.0.0.1:6379`. If the host is empty, it is that of the node which
-/// has answered.
+/// Reads the node in a response such as `MOVED 3999 10.0.0.1:6379`. If the host is empty, it is that of the node which
+/// has responded.
 fn referred_node(error: &RedisError, asked_host: &str) -> Option<(String, u16)> {
     let (address, _) = error.redirect_node()?;
     let (host, port) = address.rsplit_once(':')?;

@@ -12,7 +12,7 @@ const DEFAULT_NAME: &str = "main";
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub(super) struct Settings {
     pub(super) pipeline: LoadedPipeline,
-    pub(super) blobs: BlobPlace,
+    pub(super) blobs: BlobLocation,
     keep_ms: u64,
     durability: String,
 }
@@ -29,12 +29,13 @@ pub(super) struct LoadedPipeline {
 
 /// Where a process stores blobs.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-pub struct BlobPlace {
-    /// URL of the bucket or folder, without secrets.
+pub struct BlobLocation {
+    /// URL of the bucket or directory, without secrets.
     pub url: String,
-    /// Random name that is stored in a folder. Two machines may have different folders at one path, or one folder at
-    /// different paths.
-    pub folder_id: Option<String>,
+    /// Random name that is stored in a directory. Two machines may have different directories at one path, or one
+    /// directory at different paths.
+    #[serde(rename = "folder_id")]
+    pub dir_id: Option<String>,
     /// Whether the file of the pipeline has the key `blobs`.
     pub is_configured: bool,
 }
@@ -55,7 +56,7 @@ pub struct Differences {
 impl Settings {
     pub(super) fn new(
         pipeline: LoadedPipeline,
-        blobs: BlobPlace,
+        blobs: BlobLocation,
         keep_ms: u64,
         durability: Durability,
     ) -> Self {
@@ -158,24 +159,24 @@ pub fn other_pipeline(own_name: &str, queue_name: &str) -> String {
     )
 }
 
-// === impl BlobPlace ===
+// === impl BlobLocation ===
 
-impl BlobPlace {
+impl BlobLocation {
     pub(super) fn difference(&self, queue: &Self) -> Option<String> {
-        let is_same = match (&self.folder_id, &queue.folder_id) {
+        let is_same = match (&self.dir_id, &queue.dir_id) {
             (Some(own_id), Some(queue_id)) => own_id == queue_id,
             _ => self.url == queue.url,
         };
         if is_same {
             return None;
         }
-        let own_place = if self.url == queue.url {
-            "another folder with the same path"
+        let own_location = if self.url == queue.url {
+            "another directory with the same path"
         } else {
             &self.url
         };
         Some(format!(
-            "the queue stores files above 32 KiB (blobs) in {}, but this process has {own_place}; set `blobs` to the \
+            "the queue stores files above 32 KiB (blobs) in {}, but this process has {own_location}; set `blobs` to the \
              same store for all processes, and stop all of them to change it",
             queue.url
         ))
@@ -207,10 +208,10 @@ mod tests {
         Settings::new(pipeline, blobs, 1000, Durability::Async)
     }
 
-    fn place(url: &str, folder_id: Option<&str>) -> BlobPlace {
-        BlobPlace {
+    fn place(url: &str, dir_id: Option<&str>) -> BlobLocation {
+        BlobLocation {
             url: url.to_owned(),
-            folder_id: folder_id.map(str::to_owned),
+            dir_id: dir_id.map(str::to_owned),
             is_configured: true,
         }
     }
@@ -228,13 +229,13 @@ mod tests {
     }
 
     #[test]
-    fn folders_are_compared_by_their_ids_and_buckets_by_their_urls() {
-        let folder = place("file:///blobs", Some("id"));
+    fn directories_are_compared_by_their_ids_and_buckets_by_their_urls() {
+        let dir = place("file:///blobs", Some("id"));
         let bucket = place("s3://bucket/a", None);
         for (own, queue, is_same) in [
-            (place("file:///mounted", Some("id")), &folder, true),
-            (place("file:///blobs", Some("other")), &folder, false),
-            (place("s3://bucket/a", None), &folder, false),
+            (place("file:///mounted", Some("id")), &dir, true),
+            (place("file:///blobs", Some("other")), &dir, false),
+            (place("s3://bucket/a", None), &dir, false),
             (place("s3://bucket/a", None), &bucket, true),
             (place("s3://bucket/b", None), &bucket, false),
         ] {

@@ -149,7 +149,7 @@ fn address(text: &str, default_port: u16) -> Result<(String, u16), String> {
 /// Reads a user name or a password. An empty one counts as missing.
 fn decoded(text: &str) -> Result<Option<String>, String> {
     let decoded = String::from_utf8(queue::name::decoded(text))
-        .map_err(|_| "expected a login in UTF-8".to_owned())?;
+        .map_err(|_| "expected a user name and password in UTF-8".to_owned())?;
     Ok((!decoded.is_empty()).then_some(decoded))
 }
 

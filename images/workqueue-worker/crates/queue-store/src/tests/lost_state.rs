@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::model::submitted;
 use super::*;
 use crate::redis::Owner;
-use crate::{export, kept};
+use crate::{export, kept_copies};
 
 const STEPS: usize = 120;
 
@@ -20,10 +20,10 @@ struct Simulation {
     model: Model,
     redis: Redis,
     config: RedisConfig,
-    folder: TempDir,
-    /// Number of state folders that were used.
-    folders: u32,
-    /// State folder of the owner.
+    dir: TempDir,
+    /// Number of state directories that were used.
+    dirs: u32,
+    /// State directory of the owner.
     state: PathBuf,
     /// `None` only during a restart.
     owner: Option<QueueStore>,
@@ -43,16 +43,16 @@ impl Simulation {
             durability: Durability::Async,
             contact: Contact::Unreachable,
         };
-        let folder = tempfile::tempdir().unwrap();
-        let state = folder.path().join("0");
+        let dir = tempfile::tempdir().unwrap();
+        let state = dir.path().join("0");
         let mut owner = open_store(&config, &state);
         let queue = owner.write(|records| Queue::open(records, pipeline(), 1000));
         Self {
             model: Model::new(seed),
             redis,
             config,
-            folder,
-            folders: 0,
+            dir,
+            dirs: 0,
             state,
             owner: Some(owner),
             queue: queue.unwrap(),
@@ -63,9 +63,9 @@ impl Simulation {
         self.owner.as_mut().unwrap()
     }
 
-    fn new_folder(&mut self) -> PathBuf {
-        self.folders += 1;
-        self.folder.path().join(self.folders.to_string())
+    fn new_dir(&mut self) -> PathBuf {
+        self.dirs += 1;
+        self.dir.path().join(self.dirs.to_string())
     }
 
     /// Sends a request to both queues. After an error, the owner recovers and the client asks again.
@@ -102,7 +102,7 @@ impl Simulation {
         self.model.restart();
     }
 
-    /// Stops the owner, and starts the next one in this folder.
+    /// Stops the owner, and starts the next one in this directory.
     fn restart(&mut self, state: PathBuf) {
         self.owner.take().unwrap().close();
         self.owner = Some(open_store(&self.config, &state));
@@ -125,7 +125,7 @@ impl Simulation {
     fn start_newcomer(&mut self) -> (QueueStore, Queue) {
         let end_lease = "if redis.call('EXISTS', KEYS[1]) == 1 then redis.call('HSET', KEYS[1], 'until_ms', 1) end";
         self.redis.ask(&["eval", end_lease, "1", "{queue}:meta"]);
-        let state = self.new_folder();
+        let state = self.new_dir();
         let mut store = open_store(&self.config, &state);
         let later = self.model.now + 100_000;
         let queue = store.write_at_opening(|records| {
@@ -141,7 +141,7 @@ impl Simulation {
         match self.model.rng.below(6) {
             0 => assert_eq!(self.redis.ask(&["save"]), "OK"),
             1 => {
-                let state = self.new_folder();
+                let state = self.new_dir();
                 self.restart(state);
             }
             2 | 3 => {
@@ -185,7 +185,7 @@ impl Simulation {
         assert_eq!(all_records(self.owner()), records_of_newcomer);
         assert!(self.owner().lost_transactions() > 0);
 
-        let files = kept::files(&self.state);
+        let files = kept_copies::files(&self.state);
         assert_eq!(files.len(), 1);
         let mut kept_records = MemoryRecords::default();
         let mut file = File::open(&files[0]).unwrap();
@@ -229,7 +229,7 @@ fn nothing_is_lost_when_redis_comes_back_older_or_empty() {
 
         // A new process only has what is on the server.
         assert_eq!(simulation.owner().lost_transactions(), 0);
-        let state = simulation.new_folder();
+        let state = simulation.new_dir();
         simulation.restart(state);
         assert_eq!(all_records(simulation.owner()), simulation.model.records);
 
@@ -245,7 +245,7 @@ fn a_queue_that_needs_several_transactions_is_restored_whole() {
     let mut simulation = Simulation::new(0);
     simulation.submit("early");
     assert_eq!(simulation.redis.ask(&["save"]), "OK");
-    let state = simulation.new_folder();
+    let state = simulation.new_dir();
     simulation.restart(state);
     for number in 0..5 {
         let put = |records: &mut dyn Records| records.put(&[b'z', number], &vec![number; 1 << 20]);
@@ -255,7 +255,7 @@ fn a_queue_that_needs_several_transactions_is_restored_whole() {
 
     simulation.redis.restart();
     simulation.recover();
-    let state = simulation.new_folder();
+    let state = simulation.new_dir();
     simulation.restart(state);
     assert!(all_records(simulation.owner()) == expected);
 }
@@ -266,15 +266,15 @@ fn the_owner_in_an_old_snapshot_leaves_the_queue_to_the_later_owner() {
         return;
     }
     let mut simulation = Simulation::new(0);
-    let first_folder = simulation.state.clone();
+    let first_dir = simulation.state.clone();
     assert_eq!(simulation.redis.ask(&["save"]), "OK");
-    let state = simulation.new_folder();
+    let state = simulation.new_dir();
     simulation.restart(state);
     simulation.submit("late");
-    let mut restarted = QueueStore::redis(&simulation.config, &first_folder).unwrap();
+    let mut restarted = QueueStore::redis(&simulation.config, &first_dir).unwrap();
     assert!(!restarted.is_open());
 
     simulation.redis.restart();
-    let owner = wait::until_some("the server answers", || restarted.take_over(&|| {}).ok());
+    let owner = wait::until_some("the server responds", || restarted.take_over(&|| {}).ok());
     assert_eq!(owner, Owner::Unreachable);
 }

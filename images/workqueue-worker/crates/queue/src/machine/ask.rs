@@ -79,7 +79,7 @@ requests! {
     Runs(after: Option<String>) -> super::RunList;
     /// Returns the progress of the submitted items with these ids.
     Known(ids: Vec<String>) -> super::Known;
-    /// Returns the causes of failed items.
+    /// Returns the causes of dead-lettered items.
     Causes -> super::CauseList;
     /// Compares all records with each other, and returns the contradictions.
     Check -> super::Checked;

@@ -1,4 +1,4 @@
-//! Groups the failed items of each stage by their causes.
+//! Groups the dead-lettered items of each stage by their causes.
 //!
 //! The groups are kept in memory. They are made when a user first asks for them, some items with each
 //! request, so that workers need not wait. Later requests only read the items that have failed since.
@@ -14,7 +14,7 @@ use crate::records::Record;
 const ITEMS_READ_MAX: usize = 100;
 /// Causes that are told apart in a stage. Items with further causes are one group.
 const CAUSES_MAX: usize = 1_000;
-/// Causes in one answer.
+/// Causes in one response.
 const CAUSES_LISTED_MAX: usize = 100;
 /// Longest text of a cause, in characters.
 const CAUSE_CHARS_MAX: usize = 240;
@@ -35,14 +35,14 @@ struct StageCauses {
     groups: BTreeMap<String, BTreeSet<Position>>,
 }
 
-/// Place of a failed item among those of its stage: the time at which it was given up, in the upper 64
+/// Place of a failed item among those of its stage: the time at which it was dead-lettered, in the upper 64
 /// bits, and its number. The index of the queue has the same order.
 type Position = u128;
 
 // === impl CauseIndex ===
 
 impl CauseIndex {
-    /// Forgets an item that is tried again or was cancelled.
+    /// Forgets an item that is retried or was cancelled.
     pub(super) fn remove(&mut self, stage: u16, item: &Item) {
         let Some(causes) = self.0.get_mut(&stage) else {
             return;
@@ -184,7 +184,7 @@ fn failed_at(position: &Position) -> u64 {
     u64::try_from(position >> 64).unwrap_or(u64::MAX)
 }
 
-/// Describes why an item was given up, in the same words for all items with the same problem.
+/// Describes why an item was dead-lettered, in the same words for all items with the same problem.
 pub(super) fn cause_of(item: &Item) -> String {
     let Some(failure) = item.attempts.last() else {
         return String::new();

@@ -9,7 +9,7 @@ use crate::records::Records;
 /// Most events that wait for their delivery. Further ones are not stored, so that a webhook that never
 /// answers cannot fill the disk.
 const WAITING_MAX: u64 = 10_000;
-/// Number of events in one answer.
+/// Number of events in one response.
 const EVENTS_MAX: usize = 100;
 
 impl Queue {
@@ -54,7 +54,7 @@ impl Queue {
 }
 
 impl Transaction<'_> {
-    /// Adds an event for an item that was given up.
+    /// Adds an event for an item that was dead-lettered.
     pub(super) fn notify_of_dead(&mut self, item: &Item) -> Result<()> {
         if self.queue.pipeline.notify.dead.is_none() {
             return Ok(());
@@ -67,7 +67,7 @@ impl Transaction<'_> {
         let event = Event {
             event: EventKind::Dead,
             run: item.run.clone(),
-            text: format!("{name} was given up in stage {}: {cause}", item.stage),
+            text: format!("{name} was dead-lettered in stage {}: {cause}", item.stage),
             done: run.done,
             dead: run.dead,
             cancelled: run.cancelled,

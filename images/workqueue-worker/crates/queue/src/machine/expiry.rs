@@ -13,7 +13,7 @@ use crate::item::Group;
 const ITEMS_REMOVED_MAX: usize = 5_000;
 
 impl Transaction<'_> {
-    /// Removes items and submissions that ended longer than `keep_ms` ago. Items that were given up stay
+    /// Removes items and submissions that ended longer than `keep_ms` ago. Items that were dead-lettered stay
     /// until a user retries or cancels them.
     pub(super) fn forget_old(&mut self, keep_ms: u64) -> Result<Reply> {
         let before = self.now.saturating_sub(keep_ms);

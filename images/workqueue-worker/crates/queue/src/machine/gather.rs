@@ -228,7 +228,7 @@ impl Transaction<'_> {
         }
         if fails {
             let cause = format!(
-                "{} items of this join were given up, and `on_dead` is `fail`",
+                "{} items of this join were dead-lettered, and `on_dead` is `fail`",
                 group.dead
             );
             let failure = Failure {

@@ -35,7 +35,7 @@ pub struct Pause {
     pub reason: Option<String>,
 }
 
-/// Any answer of the queue, as threads and servers pass it on. In JSON, the variants are told apart by their fields.
+/// Any response of the queue, as threads and servers pass it on. In JSON, the variants are told apart by their fields.
 /// The code that has asked gets the type of its own request, [`Ask::Reply`](super::ask::Ask::Reply).
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[serde(untagged)]
@@ -64,7 +64,7 @@ pub enum Reply {
     Known(Known),
     /// Contradictions between records.
     Checked(Checked),
-    /// Causes of failed items.
+    /// Causes of dead-lettered items.
     Causes(CauseList),
     /// Submissions.
     Runs(RunList),
@@ -81,7 +81,7 @@ pub enum Reply {
     Refused(String),
 }
 
-/// The answer to a worker's request for items.
+/// The response to a worker's request for items.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Claimed {
     /// The items that the worker got, possibly none.
@@ -164,7 +164,7 @@ pub struct Leftovers {
     pub unclear_blobs: u64,
     /// Objects that may be blobs of an earlier version.
     pub unclear: Vec<Leftover>,
-    /// Folders of other queues in the same store. `gc` removes nothing in them.
+    /// Directories of other queues in the same store. `gc` removes nothing in them.
     pub other_queues: Vec<String>,
 }
 
@@ -210,7 +210,7 @@ pub struct KnownItem {
     pub left: u64,
     /// Items that are done.
     pub done: u64,
-    /// Items that were given up.
+    /// Items that were dead-lettered.
     pub dead: u64,
     /// Items that were cancelled.
     pub cancelled: u64,
@@ -242,7 +242,7 @@ pub struct Submission {
 #[serde(rename_all = "snake_case")]
 pub enum Again {
     /// Results that were made before the pipeline was changed, and those that are missing because items
-    /// were given up or cancelled.
+    /// were dead-lettered or cancelled.
     Outdated,
     /// All results.
     All,
@@ -318,16 +318,16 @@ pub struct Claim {
     /// Stages from which the worker takes items. If empty, all stages.
     #[serde(default)]
     pub stages: Vec<String>,
-    /// Version of the pipeline that the worker knows. If the queue has another one, the answer is the new
+    /// Version of the pipeline that the worker knows. If the queue has another one, the response is the new
     /// pipeline instead of items. If empty, the versions are not compared.
     #[serde(default)]
     pub version: String,
-    /// Largest number of items to return.
+    /// Maximum number of items to return.
     pub max: u64,
-    /// Free processor time and memory of the worker's machine.
+    /// Free CPU time and memory of the worker's machine.
     #[serde(default)]
     pub free: Resources,
-    /// All processor time and memory of the machine. An item that needs more starts when everything is
+    /// All CPU time and memory of the machine. An item that needs more starts when everything is
     /// free.
     #[serde(default)]
     pub total: Resources,
@@ -362,7 +362,7 @@ pub struct Report {
     pub outcome: Outcome,
     /// Key of the blob with the whole output of the command, if the stage keeps it.
     pub log_key: Option<String>,
-    /// Processor time and memory of the attempt.
+    /// CPU time and memory of the attempt.
     pub usage: Option<Usage>,
 }
 
@@ -407,7 +407,7 @@ impl Report {
         }
     }
 
-    /// Adds the processor time and memory of the attempt. They are left out if the queue that has given
+    /// Adds the CPU time and memory of the attempt. They are left out if the queue that has given
     /// out the item is of an earlier version, because that would refuse the report.
     #[must_use]
     pub fn with_usage(self, item: &Item, usage: Option<Usage>) -> Self {

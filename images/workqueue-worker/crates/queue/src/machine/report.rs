@@ -37,7 +37,7 @@ impl Transaction<'_> {
             ..
         }) = lease
         else {
-            // The worker repeats its report if the answer was lost.
+            // The worker repeats its report if the response was lost.
             let done = |item: Item| item.epoch == report.epoch && item.state == State::Done;
             let again = matches!(report.outcome, Outcome::Done(_))
                 && self.item(&report.id)?.is_some_and(done);
@@ -173,7 +173,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// Handles a failed attempt: the item is tried again, or given up.
+    /// Handles a failed attempt: the item is retried, or dead-lettered.
     pub(super) fn failed(&mut self, at: usize, mut item: Item, mut failure: Failure) -> Result<()> {
         self.queue.counters.failed += 1;
         failure.at_ms = self.now;

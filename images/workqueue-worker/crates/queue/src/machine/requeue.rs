@@ -29,7 +29,7 @@ pub(super) struct Passed {
 }
 
 impl Transaction<'_> {
-    /// Tries again items that were given up. Items that are named are tried again even if they are done
+    /// Retries dead-lettered items. Items that are named are retried even if they are done
     /// or cancelled.
     pub(super) fn requeue(&mut self, choice: &Choice) -> Result<Reply> {
         let named = [State::Dead, State::Done, State::Cancelled];
@@ -255,10 +255,9 @@ impl Transaction<'_> {
             if !self.can_reopen(at, &scope, &group, item)? {
                 let gather = &self.queue.pipeline.stages[at].name;
                 return Ok(Some(format!(
-                    "item {} was not tried again, because stage {gather} has used its results, and \
-                     the queue does not know the other files any more from which {gather} has made \
-                     its own: an earlier version has not stored them, or `retention` is over; \
-                     change the submitted files, for example with `touch`, and submit them again",
+                    "item {} was not requeued, because stage {gather} has used its results, and the other \
+                     inputs of {gather} have expired or were not stored by an earlier version; `touch` the \
+                     submitted files and submit them again",
                     item.id
                 )));
             }

@@ -187,7 +187,7 @@ impl Transaction<'_> {
         }
         let now = self.now;
         self.set_state(stage, &mut item, State::Cancelled, now)?;
-        // Other joins have continued without the item when it was given up.
+        // Other joins have continued without the item when it was dead-lettered.
         self.leave_groups(stage, &item, |on_dead| on_dead == OnDead::Wait)
     }
 

@@ -1,4 +1,4 @@
-// Lists why items have failed, and retries or cancels all items with the same cause.
+// Lists the dead-letter queue by cause, and retries or cancels all items with the same cause.
 
 import { button, byId, confirm, element, say, setText, showList } from './elements.js';
 import { count, number, time } from './format.js';
@@ -14,8 +14,8 @@ export function showFailures({ causes, counted, dead }) {
 }
 
 function note(causes, counted, dead) {
-  if (dead === 0) return 'No item has failed.';
-  if (counted < dead) return `Reading the causes: ${number(counted)} of ${count(dead, 'failed item')}…`;
+  if (dead === 0) return 'The dead-letter queue is empty.';
+  if (counted < dead) return `Reading the causes: ${number(counted)} of ${count(dead, 'dead-lettered item')}…`;
   const listed = causes.reduce((sum, cause) => sum + cause.items, 0);
   if (listed < dead) return `${count(dead - listed, 'item')} with rarer causes are not in this list.`;
   return '';
@@ -37,7 +37,7 @@ function createCause({ stage, cause }) {
   const parts = {
     items: element('strong'),
     times: element('p', { className: 'note' }),
-    show: button('Show items', () => showItems({ stage, cause, state: 'failed' })),
+    show: button('Show items', () => showItems({ stage, cause, state: 'dead-lettered' })),
     retry: button('', () => changeCause('v1/requeue', choice, row.items, 'Retried')),
     cancel: button('', () => cancelCause(choice, row.items)),
   };
@@ -53,7 +53,7 @@ function createCause({ stage, cause }) {
 function updateCause(row, { items, first_ms: first, last_ms: last }) {
   row.items = items;
   setText(row.parts.items, count(items, 'item'));
-  const times = items === 1 ? `Failed ${time(last)}` : `Failed between ${time(first)} and ${time(last)}`;
+  const times = items === 1 ? `Dead-lettered ${time(last)}` : `Dead-lettered between ${time(first)} and ${time(last)}`;
   setText(row.parts.times, times);
   setText(row.parts.show, items === 1 ? 'Show item' : 'Show items');
   setText(row.parts.retry, items === 1 ? 'Retry' : 'Retry all');
@@ -63,7 +63,7 @@ function updateCause(row, { items, first_ms: first, last_ms: last }) {
 }
 
 async function cancelCause(choice, items) {
-  const question = `Cancel ${count(items, 'item')} that failed in stage ${choice.stage}? Cancelled items are removed after some time.`;
+  const question = `Cancel ${count(items, 'dead-lettered item')} in stage ${choice.stage}? Cancelled items are removed after the retention period.`;
   if (await confirm(question, 'Cancel items')) {
     await changeCause('v1/cancel', choice, items, 'Cancelled');
   }

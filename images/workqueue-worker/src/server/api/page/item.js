@@ -82,7 +82,7 @@ function successOf(item) {
   const parts = [`Succeeded at ${time(item.changed_ms)}`];
   if (item.took_ms) parts.push(`after ${duration(item.took_ms)}`);
   const heading = element('h3', { textContent: parts.join(' ') });
-  const noResults = item.outputs ? null : 'There are no results here: the next stages have got them, or there were none. ';
+  const noResults = item.outputs ? null : 'No results are stored here: they went to the next stages, or there were none. ';
   const facts = element('p', { className: 'note' }, noResults, describeUsage(item.usage));
   return element('section', {}, heading, facts);
 }
@@ -97,7 +97,7 @@ function describeAttempt(attempt, isLast) {
 
 function describeUsage(usage) {
   if (!usage) return null;
-  const text = `It used ${duration(usage.cpu_ms)} of processor time and ${bytes(usage.memory_bytes)} of memory.`;
+  const text = `It used ${duration(usage.cpu_ms)} of CPU time and ${bytes(usage.memory_bytes)} of memory.`;
   return element('span', { className: 'note', textContent: text });
 }
 
@@ -111,7 +111,7 @@ function describeLogs(item) {
   if (!item.logs) return null;
   const links = item.logs.map((key, index) => {
     const name = `output-${index + 1}.txt`;
-    return element('li', {}, linkToFile(`Whole output, attempt ${index + 1}`, blobPath(key), name));
+    return element('li', {}, linkToFile(`Full output, attempt ${index + 1}`, blobPath(key), name));
   });
   return element('section', {}, element('h3', { textContent: 'Output' }), element('ul', {}, ...links));
 }
@@ -162,7 +162,7 @@ function describeItem(item) {
     Created: time(item.created_ms),
     Worker: item.worker,
     'Failed attempts': item.failures,
-    'Crashes of a worker': item.crashes,
+    'Worker crashes': item.crashes,
     'Next attempt': item.state === 'delayed' ? time(item.due_ms) : undefined,
     Metadata: item.meta ? JSON.stringify(item.meta) : undefined,
   };
@@ -183,7 +183,7 @@ function describeItem(item) {
 
 async function retry() {
   await change('v1/requeue', { ids: [shown.id] });
-  say('The item is tried again.');
+  say('The item was requeued.');
   await showItemOfAddress();
 }
 
@@ -191,7 +191,7 @@ async function cancel() {
   const question = `Cancel ${itemName(shown)}? A running command is stopped.`;
   if (!(await confirm(question, 'Cancel item'))) return;
   await change('v1/cancel', { ids: [shown.id] });
-  say('The item is cancelled.');
+  say('The item was cancelled.');
   await showItemOfAddress();
 }
 

@@ -14,7 +14,7 @@ const STATES = {
   waiting: ['ready', 'delayed', 'held'],
   running: ['leased'],
   done: ['done'],
-  failed: ['dead'],
+  'dead-lettered': ['dead'],
   cancelled: ['cancelled'],
   '': [undefined],
 };

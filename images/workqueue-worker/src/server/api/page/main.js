@@ -11,9 +11,9 @@ import { showThroughput } from './throughput.js';
 import { showWorkers } from './workers.js';
 
 const REFRESH_MS = 2_000;
-/** Pause while the page is in the background. Its title still shows the number of failed items. */
+/** Pause while the page is in the background. Its title still shows the number of dead-lettered items. */
 const REFRESH_HIDDEN_MS = 30_000;
-/** While the queue reads the causes of many failed items, which it does in parts. */
+/** While the queue reads the causes of many dead-lettered items, which it does in parts. */
 const REFRESH_COUNTING_MS = 200;
 
 /** Whether the queue has not read all causes yet. */
@@ -67,7 +67,7 @@ async function refresh() {
   const { pipeline, stages } = await read('v1/status');
   const failed = stages.reduce((sum, stage) => sum + stage.items.dead, 0);
   setText(byId('pipeline'), pipeline || 'Queue');
-  document.title = failed > 0 ? `(${number(failed)} failed) ${pipeline}` : pipeline;
+  document.title = failed > 0 ? `(${number(failed)} dead-lettered) ${pipeline}` : pipeline;
 
   setPipeline(await read('v1/pipeline'));
   showStages(stages);
@@ -104,10 +104,10 @@ async function waitForOutcome() {
   isWaitingForOutcome = true;
   try {
     const { done, dead, cancelled, left, stages, failures } = await readWhenReady('v1/outcome');
-    const numbers = { done, failed: dead, cancelled, 'not finished': left };
+    const numbers = { done, 'dead-lettered': dead, cancelled, 'not finished': left };
     const known = Object.entries(numbers).filter(([, value]) => value > 0);
     const result = known.map(([name, value]) => `${number(value)} ${name}`).join(', ') || 'nothing to do';
-    const hint = dead > 0 ? ' Repeat the command to try failed files again.' : '';
+    const hint = dead > 0 ? ' Rerun the command to retry dead-lettered files.' : '';
     outcome = `The run has ended: ${result}.${hint}`;
     showStages(stages);
     showFailures(failures);
@@ -127,7 +127,7 @@ async function showProblem(error) {
   if (error instanceof Unreachable) {
     unreachableSince ??= Date.now();
     const since = `Not reachable since ${time(unreachableSince)}`;
-    setText(byId('connection'), `${since}. The numbers below are old. Trying again…`);
+    setText(byId('connection'), `${since}. The numbers below are stale. Reconnecting…`);
     document.body.classList.add('unreachable');
     return;
   }
@@ -140,7 +140,7 @@ async function showRights() {
   const { rights, ends: queueEnds } = await readAccess();
   byId('connection').dataset.rights = rights;
   byId('rights').hidden = rights === 'admin';
-  const text = `Your token has the rights of \`${rights}\`. It shows everything, but cannot retry or cancel items, `
+  const text = `Your token has \`${rights}\` permissions. It shows everything, but cannot retry or cancel items, `
     + 'or resume stages. That needs an `admin` token.';
   setText(byId('rights').querySelector('p'), text);
   ends = queueEnds;

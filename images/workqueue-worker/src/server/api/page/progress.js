@@ -36,7 +36,7 @@ function createPaused({ name }) {
   const reason = element('span');
   const resume = button('Resume', async () => {
     await change('v1/resume', { stage: name });
-    say(`Stage ${name} starts items again.`);
+    say(`Stage ${name} resumed.`);
   });
   resume.ariaLabel = `Resume stage ${name}`;
   const row = element('li', { className: 'notice' }, reason, ' ', resume);
@@ -58,7 +58,7 @@ function createStage({ name }) {
     waiting: numberButton('waiting'),
     running: numberButton('running'),
     done: numberButton('done'),
-    failed: numberButton('failed'),
+    failed: numberButton('dead-lettered'),
     timeLeft: element('span', { className: 'time-left' }),
     note: element('p', { className: 'note' }),
   };
@@ -83,7 +83,7 @@ function updateStage(row, stage) {
   showNumber(row.parts.waiting, waiting, 'waiting');
   showNumber(row.parts.running, items.leased, 'running');
   showNumber(row.parts.done, items.done, 'done');
-  showNumber(row.parts.failed, items.dead, 'failed');
+  showNumber(row.parts.failed, items.dead, 'dead-lettered');
 
   const speed = observeSpeed(`stage ${name}`, finished);
   // A stage cannot end before those that feed it.
@@ -101,7 +101,7 @@ function stageNote({ items, paused, waited_ms: waitedMs, progress, unrouted, out
     notes.push(`No worker was free for ${duration(waitedMs)}. Are there enough workers?`);
   }
   if (items.delayed > 0) notes.push(`${count(items.delayed, 'item')} will be tried again later.`);
-  if (unrouted > 0) notes.push(`${count(unrouted, 'file')} did not fit any route and were left out.`);
+  if (unrouted > 0) notes.push(`${count(unrouted, 'file')} matched no route.`);
   if (outdated > 0) notes.push(`${count(outdated, 'result')} were made by an earlier version of this stage.`);
   const [running] = Object.values(progress);
   if (running) notes.push(`Running: ${running}`);
@@ -111,10 +111,10 @@ function stageNote({ items, paused, waited_ms: waitedMs, progress, unrouted, out
 function showNumber(target, value, state) {
   setText(target, `${number(value)} ${state}`);
   target.classList.toggle('none', value === 0);
-  target.classList.toggle('bad', state === 'failed' && value > 0);
+  target.classList.toggle('bad', state === 'dead-lettered' && value > 0);
 }
 
-/** A bar with a part for items that are done, and one for those that failed. */
+/** A bar with a part for items that are done, and one for dead-lettered ones. */
 function createBar() {
   const done = element('span', { className: 'done' });
   const failed = element('span', { className: 'failed' });
@@ -127,7 +127,7 @@ function createBar() {
 function showBar(bar, numbers) {
   const all = numbers.done + numbers.failed + numbers.left;
   for (const [name, value] of Object.entries(numbers)) bar.parts[name].style.flexGrow = value;
-  bar.ariaLabel = `${number(numbers.done)} of ${number(all)} done, ${number(numbers.failed)} failed`;
+  bar.ariaLabel = `${number(numbers.done)} of ${number(all)} done, ${number(numbers.failed)} dead-lettered`;
 }
 
 /** The milliseconds that so many items take, or `NaN` if the speed is not known. */
@@ -177,9 +177,9 @@ function updateSubmission(row, run, isAlone) {
   showBar(row.parts.bar, { done: run.done + run.cancelled, failed: run.dead, left: run.left });
 
   const numbers = [`${number(run.done)} of ${count(finished + run.left, 'item')} done`];
-  if (run.dead > 0) numbers.push(`${number(run.dead)} failed`);
+  if (run.dead > 0) numbers.push(`${number(run.dead)} dead-lettered`);
   if (run.cancelled > 0) numbers.push(`${number(run.cancelled)} cancelled`);
-  if (run.unrouted > 0) numbers.push(`${number(run.unrouted)} left out, because no route fits`);
+  if (run.unrouted > 0) numbers.push(`${number(run.unrouted)} skipped, because no route matched`);
   setText(row.parts.numbers, numbers.join(', '));
 
   const speed = observeSpeed(`submission ${run.name}`, finished) ?? averageSpeed(run, finished);

@@ -21,7 +21,7 @@ export class Refused extends Error {
   }
 }
 
-/** Rights of the token: `submit`, `work` or `admin`. Until the queue has answered, no changes are offered. */
+/** Permissions of the token: `submit`, `work` or `admin`. Until the queue has answered, no changes are offered. */
 let rights = 'submit';
 
 /** Difference between the clock of the queue and that of the browser, in milliseconds. */
@@ -118,7 +118,7 @@ async function request(method, path, body, timeout = ANSWER_WITHIN_MS) {
   if (answer.ok) return answer;
 
   const problem = await answer.json().catch(() => ({}));
-  const message = problem.detail ?? `the queue answered with status ${answer.status}`;
+  const message = problem.detail ?? `the queue responded with status ${answer.status}`;
   if (answer.status >= 500) throw new Unreachable(message);
   throw new Refused(answer.status, message);
 }

@@ -12,7 +12,7 @@ use super::pipeline::open_queue;
 use super::{QueueClock, QueueThread, refuse};
 use crate::client::Client;
 use crate::server::broker::owner_link::OwnerLink;
-use crate::server::broker::{AnswerSender, PendingRequest, Service};
+use crate::server::broker::{PendingRequest, ReplySender, Service};
 
 const LOG_TARGET: &str = "workqueue_worker::broker::thread::recovery";
 /// Pause after a disk error, before the queue is opened again.
@@ -33,10 +33,10 @@ pub(super) struct Closed {
 
 impl QueueThread {
     /// Answers the requests of a failed transaction, and opens the queue again. Returns when the thread must go on.
-    pub(super) fn fail(&mut self, error: &anyhow::Error, answers: Vec<AnswerSender>) -> u64 {
+    pub(super) fn fail(&mut self, error: &anyhow::Error, responses: Vec<ReplySender>) -> u64 {
         // The first error has the cause. Later ones may only be its consequences.
         let reason = self.latest.error().unwrap_or_else(|| format!("{error:#}"));
-        refuse(answers, &reason);
+        refuse(responses, &reason);
         self.recover(reason)
     }
 
@@ -52,7 +52,7 @@ impl QueueThread {
             );
         }
         let workers = self.waiting_workers.drain(..);
-        refuse(workers.map(|worker| worker.answer), &reason);
+        refuse(workers.map(|worker| worker.response), &reason);
         self.latest.service.send_replace(Service::Failed(reason));
 
         self.open_again();
@@ -70,7 +70,7 @@ impl QueueThread {
         let error = self.latest.error();
         // A reload is the remedy for a pipeline that does not fit the queue on Redis.
         let may_reload = self.store.is_shared() && !self.store.waits_with_copy();
-        for PendingRequest { request, answer } in batch.drain(..) {
+        for PendingRequest { request, response } in batch.drain(..) {
             match (request, &error) {
                 (Request::Adopt(pipeline), _) if may_reload => {
                     let reply = match self.reload_while_closed(pipeline) {
@@ -78,10 +78,10 @@ impl QueueThread {
                         Err(error) => Reply::Refused(format!("{error:#}")),
                     };
                     // The caller may have gone.
-                    let _ = answer.send(Ok(reply));
+                    let _ = response.send(Ok(reply));
                 }
-                (_, Some(reason)) => refuse([answer], reason),
-                (_, None) => refuse([answer], "another process has just taken it over"),
+                (_, Some(reason)) => refuse([response], reason),
+                (_, None) => refuse([response], "another process has just taken it over"),
             }
         }
         Some(retry_ms)
@@ -176,7 +176,7 @@ impl QueueThread {
         info!(
             target: LOG_TARGET,
             url = client.shown(),
-            "another process serves the queue; this one passes requests on to it, and takes over if it stops"
+            "another process serves the queue; this one forwards requests to it, and takes over if it stops"
         );
         let client = client.only_for_queue(self.store.shared_name());
         let pipeline = self.queue.pipeline().name.clone();

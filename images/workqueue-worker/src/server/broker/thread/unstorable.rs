@@ -1,5 +1,5 @@
-//! Ends requests whose transaction the Redis server never accepts, although it works. The item of such a result is given
-//! up, and such a submission is refused.
+//! Ends requests whose transaction the Redis server never accepts, although it works. The item of such a result is
+//! dead-lettered, and such a submission is refused.
 //!
 //! A failed transaction does not say which of its requests was the cause. So when clients repeat their requests, each
 //! result and each submission of that transaction gets a transaction of its own.
@@ -91,8 +91,8 @@ impl QueueThread {
             let Err(error) = self.store_result(report) else {
                 continue;
             };
-            let answers = batch.drain(..).map(|pending| pending.answer);
-            let retry_ms = self.fail(&error, answers.collect());
+            let responses = batch.drain(..).map(|pending| pending.response);
+            let retry_ms = self.fail(&error, responses.collect());
 
             let is_open = self.closed.is_none();
             let suspect = self.suspects.results.entry(lease).or_default();
@@ -111,7 +111,7 @@ impl QueueThread {
                 item = report.id,
                 error = suspect.last_error,
                 "the result of an item cannot be stored, although the Redis server accepts other changes; the item \
-                 is given up"
+                 is dead-lettered"
             );
             report.outcome = Outcome::Failed(Failure {
                 cause: format!("the result cannot be stored: {}", suspect.last_error),
@@ -135,17 +135,17 @@ impl QueueThread {
                 Ok(mut done) => {
                     self.publish(done.status);
                     // The caller may have gone.
-                    let _ = pending.answer.send(Ok(done.replies.remove(0)));
+                    let _ = pending.response.send(Ok(done.replies.remove(0)));
                     continue;
                 }
                 Err(error) => error,
             };
-            let answers = batch.drain(..).map(|pending| pending.answer);
-            let retry_ms = self.fail(&error, answers.collect());
+            let responses = batch.drain(..).map(|pending| pending.response);
+            let retry_ms = self.fail(&error, responses.collect());
 
             suspect.count_failure(&error, self.closed.is_none());
             if suspect.failures < FAILURES_MAX {
-                refuse([pending.answer], &suspect.last_error);
+                refuse([pending.response], &suspect.last_error);
                 self.suspects.submissions.insert(key, suspect);
                 return Some(retry_ms);
             }
@@ -158,7 +158,7 @@ impl QueueThread {
             );
             error!(target: LOG_TARGET, reason, "a submission is refused");
             // The caller may have gone.
-            let _ = pending.answer.send(Ok(Reply::Refused(reason)));
+            let _ = pending.response.send(Ok(Reply::Refused(reason)));
             return Some(retry_ms);
         }
         None

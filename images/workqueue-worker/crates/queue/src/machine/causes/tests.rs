@@ -30,7 +30,7 @@ fn the_same_problem_has_the_same_cause() {
             "exit 1: no space left",
         ),
         ("exit 3", "", "exit 3"),
-        // Names of files and folders differ between items.
+        // Names of files and directories differ between items.
         (
             "exit 1",
             "cp: cannot stat '/data/a b/photo 7.jpg': No such file or directory",
@@ -64,7 +64,7 @@ fn the_same_problem_has_the_same_cause() {
     }
 }
 
-/// Submits items that are given up, each for its reason.
+/// Submits items that are dead-lettered, each for its reason.
 fn fail(bench: &mut Bench, failures: &[(&str, &str)]) {
     let ids: Vec<&str> = failures.iter().map(|(id, _)| *id).collect();
     bench.submit(&ids);

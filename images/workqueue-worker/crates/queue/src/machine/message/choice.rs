@@ -19,20 +19,20 @@ pub struct Choice {
     pub state: Option<State>,
     /// Text that the reason or the output of the last failed attempt contains.
     pub error: Option<String>,
-    /// Cause of failed items, as `/v1/causes` lists it.
+    /// Cause of dead-lettered items, as `/v1/causes` lists it.
     // Earlier versions refuse fields that they do not know, so new ones are only sent if they are used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
     /// Text that the id or the name of a file contains. Upper and lower case are the same.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Largest number of items to list or to change.
+    /// Maximum number of items to list or to change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<u64>,
     /// Whether to leave out the output of commands and the content of files.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub brief: Option<bool>,
-    /// Value of `next` in the previous answer, to continue a list.
+    /// Value of `next` in the previous response, to continue a list.
     pub after: Option<String>,
 }
 

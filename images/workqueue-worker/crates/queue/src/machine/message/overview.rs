@@ -8,18 +8,18 @@ use serde::{Deserialize, Serialize};
 use super::ScaleQuery;
 use crate::item::{Run, State};
 
-/// Failed items, grouped by their causes.
+/// Dead-lettered items, grouped by cause.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
 pub struct CauseList {
     /// The causes with the most items, at most 100.
     pub causes: Vec<Cause>,
-    /// Number of failed items whose cause was read so far. If it is lower than `dead`, ask again.
+    /// Number of dead-lettered items whose cause was read so far. If it is lower than `dead`, ask again.
     pub counted: u64,
-    /// Number of all items that were given up.
+    /// Number of all items that were dead-lettered.
     pub dead: u64,
 }
 
-/// Items of a stage that were given up for the same reason.
+/// Items of a stage that were dead-lettered for the same reason.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
 pub struct Cause {
     /// Name of the stage.
@@ -29,9 +29,9 @@ pub struct Cause {
     pub cause: String,
     /// Number of items.
     pub items: u64,
-    /// When the first of these items was given up, in milliseconds since 1970.
+    /// When the first of these items was dead-lettered, in milliseconds since 1970.
     pub first_ms: u64,
-    /// When the last of these items was given up, in milliseconds since 1970.
+    /// When the last of these items was dead-lettered, in milliseconds since 1970.
     pub last_ms: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Finished items that are tried again: everything that was made from them is made again, too.
+//! Finished items that are retried: everything that was made from them is made again, too.
 
 use testing::Rng;
 

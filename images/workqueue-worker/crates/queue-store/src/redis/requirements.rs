@@ -15,7 +15,7 @@ const WAITAOF_VERSION_MIN: (u32, u32) = (7, 2);
 #[error("{0}")]
 pub(super) struct UnsuitableServer(pub(super) String);
 
-/// The answer of a server to `INFO`.
+/// The response of a server to `INFO`.
 pub(super) struct Info(pub(super) String);
 
 impl Info {

@@ -1,6 +1,6 @@
 //! Sends a command with its open files through a Unix socket, to a supervisor or to a shim.
 //!
-//! A message is the length of an [`Order`] in four bytes, and the order as JSON. Shims of all versions read this format.
+//! A message is the length of an [`SpawnRequest`] in four bytes, and the order as JSON. Shims of all versions read this format.
 
 use std::ffi::OsString;
 use std::io::{self, ErrorKind, Read, Write};
@@ -20,14 +20,14 @@ const ORDER_BYTES_MAX: u32 = 64 * 1024 * 1024;
 
 /// A [`Spawn`] as text.
 #[derive(Deserialize, Serialize)]
-struct Order {
+struct SpawnRequest {
     stdin: String,
     stdout: String,
     words: Vec<String>,
     env: Vec<(String, String)>,
 }
 
-impl From<&Spawn> for Order {
+impl From<&Spawn> for SpawnRequest {
     fn from(spawn: &Spawn) -> Self {
         let text = |path: &Path| encoded(path.as_os_str().as_bytes());
         let words = spawn.words.iter().map(|word| encoded(word.as_bytes()));
@@ -44,18 +44,18 @@ impl From<&Spawn> for Order {
     }
 }
 
-impl From<Order> for Spawn {
-    fn from(order: Order) -> Self {
+impl From<SpawnRequest> for Spawn {
+    fn from(request: SpawnRequest) -> Self {
         let bytes = |text: &String| OsString::from_vec(decoded(text));
-        let env = order
+        let env = request
             .env
             .into_iter()
             .map(|(name, value)| (name, bytes(&value)));
         Self {
-            stdin: bytes(&order.stdin).into(),
-            stdout: bytes(&order.stdout).into(),
+            stdin: bytes(&request.stdin).into(),
+            stdout: bytes(&request.stdout).into(),
             env: env.collect(),
-            words: order.words.iter().map(bytes).collect(),
+            words: request.words.iter().map(bytes).collect(),
         }
     }
 }
@@ -66,10 +66,10 @@ pub(super) fn send(
     spawn: &Spawn,
     files: &[BorrowedFd<'_>],
 ) -> io::Result<()> {
-    let order = serde_json::to_vec(&Order::from(spawn))?;
-    let length = u32::try_from(order.len()).map_err(io::Error::other)?;
+    let request = serde_json::to_vec(&SpawnRequest::from(spawn))?;
+    let length = u32::try_from(request.len()).map_err(io::Error::other)?;
     // With one message, the receiver wakes up only once.
-    let message = [&length.to_be_bytes(), order.as_slice()].concat();
+    let message = [&length.to_be_bytes(), request.as_slice()].concat();
     let sent = descriptors::send(socket, &message, files)?;
     socket.write_all(&message[sent..])
 }
@@ -89,9 +89,9 @@ pub(super) fn receive<const FILES: usize>(
         return Err(ErrorKind::InvalidData.into());
     }
 
-    let mut order = vec![0; length as usize];
-    socket.read_exact(&mut order)?;
-    let spawn = Spawn::from(serde_json::from_slice::<Order>(&order)?);
+    let mut request = vec![0; length as usize];
+    socket.read_exact(&mut request)?;
+    let spawn = Spawn::from(serde_json::from_slice::<SpawnRequest>(&request)?);
     let files = files.try_into().map_err(|_| Errno::MFILE)?;
     Ok(Some((spawn, files)))
 }

@@ -7,20 +7,20 @@ use reqwest::Url;
 
 /// Value of `--store`.
 #[derive(Clone, Debug)]
-pub(crate) enum StorePlace {
-    /// Files in this folder.
+pub(crate) enum StoreLocation {
+    /// Files in this directory.
     Files(PathBuf),
     Redis(RedisUrl),
 }
 
-impl StorePlace {
+impl StoreLocation {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         match text.strip_prefix("redb:") {
-            Some("") => Err("expected a folder after redb:".to_owned()),
-            Some(folder) => Ok(Self::Files(folder.into())),
+            Some("") => Err("expected a directory after redb:".to_owned()),
+            Some(dir) => Ok(Self::Files(dir.into())),
             None => RedisUrl::parse(text)
                 .map(Self::Redis)
-                .map_err(|error| format!("{error}; for files, write redb:FOLDER")),
+                .map_err(|error| format!("{error}; for files, write redb:DIR")),
         }
     }
 }

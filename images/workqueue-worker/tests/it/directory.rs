@@ -1,4 +1,4 @@
-//! `run --each`: a folder through one command.
+//! `run --each`: a directory through one command.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use testing::{Child, Signal, wait};
 
-use crate::harness::{Folder, told};
+use crate::harness::{Dir, summary};
 
 const UPPER: [&str; 5] = [
     "sh",
@@ -22,47 +22,44 @@ const UPPER: [&str; 5] = [
 ];
 
 #[test]
-fn a_folder_goes_through_a_command_and_a_second_call_has_nothing_to_do() {
-    let folder = Folder::new();
+fn a_directory_goes_through_a_command_and_a_second_call_has_nothing_to_do() {
+    let dir = Dir::new();
     for at in 0..30 {
-        folder.write(&format!("in/{}/{at}.txt", at % 3), &format!("text {at}"));
+        dir.write(&format!("in/{}/{at}.txt", at % 3), &format!("text {at}"));
     }
-    let output = folder.each(&["-j", "4"], &UPPER).output().unwrap();
+    let output = dir.each(&["-j", "4"], &UPPER).output().unwrap();
     assert_eq!(
-        told(&output),
+        summary(&output),
         ("done=30 dead=0 cancelled=0 left=0".to_owned(), Some(0))
     );
-    let files = folder.files("out");
+    let files = dir.files("out");
     assert_eq!((files.len(), files["1/4.up"].as_str()), (30, "TEXT 4"));
-    let mode = fs::metadata(folder.path("out"))
-        .unwrap()
-        .permissions()
-        .mode();
+    let mode = fs::metadata(dir.path("out")).unwrap().permissions().mode();
     assert_eq!(mode & 0o055, 0o055, "others may see what was made");
 
     // Another command makes other files.
     let other = ["sh", "-c", "echo other > \"$0\"", "{out.}.up"];
-    let output = folder.each(&[], &other).output().unwrap();
+    let output = dir.each(&[], &other).output().unwrap();
     assert_eq!(
-        told(&output),
+        summary(&output),
         ("done=30 dead=0 cancelled=0 left=0".to_owned(), Some(0))
     );
-    assert_eq!(folder.files("out")["1/4.up"], "other\n");
-    folder.each(&[], &UPPER).output().unwrap();
+    assert_eq!(dir.files("out")["1/4.up"], "other\n");
+    dir.each(&[], &UPPER).output().unwrap();
 
     // Only what is new, has changed or has gone.
-    folder.write("in/0/0.txt", "another");
-    folder.write("in/new.txt", "new");
-    fs::remove_file(folder.path("out/1/4.up")).unwrap();
-    let output = folder.each(&["--joblog", folder.path("log").to_str().unwrap()], &UPPER);
+    dir.write("in/0/0.txt", "another");
+    dir.write("in/new.txt", "new");
+    fs::remove_file(dir.path("out/1/4.up")).unwrap();
+    let output = dir.each(&["--joblog", dir.path("log").to_str().unwrap()], &UPPER);
     let output = { output }.output().unwrap();
     assert_eq!(
-        told(&output),
+        summary(&output),
         ("done=31 dead=0 cancelled=0 left=0".to_owned(), Some(0))
     );
-    let log = fs::read_to_string(folder.path("log")).unwrap();
+    let log = fs::read_to_string(dir.path("log")).unwrap();
     assert_eq!(log.lines().count(), 4, "{log}");
-    let files = folder.files("out");
+    let files = dir.files("out");
     let texts = ["0/0.up", "new.up", "1/4.up"].map(|name| files[name].as_str());
     assert_eq!(texts, ["ANOTHER", "NEW", "TEXT 4"]);
 }
@@ -83,39 +80,39 @@ fn file_names_of_any_bytes_reach_the_command_unchanged() {
         b"con.txt ",
         b"*",
     ];
-    let folder = Folder::new();
+    let dir = Dir::new();
     for name in NAMES {
-        fs::write(folder.path("in").join(OsStr::from_bytes(name)), name).unwrap();
+        fs::write(dir.path("in").join(OsStr::from_bytes(name)), name).unwrap();
     }
-    let output = folder
+    let output = dir
         .each(&[], &["cp", "--", "{in}", "{out}"])
         .output()
         .unwrap();
     let count = NAMES.len();
     assert_eq!(
-        told(&output),
+        summary(&output),
         (format!("done={count} dead=0 cancelled=0 left=0"), Some(0))
     );
     for name in NAMES {
-        let made = fs::read(folder.path("out").join(OsStr::from_bytes(name)));
+        let made = fs::read(dir.path("out").join(OsStr::from_bytes(name)));
         assert_eq!(made.unwrap(), name, "{}", name.escape_ascii());
     }
 }
 
 #[test]
 fn an_impossible_run_is_refused_before_any_command_starts() {
-    let folder = Folder::new();
-    folder.write("in/a.png", "");
-    folder.write("in/a.gif", "");
-    let output = folder
+    let dir = Dir::new();
+    dir.write("in/a.png", "");
+    dir.write("in/a.gif", "");
+    let output = dir
         .each(&[], &["cp", "{in}", "{out.}.jpg"])
         .output()
         .unwrap();
     let error = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(error.contains("would both become"), "{error}");
-    assert_eq!(folder.files("out").len(), 0);
+    assert_eq!(dir.files("out").len(), 0);
 
-    let output = folder
+    let output = dir
         .each(&["--dry-run"], &["cp", "{in}", "{out}"])
         .output()
         .unwrap();
@@ -125,26 +122,26 @@ fn an_impossible_run_is_refused_before_any_command_starts() {
         shown.lines().all(|line| line.starts_with("cp /")),
         "{shown}"
     );
-    assert_eq!(folder.files("out").len(), 0);
+    assert_eq!(dir.files("out").len(), 0);
 
-    let output = folder
+    let output = dir
         .each(&[], &["no-such-program", "{in}"])
         .output()
         .unwrap();
     assert_eq!(
-        told(&output),
+        summary(&output),
         ("done=0 dead=0 cancelled=0 left=2".to_owned(), Some(2))
     );
     let error = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(error.contains("no-such-program"), "{error}");
-    let output = folder.each(&[], &["cp", "{in}", "{out}"]).output().unwrap();
+    let output = dir.each(&[], &["cp", "{in}", "{out}"]).output().unwrap();
     assert_eq!(
-        told(&output),
+        summary(&output),
         ("done=2 dead=0 cancelled=0 left=0".to_owned(), Some(0))
     );
 
-    let mut command = folder.each(&[], &["true"]);
-    fs::remove_dir_all(folder.path("in")).unwrap();
+    let mut command = dir.each(&[], &["true"]);
+    fs::remove_dir_all(dir.path("in")).unwrap();
     let output = command.output().unwrap();
     let error = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(
@@ -154,13 +151,8 @@ fn an_impossible_run_is_refused_before_any_command_starts() {
 }
 
 /// Runs a command where outputs are on a disk of their own, and then says what else is to be seen there.
-fn on_a_disk(
-    folder: &Folder,
-    options: &str,
-    command: &Command,
-    then: &str,
-) -> (Option<i32>, String) {
-    fs::create_dir(folder.path("out")).unwrap();
+fn on_a_disk(dir: &Dir, options: &str, command: &Command, then: &str) -> (Option<i32>, String) {
+    fs::create_dir(dir.path("out")).unwrap();
     // What is mounted there is gone with the process, and seen by nobody else.
     let script =
         format!("mount -t tmpfs -o {options} none . && \"$@\"; code=$?; {then}; exit $code");
@@ -172,9 +164,9 @@ fn on_a_disk(
         "-c",
         "cd \"$0\" && . ../script",
     ]);
-    folder.write("script", &script);
+    dir.write("script", &script);
     inside
-        .arg(folder.path("out"))
+        .arg(dir.path("out"))
         .arg(command.get_program())
         .args(command.get_args());
     let output = inside.output().unwrap();
@@ -185,11 +177,11 @@ fn on_a_disk(
 }
 
 #[test]
-fn the_output_folder_may_be_mounted_with_noexec() {
-    let folder = Folder::new();
-    folder.write("in/a", "x");
-    let command = folder.each(&[], &["cp", "{in}", "{out}"]);
-    let (code, said) = on_a_disk(&folder, "noexec", &command, "cat \"$0/a\"");
+fn the_output_directory_may_be_mounted_with_noexec() {
+    let dir = Dir::new();
+    dir.write("in/a", "x");
+    let command = dir.each(&[], &["cp", "{in}", "{out}"]);
+    let (code, said) = on_a_disk(&dir, "noexec", &command, "cat \"$0/a\"");
     assert!(
         code == Some(0) && said.ends_with("done=1 dead=0 cancelled=0 left=0\nx"),
         "{said}"
@@ -198,11 +190,11 @@ fn the_output_folder_may_be_mounted_with_noexec() {
 
 #[test]
 fn commands_that_fill_the_disk_do_not_stop_the_queue() {
-    let folder = Folder::new();
-    (0..20).for_each(|at| folder.write(&format!("in/{at}"), "x"));
+    let dir = Dir::new();
+    (0..20).for_each(|at| dir.write(&format!("in/{at}"), "x"));
     let fill = ["sh", "-c", "head -c 64M /dev/zero > \"$0\"", "{out}"];
-    let command = folder.each(&["-j", "1", "--max-attempts", "1"], &fill);
-    let (code, said) = on_a_disk(&folder, "size=16m", &command, ":");
+    let command = dir.each(&["-j", "1", "--max-attempts", "1"], &fill);
+    let (code, said) = on_a_disk(&dir, "size=16m", &command, ":");
     assert!(
         code == Some(1) && said.ends_with("done=0 dead=20 cancelled=0 left=0\n"),
         "{said}"
@@ -211,9 +203,9 @@ fn commands_that_fill_the_disk_do_not_stop_the_queue() {
 
 #[test]
 fn the_next_call_retries_dead_files() {
-    let folder = Folder::new();
-    folder.write("in/a", "x");
-    folder.write("in/b", "y");
+    let dir = Dir::new();
+    dir.write("in/a", "x");
+    dir.write("in/b", "y");
     let command = [
         "sh",
         "-c",
@@ -221,33 +213,33 @@ fn the_next_call_retries_dead_files() {
         "{in}",
         "{out}",
     ];
-    let mended = folder.path("mended");
+    let mended = dir.path("mended");
     let command = [&command[..], &[mended.to_str().unwrap()]].concat();
-    let output = folder
+    let output = dir
         .each(&["--max-attempts", "2"], &command)
         .output()
         .unwrap();
     assert_eq!(
-        told(&output),
+        summary(&output),
         ("done=1 dead=1 cancelled=0 left=0".to_owned(), Some(1))
     );
-    folder.write("mended", "");
-    let output = folder.each(&[], &command).output().unwrap();
+    dir.write("mended", "");
+    let output = dir.each(&[], &command).output().unwrap();
     assert_eq!(
-        told(&output),
+        summary(&output),
         ("done=2 dead=0 cancelled=0 left=0".to_owned(), Some(0))
     );
 }
 
 #[test]
 fn a_call_that_is_killed_or_ended_loses_nothing() {
-    let folder = Folder::new();
-    (0..6).for_each(|at| folder.write(&format!("in/{at}"), "x"));
-    folder.write("go", "");
+    let dir = Dir::new();
+    (0..6).for_each(|at| dir.write(&format!("in/{at}"), "x"));
+    dir.write("go", "");
     let script = "while ! test -e \"$2\"; do sleep 0.01; done; cp \"$0\" \"$1\"";
-    let late = folder.path("late");
+    let late = dir.path("late");
     let command = ["sh", "-c", script, "{in}", "{out}", late.to_str().unwrap()];
-    let attempts = folder.path("out/.workqueue/attempts");
+    let attempts = dir.path("out/.workqueue/attempts");
     // The leases under way, by what is written of them.
     let under_way = || {
         let attempts = fs::read_dir(&attempts).into_iter().flatten().flatten();
@@ -255,11 +247,11 @@ fn a_call_that_is_killed_or_ended_loses_nothing() {
         items.collect::<BTreeSet<_>>()
     };
 
-    let mut child = Child::start(folder.each(&["-j", "2"], &command));
+    let mut child = Child::start(dir.each(&["-j", "2"], &command));
     wait::until("two are under way", || under_way().len() == 2);
     child.kill();
     let before = under_way();
-    let mut child = Child::start(folder.each(&["-j", "2", "--grace", "1s"], &command));
+    let mut child = Child::start(dir.each(&["-j", "2", "--grace", "1s"], &command));
     wait::until("two others are", || {
         under_way().difference(&before).count() == 2
     });
@@ -272,37 +264,37 @@ fn a_call_that_is_killed_or_ended_loses_nothing() {
         .unwrap();
     assert_eq!(last, "done=0 dead=0 cancelled=0 left=6");
 
-    folder.write("late", "");
-    let output = folder.each(&["-j", "2"], &command).output().unwrap();
+    dir.write("late", "");
+    let output = dir.each(&["-j", "2"], &command).output().unwrap();
     assert_eq!(
-        told(&output),
+        summary(&output),
         ("done=6 dead=0 cancelled=0 left=0".to_owned(), Some(0))
     );
-    assert_eq!(folder.files("out").len(), 6);
+    assert_eq!(dir.files("out").len(), 6);
 }
 
 #[test]
 fn a_file_is_processed_only_when_it_is_completely_written() {
-    let folder = Folder::new();
-    folder.write("in/upload", "");
-    let child = Child::start(folder.each(&[], &["cp", "{in}", "{out}"]));
+    let dir = Dir::new();
+    dir.write("in/upload", "");
+    let child = Child::start(dir.each(&[], &["cp", "{in}", "{out}"]));
     // As slow as an upload that is seen while it has no bytes.
     for part in 0..10 {
         std::thread::park_timeout(Duration::from_millis(150));
         let mut file = fs::File::options()
             .append(true)
-            .open(folder.path("in/upload"))
+            .open(dir.path("in/upload"))
             .unwrap();
         std::io::Write::write_all(&mut file, format!("{part}").as_bytes()).unwrap();
     }
     let mut child = child;
     assert_eq!(child.end().code(), Some(0));
-    assert_eq!(folder.files("out")["upload"], "0123456789");
+    assert_eq!(dir.files("out")["upload"], "0123456789");
 }
 
 #[test]
 fn file_names_never_become_shell_code() {
-    let folder = Folder::new();
+    let dir = Dir::new();
     let names: [&[u8]; 6] = [
         b"a;touch surprise;b.txt",
         b"$(touch surprise).txt",
@@ -312,32 +304,29 @@ fn file_names_never_become_shell_code() {
         b"plain.txt",
     ];
     for name in names {
-        fs::write(folder.path("in").join(OsStr::from_bytes(name)), name).unwrap();
+        fs::write(dir.path("in").join(OsStr::from_bytes(name)), name).unwrap();
     }
     for text in [
         "cat {in} | cat > {out}.copy",
         "cat \"{in}\" > '{out}.copy'",
         "printf %s \"$(cat {in}; echo x)\" | head -c -1 > \"$WQ_OUT\".copy",
     ] {
-        let mut command = folder.each(&["--max-attempts", "1"], &["sh", "-c", text]);
-        let output = command.current_dir(folder.path("")).output().unwrap();
+        let mut command = dir.each(&["--max-attempts", "1"], &["sh", "-c", text]);
+        let output = command.current_dir(dir.path("")).output().unwrap();
         let expected = ("done=6 dead=0 cancelled=0 left=0".to_owned(), Some(0));
-        assert_eq!(told(&output), expected, "{text}: {output:?}");
+        assert_eq!(summary(&output), expected, "{text}: {output:?}");
         for name in names {
             let copy = [name, b".copy"].concat();
-            let copy = fs::read(folder.path("out").join(OsStr::from_bytes(&copy))).unwrap();
+            let copy = fs::read(dir.path("out").join(OsStr::from_bytes(&copy))).unwrap();
             assert_eq!(copy.trim_ascii_end(), name.trim_ascii_end(), "{text}");
         }
-        let found = fs::read_dir(folder.path("")).unwrap().count();
-        assert_eq!(found, 2, "{text} made more than the folder of outputs");
+        let found = fs::read_dir(dir.path("")).unwrap().count();
+        assert_eq!(found, 2, "{text} made more than the directory of outputs");
     }
 
     // The name would close the string, and no quotes help in all cases.
     let program = "open('{out}', 'w').write(open('{in}').read())";
-    let output = folder
-        .each(&[], &["python3", "-c", program])
-        .output()
-        .unwrap();
+    let output = dir.each(&[], &["python3", "-c", program]).output().unwrap();
     let error = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(2), "{error}");
     assert!(error.contains("use os.environ[\"WQ_"), "{error}");
@@ -345,16 +334,16 @@ fn file_names_never_become_shell_code() {
 
 #[test]
 fn two_inputs_with_the_same_output_are_reported() {
-    let folder = Folder::new();
-    folder.write("in/a.png", "from png");
-    folder.write("in/a.jpg", "from jpg");
+    let dir = Dir::new();
+    dir.write("in/a.png", "from png");
+    dir.write("in/a.jpg", "from jpg");
     let refused: [&[&str]; 3] = [
         &["cp", "{in}", "--target={out.}.webp"],
         &["sh", "-c", "cat {in} > {out.}.webp"],
         &["sh", "-c", "cat \"$WQ_IN\" > \"${WQ_OUT%.*}.webp\""],
     ];
     for command in refused {
-        let output = folder.each(&[], command).output().unwrap();
+        let output = dir.each(&[], command).output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(error.contains("would both become"), "{command:?}: {error}");
         assert_eq!(output.status.code(), Some(2));
@@ -363,38 +352,38 @@ fn two_inputs_with_the_same_output_are_reported() {
     // Here only the command knows what it makes.
     let command = ["sh", "-c", "cat \"$0\" > \"${1%.*}.webp\"", "{in}", "{out}"];
     for _ in 0..2 {
-        let output = folder.each(&[], &command).output().unwrap();
+        let output = dir.each(&[], &command).output().unwrap();
         let expected = ("done=1 dead=1 cancelled=0 left=0".to_owned(), Some(1));
-        assert_eq!(told(&output), expected, "{output:?}");
+        assert_eq!(summary(&output), expected, "{output:?}");
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
         let names_both = error.contains("a.png") && error.contains("a.jpg");
         assert!(names_both && error.contains("a.webp"), "{error}");
     }
-    let text = folder.files("out")["a.webp"].clone();
+    let text = dir.files("out")["a.webp"].clone();
     let (owner, other) = match text.as_str() {
         "from png" => ("in/a.png", "from jpg"),
         _ => ("in/a.jpg", "from png"),
     };
 
     // An input that is gone has no outputs any more.
-    fs::remove_file(folder.path(owner)).unwrap();
-    let output = folder.each(&[], &command).output().unwrap();
-    assert_eq!(told(&output).1, Some(0), "{output:?}");
-    assert_eq!(folder.files("out")["a.webp"], other);
+    fs::remove_file(dir.path(owner)).unwrap();
+    let output = dir.each(&[], &command).output().unwrap();
+    assert_eq!(summary(&output).1, Some(0), "{output:?}");
+    assert_eq!(dir.files("out")["a.webp"], other);
 }
 
 #[test]
 fn a_file_that_is_the_same_for_all_inputs_may_stand_beside_their_outputs() {
-    let folder = Folder::new();
-    (0..20).for_each(|at| folder.write(&format!("in/{at}"), "x"));
+    let dir = Dir::new();
+    (0..20).for_each(|at| dir.write(&format!("in/{at}"), "x"));
     let text = "cp \"$0\" \"$1\"; echo style > \"$WQ_OUT_DIR/style.css\"";
-    let output = folder
+    let output = dir
         .each(&["-j", "4"], &["sh", "-c", text, "{in}", "{out}"])
         .output()
         .unwrap();
     let expected = ("done=20 dead=0 cancelled=0 left=0".to_owned(), Some(0));
-    assert_eq!(told(&output), expected, "{output:?}");
-    assert_eq!(folder.files("out").len(), 21);
+    assert_eq!(summary(&output), expected, "{output:?}");
+    assert_eq!(dir.files("out").len(), 21);
 }
 
 /// Copies files when `go` is there, and waits for it before.
@@ -408,19 +397,19 @@ const COPY_LATER: [&str; 6] = [
 ];
 
 #[test]
-fn a_folder_that_was_moved_is_continued() {
-    let folder = Folder::new();
+fn a_directory_that_was_moved_is_continued() {
+    let dir = Dir::new();
     let names: [&[u8]; 5] = [b"a", b"two words", b"sub/x", b"\xff", b"%41"];
-    folder.write("in/sub/x", "");
+    dir.write("in/sub/x", "");
     for name in names {
-        fs::write(folder.path("in").join(OsStr::from_bytes(name)), name).unwrap();
+        fs::write(dir.path("in").join(OsStr::from_bytes(name)), name).unwrap();
     }
-    let mut command = folder.each(&["-j", "2"], &COPY_LATER);
+    let mut command = dir.each(&["-j", "2"], &COPY_LATER);
     let mut child = Child::start({
-        command.current_dir(folder.path(""));
+        command.current_dir(dir.path(""));
         command
     });
-    let attempts = folder.path("out/.workqueue/attempts");
+    let attempts = dir.path("out/.workqueue/attempts");
     let is_begun = |entry: &fs::DirEntry| entry.path().join("item.json").exists();
     wait::until("two are under way", || {
         let attempts = fs::read_dir(&attempts).into_iter().flatten().flatten();
@@ -428,54 +417,54 @@ fn a_folder_that_was_moved_is_continued() {
     });
     child.kill();
 
-    let moved = Folder::new();
+    let moved = Dir::new();
     fs::remove_dir(moved.path("in")).unwrap();
     for part in ["in", "out"] {
-        fs::rename(folder.path(part), moved.path(part)).unwrap();
+        fs::rename(dir.path(part), moved.path(part)).unwrap();
     }
     moved.write("go", "");
     let mut command = moved.each(&["-j", "2"], &COPY_LATER);
     let output = command.current_dir(moved.path("")).output().unwrap();
     let expected = ("done=5 dead=0 cancelled=0 left=0".to_owned(), Some(0));
-    assert_eq!(told(&output), expected, "{output:?}");
+    assert_eq!(summary(&output), expected, "{output:?}");
     assert_eq!(moved.files("out"), moved.files("in"));
 }
 
 #[test]
 fn files_of_an_earlier_call_are_left_alone_until_they_are_named_again() {
-    let folder = Folder::new();
-    (0..9).for_each(|at| folder.write(&format!("in/monday{at}"), "x"));
+    let dir = Dir::new();
+    (0..9).for_each(|at| dir.write(&format!("in/monday{at}"), "x"));
     let start = || {
-        let mut command = folder.each(&["-j", "2"], &COPY_LATER);
-        command.current_dir(folder.path(""));
+        let mut command = dir.each(&["-j", "2"], &COPY_LATER);
+        command.current_dir(dir.path(""));
         command
     };
     let mut child = Child::start(start());
-    let attempts = folder.path("out/.workqueue/attempts");
+    let attempts = dir.path("out/.workqueue/attempts");
     wait::until("some are under way", || {
         fs::read_dir(&attempts).is_ok_and(|entries| entries.count() > 0)
     });
     child.kill();
-    folder.write("go", "");
+    dir.write("go", "");
 
-    fs::rename(folder.path("in"), folder.path("monday")).unwrap();
-    folder.write("in/tuesday", "x");
+    fs::rename(dir.path("in"), dir.path("monday")).unwrap();
+    dir.write("in/tuesday", "x");
     let output = start().output().unwrap();
     let expected = ("done=1 dead=0 cancelled=0 left=0".to_owned(), Some(0));
-    assert_eq!(told(&output), expected, "{output:?}");
-    assert_eq!(folder.files("out").len(), 1);
+    assert_eq!(summary(&output), expected, "{output:?}");
+    assert_eq!(dir.files("out").len(), 1);
 
-    fs::remove_dir_all(folder.path("in")).unwrap();
-    fs::rename(folder.path("monday"), folder.path("in")).unwrap();
+    fs::remove_dir_all(dir.path("in")).unwrap();
+    fs::rename(dir.path("monday"), dir.path("in")).unwrap();
     let output = start().output().unwrap();
     let expected = ("done=9 dead=0 cancelled=0 left=0".to_owned(), Some(0));
-    assert_eq!(told(&output), expected, "{output:?}");
-    assert_eq!(folder.files("out").len(), 10);
+    assert_eq!(summary(&output), expected, "{output:?}");
+    assert_eq!(dir.files("out").len(), 10);
 }
 
 #[test]
 fn patterns_choose_the_files() {
-    let folder = Folder::new();
+    let dir = Dir::new();
     let names = [
         "a.jpg",
         "B.JPG",
@@ -486,7 +475,7 @@ fn patterns_choose_the_files() {
         "._a.jpg",
     ];
     for name in names {
-        folder.write(&format!("in/{name}"), "x");
+        dir.write(&format!("in/{name}"), "x");
     }
     let flags = [
         "--include",
@@ -496,45 +485,39 @@ fn patterns_choose_the_files() {
         "--exclude",
         "skip",
     ];
-    let output = folder
-        .each(&flags, &["cp", "{in}", "{out}"])
-        .output()
-        .unwrap();
+    let output = dir.each(&flags, &["cp", "{in}", "{out}"]).output().unwrap();
     let expected = ("done=3 dead=0 cancelled=0 left=0".to_owned(), Some(0));
-    assert_eq!(told(&output), expected, "{output:?}");
-    let found: Vec<String> = folder.files("out").into_keys().collect();
+    assert_eq!(summary(&output), expected, "{output:?}");
+    let found: Vec<String> = dir.files("out").into_keys().collect();
     assert_eq!(found, ["a.jpg", "d.txt", "sub/c.jpg"]);
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(
-        error.contains("in/B.JPG matches --include only if"),
+        error.contains("in/B.JPG differs from --include only in case"),
         "{error}"
     );
 
-    let output = folder
+    let output = dir
         .each(&["--include", "*.gif"], &["true"])
         .output()
         .unwrap();
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(error.contains("in matches --include"), "{error}");
 
-    let output = folder
-        .each(&["--include", "[a"], &["true"])
-        .output()
-        .unwrap();
+    let output = dir.each(&["--include", "[a"], &["true"]).output().unwrap();
     assert_eq!(output.status.code(), Some(2), "{output:?}");
 }
 
 #[test]
 fn an_entry_that_dangles_or_loops_is_named_and_the_others_are_processed() {
-    let folder = Folder::new();
-    folder.write("in/a", "x");
-    folder.write("in/sub/b", "x");
-    symlink(".", folder.path("in/self")).unwrap();
-    symlink("nowhere", folder.path("in/dangling")).unwrap();
-    symlink("round", folder.path("in/round")).unwrap();
-    let output = folder.each(&[], &["cp", "{in}", "{out}"]).output().unwrap();
-    assert!(told(&output).0.starts_with("done=2 "), "{output:?}");
-    assert_eq!(folder.files("out").len(), 2);
+    let dir = Dir::new();
+    dir.write("in/a", "x");
+    dir.write("in/sub/b", "x");
+    symlink(".", dir.path("in/self")).unwrap();
+    symlink("nowhere", dir.path("in/dangling")).unwrap();
+    symlink("round", dir.path("in/round")).unwrap();
+    let output = dir.each(&[], &["cp", "{in}", "{out}"]).output().unwrap();
+    assert!(summary(&output).0.starts_with("done=2 "), "{output:?}");
+    assert_eq!(dir.files("out").len(), 2);
     let error = String::from_utf8_lossy(&output.stderr);
     for name in ["in/self", "in/dangling", "in/round"] {
         assert!(error.contains(name), "{name}: {error}");
@@ -543,10 +526,10 @@ fn an_entry_that_dangles_or_loops_is_named_and_the_others_are_processed() {
 
 #[test]
 fn the_whole_output_of_a_command_is_passed_on() {
-    let folder = Folder::new();
-    folder.write("in/log", "");
+    let dir = Dir::new();
+    dir.write("in/log", "");
     let script = "seq 1 200000; seq 1 100000 >&2";
-    let output = folder.each(&[], &["sh", "-c", script]).output().unwrap();
+    let output = dir.each(&[], &["sh", "-c", script]).output().unwrap();
     let lines = |bytes: &[u8]| String::from_utf8_lossy(bytes).lines().count();
     assert_eq!(lines(&output.stdout), 200_001, "with the line of `done=`");
     assert_eq!(lines(&output.stderr), 100_001, "with the summary");
@@ -555,47 +538,47 @@ fn the_whole_output_of_a_command_is_passed_on() {
 
 #[test]
 fn only_the_last_attempt_prints_its_results() {
-    let folder = Folder::new();
-    folder.write("in/a", "");
+    let dir = Dir::new();
+    dir.write("in/a", "");
     let script = "echo result; test $WQ_ATTEMPT = 2";
-    let output = folder.each(&[], &["sh", "-c", script]).output().unwrap();
+    let output = dir.each(&[], &["sh", "-c", script]).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(text, "result\ndone=1 dead=0 cancelled=0 left=0\n");
 }
 
 #[test]
 fn output_that_cannot_be_written_is_not_lost() {
-    let folder = Folder::new();
-    (0..3).for_each(|at| folder.write(&format!("in/{at}"), "text\n"));
-    let mut command = folder.each(&["-j", "1"], &["cat", "{in}"]);
+    let dir = Dir::new();
+    (0..3).for_each(|at| dir.write(&format!("in/{at}"), "text\n"));
+    let mut command = dir.each(&["-j", "1"], &["cat", "{in}"]);
     let full = fs::File::options().write(true).open("/dev/full").unwrap();
     let output = command.stdout(full).output().unwrap();
     assert!(!output.status.success(), "{output:?}");
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(error.contains("No space left on device"), "{error}");
 
-    let output = folder.each(&[], &["cat", "{in}"]).output().unwrap();
+    let output = dir.each(&[], &["cat", "{in}"]).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(text.matches("text\n").count(), 3, "{output:?}");
 }
 
 #[test]
 fn programs_may_add_to_the_name_of_an_output() {
-    let folder = Folder::new();
+    let dir = Dir::new();
     for name in ["page1.png", "page10.png", "page2.png"] {
-        folder.write(&format!("in/{name}"), name);
+        dir.write(&format!("in/{name}"), name);
     }
-    folder.write("ocr", "#!/bin/sh\necho x >> \"$3\"; cp \"$1\" \"$2.txt\"\n");
-    fs::set_permissions(folder.path("ocr"), fs::Permissions::from_mode(0o755)).unwrap();
-    let path = |name: &str| folder.path(name).to_str().unwrap().to_owned();
+    dir.write("ocr", "#!/bin/sh\necho x >> \"$3\"; cp \"$1\" \"$2.txt\"\n");
+    fs::set_permissions(dir.path("ocr"), fs::Permissions::from_mode(0o755)).unwrap();
+    let path = |name: &str| dir.path(name).to_str().unwrap().to_owned();
     let (program, calls) = (path("ocr"), path("calls"));
     let command = [&program, "{in}", "{out.}", &calls];
     let run = |flags: &[&str]| {
-        let output = folder.each(flags, &command).output().unwrap();
-        assert_eq!(told(&output).1, Some(0), "{output:?}");
+        let output = dir.each(flags, &command).output().unwrap();
+        assert_eq!(summary(&output).1, Some(0), "{output:?}");
         let messages = String::from_utf8_lossy(&output.stderr);
         assert_eq!(messages.lines().count(), 1, "only the summary: {messages}");
-        fs::read_to_string(folder.path("calls"))
+        fs::read_to_string(dir.path("calls"))
             .unwrap()
             .lines()
             .count()
@@ -603,20 +586,20 @@ fn programs_may_add_to_the_name_of_an_output() {
     assert_eq!(run(&[]), 3);
     assert_eq!(run(&[]), 3, "the second call has nothing to do");
     assert_eq!(run(&["--only-missing"]), 3);
-    fs::remove_file(folder.path("out/page1.txt")).unwrap();
+    fs::remove_file(dir.path("out/page1.txt")).unwrap();
     assert_eq!(
         run(&["--only-missing"]),
         4,
         "page10.txt is not the result of page1"
     );
-    fs::remove_file(folder.path("out/page2.txt")).unwrap();
+    fs::remove_file(dir.path("out/page2.txt")).unwrap();
     assert_eq!(run(&[]), 5);
 }
 
 #[test]
 fn an_output_that_was_not_written_is_named() {
-    let folder = Folder::new();
-    folder.write("in/a.png", "x");
+    let dir = Dir::new();
+    dir.write("in/a.png", "x");
     for command in [
         &["true", "{in}", "{out.}.jpg"][..],
         &["true", "--output={out.}.webp"],
@@ -624,8 +607,8 @@ fn an_output_that_was_not_written_is_named() {
         &["sh", "-c", "exit 0", "{in}", "{out}"],
     ] {
         for _ in 0..2 {
-            let output = folder.each(&[], command).output().unwrap();
-            assert_eq!(told(&output).1, Some(0), "{output:?}");
+            let output = dir.each(&[], command).output().unwrap();
+            assert_eq!(summary(&output).1, Some(0), "{output:?}");
             let error = String::from_utf8_lossy(&output.stderr);
             let expected = "a.png: the command has succeeded, but did not write";
             assert!(error.contains(expected), "{command:?}: {error}");
@@ -636,14 +619,14 @@ fn an_output_that_was_not_written_is_named() {
         "cp {in} {out}.tmp; mv {out}.tmp {out}.jpg",
         "cat {in} > /dev/null",
     ] {
-        let output = folder.each(&[], &["sh", "-c", text]).output().unwrap();
+        let output = dir.each(&[], &["sh", "-c", text]).output().unwrap();
         assert_eq!(output.stderr, b"1 ran, 0 skipped\n", "{text}: {output:?}");
     }
 }
 
 #[test]
 fn names_may_be_as_long_as_file_systems_allow() {
-    let folder = Folder::new();
+    let dir = Dir::new();
     let chinese = "\u{5b8c}".repeat(85);
     let deep = [chinese.as_str(); 5].join("/");
     let names = [
@@ -656,42 +639,42 @@ fn names_may_be_as_long_as_file_systems_allow() {
         .iter()
         .filter(|name| !name.starts_with(&format!("{chinese}/")))
     {
-        folder.write(&format!("in/{name}"), name);
+        dir.write(&format!("in/{name}"), name);
     }
-    folder.write(&format!("in/deep/{}", names[3]), "z");
+    dir.write(&format!("in/deep/{}", names[3]), "z");
     let bytes = vec![0xff; 255];
-    fs::write(folder.path("in").join(OsStr::from_bytes(&bytes)), "\u{ff}").unwrap();
+    fs::write(dir.path("in").join(OsStr::from_bytes(&bytes)), "\u{ff}").unwrap();
     for _ in 0..2 {
-        let output = folder.each(&[], &["cp", "{in}", "{out}"]).output().unwrap();
+        let output = dir.each(&[], &["cp", "{in}", "{out}"]).output().unwrap();
         let expected = ("done=5 dead=0 cancelled=0 left=0".to_owned(), Some(0));
-        assert_eq!(told(&output), expected, "{output:?}");
+        assert_eq!(summary(&output), expected, "{output:?}");
     }
-    assert_eq!(folder.files("out"), folder.files("in"));
+    assert_eq!(dir.files("out"), dir.files("in"));
 }
 
 #[test]
 fn a_file_that_never_stops_growing_does_not_hold_up_the_run() {
-    let folder = Folder::new();
-    folder.write("in/a", "x");
-    folder.write("in/live.log", "first line\n");
-    let mut child = Child::start(folder.each(&[], &["cp", "{in}", "{out}"]));
+    let dir = Dir::new();
+    dir.write("in/a", "x");
+    dir.write("in/live.log", "first line\n");
+    let mut child = Child::start(dir.each(&[], &["cp", "{in}", "{out}"]));
 
     let append_and_look = |is_reached: &dyn Fn() -> bool| {
-        let log = folder.path("in/live.log");
+        let log = dir.path("in/live.log");
         let mut log = fs::File::options().append(true).open(log).unwrap();
         std::io::Write::write_all(&mut log, b"line\n").unwrap();
         is_reached()
     };
     wait::until("the complete file is processed at once", || {
-        append_and_look(&|| folder.files("out").contains_key("a"))
+        append_and_look(&|| dir.files("out").contains_key("a"))
     });
-    assert!(!folder.files("out").contains_key("live.log"));
+    assert!(!dir.files("out").contains_key("live.log"));
     wait::until("the growing file is processed as it is", || {
-        append_and_look(&|| folder.files("out").contains_key("live.log"))
+        append_and_look(&|| dir.files("out").contains_key("live.log"))
     });
 
     assert_eq!(child.end().code(), Some(0));
-    let copy = &folder.files("out")["live.log"];
+    let copy = &dir.files("out")["live.log"];
     assert!(copy.starts_with("first line\nline\n"), "{copy}");
     let warnings = child.log();
     let warning = warnings.iter().find(|line| line.contains("live.log"));
@@ -699,14 +682,14 @@ fn a_file_that_never_stops_growing_does_not_hold_up_the_run() {
     assert!(warning.contains("is still being written"), "{warning}");
 
     // The file has changed since then, so the next call processes it again.
-    let output = folder.each(&[], &["cp", "{in}", "{out}"]).output().unwrap();
-    assert_eq!(told(&output).1, Some(0), "{output:?}");
-    assert_eq!(folder.files("out"), folder.files("in"));
+    let output = dir.each(&[], &["cp", "{in}", "{out}"]).output().unwrap();
+    assert_eq!(summary(&output).1, Some(0), "{output:?}");
+    assert_eq!(dir.files("out"), dir.files("in"));
 }
 
 #[test]
 fn the_job_log_continues_and_has_the_numbers_of_parallel() {
-    let folder = Folder::new();
+    let dir = Dir::new();
     for (name, script) in [
         ("1", "exit 3"),
         ("2", "kill -9 $$"),
@@ -714,11 +697,11 @@ fn the_job_log_continues_and_has_the_numbers_of_parallel() {
         ("4", "exit 137"),
         ("5", "true"),
     ] {
-        folder.write(&format!("in/{name}"), script);
+        dir.write(&format!("in/{name}"), script);
     }
-    let log = folder.path("log").to_str().unwrap().to_owned();
+    let log = dir.path("log").to_str().unwrap().to_owned();
     let flags = ["-j", "1", "--max-attempts", "1", "--joblog", &log];
-    folder.each(&flags, &["sh", "{in}"]).output().unwrap();
+    dir.each(&flags, &["sh", "{in}"]).output().unwrap();
     let read = || -> Vec<Vec<String>> {
         let text = fs::read_to_string(&log).unwrap();
         let columns = |line: &str| line.split('\t').map(str::to_owned).collect();
@@ -746,8 +729,8 @@ fn the_job_log_continues_and_has_the_numbers_of_parallel() {
     let mut text = fs::read(&log).unwrap();
     text.extend(b"6\t:\t17");
     fs::write(&log, text).unwrap();
-    folder.write("in/6", "i=0; while test $i -lt 100000; do i=$((i+1)); done");
-    folder.each(&flags, &["sh", "{in}"]).output().unwrap();
+    dir.write("in/6", "i=0; while test $i -lt 100000; do i=$((i+1)); done");
+    dir.each(&flags, &["sh", "{in}"]).output().unwrap();
     let second = read();
     assert_eq!(second[..5], first[..]);
     assert_eq!(
@@ -761,10 +744,7 @@ fn the_job_log_continues_and_has_the_numbers_of_parallel() {
         .iter()
         .find(|line| line.len() == 12 && line[8].ends_with("in/6"));
     let busy = busy.unwrap();
-    assert!(
-        busy[10].parse::<f64>().unwrap() > 0.0,
-        "processor time: {busy:?}"
-    );
+    assert!(busy[10].parse::<f64>().unwrap() > 0.0, "CPU time: {busy:?}");
     assert!(
         busy[11].parse::<u64>().unwrap() > 100_000,
         "memory: {busy:?}"
@@ -773,22 +753,22 @@ fn the_job_log_continues_and_has_the_numbers_of_parallel() {
 
 #[test]
 fn commands_may_be_written_as_for_parallel() {
-    let folder = Folder::new();
-    folder.write("in/two words", "x");
-    let output = folder.each(&[], &["cp {in} {out}"]).output().unwrap();
-    assert_eq!(told(&output).1, Some(0), "{output:?}");
-    assert_eq!(folder.files("out")["two words"], "x");
+    let dir = Dir::new();
+    dir.write("in/two words", "x");
+    let output = dir.each(&[], &["cp {in} {out}"]).output().unwrap();
+    assert_eq!(summary(&output).1, Some(0), "{output:?}");
+    assert_eq!(dir.files("out")["two words"], "x");
 
-    let output = folder
+    let output = dir
         .each(&["--dry-run"], &["cp", "{}", "x"])
         .output()
         .unwrap();
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(error.contains("write {in} instead"), "{error}");
 
-    folder.write("in/GFDL-1.2", "");
-    folder.write("in/GFDL-1.3", "");
-    let output = folder
+    dir.write("in/GFDL-1.2", "");
+    dir.write("in/GFDL-1.3", "");
+    let output = dir
         .each(&[], &["cp", "{in}", "{out.}.count"])
         .output()
         .unwrap();
@@ -801,13 +781,13 @@ fn commands_may_be_written_as_for_parallel() {
 
 #[test]
 fn an_interruption_on_a_terminal_costs_no_attempt() {
-    let folder = Folder::new();
-    (0..4).for_each(|at| folder.write(&format!("in/{at}"), "x"));
+    let dir = Dir::new();
+    (0..4).for_each(|at| dir.write(&format!("in/{at}"), "x"));
     let script = "touch \"$2/begun$WQ_ITEM_ID\"; exec sleep 100";
-    let mark = folder.path("marks");
+    let mark = dir.path("marks");
     fs::create_dir(&mark).unwrap();
     let command = ["sh", "-c", script, "{in}", "{out}", mark.to_str().unwrap()];
-    let mut command = folder.each(
+    let mut command = dir.each(
         &["-j", "2", "--max-attempts", "1", "--grace", "5s"],
         &command,
     );
@@ -821,9 +801,9 @@ fn an_interruption_on_a_terminal_costs_no_attempt() {
     let kill = Command::new("kill").args(["-INT", "--", &group]).status();
     assert!(kill.unwrap().success());
     assert_eq!(child.end().code(), Some(3));
-    let told = child
+    let summary = child
         .log()
         .into_iter()
         .rfind(|line| line.starts_with("done="));
-    assert_eq!(told.unwrap(), "done=0 dead=0 cancelled=0 left=4");
+    assert_eq!(summary.unwrap(), "done=0 dead=0 cancelled=0 left=4");
 }

@@ -1,4 +1,4 @@
-//! The answer to a request, whether the queue is in this process or in another one: the reply with the type that
+//! The response to a request, whether the queue is in this process or in another one: the reply with the type that
 //! belongs to the request, or the reason why there is no reply.
 
 use std::fmt;
@@ -11,15 +11,15 @@ use tokio::sync::oneshot;
 /// Beginning of the message of [`Unavailable`].
 pub(crate) const UNAVAILABLE: &str = "the queue is not available: ";
 
-/// Receives the answer to any request.
-pub(crate) type Answer = oneshot::Receiver<Result<Reply, Unavailable>>;
+/// Receives the response to any request.
+pub(crate) type ReplyReceiver = oneshot::Receiver<Result<Reply, Unavailable>>;
 
 /// The reply to a request of the type `A`, or why there is no reply.
 pub(crate) type ReplyTo<A> = Result<<A as Ask>::Reply, AskError>;
 
 /// A request of the type `A` that was sent. Dropping this does not take the request back.
 pub(crate) struct Pending<A> {
-    answer: Answer,
+    response: ReplyReceiver,
     request: PhantomData<fn(A)>,
 }
 
@@ -36,7 +36,7 @@ pub(crate) enum AskError {
     Ending,
 }
 
-/// Error: the queue does not answer, or cannot write its data.
+/// Error: the queue does not respond, or cannot write its data.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{UNAVAILABLE}{0}")]
 pub(crate) struct Unavailable(pub String);
@@ -53,23 +53,26 @@ pub(crate) fn typed<A: Ask>(reply: Reply) -> ReplyTo<A> {
 
 impl<A: Ask> Pending<A> {
     /// Sends a request with a function that takes requests of all types.
-    pub(crate) fn send(request: A, send: impl FnOnce(Request) -> Answer) -> Self {
+    pub(crate) fn send(request: A, send: impl FnOnce(Request) -> ReplyReceiver) -> Self {
         Self {
-            answer: send(request.into()),
+            response: send(request.into()),
             request: PhantomData,
         }
     }
 
     /// Waits for the reply.
     pub(crate) async fn reply(self) -> ReplyTo<A> {
-        let answer = self.answer.await.map_err(|_| AskError::Ending)?;
-        typed::<A>(answer?)
+        let response = self.response.await.map_err(|_| AskError::Ending)?;
+        typed::<A>(response?)
     }
 
     /// Waits for the reply, in a thread that may block.
     pub(crate) fn blocking_reply(self) -> ReplyTo<A> {
-        let answer = self.answer.blocking_recv().map_err(|_| AskError::Ending)?;
-        typed::<A>(answer?)
+        let response = self
+            .response
+            .blocking_recv()
+            .map_err(|_| AskError::Ending)?;
+        typed::<A>(response?)
     }
 }
 
@@ -80,7 +83,7 @@ impl fmt::Display for AskError {
         match self {
             Self::Refused(reason) => formatter.write_str(reason),
             Self::Unexpected => formatter.write_str(
-                "the queue sent an unexpected answer; is it of another version than this command?",
+                "the queue sent an unexpected response; check that it has the same version as this client",
             ),
             Self::Unavailable(error) => error.fmt(formatter),
             Self::Ending => Unavailable::ending().fmt(formatter),
@@ -116,6 +119,6 @@ pub(crate) fn unless_refused<T>(reply: Result<T, AskError>) -> Result<Option<T>,
 
 impl Unavailable {
     pub(crate) fn ending() -> Self {
-        Self("its process is ending".to_owned())
+        Self("its process is shutting down".to_owned())
     }
 }

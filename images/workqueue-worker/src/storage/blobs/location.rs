@@ -7,35 +7,35 @@ use std::thread;
 use std::time::Duration;
 
 use object_storage::StoreConfig;
-use queue_store::redis::BlobPlace;
+use queue_store::redis::BlobLocation;
 
-use super::QUEUES_FOLDER;
+use super::QUEUES_DIR;
 
-/// File beside the folders of the queues, with a random name for the whole folder.
+/// File beside the directories of the queues, with a random name for the whole directory.
 const ID_FILE: &str = "folder-id";
 /// How long another process may take between creating this file and writing it.
 const WRITTEN_WITHIN: Duration = Duration::from_millis(500);
 
-/// Describes the configured store. Without a `store`, the blobs are in `folder`.
-pub(crate) fn place(store: Option<&StoreConfig>, folder: &Path) -> BlobPlace {
-    let default_config = StoreConfig::dir(folder);
+/// Describes the configured store. Without a `store`, the blobs are in `directory`.
+pub(crate) fn location(store: Option<&StoreConfig>, dir: &Path) -> BlobLocation {
+    let default_config = StoreConfig::dir(dir);
     let config = store.unwrap_or(&default_config);
-    let mut folder_id = None;
+    let mut dir_id = None;
     if config.scheme == "file" && config.prefix.is_empty() {
-        // A folder that cannot be written is compared by its path.
-        folder_id = read_or_create_id(Path::new(&config.place)).ok();
+        // A directory that cannot be written is compared by its path.
+        dir_id = read_or_create_id(Path::new(&config.place)).ok();
     }
-    BlobPlace {
+    BlobLocation {
         url: config.url(),
-        folder_id: folder_id.filter(|id| !id.is_empty()),
+        dir_id: dir_id.filter(|id| !id.is_empty()),
         is_configured: store.is_some(),
     }
 }
 
-fn read_or_create_id(folder: &Path) -> io::Result<String> {
-    let queues_folder = folder.join(QUEUES_FOLDER);
-    fs::create_dir_all(&queues_folder)?;
-    let path = queues_folder.join(ID_FILE);
+fn read_or_create_id(dir: &Path) -> io::Result<String> {
+    let queues_dir = dir.join(QUEUES_DIR);
+    fs::create_dir_all(&queues_dir)?;
+    let path = queues_dir.join(ID_FILE);
     let new_id = format!(
         "{:016x}",
         getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?
@@ -57,14 +57,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_keeps_its_id_at_another_path_and_a_new_folder_gets_another() {
+    fn a_directory_keeps_its_id_at_another_path_and_a_new_directory_gets_another() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("blobs");
-        let id = place(None, &path).folder_id.unwrap();
+        let id = location(None, &path).dir_id.unwrap();
 
         let moved = root.path().join("moved");
         fs::rename(&path, &moved).unwrap();
-        assert_eq!(place(None, &moved).folder_id.unwrap(), id);
-        assert_ne!(place(None, &path).folder_id.unwrap(), id);
+        assert_eq!(location(None, &moved).dir_id.unwrap(), id);
+        assert_ne!(location(None, &path).dir_id.unwrap(), id);
     }
 }

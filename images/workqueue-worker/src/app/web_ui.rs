@@ -1,4 +1,4 @@
-//! The web page of `run --each`, which is served only if `--listen` was typed.
+//! The web UI of `run --each`, which is served only if `--listen` was typed.
 
 use std::sync::Arc;
 use std::thread;
@@ -18,15 +18,15 @@ use crate::storage::blobs::Blobs;
 
 /// How long an open page may delay the end of the process. A page on the same machine gets the result
 /// within a millisecond.
-const PAGES_TOLD_WITHIN: Duration = Duration::from_millis(100);
+const OUTCOME_DELIVERY_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A page on which people can follow a run.
-pub(super) struct RunPage {
+pub(super) struct RunWebUi {
     pub(super) listener: Arc<Listener>,
     outcome: watch::Sender<Option<RunOutcome>>,
 }
 
-impl RunPage {
+impl RunWebUi {
     /// Serves the page of a run. Returns `None` if the command line has no `--listen`: a variable or a
     /// default that is meant for queues must not open a port.
     ///
@@ -44,7 +44,7 @@ impl RunPage {
         }
         let args = &loaded.args;
         let tokens = read_tokens(args)?;
-        tokens.suffice(args.listen)?;
+        tokens.ensure_protects(args.listen)?;
 
         let (outcome, receiver) = watch::channel(None);
         let api = Arc::new(Api {
@@ -64,9 +64,9 @@ impl RunPage {
     pub(super) fn end(&self, outcome: RunOutcome) {
         self.outcome.send_replace(Some(outcome));
         // Each page has a request that waits for the result and has a receiver. One more is in the API. As
-        // soon as a request has the result, the process does not end before the answer is sent.
+        // soon as a request has the result, the process does not end before the response is sent.
         let start = Instant::now();
-        while self.outcome.receiver_count() > 1 && start.elapsed() < PAGES_TOLD_WITHIN {
+        while self.outcome.receiver_count() > 1 && start.elapsed() < OUTCOME_DELIVERY_TIMEOUT {
             thread::park_timeout(Duration::from_millis(1));
         }
     }

@@ -1,4 +1,4 @@
-//! Which folder of the store belongs to a queue. The queue draws its name once and keeps it among
+//! Which directory of the store belongs to a queue. The queue draws its name once and keeps it among
 //! its records, so that a backup of the records has it too.
 
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -13,30 +13,31 @@ pub(super) const KEY: &[u8] = b"blobs";
 
 /// Where a queue stores its blobs.
 #[derive(Debug, Deserialize, PartialEq, Serialize)]
-pub(super) struct Home {
-    /// Name of its folder, which no other queue has.
-    pub(super) folder: String,
-    /// Set if an earlier version has served this queue, which had no such folder.
+pub(super) struct Namespace {
+    /// Name of its directory, which no other queue has.
+    #[serde(rename = "folder")]
+    pub(super) dir: String,
+    /// Set if an earlier version has served this queue, which had no such directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) earlier: Option<EarlierHome>,
+    pub(super) earlier: Option<LegacyLocation>,
 }
 
 /// Where an earlier version has stored blobs.
 #[derive(Debug, Deserialize, PartialEq, Serialize)]
-pub(super) struct EarlierHome {
+pub(super) struct LegacyLocation {
     /// The store that was configured when the version was replaced.
     pub(super) store: String,
     /// When that was, milliseconds since the epoch.
     pub(super) until_ms: u64,
 }
 
-// === impl Home ===
+// === impl Namespace ===
 
-impl Home {
+impl Namespace {
     pub(super) fn parse(record: &[u8]) -> Result<Self> {
         serde_json::from_slice(record).context(
             "the data of the queue is damaged: the record that names its blob store is not valid; \
-             restore the state folder from a backup",
+             restore the state directory from a backup",
         )
     }
 
@@ -49,12 +50,12 @@ impl Home {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
-        let earlier = EarlierHome {
+        let earlier = LegacyLocation {
             store: store.to_owned(),
             until_ms: millis(now),
         };
         let home = Self {
-            folder: format!("{:016x}", getrandom::u64()?),
+            dir: format!("{:016x}", getrandom::u64()?),
             earlier: has_records.then_some(earlier),
         };
         records.put(KEY, &serde_json::to_vec(&home)?)?;
@@ -92,20 +93,20 @@ mod tests {
     use queue::records::MemoryRecords;
 
     #[test]
-    fn a_queue_keeps_its_folder() {
+    fn a_queue_keeps_its_directory() {
         let mut records = MemoryRecords::default();
-        let home = Home::find(&mut records, "s3://bucket").unwrap();
+        let home = Namespace::find(&mut records, "s3://bucket").unwrap();
         assert_eq!(home.earlier, None);
-        assert_eq!(Home::find(&mut records, "s3://other").unwrap(), home);
-        let other = Home::find(&mut MemoryRecords::default(), "s3://bucket").unwrap();
-        assert_ne!(other.folder, home.folder);
+        assert_eq!(Namespace::find(&mut records, "s3://other").unwrap(), home);
+        let other = Namespace::find(&mut MemoryRecords::default(), "s3://bucket").unwrap();
+        assert_ne!(other.dir, home.dir);
     }
 
     #[test]
-    fn records_without_a_folder_are_of_an_earlier_version() {
+    fn records_without_a_directory_are_of_an_earlier_version() {
         let mut records = MemoryRecords::default();
         records.put(b"s", b"{}").unwrap();
-        let home = Home::find(&mut records, "s3://bucket").unwrap();
+        let home = Namespace::find(&mut records, "s3://bucket").unwrap();
         assert_eq!(home.earlier.unwrap().store, "s3://bucket");
     }
 

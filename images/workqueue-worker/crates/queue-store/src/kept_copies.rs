@@ -17,7 +17,7 @@ const NAME_END: &str = ".export";
 /// Name of the file until it is complete.
 const PART_FILE: &str = "kept-queue.part";
 
-/// Writes the records to a new file in the state folder, as `export` does. Returns the file and the number of items.
+/// Writes the records to a new file in the state directory, as `export` does. Returns the file and the number of items.
 pub(crate) fn write(
     copy: &mut Disk,
     state: &Path,
@@ -26,7 +26,8 @@ pub(crate) fn write(
     let path = state.join(format!("{NAME_START}{}{NAME_END}", random_name()?));
     let items = write_file(copy, &path, still_alive).with_context(|| {
         format!(
-            "the queue on Redis differs from the copy that this process has, and exporting that copy to the folder {} \
+            "the queue on Redis differs from the copy that this process has, and exporting that copy to the \
+             directory {} \
              as a backup failed",
             state.display()
         )
@@ -47,7 +48,7 @@ fn write_file(copy: &mut Disk, path: &Path, still_alive: &dyn Fn()) -> Result<u6
     Ok(items)
 }
 
-/// The files with kept copies in a state folder. They stay until the user removes them.
+/// The files with kept copies in a state directory. They stay until the user removes them.
 pub fn files(state: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(state).into_iter().flatten().flatten() {
@@ -63,7 +64,7 @@ pub fn files(state: &Path) -> Vec<PathBuf> {
 /// Tells the user what a kept copy is, and what to do with it.
 pub fn advice(file: &Path) -> String {
     format!(
-        "the Redis server has lost items or changes, and another process has gone on without them; the copy of this \
+        "the Redis server has lost items or changes, and another process has continued without them; the copy of this \
          process is kept in {}. Read it into an empty queue with `workqueue-worker import`, or submit the files \
          again; then remove the file",
         file.display()

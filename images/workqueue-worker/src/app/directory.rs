@@ -1,4 +1,4 @@
-//! Runs a command for all files of a folder, and ends.
+//! Runs a command for all files of a directory, and ends.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -12,13 +12,13 @@ use management::{Builder, Handle, Loaded, lock};
 use queue::{Choice, Pause, StageStatus, State, Submission, ask};
 use queue_store::QueueStore;
 
-use super::run_page::RunPage;
+use super::web_ui::RunWebUi;
 use super::{STOP_TIMEOUT, Work, machine, observe, watch};
 use crate::config::Args;
-use crate::each::earlier::{count_others, forget_others, name_crashing_items, was_killed};
+use crate::each::previous_runs::{count_others, forget_others, name_crashing_items, was_killed};
 use crate::each::{Counts, Each, EachSource, Planned, STATE};
-use crate::protocol::answer::AskError;
 use crate::protocol::outcome::RunOutcome;
+use crate::protocol::reply::AskError;
 use crate::protocol::tokens::Tokens;
 use crate::server::broker::Broker;
 use crate::server::local::Local;
@@ -30,7 +30,7 @@ const UNFINISHED: [State; 4] = [State::Held, State::Delayed, State::Ready, State
 /// Items in one request.
 const CHUNK: usize = 1000;
 /// Pause before the next look at files that another program is writing.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// While more than this many files are left, the counts of the queue are read only after [`BUSY_PAUSE`].
 const MANY_FILES: u64 = 50;
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
@@ -54,7 +54,7 @@ struct Files {
     cancelled_earlier: u64,
 }
 
-/// Hands the files of a folder to the queue, and waits until all of them have ended.
+/// Hands the files of a directory to the queue, and waits until all of them have ended.
 struct Driver {
     each: Arc<Each>,
     broker: Broker,
@@ -73,7 +73,7 @@ pub(super) fn misconfigured(error: &anyhow::Error) -> ExitCode {
 
 pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     if !each.dry_run {
-        // The folder gets the usual rights. The folder of the queue, which is made later, has fewer.
+        // The directory gets the usual permissions. The directory of the queue, which is made later, has fewer.
         std::fs::create_dir_all(&each.output)?;
     }
     let planned = match each.plan() {
@@ -113,9 +113,9 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     let broker = Broker::start(store, pipeline.clone(), &Tokens::default(), &handle)?;
     observe(&handle, &broker, &state);
     handle.without_saved_state(
-        "`run --each` keeps its progress in its state folder; repeat the call to continue a run",
+        "`run --each` keeps its progress in its state directory; repeat the call to continue a run",
     );
-    let page = RunPage::start(loaded, &broker, &blobs, &handle)?.map(Arc::new);
+    let page = RunWebUi::start(loaded, &broker, &blobs, &handle)?.map(Arc::new);
 
     // The worker must not begin with files of an earlier call.
     forget_others(&planned, &broker)?;
@@ -176,7 +176,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
             }
             driver.handle.shutdown();
         })
-        .context("starting a thread failed; raise the limit of processes")?;
+        .context("starting a thread failed; raise the process limit")?;
 
     let work = Work {
         worker: Some(Arc::clone(&worker)),
@@ -230,7 +230,7 @@ impl Driver {
         let mut transactions = self.broker.transactions();
         loop {
             transactions.borrow_and_update();
-            if !growing.is_empty() && looked.elapsed() >= LOOK_EVERY {
+            if !growing.is_empty() && looked.elapsed() >= POLL_INTERVAL {
                 let again = growing.iter().filter_map(|file| self.each.plan_again(file));
                 growing = self.submit_complete(again.collect())?;
                 looked = Instant::now();
@@ -266,11 +266,12 @@ impl Driver {
             }
 
             if self.each.halt.is_none() && left > MANY_FILES {
-                // Waking up after each of many short commands would take processor time from them.
+                // Waking up after each of many short commands would take CPU time from them.
                 thread::park_timeout(BUSY_PAUSE);
             }
             // The progress bar and growing files need a look from time to time.
-            let change = async { tokio::time::timeout(LOOK_EVERY, transactions.changed()).await };
+            let change =
+                async { tokio::time::timeout(POLL_INTERVAL, transactions.changed()).await };
             if let Ok(Err(_)) = self.runtime.block_on(change) {
                 // The queue ends with the process.
                 return Ok(());
@@ -302,7 +303,7 @@ impl Driver {
         Ok(growing)
     }
 
-    /// Submits files. Those of earlier calls are tried again if they were given up, or if outputs are missing.
+    /// Submits files. Those of earlier calls are retried if they were dead-lettered, or if outputs are missing.
     fn submit(&self, planned: &[Planned]) -> Result<()> {
         let Self { each, broker, .. } = self;
         let items = planned.iter().map(|planned| each.submitted(planned));
