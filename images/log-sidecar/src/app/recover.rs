@@ -1,6 +1,6 @@
 //! Asks the store what was saved before the start, while the files are watched already.
 
-use tailing::recovery::{self, KnownFiles, Packing};
+use tailing::recovery::{self, Encoding, KnownFiles};
 use tailing::store::Failure;
 use tracing::warn;
 
@@ -39,7 +39,7 @@ impl Tailer {
 
     fn try_to_recover(&self, known: &KnownFiles) -> Result<(), Failure> {
         let disk = Local::new(self.config.logs.clone());
-        let packing = Packing {
+        let packing = Encoding {
             redaction: &self.config.redaction,
             raw: self.config.policy.raw,
         };

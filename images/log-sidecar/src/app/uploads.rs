@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use jiff::tz::TimeZone;
 use management::lock;
-use tailing::object::Packer;
+use tailing::object::Encoder;
 use tailing::period::Timestamps;
 use tailing::save::{Outcome, Saver};
 use tailing::store::Failure;
@@ -79,7 +79,7 @@ impl Tailer {
             compression: self.config.compression,
             layout: self.config.layout,
             timestamps: has_line_dates.then_some(&partition_times as &dyn Timestamps),
-            packer: Packer::new(&self.config.redaction, self.config.policy.raw, &pace),
+            encoder: Encoder::new(&self.config.redaction, self.config.policy.raw, &pace),
             wait: &wait,
         };
 

@@ -48,7 +48,7 @@ impl StoreCommand<'_> {
                     "name": name,
                     "uploaded": uploaded(object),
                 });
-                for (kind, name) in &owners[&saved.folder] {
+                for (kind, name) in &owners[&saved.dir] {
                     line[kind] = json!(name);
                 }
                 writeln!(out, "{line}")?;

@@ -302,7 +302,7 @@ pub(super) fn report_missing(all: &[Saved], unreadable_prefixes: &[String]) -> b
         if missing > 0 {
             print_note(&format!(
                 "{}: the store lacks {missing} objects of these logs",
-                saved.folder
+                saved.dir
             ));
         }
         for key in &saved.damaged {
@@ -317,7 +317,7 @@ pub(super) fn report_missing(all: &[Saved], unreadable_prefixes: &[String]) -> b
 pub(super) fn content<'p>(object: &Object, compressed: &'p Bytes) -> Result<Box<dyn Read + 'p>> {
     let key = &object.listed.key;
     match Compression::of_key(key) {
-        Some(compression) => Ok(compression.unpack(&compressed[..])?),
+        Some(compression) => Ok(compression.decompress(&compressed[..])?),
         None => bail!(
             "cannot decompress the object {key}: its name must end with .zst or .gz; was it renamed?"
         ),

@@ -15,7 +15,7 @@ use tailing::digest::{Digest, Sha256};
 use tailing::disk::{File as _, Source};
 use tailing::generation::{Generation, Phase};
 use tailing::journal::JournalState;
-use tailing::object::{Label, PIECE_BYTES, Packer};
+use tailing::object::{Encoder, Label, PIECE_BYTES};
 use tailing::recovery::same_content;
 use tailing::store::Reader as _;
 
@@ -119,7 +119,7 @@ impl StoreCommand<'_> {
         if has_all_objects && (chain, end) != (saved.seal.chain, saved.seal.end) {
             print_note(&format!(
                 "{}: some objects differ from what log-sidecar uploaded",
-                saved.folder
+                saved.dir
             ));
             findings.bad += 1;
         }
@@ -151,7 +151,7 @@ impl StoreCommand<'_> {
             .try_collect()
             .await?;
         let config = self.config;
-        let mut packer = Packer::new(&config.redaction, config.policy.raw, &|_| ());
+        let mut encoder = Encoder::new(&config.redaction, config.policy.raw, &|_| ());
         for path in files(dir)? {
             let file = match LocalFile::open(&path) {
                 Ok(file) => Source::File(file.into()),
@@ -165,7 +165,7 @@ impl StoreCommand<'_> {
             let mut file_matches = |label: &Option<Label>| {
                 let Some(label) = label else { return false };
                 let digest = digests.entry((label.start, label.end));
-                *digest.or_insert_with(|| packer.digest(&file, label)) == Some(label.sha256)
+                *digest.or_insert_with(|| encoder.digest(&file, label)) == Some(label.sha256)
             };
             let mut is_saved = false;
             for (first, (objects, end)) in first_labels.iter().zip(&archived) {
@@ -177,7 +177,7 @@ impl StoreCommand<'_> {
                 // A file may have grown since.
                 is_saved = labels.iter().all(&mut file_matches) && file.stat()?.size <= *end;
             }
-            if !is_saved && !self.has_lines(&mut packer, &file, &archived).await? {
+            if !is_saved && !self.has_lines(&mut encoder, &file, &archived).await? {
                 print_note(&format!(
                     "{}: this file is not in the store, or not all of it",
                     path.display()
@@ -192,7 +192,7 @@ impl StoreCommand<'_> {
     /// their digests cannot be compared with the file.
     async fn has_lines(
         &self,
-        packer: &mut Packer<'_>,
+        encoder: &mut Encoder<'_>,
         file: &Source<LocalFile>,
         archived: &[(Vec<Object>, u64)],
     ) -> Result<bool> {
@@ -204,7 +204,7 @@ impl StoreCommand<'_> {
                 }
                 let label = self.store.label(&listed.key, listed.bytes).await?;
                 is_same = match label {
-                    Some(label) => same_content(&self.store, packer, file, (listed, &label), None)
+                    Some(label) => same_content(&self.store, encoder, file, (listed, &label), None)
                         .await?
                         .is_some(),
                     None => false,
@@ -226,10 +226,10 @@ impl Findings {
             |generation: &&Generation| generation.phase == Phase::Open && generation.objects > 0;
         let objects: BTreeMap<_, _> = saved
             .iter()
-            .map(|generation| (generation.folder.clone(), generation.seal.objects))
+            .map(|generation| (generation.dir.clone(), generation.seal.objects))
             .collect();
         for generation in journal.generations.values().filter(is_open) {
-            let prefix = generation.folder();
+            let prefix = generation.dir();
             let saved_count = objects
                 .iter()
                 .find(|(saved_prefix, _)| saved_prefix.ends_with(&prefix))
@@ -247,7 +247,7 @@ impl Findings {
     /// Compares the number and size of the listed objects with the totals in the seal or the last object.
     fn check_totals(&mut self, saved: &Saved) {
         let seal = &saved.seal;
-        let prefix = &saved.folder;
+        let prefix = &saved.dir;
         let listed_count = saved.objects.len() as u64;
         let bytes: u64 = saved.objects.iter().map(|object| object.listed.bytes).sum();
         self.objects += saved.objects.len();

@@ -51,7 +51,7 @@ impl Format {
     pub(super) fn reader(self, file: &Arc<fs::File>) -> io::Result<Box<dyn Read + Send>> {
         let mut reader: Box<dyn Read + Send> = match self {
             Self::Zip => zip_reader(file)?,
-            _ => self.unpack(OffsetReader(Arc::clone(file), 0))?,
+            _ => self.decompress(OffsetReader(Arc::clone(file), 0))?,
         };
         for _ in 0..NESTING_MAX {
             let mut first_bytes = Vec::new();
@@ -59,17 +59,20 @@ impl Format {
             let format = first_bytes.first_chunk().and_then(|magic| Self::of(*magic));
             let whole = io::Cursor::new(first_bytes).chain(reader);
             reader = match format {
-                Some(format) if format != Self::Zip => format.unpack(whole)?,
+                Some(format) if format != Self::Zip => format.decompress(whole)?,
                 _ => return hole::skip(whole),
             };
         }
         hole::skip(reader)
     }
 
-    fn unpack(self, compressed: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
+    fn decompress(
+        self,
+        compressed: impl Read + Send + 'static,
+    ) -> io::Result<Box<dyn Read + Send>> {
         Ok(match self {
-            Self::Gzip => Compression::Gzip.unpack(compressed)?,
-            Self::Zstd => Compression::Zstd.unpack(compressed)?,
+            Self::Gzip => Compression::Gzip.decompress(compressed)?,
+            Self::Zstd => Compression::Zstd.decompress(compressed)?,
             Self::Xz => Box::new(liblzma::read::XzDecoder::new_multi_decoder(compressed)),
             Self::Bzip2 => Box::new(bzip2::read::MultiBzDecoder::new(compressed)),
             // A zip archive has its directory at the end, so it can only be read from a file.

@@ -116,7 +116,7 @@ impl Compressed {
         Ok(Stat {
             size: content.map_or(0, |content| content.size),
             unclear: content.is_none(),
-            is_packed: true,
+            is_compressed: true,
             ..compressed
         })
     }
@@ -193,7 +193,7 @@ impl Contents {
         state.queue.push_back((version, Arc::clone(file), format));
         if !state.has_thread {
             let contents = Arc::clone(self);
-            let thread = thread::Builder::new().name("unpack".to_owned());
+            let thread = thread::Builder::new().name("decompress".to_owned());
             state.has_thread = thread.spawn(move || contents.read_queued()).is_ok();
         }
         None

@@ -15,7 +15,7 @@ use rustix::fs::OFlags;
 use rustix::process::{Resource, getrlimit};
 use tailing::disk::{
     Beginning, Disk, File, Found, Inode, Neighbour, Stat, Window, Writers, beginning_now,
-    has_packed_ending,
+    has_compressed_extension,
 };
 
 use super::archive_format::Format;
@@ -217,7 +217,7 @@ impl Disk for Local {
                     path,
                     stat: Stat::default(),
                     stream: logs.stream(captures),
-                    folder: logs.place(captures),
+                    dir: logs.place(captures),
                 }),
                 Entry::Dir(path) => dirs.push(path),
                 Entry::Failed(path, error) => unread.push((path, error.to_string())),
@@ -267,7 +267,7 @@ impl Disk for Local {
         !excluded.is_empty() && path.ancestors().any(|path| excluded.contains(path))
     }
 
-    fn folder(&self, path: &Path, stream: &str) -> Option<Arc<str>> {
+    fn dir(&self, path: &Path, stream: &str) -> Option<Arc<str>> {
         self.logs.iter().find_map(|logs| {
             let captures = logs.path.captures(path)?;
             (*logs.stream(&captures) == *stream).then(|| logs.place(&captures))
@@ -431,7 +431,7 @@ impl LocalFile {
         Self {
             file,
             compressed: OnceLock::new(),
-            has_compressed_name: has_packed_ending(path.as_os_str().as_encoded_bytes()),
+            has_compressed_name: has_compressed_extension(path.as_os_str().as_encoded_bytes()),
             text_end: Mutex::default(),
             hole: LeadingHole::default(),
             contents: Arc::default(),

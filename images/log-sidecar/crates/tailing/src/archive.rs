@@ -1,6 +1,6 @@
 //! Lists the generations in a store with their objects. Needs only the right to read.
 //!
-//! Keys are read from their end, so logs are found below any folder of the store:
+//! Keys are read from their end, so logs are found below any directory of the store:
 //! `…/STREAM/GENERATION/START.zst`, and the seal beside them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -36,8 +36,8 @@ pub struct Object {
 /// A generation as it was saved.
 #[derive(Clone, Debug)]
 pub struct Saved {
-    /// Folder of the generation's objects in the store.
-    pub folder: String,
+    /// Directory of the generation's objects in the store.
+    pub dir: String,
     /// The seal of the generation. Without one, the last object has the same information.
     pub seal: Seal,
     /// Objects with log lines, in the order of their content.
@@ -50,7 +50,7 @@ pub struct Saved {
     pub seal_keys: Vec<String>,
 }
 
-/// The stream, the name and the folder of a generation.
+/// The stream, the name and the directory of a generation.
 pub type GenerationKey = (String, GenerationId, String);
 
 // === impl Saved ===
@@ -78,14 +78,14 @@ impl Saved {
 
 /// Parses a key into its generation and the object's offset in the log file. A seal has no offset.
 pub(crate) fn parse(key: &str) -> Option<(GenerationKey, Option<u64>)> {
-    let (folder, file) = key.rsplit_once('/')?;
-    let mut parts = folder.rsplit('/');
+    let (dir, file) = key.rsplit_once('/')?;
+    let mut parts = dir.rsplit('/');
     let id = parts.next()?.parse().ok()?;
-    // `restore` gives a folder the name of the stream. These names would lead elsewhere.
+    // `restore` gives a directory the name of the stream. These names would lead elsewhere.
     let stream = parts
         .next()
         .filter(|stream| !["", ".", ".."].contains(stream))?;
-    let generation_key = (stream.to_owned(), id, folder.to_owned());
+    let generation_key = (stream.to_owned(), id, dir.to_owned());
     if seal::NAMES.contains(&file) {
         return Some((generation_key, None));
     }
@@ -107,7 +107,7 @@ pub async fn streams(store: &impl Reader, root: &str) -> Result<BTreeSet<String>
     Ok(places.map(|((stream, _, _), _)| stream).collect())
 }
 
-/// Lists the generations below a folder of the store, of one stream or of all.
+/// Lists the generations below a directory of the store, of one stream or of all.
 ///
 /// # Errors
 /// The store does not answer.
@@ -139,7 +139,7 @@ pub async fn list(
 /// The store does not answer.
 pub async fn open(
     store: &impl Reader,
-    (stream, generation, folder): GenerationKey,
+    (stream, generation, dir): GenerationKey,
     Objects {
         mut objects,
         seal_keys,
@@ -167,11 +167,11 @@ pub async fn open(
         }
     }
 
-    // `restore` makes names of files from the seal, so it must belong to this folder.
-    let belongs_to_folder =
+    // `restore` makes names of files from the seal, so it must belong to this directory.
+    let belongs_to_dir =
         |seal: &Seal| (&seal.origin.stream, seal.origin.generation) == (&stream, generation);
-    Ok(seal.filter(belongs_to_folder).map(|seal| Saved {
-        folder,
+    Ok(seal.filter(belongs_to_dir).map(|seal| Saved {
+        dir,
         seal,
         objects,
         damaged,
@@ -195,7 +195,7 @@ fn so_far(label: Label, start: u64, bytes: u64) -> Seal {
 }
 
 /// Opens the generations that [`list`] has found. Returns them in the order in which they were written, and the
-/// folders of generations without a readable object.
+/// directories of generations without a readable object.
 ///
 /// # Errors
 /// The store does not answer.
@@ -204,8 +204,8 @@ pub async fn open_all(
     all: BTreeMap<GenerationKey, Objects>,
 ) -> Result<(Vec<Saved>, Vec<String>), Failure> {
     let open = |(place, objects): (GenerationKey, Objects)| async move {
-        let folder = place.2.clone();
-        Ok(open(store, place, objects).await?.ok_or(folder))
+        let dir = place.2.clone();
+        Ok(open(store, place, objects).await?.ok_or(dir))
     };
     let opened: Vec<Result<Saved, String>> = stream::iter(all)
         .map(open)
@@ -213,18 +213,18 @@ pub async fn open_all(
         .try_collect()
         .await?;
     let mut saved = Vec::new();
-    let mut unreadable_folders = Vec::new();
+    let mut unreadable_dirs = Vec::new();
     for generation in opened {
         match generation {
             Ok(generation) => saved.push(generation),
-            Err(folder) => unreadable_folders.push(folder),
+            Err(dir) => unreadable_dirs.push(dir),
         }
     }
     saved.sort_by_cached_key(|saved| {
         let origin = &saved.seal.origin;
         (origin.stream.clone(), origin.sequence, origin.generation)
     });
-    Ok((saved, unreadable_folders))
+    Ok((saved, unreadable_dirs))
 }
 
 /// Groups generations by log file. A file has several if it was quiet for long, or if each day has its own.

@@ -1,4 +1,4 @@
-//! Defines what the core of log-sidecar needs to know of files and folders.
+//! Defines what the core of log-sidecar needs to know of files and directories.
 //!
 //! Files are identified by their [`Inode`] and their content, never by their names. log-sidecar implements the
 //! traits with the files of its machine. The simulation has a disk of its own.
@@ -19,7 +19,8 @@ use crate::prefix::Prefix;
 pub const WINDOW_BYTES: u64 = 1024;
 
 /// Endings of the names of compressed files.
-const PACKED_ENDINGS: [&[u8]; 7] = [b".gz", b".zst", b".xz", b".bz2", b".zip", b".lz4", b".Z"];
+const COMPRESSED_EXTENSIONS: [&[u8]; 7] =
+    [b".gz", b".zst", b".xz", b".bz2", b".zip", b".lz4", b".Z"];
 
 /// Identifies a file on this machine. When a file is deleted, a new one may get its number at once. The time of birth
 /// tells the two apart.
@@ -44,14 +45,14 @@ pub struct Stat {
     pub size: u64,
     /// Time of the last write, in nanoseconds since the epoch.
     pub modified_ns: u64,
-    /// Time of the last write, rename or change of rights, in nanoseconds since the epoch.
+    /// Time of the last write, rename or change of permissions, in nanoseconds since the epoch.
     pub changed_ns: u64,
     /// Number of hard links, which is 0 for a deleted file.
     pub links: u32,
     /// Whether a compressed file is still being written, or was not read yet. Its content is unknown, and `size` is 0.
     pub unclear: bool,
     /// Whether the file is compressed.
-    pub is_packed: bool,
+    pub is_compressed: bool,
     /// Whether a program has set the modification time explicitly, as `touch` and copy tools do.
     pub is_touched: bool,
     /// Whether the file ends with zeros that the application will replace by lines.
@@ -134,10 +135,12 @@ pub fn beginning_now<F: File + ?Sized>(file: &F, end: u64) -> io::Result<Beginni
     })
 }
 
-/// Whether a name is that of a packed file.
+/// Whether a name is that of a compressed file.
 #[must_use]
-pub fn has_packed_ending(name: &[u8]) -> bool {
-    PACKED_ENDINGS.iter().any(|ending| name.ends_with(ending))
+pub fn has_compressed_extension(name: &[u8]) -> bool {
+    COMPRESSED_EXTENSIONS
+        .iter()
+        .any(|ending| name.ends_with(ending))
 }
 
 /// The first bytes of a file.
@@ -149,7 +152,7 @@ pub struct Beginning {
     pub modified_ns: u64,
 }
 
-/// A file in the same folder as another, or near it.
+/// A file in the same directory as another, or near it.
 #[derive(Clone, Debug)]
 pub struct Neighbour {
     /// Path of the file.
@@ -181,16 +184,16 @@ pub struct Found {
     pub stat: Stat,
     /// Name of the stream to which the file belongs.
     pub stream: Arc<str>,
-    /// Folder of the stream in the store, with names in braces such as `{date}`.
-    pub folder: Arc<str>,
+    /// Directory of the stream in the store, with names in braces such as `{date}`.
+    pub dir: Arc<str>,
 }
 
-/// Folders with logs.
+/// Directories with logs.
 pub trait Disk {
     /// An open file.
     type File: File;
 
-    /// Finds the files that the configuration names. Also returns files and folders that cannot be read, with the
+    /// Finds the files that the configuration names. Also returns files and directories that cannot be read, with the
     /// reason.
     fn find(&self) -> (Vec<Found>, Vec<(PathBuf, String)>);
 
@@ -205,14 +208,14 @@ pub trait Disk {
         false
     }
 
-    /// The folder in the store that [`Disk::find`] would name for a file at `path`. `None` if no pattern of this stream
+    /// The directory in the store that [`Disk::find`] would name for a file at `path`. `None` if no pattern of this stream
     /// matches the path.
-    fn folder(&self, _path: &Path, _stream: &str) -> Option<Arc<str>> {
+    fn dir(&self, _path: &Path, _stream: &str) -> Option<Arc<str>> {
         None
     }
 
-    /// Lists the files to which rotation may have moved `path`: those in and below its folder, and in and below
-    /// the folder of its target if it is a link.
+    /// Lists the files to which rotation may have moved `path`: those in and below its directory, and in and below
+    /// the directory of its target if it is a link.
     fn neighbours(&self, path: &Path) -> Vec<Neighbour>;
 
     /// Asks the system for the size and the times of a file without opening it, as [`Disk::find`] does.

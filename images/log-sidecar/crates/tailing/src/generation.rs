@@ -22,7 +22,7 @@ use crate::prefix::{Fingerprint, Prefix};
 /// time, so the next look at the file compares the content.
 pub(crate) const UNCERTAIN_NS: u64 = u64::MAX;
 
-/// The placeholders that a folder in the store may have: the time at which the generation began, in UTC, and
+/// The placeholders that a directory in the store may have: the time at which the generation began, in UTC, and
 /// the name of its file.
 pub const PLACE_NAMES: [&str; 6] = ["date", "year", "month", "day", "hour", "file"];
 
@@ -86,14 +86,14 @@ pub struct Generation {
     pub replaces: Option<Box<GenerationId>>,
     /// Name of the first file, as [`escaped`] gives it.
     pub name: Arc<str>,
-    /// Template of the stream's folder in the store, with placeholders such as `{date}`; see [`PLACE_NAMES`].
+    /// Template of the stream's directory in the store, with placeholders such as `{date}`; see [`PLACE_NAMES`].
     pub place: Arc<str>,
     /// The file that has the content: the first one, or a copy.
     pub inode: Inode,
     /// Last known path of the file that has the content.
     #[serde(with = "any_path")]
     pub path: PathBuf,
-    /// Day that the folder names, in days since the epoch: that of the first upload, or that of the lines.
+    /// Day that the directory names, in days since the epoch: that of the first upload, or that of the lines.
     pub day: u32,
     /// Hour of that day, in UTC. Only known if `place` has `{hour}`.
     #[serde(default)]
@@ -250,9 +250,9 @@ impl<'de> Deserialize<'de> for GenerationId {
 // === impl Generation ===
 
 impl Generation {
-    /// The folder in the store that has the objects.
+    /// The directory in the store that has the objects.
     #[must_use]
-    pub fn folder(&self) -> String {
+    pub fn dir(&self) -> String {
         let date = date(self.day);
         let hour = format!("{:02}", self.hour);
         let values = [
@@ -270,14 +270,14 @@ impl Generation {
         format!("{place}/{}", self.id)
     }
 
-    /// Whether a generation that begins at this time would get the same folder for its date and hour.
+    /// Whether a generation that begins at this time would get the same directory for its date and hour.
     #[must_use]
     pub(crate) fn is_of_hour(&self, day: u32, hour: u8) -> bool {
-        self.day == day && (self.hour == hour || !self.has_hour_in_folder())
+        self.day == day && (self.hour == hour || !self.has_hour_in_dir())
     }
 
-    /// Whether each hour has a folder of its own.
-    pub(crate) fn has_hour_in_folder(&self) -> bool {
+    /// Whether each hour has a directory of its own.
+    pub(crate) fn has_hour_in_dir(&self) -> bool {
         self.place.contains("{hour}")
     }
 
@@ -344,20 +344,20 @@ impl Generation {
             .unwrap_or_default();
         format!(
             "{}/{:020}.{}",
-            self.folder(),
+            self.dir(),
             self.saved,
             compression.extension()
         )
     }
 }
 
-/// Reads the day and the hour from the folder of a generation. `place` is the template of the folder, and `name` the
+/// Reads the day and the hour from the directory of a generation. `place` is the template of the directory, and `name` the
 /// name of the log file. Returns 0 for a value that the template does not have.
 #[must_use]
-pub(crate) fn time_in_folder(place: &str, name: &str, folder: &str) -> (u32, u8) {
+pub(crate) fn time_in_dir(place: &str, name: &str, dir: &str) -> (u32, u8) {
     let lengths = [10, 4, 2, 2, 2, name.len()];
     let mut values = BTreeMap::new();
-    let mut rest = folder;
+    let mut rest = dir;
     for part in place.split_inclusive('}') {
         let (text, placeholder) = part.split_once('{').unwrap_or((part, ""));
         rest = rest.get(text.len()..).unwrap_or_default();
@@ -366,7 +366,7 @@ pub(crate) fn time_in_folder(place: &str, name: &str, folder: &str) -> (u32, u8)
             .iter()
             .zip(lengths)
             .find(|(name, _)| **name == placeholder);
-        // Other names in braces, as in `${POD_NAME}`, are a part of the folder as they are written.
+        // Other names in braces, as in `${POD_NAME}`, are a part of the directory as they are written.
         let length = known_placeholder.map_or(part.len() - text.len(), |(_, length)| length);
         values.insert(placeholder, rest.get(..length).unwrap_or_default());
         rest = rest.get(length..).unwrap_or_default();
@@ -405,7 +405,7 @@ pub fn escaped(bytes: &[u8]) -> String {
         match byte {
             b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' => text.push(char::from(*byte)),
             b'_' | b'=' | b'@' | b'+' | b'-' => text.push(char::from(*byte)),
-            // `.` and `..` would name other folders.
+            // `.` and `..` would name other directories.
             b'.' if bytes.len() > 2 => text.push('.'),
             _ => text.push_str(&format!("~{byte:02x}")),
         }
@@ -456,10 +456,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn day_and_hour_are_read_from_the_folder_of_a_generation() {
+    fn day_and_hour_are_read_from_the_dir_of_a_generation() {
         // 2026-12-22
         let day = 20_809;
-        for (place, folder) in [
+        for (place, dir) in [
             ("dt={date}/web", "dt=2026-12-22/web"),
             ("{date}/{hour}/web", "2026-12-22/07/web"),
             (
@@ -470,19 +470,15 @@ mod tests {
             ("{file}/{date}T{hour}/web", "app.log/2026-12-22T07/web"),
         ] {
             let hour = if place.contains("{hour}") { 7 } else { 0 };
-            assert_eq!(
-                time_in_folder(place, "app.log", folder),
-                (day, hour),
-                "{place}"
-            );
+            assert_eq!(time_in_dir(place, "app.log", dir), (day, hour), "{place}");
         }
         assert_eq!(date(day), "2026-12-22");
-        assert_eq!(time_in_folder("logs/web", "app.log", "logs/web"), (0, 0));
+        assert_eq!(time_in_dir("logs/web", "app.log", "logs/web"), (0, 0));
     }
 
-    /// Versions that write a date differently would save one log into two folders.
+    /// Versions that write a date differently would save one log into two directories.
     #[test]
-    fn dates_in_folders_have_ten_characters_and_are_read_back() {
+    fn dates_in_dirs_have_ten_characters_and_are_read_back() {
         for (day, text) in [
             (0, "1970-01-01"),
             (11_016, "2000-02-29"),
@@ -490,11 +486,11 @@ mod tests {
             (2_932_896, "9999-12-31"),
         ] {
             assert_eq!(date(day), text);
-            assert_eq!(time_in_folder("{date}", "app.log", text), (day, 0));
+            assert_eq!(time_in_dir("{date}", "app.log", text), (day, 0));
         }
         assert_eq!(date(u32::MAX), "1970-01-01");
         for text in ["2026-02-30", "1969-12-31", "logs/web/a"] {
-            assert_eq!(time_in_folder("{date}", "app.log", text), (0, 0));
+            assert_eq!(time_in_dir("{date}", "app.log", text), (0, 0));
         }
     }
 }

@@ -30,7 +30,7 @@ pub enum Entry {
     Format(u32),
     /// The state of a generation.
     Generation(Box<Generation>),
-    /// The folder of a generation that is not needed any longer.
+    /// The directory of a generation that is not needed any longer.
     Forgotten(String),
     /// Bytes that were lost until this entry was written.
     Lost {
@@ -51,7 +51,7 @@ pub enum Entry {
 /// The content of a journal.
 #[derive(Debug, Default)]
 pub struct JournalState {
-    /// Generations by their folders in the store.
+    /// Generations by their directories in the store.
     pub generations: BTreeMap<String, Generation>,
     /// Lost bytes by cause.
     pub lost: BTreeMap<Cause, u64>,
@@ -89,7 +89,7 @@ pub trait Medium: Send + Sync {
     fn report(&self, _error: Option<&str>) {}
 }
 
-/// Journal lines of the generations that are being uploaded, by their folders.
+/// Journal lines of the generations that are being uploaded, by their directories.
 pub type UploadLines = BTreeMap<String, Vec<u8>>;
 
 /// The mutex that orders the writes of a journal. The caller may supply one that measures how long threads wait.
@@ -134,9 +134,9 @@ impl JournalState {
             None => self.damaged_lines += 1,
             Some(Entry::Format(format)) => self.format = self.format.max(format),
             Some(Entry::Generation(generation)) => {
-                drop(self.generations.insert(generation.folder(), *generation))
+                drop(self.generations.insert(generation.dir(), *generation))
             }
-            Some(Entry::Forgotten(folder)) => drop(self.generations.remove(&folder)),
+            Some(Entry::Forgotten(dir)) => drop(self.generations.remove(&dir)),
             Some(Entry::Lost { cause, bytes }) => drop(self.lost.insert(cause, bytes)),
             Some(Entry::Store { url, fencing }) => drop(self.stores.insert(url, fencing)),
         }
@@ -151,8 +151,8 @@ impl JournalState {
     /// Adds the generations that were recovered from the store. Generations that the journal knows stay as they
     /// are.
     pub fn take(&mut self, other: Self) {
-        for (folder, generation) in other.generations {
-            self.generations.entry(folder).or_insert(generation);
+        for (dir, generation) in other.generations {
+            self.generations.entry(dir).or_insert(generation);
         }
         self.sequences.extend(other.sequences);
     }
@@ -250,8 +250,8 @@ impl Journal {
         let mut upload_lines = self.sent.acquire();
         if let Entry::Generation(generation) = entry {
             match generation.intent {
-                Some(_) => upload_lines.insert(generation.folder(), line.clone()),
-                None => upload_lines.remove(&generation.folder()),
+                Some(_) => upload_lines.insert(generation.dir(), line.clone()),
+                None => upload_lines.remove(&generation.dir()),
             };
         }
         self.size.fetch_add(line.len() as u64, Ordering::Relaxed);

@@ -6,7 +6,7 @@
 //!
 //! Reading order: [`disk`] and [`store`] (the traits for files and objects), [`digest`] and [`prefix`] (hashes of
 //! content), [`generation`] (the content of a file until it is rotated), [`tail`] (rotation), [`object`] and
-//! [`seal`] (the format of objects), [`period`] (folders by the time of the lines), [`save`] (the upload protocol),
+//! [`seal`] (the format of objects), [`period`] (directories by the time of the lines), [`save`] (the upload protocol),
 //! [`journal`] (the state that survives a crash), [`archive`] (listing what is saved) and [`recovery`] (restoring a
 //! lost journal). Files, requests, threads and clocks belong to the caller, so a simulation can play any order of
 //! events.

@@ -18,7 +18,7 @@ use crate::prefix::Prefix;
 /// How many bytes of a file are read, redacted and compressed at a time.
 pub const PIECE_BYTES: usize = 256 * 1024;
 /// Compressed size at which an object is complete. It stays in memory until the store has it.
-pub(crate) const PACKED_BYTES_MAX: usize = 8 * 1024 * 1024;
+pub(crate) const COMPRESSED_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Maximum length of a label.
 pub const LABEL_BYTES_MAX: u64 = 8 * 1024;
 
@@ -108,14 +108,14 @@ pub struct Content {
     /// Whether the content ends in the middle of a line.
     pub split: bool,
     /// The compressed lines; empty if only the digest was asked for.
-    pub packed: Vec<u8>,
+    pub compressed: Vec<u8>,
     /// Fingerprint of the whole file up to `end`, without redaction. `None` if the caller did not know the
     /// fingerprint of the content before the range.
     pub original: Option<Prefix>,
 }
 
 /// Reads log files, replaces secrets and compresses the lines.
-pub struct Packer<'a> {
+pub struct Encoder<'a> {
     /// The read buffer. A line that is longer than this buffer is redacted in parts.
     pub piece: Vec<u8>,
     /// Most bytes of a log in one object. Only a longer line is spread over several objects.
@@ -168,20 +168,20 @@ impl Compression {
     ///
     /// # Errors
     /// There is not enough memory.
-    pub fn unpack<'r>(
+    pub fn decompress<'r>(
         self,
-        packed: impl Read + Send + 'r,
+        compressed: impl Read + Send + 'r,
     ) -> io::Result<Box<dyn Read + Send + 'r>> {
         Ok(match self {
-            Self::Zstd => Box::new(zstd::Decoder::new(packed)?),
-            Self::Gzip => Box::new(flate2::read::MultiGzDecoder::new(packed)),
+            Self::Zstd => Box::new(zstd::Decoder::new(compressed)?),
+            Self::Gzip => Box::new(flate2::read::MultiGzDecoder::new(compressed)),
         })
     }
 }
 
 // === impl Packer ===
 
-impl<'a> Packer<'a> {
+impl<'a> Encoder<'a> {
     /// Makes objects of at most `raw` bytes before compression.
     pub fn new(redaction: &'a Redaction, raw: u64, pace: &'a (dyn Fn(usize) + Sync)) -> Self {
         let piece = usize::try_from(raw).map_or(PIECE_BYTES, |raw| raw.min(PIECE_BYTES));
@@ -199,7 +199,7 @@ impl<'a> Packer<'a> {
     }
 
     /// Reads the part of a file that an object should have, with redaction if the object had it. `None` if
-    /// the file is shorter. `before` is as in [`Packer::pack`].
+    /// the file is shorter. `before` is as in [`Encoder::compress`].
     pub(crate) fn like<F: File>(
         &mut self,
         source: &Source<F>,
@@ -217,7 +217,8 @@ impl<'a> Packer<'a> {
             Some(_) => self.redaction,
             None => &no_rules,
         };
-        self.pack_by(redaction, source, range, None, before).ok()
+        self.compress_by(redaction, source, range, None, before)
+            .ok()
     }
 
     /// Reads lines, replaces secrets and compresses the result. Without `compression`, only the digest is
@@ -225,17 +226,17 @@ impl<'a> Packer<'a> {
     ///
     /// # Errors
     /// The file cannot be read, or is shorter than the range.
-    pub(crate) fn pack<F: File>(
+    pub(crate) fn compress<F: File>(
         &mut self,
         source: &Source<F>,
         range: Range,
         compression: Option<Compression>,
         before: Option<Prefix>,
     ) -> io::Result<Content> {
-        self.pack_by(self.redaction, source, range, compression, before)
+        self.compress_by(self.redaction, source, range, compression, before)
     }
 
-    fn pack_by<F: File>(
+    fn compress_by<F: File>(
         &mut self,
         redaction: &Redaction,
         source: &Source<F>,
@@ -290,7 +291,7 @@ impl<'a> Packer<'a> {
             end: offset,
             sha256,
             split,
-            packed: output.finish()?,
+            compressed: output.finish()?,
             original,
         })
     }
@@ -345,7 +346,7 @@ impl Output {
     /// Whether the object is complete. Within a line, it may grow to twice the usual size to reach the line's end.
     fn is_full(&self, is_within_line: bool) -> bool {
         let factor = if is_within_line { 2 } else { 1 };
-        self.len() >= factor * PACKED_BYTES_MAX
+        self.len() >= factor * COMPRESSED_BYTES_MAX
     }
 
     fn len(&self) -> usize {
@@ -377,11 +378,11 @@ impl Output {
 
 impl Label {
     /// Adds the label to the compressed lines of an object.
-    pub fn append(&self, packed: &mut Vec<u8>, compression: Compression) {
+    pub fn append(&self, compressed: &mut Vec<u8>, compression: Compression) {
         // Converting this type to JSON cannot fail. Names of files have at most 255 bytes, so a label is
         // never too long.
         let json = serde_json::to_vec(self).unwrap_or_default();
-        append_trailer(packed, json, compression);
+        append_trailer(compressed, json, compression);
     }
 
     /// Whether the object with this key should have this label.
@@ -398,24 +399,28 @@ impl Label {
 }
 
 /// Adds text to compressed content, at a place that programs which decompress the content skip.
-pub(crate) fn append_trailer(packed: &mut Vec<u8>, mut text: Vec<u8>, compression: Compression) {
+pub(crate) fn append_trailer(
+    compressed: &mut Vec<u8>,
+    mut text: Vec<u8>,
+    compression: Compression,
+) {
     let length = u32::try_from(text.len()).unwrap_or(u32::MAX);
     text.extend(length.to_le_bytes());
     text.extend(MARK);
     let length = length + 8;
     match compression {
         Compression::Zstd => {
-            packed.extend(SKIPPABLE);
-            packed.extend(length.to_le_bytes());
-            packed.extend(text);
+            compressed.extend(SKIPPABLE);
+            compressed.extend(length.to_le_bytes());
+            compressed.extend(text);
         }
         Compression::Gzip => {
             let [low, high, ..] = length.to_le_bytes();
             let [all_low, all_high, ..] = (length + 4).to_le_bytes();
-            packed.extend(GZIP_EXTRA);
-            packed.extend([all_low, all_high, b'L', b'S', low, high]);
-            packed.extend(text);
-            packed.extend(GZIP_EMPTY);
+            compressed.extend(GZIP_EXTRA);
+            compressed.extend([all_low, all_high, b'L', b'S', low, high]);
+            compressed.extend(text);
+            compressed.extend(GZIP_EMPTY);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Finds where the lines of a log pass from one day or hour to another, so that each line is saved in the folder of
+//! Finds where the lines of a log pass from one day or hour to another, so that each line is saved in the directory of
 //! its own time.
 
 use std::io;
@@ -9,15 +9,15 @@ use crate::disk::{File, Source};
 use crate::generation::Generation;
 
 /// Each step back in time begins a generation. If one piece of a log has more steps than this, as with two clocks that
-/// write to one file, the earlier lines stay in the later folder. Otherwise each line could become an object.
+/// write to one file, the earlier lines stay in the later directory. Otherwise each line could become an object.
 const BACKWARD_STEPS_MAX: usize = 8;
 
-/// The day or the hour whose lines one folder of the store has, in UTC.
+/// The day or the hour whose lines one directory of the store has, in UTC.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Period {
     /// Days since the epoch.
     pub(crate) day: u32,
-    /// Hour of the day; 0 if the folders do not name hours.
+    /// Hour of the day; 0 if the directories do not name hours.
     pub(crate) hour: u8,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct Unsaved<'a, F> {
     pub(crate) modified_ns: u64,
 }
 
-/// Which lines at the beginning of a part belong into the folder of its generation.
+/// Which lines at the beginning of a part belong into the directory of its generation.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Run {
     /// The lines before this offset.
@@ -69,19 +69,19 @@ impl Period {
         }
     }
 
-    /// Drops the hour, unless the folders name hours.
+    /// Drops the hour, unless the directories name hours.
     fn rounded(self, has_hours: bool) -> Self {
         let hour = if has_hours { self.hour } else { 0 };
         Self { hour, ..self }
     }
 
-    fn of_folder(generation: &Generation) -> Self {
+    fn of_dir(generation: &Generation) -> Self {
         let Generation { day, hour, .. } = *generation;
-        Self { day, hour }.rounded(generation.has_hour_in_folder())
+        Self { day, hour }.rounded(generation.has_hour_in_dir())
     }
 }
 
-/// Finds the first line of a part that belongs into another folder. `buffer` is used for reading.
+/// Finds the first line of a part that belongs into another directory. `buffer` is used for reading.
 ///
 /// A line without a time stays with the line before it. If no line has one, the time of the last write counts.
 pub(crate) fn first_run<F: File>(
@@ -90,8 +90,8 @@ pub(crate) fn first_run<F: File>(
     buffer: &mut [u8],
 ) -> io::Result<Run> {
     let generation = part.generation;
-    let has_hours = generation.has_hour_in_folder();
-    let current = Period::of_folder(generation);
+    let has_hours = generation.has_hour_in_dir();
+    let current = Period::of_dir(generation);
     let mut offset = generation.saved;
     let mut is_within_line = is_within_line(part);
     let mut clock = None;

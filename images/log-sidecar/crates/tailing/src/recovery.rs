@@ -17,9 +17,9 @@ use redaction::Redaction;
 
 use crate::archive::{self, GenerationKey, Object, Objects, REQUESTS, Saved};
 use crate::disk::{Disk, File, Found, Inode, Source, WINDOW_BYTES};
-use crate::generation::{Generation, GenerationId, Origin, Phase, time_in_folder, unescaped};
+use crate::generation::{Generation, GenerationId, Origin, Phase, time_in_dir, unescaped};
 use crate::journal::JournalState;
-use crate::object::Packer;
+use crate::object::Encoder;
 use crate::prefix::Prefix;
 use crate::store::{Failure, Reader};
 use crate::tail::{may_be_copy, may_be_heir};
@@ -39,7 +39,7 @@ pub struct KnownFiles {
 
 /// The settings with which objects are made, so that files can be compared with them.
 #[derive(Clone, Copy)]
-pub struct Packing<'a> {
+pub struct Encoding<'a> {
     /// Rules that replace secrets.
     pub redaction: &'a Redaction,
     /// Maximum number of bytes in an object before compression.
@@ -49,7 +49,7 @@ pub struct Packing<'a> {
 /// Generations in the store, and the ones that were found in files of this machine.
 struct Recovery<'a, R> {
     store: &'a R,
-    packing: Packing<'a>,
+    encoding: Encoding<'a>,
     /// Generations that were not found in any file yet.
     open: BTreeMap<GenerationKey, Objects>,
     /// The generations of `open` in each stream, beginning with the one that was uploaded last.
@@ -71,15 +71,15 @@ enum Relation {
     Copy,
 }
 
-/// Finds the generations of existing files that the journal does not know. `pod_parents` are the folders of the store
-/// in which each pod has a folder of its own.
+/// Finds the generations of existing files that the journal does not know. `pod_parents` are the directories of the store
+/// in which each pod has a directory of its own.
 ///
 /// # Errors
 /// The store does not answer.
 pub async fn recover(
     store: &impl Reader,
     disk: &impl Disk,
-    packing: Packing<'_>,
+    encoding: Encoding<'_>,
     known: &KnownFiles,
     pod_parents: &BTreeSet<Arc<str>>,
 ) -> Result<JournalState, Failure> {
@@ -87,7 +87,7 @@ pub async fn recover(
     let mut decided_inodes = known.inodes.clone();
     let mut recovery = Recovery {
         store,
-        packing,
+        encoding,
         open: BTreeMap::new(),
         latest: BTreeMap::new(),
         existing_files: BTreeSet::new(),
@@ -97,13 +97,13 @@ pub async fn recover(
         let (mut found, _) = disk.find();
         let inodes = found.iter().map(|found| found.stat.inode);
         recovery.existing_files = inodes.map(|inode| (inode.number, inode.born_ns)).collect();
-        // With an intact journal, an upload finds existing objects by itself, unless the folder has a
+        // With an intact journal, an upload finds existing objects by itself, unless the directory has a
         // placeholder such as the date.
-        found.retain(|candidate| is_journal_lost || candidate.folder.contains('{'));
+        found.retain(|candidate| is_journal_lost || candidate.dir.contains('{'));
         found.retain(|candidate| !decided_inodes.contains(&candidate.stat.inode));
         if pass == 0 {
-            for folder in folders(&found) {
-                let listed = archive::list(store, folder, None).await?;
+            for dir in dirs(&found) {
+                let listed = archive::list(store, dir, None).await?;
                 recovery.open.extend(listed);
             }
             for parent in pod_parents.iter().filter(|_| is_journal_lost) {
@@ -145,21 +145,18 @@ fn open<D: Disk>(disk: &D, found: &Found) -> Option<Source<D::File>> {
     (file.stat().ok()?.inode == found.stat.inode).then(|| Source::File(file.into()))
 }
 
-/// Returns the folders in the store that may have objects of these files. Listing only these folders saves
+/// Returns the directories in the store that may have objects of these files. Listing only these directories saves
 /// time, because other writers may have saved much more beside them.
-fn folders(found: &[Found]) -> BTreeSet<&str> {
-    let folder = |found: &'_ Found| match found.folder.find('{') {
-        Some(placeholder_start) => found.folder[..placeholder_start].rfind('/').unwrap_or(0),
-        None => found.folder.len(),
+fn dirs(found: &[Found]) -> BTreeSet<&str> {
+    let dir = |found: &'_ Found| match found.dir.find('{') {
+        Some(placeholder_start) => found.dir[..placeholder_start].rfind('/').unwrap_or(0),
+        None => found.dir.len(),
     };
-    let all: BTreeSet<&str> = found
-        .iter()
-        .map(|file| &file.folder[..folder(file)])
-        .collect();
-    let is_outermost = |folder: &&str| {
-        let outer_ends = folder.match_indices('/').map(|(end, _)| end).chain([0]);
-        let mut outer_folders = outer_ends.map(|end| &folder[..end]);
-        folder.is_empty() || !outer_folders.any(|outer| all.contains(outer))
+    let all: BTreeSet<&str> = found.iter().map(|file| &file.dir[..dir(file)]).collect();
+    let is_outermost = |dir: &&str| {
+        let outer_ends = dir.match_indices('/').map(|(end, _)| end).chain([0]);
+        let mut outer_dirs = outer_ends.map(|end| &dir[..end]);
+        dir.is_empty() || !outer_dirs.any(|outer| all.contains(outer))
     };
     all.iter().copied().filter(is_outermost).collect()
 }
@@ -208,7 +205,7 @@ impl<R: Reader> Recovery<'_, R> {
             };
             let comparison = compare(
                 self.store,
-                self.packing,
+                self.encoding,
                 file,
                 &key,
                 &is_related,
@@ -230,8 +227,8 @@ impl<R: Reader> Recovery<'_, R> {
                 let Some(generation) = generation(found, file, saved, common) else {
                     return Ok(false);
                 };
-                let folder = generation.folder();
-                self.recovered.generations.insert(folder, generation);
+                let dir = generation.dir();
+                self.recovered.generations.insert(dir, generation);
                 return Ok(true);
             }
         }
@@ -288,13 +285,13 @@ struct Common {
 /// that of the file. A copy may lack the last lines, and so the last object.
 async fn compare(
     store: &impl Reader,
-    packing: Packing<'_>,
+    encoding: Encoding<'_>,
     file: &Source<impl File>,
     place: &GenerationKey,
     is_related: &(dyn Fn(&str) -> bool + Sync),
     all: &BTreeMap<GenerationKey, Objects>,
 ) -> Result<Option<Common>, Failure> {
-    let mut packer = Packer::new(packing.redaction, packing.raw, &|_| ());
+    let mut encoder = Encoder::new(encoding.redaction, encoding.raw, &|_| ());
     let label =
         |object: Object| async move { store.label(&object.listed.key, object.listed.bytes).await };
     let mut objects = match all.get(place) {
@@ -310,7 +307,7 @@ async fn compare(
             .filter(|label| is_related(&label.origin.name))
         {
             let object = (&last.listed, &label);
-            let content = same_content(store, &mut packer, file, object, None).await?;
+            let content = same_content(store, &mut encoder, file, object, None).await?;
             end = content.map(|_| label.end);
         }
         if end.is_some() {
@@ -358,7 +355,7 @@ async fn compare(
             continue;
         };
         let object = (&object.listed, &label);
-        match same_content(store, &mut packer, file, object, content).await? {
+        match same_content(store, &mut encoder, file, object, content).await? {
             Some(found) => content = found.original,
             None => return Ok(None),
         }
@@ -381,7 +378,7 @@ async fn predecessor<'a>(
         .take_while(|(key, _)| key.0 == origin.stream && key.1 == id);
     let candidates: Vec<&Objects> = candidates.map(|(_, objects)| objects).collect();
 
-    // Another log may have the same id in the folder of another day.
+    // Another log may have the same id in the directory of another day.
     if candidates.len() > 1 {
         for candidate in &candidates {
             if let Some(Object { listed, .. }) = candidate.objects.last()
@@ -403,14 +400,11 @@ fn generation(
     common: Common,
 ) -> Option<Generation> {
     let Saved {
-        seal,
-        sealed,
-        folder,
-        ..
+        seal, sealed, dir, ..
     } = saved;
     let origin = seal.origin;
     let window = |end| file.window(end).ok().flatten();
-    let (day, hour) = time_in_folder(&found.folder, &origin.name, &folder);
+    let (day, hour) = time_in_dir(&found.dir, &origin.name, &dir);
     let mut generation = Generation {
         id: origin.generation,
         stream: Arc::clone(&found.stream),
@@ -418,7 +412,7 @@ fn generation(
         follows: origin.follows.map(Box::new),
         replaces: None,
         name: origin.name.into(),
-        place: Arc::clone(&found.folder),
+        place: Arc::clone(&found.dir),
         inode: found.stat.inode,
         path: found.path.clone(),
         day,
@@ -438,9 +432,9 @@ fn generation(
         gaps: seal.gaps,
         phase: if sealed { Phase::Sealed } else { Phase::Open },
     };
-    // An earlier pod or an earlier `store.url` may have put the objects into another folder.
-    if generation.folder() != folder {
-        let (place, _) = folder.rsplit_once('/')?;
+    // An earlier pod or an earlier `store.url` may have put the objects into another directory.
+    if generation.dir() != dir {
+        let (place, _) = dir.rsplit_once('/')?;
         generation.place = place.into();
     }
     Some(generation)

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use crate::disk::{self, File, Source, WINDOW_BYTES, Window};
 use crate::generation::{Compression, Generation, Intent, Phase, UNCERTAIN_NS};
 use crate::journal::{Entry, Journal};
-use crate::object::{Content, Label, Packer, Range, Seal};
+use crate::object::{Content, Encoder, Label, Range, Seal};
 use crate::period::{self, Period, Run, Timestamps, Unsaved};
 use crate::prefix::Prefix;
 use crate::seal::{self, Layout};
@@ -54,7 +54,7 @@ pub enum Outcome {
     Saved(Box<Generation>),
     /// There is no whole line yet.
     Nothing,
-    /// The next line belongs into the folder of this other day or hour.
+    /// The next line belongs into the directory of this other day or hour.
     PeriodEnded(Period),
     /// The file has changed meanwhile, or cannot be read.
     Changed,
@@ -79,10 +79,10 @@ pub struct Saver<'a, S> {
     pub compression: Compression,
     /// How new seals are written.
     pub layout: Layout,
-    /// If set, the times in the lines choose the folder, and not the time of the upload.
+    /// If set, the times in the lines choose the directory, and not the time of the upload.
     pub timestamps: Option<&'a dyn Timestamps>,
     /// Reads, redacts and compresses lines.
-    pub packer: Packer<'a>,
+    pub encoder: Encoder<'a>,
     /// Called after each failed request, with the number of earlier failures. The callback waits, and returns
     /// whether to retry.
     pub wait: &'a dyn Fn(u32, &Failure) -> bool,
@@ -139,7 +139,7 @@ impl<S: Store> Saver<'_, S> {
             modified_ns: part.modified_ns,
         };
         let run = match self.timestamps {
-            Some(timestamps) => period::first_run(&unsaved, timestamps, &mut self.packer.piece),
+            Some(timestamps) => period::first_run(&unsaved, timestamps, &mut self.encoder.piece),
             None => Ok(Run::Until(part.to)),
         };
         let period_end = match run {
@@ -238,8 +238,8 @@ impl<S: Store> Saver<'_, S> {
     ) -> Option<Lines> {
         let saved_content = part.generation.content.clone();
         let content = self
-            .packer
-            .pack(&part.source, range, Some(compression), saved_content)
+            .encoder
+            .compress(&part.source, range, Some(compression), saved_content)
             .ok()?;
         let head = window(part, content.end.min(WINDOW_BYTES));
         let tail = window(part, content.end);
@@ -283,12 +283,12 @@ impl<S: Store> Saver<'_, S> {
             saved_ms: at_ms,
             modified_ns: part.modified_ns,
             split: content.split,
-            redaction: self.packer.redaction.fingerprint(),
+            redaction: self.encoder.redaction.fingerprint(),
         };
         generation.content = content.original;
         generation.modified_ns = part.modified_ns;
 
-        let mut object = content.packed;
+        let mut object = content.compressed;
         label.append(&mut object, compression);
         Upload {
             generation,
@@ -345,7 +345,7 @@ impl<S: Store> Saver<'_, S> {
         }
         let saved_content = part.generation.content.clone();
         let content = self
-            .packer
+            .encoder
             .like(&part.source, existing_label, saved_content)?;
         (content.sha256 == existing_label.sha256).then_some(content.original)
     }
@@ -392,9 +392,9 @@ impl<S: Store> Saver<'_, S> {
 
     fn is_sealed(&self, generation: &Generation) -> Result<bool, Stopped> {
         // An earlier process may have had another layout or compression.
-        let folder = generation.folder();
+        let dir = generation.dir();
         for name in seal::NAMES {
-            let key = format!("{folder}/{name}");
+            let key = format!("{dir}/{name}");
             if self.retry(|| self.store.find(&key))?.is_some() {
                 return Ok(true);
             }
@@ -420,7 +420,7 @@ impl<S: Store> Saver<'_, S> {
         self.journal
             .write_safely(&Entry::Generation(Box::new(generation.clone())));
         let (name, object) = self.layout.object(&seal, self.compression);
-        let key = format!("{}/{name}", generation.folder());
+        let key = format!("{}/{name}", generation.dir());
         // An existing seal is not a conflict: log-sidecar wrote it before a crash.
         self.create(&key, &object.into())?;
         Ok(Outcome::Saved(Box::new(Generation {

@@ -5,7 +5,7 @@
 use crate::generation::Compression;
 use crate::object::{self, Seal};
 
-/// The names that a seal may have in the folder of its generation.
+/// The names that a seal may have in the directory of its generation.
 pub(crate) const NAMES: [&str; 3] = ["seal", "seal.zst", "seal.gz"];
 
 /// How new seals are written.
@@ -32,9 +32,9 @@ impl Layout {
             (Self::Lines, Compression::Gzip) => gzip_name,
         };
 
-        let mut packed = compression.empty_object().to_vec();
-        object::append_trailer(&mut packed, json, compression);
-        (name, packed)
+        let mut compressed = compression.empty_object().to_vec();
+        object::append_trailer(&mut compressed, json, compression);
+        (name, compressed)
     }
 }
 

@@ -1,6 +1,6 @@
-//! Runs log-sidecar's core in a simulated world, one world for each seed. Applications write, rotate, copy, pack
+//! Runs log-sidecar's core in a simulated world, one world for each seed. Applications write, rotate, copy, compress
 //! and delete logs. The process crashes at any step, the disk loses what was not synced, and the store loses
-//! answers or carries out requests late. Further worlds have quiet periods and the file times of logrotate, have quiet
+//! responses or carries out requests late. Further worlds have quiet periods and the file times of logrotate, have quiet
 //! workers with numbered logs, have fewer descriptors than files, or end with a stop during an outage of the store.
 //!
 //! `judge` says which lines must be in the store exactly once. `TEST_SEEDS=100000` runs that many worlds, and
@@ -19,7 +19,7 @@ use testing::rng::{amount, seeds};
 
 use crate::generation::Compression;
 use crate::journal::{Journal, JournalState};
-use crate::object::Packer;
+use crate::object::Encoder;
 use crate::period::Timestamps;
 use crate::save::{Outcome, Saver};
 use crate::seal::Layout;
@@ -64,7 +64,7 @@ enum Extra {
     Outage,
     /// The process may keep only one to four files open.
     FewDescriptors,
-    /// Lines are saved in the folder of their own day.
+    /// Lines are saved in the directory of their own day.
     Dates,
     /// Logs are quiet for long, and archives get the time of their log's last write, as with logrotate.
     Logrotate,
@@ -92,11 +92,11 @@ fn play(seed: u64, life: Life, bug: Option<Bug>, prints_events: bool) {
     }
     let has_dates = life.extra == Some(Extra::Dates);
     if has_dates {
-        worlds[0].use_date_folders();
+        worlds[0].use_date_dirs();
     }
     play_lives(&worlds[0], life);
     if has_dates {
-        dates::check_folders(&worlds[0]);
+        dates::check_dirs(&worlds[0]);
     }
     if seed.is_multiple_of(8) {
         // Another machine saves its logs to the same place. Its files have the same names, and where the file
@@ -133,7 +133,7 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
 
     let store = SimStore(Arc::clone(world));
     let redaction = Redaction::default();
-    let packer = Packer {
+    let encoder = Encoder {
         piece: vec![0; 512],
         raw: policy.raw,
         redaction: &redaction,
@@ -154,7 +154,7 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
             Layout::Classic
         },
         timestamps: has_dates.then_some(&dates::Numbers as &dyn Timestamps),
-        packer,
+        encoder,
         wait: &wait,
     };
 
@@ -275,11 +275,7 @@ fn save(
             other => format!("{other:?}"),
         };
         let generation = &job.part.generation;
-        format!(
-            "{} from {}: {result}",
-            generation.folder(),
-            generation.saved
-        )
+        format!("{} from {}: {result}", generation.dir(), generation.saved)
     });
     if !world.has_crashed() {
         tail.finished(job.slot, outcome, now(world));
@@ -312,7 +308,7 @@ fn with_fewer_descriptors_than_files_every_loss_and_duplicate_is_counted() {
 }
 
 #[test]
-fn every_line_is_saved_once_in_the_folder_of_its_day() {
+fn every_line_is_saved_once_in_the_dir_of_its_day() {
     play_seeds(SEEDS / 4, Some(Extra::Dates));
 }
 
@@ -390,7 +386,7 @@ fn a_deleted_copy_that_holds_the_only_descriptor_gets_its_original() {
 }
 
 #[test]
-fn an_archive_that_is_packed_again_twice_in_a_row_is_saved_once() {
+fn an_archive_that_is_compressed_again_twice_in_a_row_is_saved_once() {
     let seed = 645;
     let life = life_of(seed, Some(Extra::FewDescriptors));
     play(seed, life, None, false);

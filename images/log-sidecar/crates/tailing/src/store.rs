@@ -64,7 +64,7 @@ pub enum Failure {
         /// The error message for users.
         reason: String,
     },
-    /// The store refuses such requests until a user changes rights, credentials or the configuration.
+    /// The store refuses such requests until a user changes permissions, credentials or the configuration.
     #[error("{reason}")]
     Refused {
         /// The error message for users, which says what to change.
@@ -95,12 +95,12 @@ pub trait Store: Sync {
 
 /// An object store from which saved logs are read. Several requests may be in progress at a time.
 pub trait Reader {
-    /// Lists all objects in a folder and the folders in it, sorted by their keys.
+    /// Lists all objects in a directory and the directories in it, sorted by their keys.
     ///
     /// # Errors
     /// The store does not answer, or refuses.
-    fn list(&self, folder: &str) -> impl Future<Output = Result<Vec<Listed>, Failure>> {
-        self.list_some(folder, &|_| true)
+    fn list(&self, dir: &str) -> impl Future<Output = Result<Vec<Listed>, Failure>> {
+        self.list_some(dir, &|_| true)
     }
 
     /// Lists as [`Reader::list`] does, and keeps only the objects whose keys are wanted.
@@ -109,7 +109,7 @@ pub trait Reader {
     /// The store does not answer, or refuses.
     fn list_some(
         &self,
-        folder: &str,
+        dir: &str,
         is_wanted: &(dyn Fn(&str) -> bool + Sync),
     ) -> impl Future<Output = Result<Vec<Listed>, Failure>>;
 

@@ -167,7 +167,7 @@ pub struct Tail<D: Disk> {
     unidentified_files: Indexed<Inode, UnidentifiedFile<D::File>>,
     /// The lengths of all file names that logs and unidentified files have had.
     name_lengths: BTreeSet<usize>,
-    /// The files in and below some folders by their inode numbers; see [`Tail::path_beside`].
+    /// The files in and below some directories by their inode numbers; see [`Tail::path_beside`].
     paths_beside: BTreeMap<PathBuf, BTreeMap<u64, PathBuf>>,
     /// See [`Lag::grown_ms`].
     grown_ms: u64,
@@ -176,7 +176,7 @@ pub struct Tail<D: Disk> {
     /// The last sequence number of each stream that the journal knew at the start.
     recalled_sequences: BTreeMap<String, u32>,
     stores: BTreeMap<String, Fencing>,
-    /// Files and folders that cannot be read, with the reason.
+    /// Files and directories that cannot be read, with the reason.
     unread: BTreeMap<PathBuf, String>,
     lost: BTreeMap<Cause, u64>,
     incidents: BTreeMap<Incident, u64>,
@@ -311,7 +311,7 @@ impl<D: Disk> Tail<D> {
         bytes
     }
 
-    /// Files and folders that cannot be read, with the reason.
+    /// Files and directories that cannot be read, with the reason.
     #[must_use]
     pub fn unread(&self) -> &BTreeMap<PathBuf, String> {
         &self.unread
@@ -568,7 +568,7 @@ impl<D: Disk> Tail<D> {
             path: generation.path.clone(),
             stat,
             stream: Arc::clone(&generation.stream),
-            folder: Arc::clone(log.new_place.as_ref().unwrap_or(&generation.place)),
+            dir: Arc::clone(log.new_place.as_ref().unwrap_or(&generation.place)),
         };
         let was_rotated = log.is_rotated();
         log.apply(Event::Replaced, now.ms, self.scans);
@@ -659,7 +659,7 @@ impl<D: Disk> Tail<D> {
             return false;
         };
         let generation = &log.generation;
-        // A file that is still unpacked or compared may turn out to be a copy.
+        // A file that is still decompressed or compared may turn out to be a copy.
         let may_continue = |key| self.unidentified_with(&key).next().is_some();
         self.scans >= ended.scans + 2
             && self.is_quiet_for_long(log, now)
@@ -798,7 +798,7 @@ impl<D: Disk> Tail<D> {
         self.succeed_in(slot, Period::at(now.wall_ms), now);
     }
 
-    /// Begins a new log as [`Tail::succeed`] does, in the folder of this day or hour.
+    /// Begins a new log as [`Tail::succeed`] does, in the directory of this day or hour.
     fn succeed_in(&mut self, slot: usize, period: Period, now: Now) {
         let Some(old_log) = self.logs.get_mut(&slot) else {
             return;
@@ -819,7 +819,7 @@ impl<D: Disk> Tail<D> {
         }
 
         let new_place = old_log.new_place.take();
-        // Another pod may still add to the log in the old folder, so this process writes no seal there.
+        // Another pod may still add to the log in the old directory, so this process writes no seal there.
         let leaves_unsealed = new_place.is_some() && old_log.is_open();
         if let Some(place) = new_place {
             new_generation.place = place;
@@ -889,8 +889,8 @@ impl<D: Disk> Tail<D> {
         let Some(log) = self.logs.remove(&slot) else {
             return;
         };
-        let folder = log.generation.folder();
-        self.journal.write(&Entry::Forgotten(folder));
+        let dir = log.generation.dir();
+        self.journal.write(&Entry::Forgotten(dir));
     }
 
     /// Removes the record that the log owns its file.

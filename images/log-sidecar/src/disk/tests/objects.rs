@@ -23,7 +23,7 @@ impl Objects {
         let mut text = String::new();
         for object in lock(&self.contents).iter() {
             if Label::parse(object).is_some() {
-                let mut reader = Compression::Zstd.unpack(&object[..]).unwrap();
+                let mut reader = Compression::Zstd.decompress(&object[..]).unwrap();
                 reader.read_to_string(&mut text).unwrap();
             }
         }

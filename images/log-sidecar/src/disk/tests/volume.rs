@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use redaction::Redaction;
 use tailing::generation::Compression;
 use tailing::journal::Journal;
-use tailing::object::Packer;
+use tailing::object::Encoder;
 use tailing::save::Saver;
 use tailing::seal::Layout;
 use tailing::tail::{Incident, Lag, Now, Tail};
@@ -161,7 +161,7 @@ impl Volume {
             compression: Compression::Zstd,
             layout: Layout::Lines,
             timestamps: None,
-            packer: Packer::new(&redaction, 4096, &|_| ()),
+            encoder: Encoder::new(&redaction, 4096, &|_| ()),
             wait: &|_, _| false,
         };
         while let Some(job) = process.tail.next(now) {

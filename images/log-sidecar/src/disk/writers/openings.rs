@@ -13,7 +13,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, Reader, WatchFlags};
-use tailing::disk::{Writers, has_packed_ending};
+use tailing::disk::{Writers, has_compressed_extension};
 
 /// Maximum number of files with a watch. All processes of a user share the kernel's limit, which may be as low as
 /// 8,192.
@@ -245,7 +245,7 @@ impl Counts {
             })
             .skip(1)
             .any(|other| {
-                has_packed_ending(other.1.as_bytes())
+                has_compressed_extension(other.1.as_bytes())
                     && Path::new(&other.1).file_stem() == Some(&name.1)
             })
     }

@@ -100,7 +100,9 @@ fn kept_text(directory: &Path, text: &mut String) {
         if path.is_dir() {
             kept_text(&path, text);
         } else if path.extension().is_some_and(|it| it == "gz") {
-            let mut content = Compression::Gzip.unpack(File::open(path).unwrap()).unwrap();
+            let mut content = Compression::Gzip
+                .decompress(File::open(path).unwrap())
+                .unwrap();
             content.read_to_string(text).unwrap();
         } else {
             text.push_str(&fs::read_to_string(path).unwrap());

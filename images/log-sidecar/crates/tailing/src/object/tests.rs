@@ -41,7 +41,7 @@ fn decompressors_skip_the_label_of_an_object() {
         assert_eq!(Label::parse(&object), Some(label()), "{compression:?}");
         let mut text = String::new();
         compression
-            .unpack(&object[..])
+            .decompress(&object[..])
             .unwrap()
             .read_to_string(&mut text)
             .unwrap();

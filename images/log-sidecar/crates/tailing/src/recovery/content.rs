@@ -6,7 +6,7 @@ use redaction::Comparison;
 
 use crate::disk::{File, Source};
 use crate::generation::Compression;
-use crate::object::{Content, Label, Packer};
+use crate::object::{Content, Encoder, Label};
 use crate::prefix::Prefix;
 use crate::store::{Failure, Listed, Reader};
 
@@ -23,25 +23,25 @@ struct Part<'s, F> {
 /// The store does not answer.
 pub async fn same_content<F: File>(
     store: &impl Reader,
-    packer: &mut Packer<'_>,
+    encoder: &mut Encoder<'_>,
     file: &Source<F>,
     (object, label): (&Listed, &Label),
     before: Option<Prefix>,
 ) -> Result<Option<Content>, Failure> {
-    let Some(content) = packer.like(file, label, before) else {
+    let Some(content) = encoder.like(file, label, before) else {
         return Ok(None);
     };
     if content.sha256 == label.sha256 {
         return Ok(Some(content));
     }
 
-    let has_same_rules = label.redaction == packer.redaction.fingerprint();
+    let has_same_rules = label.redaction == encoder.redaction.fingerprint();
     if has_same_rules || label.redaction.is_none() {
         return Ok(None);
     }
 
     // Other rules have redacted these lines, so the digests cannot be compared. The lines are compared instead.
-    let Some(packed) = store.read(&object.key).await? else {
+    let Some(compressed) = store.read(&object.key).await? else {
         return Ok(None);
     };
     let part = Part {
@@ -50,7 +50,7 @@ pub async fn same_content<F: File>(
         end: label.end,
     };
     let is_same = Compression::of_key(&object.key)
-        .and_then(|compression| compression.unpack(&packed[..]).ok())
+        .and_then(|compression| compression.decompress(&compressed[..]).ok())
         .is_some_and(|saved| has_same_lines(part, saved).unwrap_or(false));
     Ok(is_same.then_some(content))
 }

@@ -1,4 +1,4 @@
-//! Finds the folders in which earlier pods have saved the files of a volume that outlives its pods.
+//! Finds the directories in which earlier pods have saved the files of a volume that outlives its pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,26 +16,26 @@ pub(super) async fn list(
     files: &[Found],
 ) -> Result<BTreeMap<GenerationKey, Objects>, Failure> {
     let mut generations = BTreeMap::new();
-    let pod_folders = match pod_folders(store, parent, files).await {
-        // The rights of a pod may be limited to its own folder.
+    let pod_dirs = match pod_dirs(store, parent, files).await {
+        // The permissions of a pod may be limited to its own directory.
         Err(Failure::Refused { reason }) => {
             warn!(
                 folder = parent,
                 reason,
-                "the folders of other pods cannot be listed; lines that an earlier pod has saved may be saved again"
+                "failed to list the objects of other pods; lines that an earlier pod has saved may be saved again"
             );
             return Ok(generations);
         }
         result => result?,
     };
-    for folder in pod_folders {
-        generations.extend(archive::list(store, &folder, None).await?);
+    for dir in pod_dirs {
+        generations.extend(archive::list(store, &dir, None).await?);
     }
     Ok(generations)
 }
 
-/// Returns the folders in `parent` that have objects of these files.
-async fn pod_folders(
+/// Returns the directories in `parent` that have objects of these files.
+async fn pod_dirs(
     store: &impl Reader,
     parent: &str,
     files: &[Found],
@@ -53,7 +53,7 @@ async fn pod_folders(
     let is_of_file = |key: &str| {
         archive::parse(key).is_some_and(|((_, id, _), _)| file_ids.contains(&(id.file, id.born_ns)))
     };
-    let mut folders = BTreeSet::new();
+    let mut dirs = BTreeSet::new();
     for object in store.list_some(parent, &is_of_file).await? {
         let name_start = if parent.is_empty() {
             0
@@ -65,8 +65,8 @@ async fn pod_folders(
             .get(name_start..)
             .and_then(|rest| rest.split('/').next());
         if let Some(name) = name {
-            folders.insert(object.key[..name_start + name.len()].to_owned());
+            dirs.insert(object.key[..name_start + name.len()].to_owned());
         }
     }
-    Ok(folders)
+    Ok(dirs)
 }

@@ -1,4 +1,4 @@
-//! Gives the simulated lines dates, and checks that each line is in the folder of its date.
+//! Gives the simulated lines dates, and checks that each line is in the directory of its date.
 
 use std::io::Read;
 
@@ -26,11 +26,11 @@ fn day(line: &[u8]) -> Option<u32> {
     Some(5 + number / 25 - days_late)
 }
 
-/// Panics if a line is in the folder of another day.
-pub(super) fn check_folders(world: &World) {
+/// Panics if a line is in the directory of another day.
+pub(super) fn check_dirs(world: &World) {
     for (key, object) in world.objects() {
         let mut text = String::new();
-        let mut content = Compression::Zstd.unpack(&object[..]).unwrap();
+        let mut content = Compression::Zstd.decompress(&object[..]).unwrap();
         content.read_to_string(&mut text).unwrap();
         for line in text.lines() {
             let is_at_home = day(line.as_bytes()).is_none_or(|day| key.starts_with(&date(day)));

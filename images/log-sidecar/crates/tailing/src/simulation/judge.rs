@@ -146,13 +146,13 @@ fn read_logs(world: &World) -> Logs {
         };
         first_generations.insert((scope.clone(), generation), first);
         let log = logs.entry((scope, first)).or_default();
-        let mut text = Compression::Zstd.unpack(&object[..]).unwrap();
+        let mut text = Compression::Zstd.decompress(&object[..]).unwrap();
         text.read_to_end(log).expect("an object can be read");
     }
     logs
 }
 
-/// The objects among which the id of a generation is unique: those of a stream. If each day has a folder, another
+/// The objects among which the id of a generation is unique: those of a stream. If each day has a directory, another
 /// log may have the same id on another day, so the number of the log counts too, as it does for `restore`.
 fn scope(key: &str, origin: &Origin) -> String {
     if key.starts_with("p/") {

@@ -87,8 +87,8 @@ struct State {
     has_report: bool,
     /// Applications reserve room behind their lines.
     adds_padding: bool,
-    /// Rotated logs are moved into a folder.
-    moves_to_folder: bool,
+    /// Rotated logs are moved into a directory.
+    moves_to_dir: bool,
     /// The file system knows no times of birth.
     has_no_birth_times: bool,
     /// Logs have quiet periods, and archives get the time of their log's last write.
@@ -97,8 +97,8 @@ struct State {
     quiet_until_ms: u64,
     /// How many files the process may keep open.
     open_max: usize,
-    /// The folders in the store name a day.
-    has_date_folders: bool,
+    /// The directories in the store name a day.
+    has_date_dirs: bool,
     /// Distinguishes the lines of two machines that save to the same place.
     host: char,
 
@@ -183,12 +183,12 @@ impl World {
             matches_rotated,
             has_report: !seed.is_multiple_of(3),
             adds_padding: seed.is_multiple_of(4),
-            moves_to_folder: seed % 5 < 2,
+            moves_to_dir: seed % 5 < 2,
             has_no_birth_times,
             is_like_logrotate: false,
             quiet_until_ms: 0,
             open_max: usize::MAX,
-            has_date_folders: false,
+            has_date_dirs: false,
             host,
             synced_journal: Vec::new(),
             unsynced_journal: Vec::new(),
@@ -244,8 +244,8 @@ impl World {
         self.state().is_like_logrotate = true;
     }
 
-    pub(super) fn use_date_folders(&self) {
-        self.state().has_date_folders = true;
+    pub(super) fn use_date_dirs(&self) {
+        self.state().has_date_dirs = true;
     }
 
     pub(super) fn set_saving(&self, is_saving: bool) {

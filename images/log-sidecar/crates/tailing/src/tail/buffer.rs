@@ -47,7 +47,7 @@ impl<D: Disk> Tail<D> {
         let key = Key::Unsaved(&log.generation.stream);
         !self.lacks_descriptors
             && self.unidentified_with(&key).any(|copy| {
-                let is_fresh = !copy.stat.is_packed && now.ms < copy.since_ms + ROTATION_MS;
+                let is_fresh = !copy.stat.is_compressed && now.ms < copy.since_ms + ROTATION_MS;
                 is_fresh && is_copy_name(name, file_name(&copy.found.path), false)
             })
     }

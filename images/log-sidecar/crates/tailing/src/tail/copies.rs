@@ -44,7 +44,7 @@ impl<D: Disk> Tail<D> {
 
 /// Whether a file may have been compressed and deleted, and its archive was identified first and became this log.
 pub(super) fn is_archived<F>(file: &Stat, log: &Log<F>) -> bool {
-    let archive = log.state.followed().filter(|it| it.stat.is_packed);
+    let archive = log.state.followed().filter(|it| it.stat.is_compressed);
     file.links == 0 && archive.is_some_and(|it| it.stat.size == file.size)
 }
 

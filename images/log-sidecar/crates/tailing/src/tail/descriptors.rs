@@ -15,7 +15,7 @@ use std::sync::Arc;
 use super::incidents::Incident;
 use super::indexed::List;
 use super::log::{Descriptor, Event, Log, Proof, State, Trust};
-use super::names::{file_name, folder_of, is_rotated_name};
+use super::names::{dir_of, file_name, is_rotated_name};
 use super::unidentified::UnidentifiedFile;
 use super::{Now, Tail};
 use crate::disk::{Disk, File, Inode, Stat};
@@ -112,7 +112,7 @@ impl<D: Disk> Tail<D> {
     fn is_unchanged(&self, path: &Path, known: &Stat) -> bool {
         self.disk.stat(path).is_ok_and(|stat| {
             // The known size of a compressed file is that of its text.
-            let has_same_size = stat.size == known.size || known.is_packed;
+            let has_same_size = stat.size == known.size || known.is_compressed;
             stat.inode == known.inode && stat.modified_ns == known.modified_ns && has_same_size
         })
     }
@@ -355,10 +355,10 @@ impl<D: Disk> Tail<D> {
         self.write(slot);
     }
 
-    /// Returns the path to which rotation has moved the file that was at `path`. Each folder is listed once in a look
+    /// Returns the path to which rotation has moved the file that was at `path`. Each directory is listed once in a look
     /// or a search.
     pub(super) fn path_beside(&mut self, path: &Path, inode: Inode) -> Option<PathBuf> {
-        let paths = self.paths_beside.entry(folder_of(path)).or_insert_with(|| {
+        let paths = self.paths_beside.entry(dir_of(path)).or_insert_with(|| {
             let neighbours = self.disk.neighbours(path).into_iter();
             let paths = neighbours.map(|neighbour| (neighbour.number, neighbour.path));
             paths.collect::<BTreeMap<_, _>>()

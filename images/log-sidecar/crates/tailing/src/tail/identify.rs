@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tracing::debug;
 
 use super::copies::{is_archived, is_snapshot};
-use super::identity::Answer;
+use super::identity::Verdict;
 use super::incidents::Incident;
 use super::indexed::List;
 use super::log::{Followed, Log, State};
@@ -207,21 +207,23 @@ impl<D: Disk> Tail<D> {
                 continue;
             }
             match log.continues_in(&unidentified.found.path, file, &stat) {
-                Answer::Yes if log.is_known_by_head(stat.size) => slot_with_same_head = Some(*slot),
-                Answer::Yes => return Identity::Continues(*slot),
-                Answer::Later => {
+                Verdict::Yes if log.is_known_by_head(stat.size) => {
+                    slot_with_same_head = Some(*slot)
+                }
+                Verdict::Yes => return Identity::Continues(*slot),
+                Verdict::Later => {
                     is_comparing = true;
                     if log.is_busy() || log.unsaved() > 0 {
                         // The timeout must not turn an outage of the store into duplicates.
                         unidentified.since_ms = now.ms;
                     }
                 }
-                Answer::AfterUpload => {
+                Verdict::AfterUpload => {
                     unidentified.copy_of = Some((*slot, stat.size));
                     unidentified.is_proven_copy = true;
                     return Identity::Unknown;
                 }
-                Answer::No => {}
+                Verdict::No => {}
             }
         }
         let may_wait = now.ms < unidentified.since_ms + COMPARISON_TIMEOUT_MS;
@@ -271,7 +273,7 @@ impl<D: Disk> Tail<D> {
         }
 
         Some(match log.continues_in_copy(size) {
-            Answer::Yes => Identity::Continues(slot),
+            Verdict::Yes => Identity::Continues(slot),
             _ => Identity::Unknown,
         })
     }
@@ -317,9 +319,9 @@ impl<D: Disk> Tail<D> {
             let log_file = log_file.as_ref();
             if edge.is_in(log_file).unwrap_or(false) {
                 match self.has_content_of(*slot, file, stat.size) {
-                    Answer::Yes => return Identity::CopyOf(*slot),
-                    Answer::No => {}
-                    Answer::Later | Answer::AfterUpload => is_comparing = true,
+                    Verdict::Yes => return Identity::CopyOf(*slot),
+                    Verdict::No => {}
+                    Verdict::Later | Verdict::AfterUpload => is_comparing = true,
                 }
                 continue;
             }
@@ -336,27 +338,27 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Whether a log has everything that a copy of this size has.
-    pub(super) fn has_content_of(&self, slot: usize, copy: &D::File, size: u64) -> Answer {
+    pub(super) fn has_content_of(&self, slot: usize, copy: &D::File, size: u64) -> Verdict {
         let Some(log) = self.logs.get(&slot) else {
-            return Answer::No;
+            return Verdict::No;
         };
         let log_content = match (log.content_at(size), log.state.followed()) {
             (Some(content), _) => Some(content),
             (None, Some(_)) => match self.borrow_file(log).map(|file| file.beginning(size)) {
-                None | Some(Ok(None)) => return Answer::Later,
+                None | Some(Ok(None)) => return Verdict::Later,
                 Some(Ok(Some(beginning))) => beginning.prefix,
                 Some(Err(_)) => None,
             },
             (None, None) => None,
         };
         let copy = match copy.beginning(size) {
-            Ok(None) => return Answer::Later,
+            Ok(None) => return Verdict::Later,
             Ok(Some(beginning)) => beginning.prefix,
             Err(_) => None,
         };
         match log_content.zip(copy) {
-            Some((log_content, copy)) if log_content.is_same(&copy) => Answer::Yes,
-            _ => Answer::No,
+            Some((log_content, copy)) if log_content.is_same(&copy) => Verdict::Yes,
+            _ => Verdict::No,
         }
     }
 
@@ -424,7 +426,7 @@ impl<D: Disk> Tail<D> {
             replaces: None,
             name: escaped(file_name(&found.path)).into(),
             stream: found.stream,
-            place: found.folder,
+            place: found.dir,
             inode,
             path: found.path,
             day,
@@ -448,7 +450,7 @@ impl<D: Disk> Tail<D> {
         debug!(
             target: LOG_TARGET,
             path = %generation.path.display(),
-            folder = generation.folder(),
+            folder = generation.dir(),
             "found a new log"
         );
         let state = State::Followed(Followed::new(Some(file), 0, empty_window));

@@ -13,7 +13,7 @@ use std::path::Path;
 
 use super::log::{Log, State};
 use super::names::{file_name, is_copy_name, is_rotated_name, numbered_original};
-use crate::disk::{File, Stat, Window, has_packed_ending};
+use crate::disk::{File, Stat, Window, has_compressed_extension};
 use crate::generation::{Generation, unescaped};
 use crate::prefix::Prefix;
 
@@ -30,7 +30,7 @@ struct Known {
 
 /// Whether a file continues a log.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Answer {
+pub(super) enum Verdict {
     Yes,
     No,
     /// The file and the log are still being compared.
@@ -41,17 +41,17 @@ pub(super) enum Answer {
 
 impl<F: File> Log<F> {
     /// Whether the file at `path` continues this log, whose own file is gone or has other content.
-    pub(super) fn continues_in(&self, path: &Path, file: &F, stat: &Stat) -> Answer {
+    pub(super) fn continues_in(&self, path: &Path, file: &F, stat: &Stat) -> Verdict {
         // A file that is overwritten with the same lines has a new log.
         let is_overwritten = matches!(self.state, State::Replaced(_));
         let is_same_file = stat.inode.is_same_file(self.generation.inode) && !is_overwritten;
         if !is_same_file && !self.may_have_moved_to(path, stat) {
-            return Answer::No;
+            return Verdict::No;
         }
         // The first kilobyte tells most files apart at once. Comparing the whole content may take a while.
         let head = &self.generation.head;
         if head.end > 0 && head.end <= stat.size && !head.is_in(file).unwrap_or(false) {
-            return Answer::No;
+            return Verdict::No;
         }
 
         let Some(known) = self.longest_known(stat.size) else {
@@ -62,20 +62,20 @@ impl<F: File> Log<F> {
         // logs begin with the same lines, so the prefix does not prove a copy.
         let known_end = known.content.end;
         if !is_same_file && known_end < self.generation.saved && known_end < stat.size {
-            return Answer::No;
+            return Verdict::No;
         }
 
         // An interrupted upload may have sent more, and the file may differ from those bytes.
         let intent = self.generation.intent.as_deref();
         let has_sent_more = intent.is_some_and(|intent| known_end < intent.end);
         if !is_same_file && has_sent_more && known_end < stat.size {
-            return Answer::Later;
+            return Verdict::Later;
         }
 
         let beginning = match file.beginning(known_end) {
             Ok(Some(beginning)) => beginning.prefix,
-            Ok(None) => return Answer::Later,
-            Err(_) => return Answer::No,
+            Ok(None) => return Verdict::Later,
+            Err(_) => return Verdict::No,
         };
         let is_same = beginning.is_some_and(|prefix| prefix.is_same(&known.content));
         // After a restart, the last bytes of the saved content are known by the window alone.
@@ -83,24 +83,24 @@ impl<F: File> Log<F> {
             .tail
             .is_none_or(|tail| tail.is_in(file).unwrap_or(false));
         if !is_same || !has_tail {
-            return Answer::No;
+            return Verdict::No;
         }
 
         let compared_all = known.content.end == stat.size.min(self.end());
         if compared_all || self.unsaved() == 0 {
             self.continues_in_copy(stat.size)
         } else {
-            Answer::Later
+            Verdict::Later
         }
     }
 
     /// Whether this log continues in a file that is known to be a copy. Lines that exist only in the old file
     /// or in memory are saved first.
-    pub(super) fn continues_in_copy(&self, size: u64) -> Answer {
+    pub(super) fn continues_in_copy(&self, size: u64) -> Verdict {
         if !self.is_busy() && (self.unsaved() == 0 || size >= self.end()) {
-            Answer::Yes
+            Verdict::Yes
         } else {
-            Answer::AfterUpload
+            Verdict::AfterUpload
         }
     }
 
@@ -142,7 +142,7 @@ impl<F: File> Log<F> {
 
     /// Decides by the windows at both ends when no digest is available. Earlier versions recorded no digest,
     /// and only the beginning is known of a log with nothing saved.
-    fn continues_without_digest(&self, path: &Path, file: &F, stat: &Stat) -> Answer {
+    fn continues_without_digest(&self, path: &Path, file: &F, stat: &Stat) -> Verdict {
         let Generation {
             head,
             tail,
@@ -153,27 +153,27 @@ impl<F: File> Log<F> {
         let has_window = |window: &Window| window.is_in(file).unwrap_or(false);
         // A copy that is still being written may be shorter. Files that have the name of the log itself are new.
         if stat.size < head.end && self.has_name(|name| name == file_name(path)) {
-            return Answer::No;
+            return Verdict::No;
         }
         if self.is_busy() {
-            return Answer::Later;
+            return Verdict::Later;
         }
         if *saved == 0 {
             // If nothing is saved yet, a wrong answer only causes a few lines to be saved again.
             if head.end == 0 || !has_window(head) {
-                return Answer::No;
+                return Verdict::No;
             }
             if self.unsaved() > 0 {
-                return Answer::Later;
+                return Verdict::Later;
             }
-            return Answer::Yes;
+            return Verdict::Yes;
         }
 
         let has_both = stat.size >= *saved && has_window(head) && has_window(tail);
         if content.is_none() && has_both {
-            Answer::Yes
+            Verdict::Yes
         } else {
-            Answer::No
+            Verdict::No
         }
     }
 
@@ -186,7 +186,7 @@ impl<F: File> Log<F> {
             return false;
         }
         // A deleted log may have had the path before this one.
-        let is_predecessor = stat.links == 0 && !stat.is_packed;
+        let is_predecessor = stat.links == 0 && !stat.is_compressed;
         if is_predecessor || generation.path.as_os_str() != path.as_os_str() {
             return self.has_name(|name| may_be_copy(name, path, stat));
         }
@@ -198,8 +198,8 @@ impl<F: File> Log<F> {
             0 => is_unwritten,
             _ => stat.has_kept_time() && (is_unwritten || stat.size > generation.saved),
         };
-        let may_be_restored = stat.is_packed || matches!(self.state, State::Missing(_));
-        is_packed_in_place(path, stat) || may_be_restored && is_restored
+        let may_be_restored = stat.is_compressed || matches!(self.state, State::Missing(_));
+        is_compressed_in_place(path, stat) || may_be_restored && is_restored
     }
 
     /// Whether rotation may have put the content of this log, whose file is emptied or gone, into the file at `path`.
@@ -230,15 +230,15 @@ impl<F: File> Log<F> {
 pub(crate) fn may_be_copy(original: &[u8], path: &Path, stat: &Stat) -> bool {
     let name = file_name(path);
     if name == original {
-        // Each folder and each machine may have an `app.log` of its own.
-        return is_packed_in_place(path, stat) || stat.has_kept_time();
+        // Each directory and each machine may have an `app.log` of its own.
+        return is_compressed_in_place(path, stat) || stat.has_kept_time();
     }
-    is_copy_name(original, name, stat.is_packed)
+    is_copy_name(original, name, stat.is_compressed)
 }
 
 /// Whether a file is compressed although its name does not say so, as after a processor of svlogd has run.
-fn is_packed_in_place(path: &Path, stat: &Stat) -> bool {
-    stat.is_packed && !has_packed_ending(file_name(path))
+fn is_compressed_in_place(path: &Path, stat: &Stat) -> bool {
+    stat.is_compressed && !has_compressed_extension(file_name(path))
 }
 
 /// Whether a file that [`may_be_copy`] accepts may take over a log with this name. `stat.size` is the number of equal
@@ -246,8 +246,8 @@ fn is_packed_in_place(path: &Path, stat: &Stat) -> bool {
 pub(crate) fn may_be_heir(original: &[u8], path: &Path, stat: &Stat, is_emptied: bool) -> bool {
     let name = file_name(path);
     let is_long = stat.size >= PROOF_BYTES;
-    if is_emptied || stat.is_packed {
-        return is_long || is_rotated_name(original, name) || is_packed_in_place(path, stat);
+    if is_emptied || stat.is_compressed {
+        return is_long || is_rotated_name(original, name) || is_compressed_in_place(path, stat);
     }
     stat.has_kept_time() || is_long && numbered_original(name).any(|name| name == original)
 }

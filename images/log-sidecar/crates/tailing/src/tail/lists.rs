@@ -134,11 +134,11 @@ impl<D: Disk> Tail<D> {
         for log in self.logs.values() {
             let open = log.closing_rank();
             let path = log.generation.path.display();
-            let folder = log.generation.folder();
+            let dir = log.generation.dir();
             let unsaved = log.unsaved();
             if unsaved > 0 || log.is_unseen() || open.is_some() {
                 lines.push(format!(
-                    "{path} ({folder}): {unsaved} bytes, closing rank {open:?}"
+                    "{path} ({dir}): {unsaved} bytes, closing rank {open:?}"
                 ));
             }
         }

@@ -38,7 +38,7 @@ pub(super) struct Log<F> {
     pub(super) rotated_ms: Option<u64>,
     /// Whether `delete-after` has spared the file, because a program may write to it.
     pub(super) is_kept: bool,
-    /// The folder in the store for further lines, if an earlier process has saved the log in another one. That
+    /// The directory in the store for further lines, if an earlier process has saved the log in another one. That
     /// happens when a new pod takes over a volume.
     pub(super) new_place: Option<Arc<str>>,
 }
@@ -61,7 +61,7 @@ pub(super) enum State<F> {
     /// The file exists, perhaps under a new name, and may grow.
     Followed(Followed<F>),
     /// The file was deleted. Its content can be read for as long as log-sidecar has it open, and rotation
-    /// may have left a packed copy.
+    /// may have left a compressed copy.
     Deleted(Followed<F>, Ended),
     /// The file was emptied or rewritten. The unsaved lines may be in memory or in a copy that rotation has
     /// made.

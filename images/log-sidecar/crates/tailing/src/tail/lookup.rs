@@ -1,7 +1,7 @@
 //! Finds the few logs of which a file may be a copy, without comparing the file with all logs.
 //!
 //! Logs are found by their names and by their first bytes. Either may be the same for thousands of logs, as with an
-//! `app.log` in each folder or with a banner, so the lookup takes whichever gives fewer logs. The result may have too
+//! `app.log` in each directory or with a banner, so the lookup takes whichever gives fewer logs. The result may have too
 //! many logs: `identity` decides.
 
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use std::path::Path;
 use super::Tail;
 use super::indexed::{Entry, List};
 use super::log::{Log, State};
-use super::names::{file_name, folder_of};
+use super::names::{dir_of, file_name};
 use super::opening::{OPENING_BYTES, Opening, hashed};
 use super::unidentified::UnidentifiedFile;
 use crate::disk::{Disk, Found, Stat};
@@ -19,13 +19,13 @@ use crate::generation::{Generation, unescaped};
 
 /// Comparing a file with this many logs is quicker than reading its first bytes for a second lookup.
 const FEW_LOGS: usize = 8;
-/// A name that no stream or folder has. The logs of all streams that have lost their file are found under it.
+/// A name that no stream or directory has. The logs of all streams that have lost their file are found under it.
 pub(super) const LOST_LOGS: &str = "";
 
 /// A property by which logs or unidentified files are found. Texts are names of streams.
 #[derive(Hash)]
 pub(super) enum Key<'k> {
-    /// The present or the first name of a file. Files of which nothing is uploaded also have it with their folder in
+    /// The present or the first name of a file. Files of which nothing is uploaded also have it with their directory in
     /// place of the stream.
     Name(&'k str, &'k [u8]),
     /// The [`Opening::hash`] of a log.
@@ -57,7 +57,7 @@ impl<D: Disk> Tail<D> {
         first_bytes: impl FnOnce() -> io::Result<Vec<u8>>,
     ) -> BTreeSet<usize> {
         // An archive may have any name, and so may the archive of a deleted file.
-        let is_name_unreliable = stat.is_packed || stat.links == 0;
+        let is_name_unreliable = stat.is_compressed || stat.links == 0;
         let name = file_name(path);
         let mut names = self.original_names(stream, name);
         if is_name_unreliable || stat.has_kept_time() {
@@ -102,7 +102,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// The hashed names of the files from which a new file may have been copied. If many files of the stream have such
-    /// names, only those in the new file's folder and above it count.
+    /// names, only those in the new file's directory and above it count.
     pub(super) fn names_of_originals(&self, copy: &Found) -> Vec<u64> {
         let name = file_name(&copy.path);
         let names = self.original_names(&copy.stream, name);
@@ -116,9 +116,8 @@ impl<D: Disk> Tail<D> {
         {
             return names;
         }
-        let folders = copy.path.ancestors().skip(1);
-        folders
-            .flat_map(|folder| self.original_names(&folder.to_string_lossy(), name))
+        let dirs = copy.path.ancestors().skip(1);
+        dirs.flat_map(|dir| self.original_names(&dir.to_string_lossy(), name))
             .collect()
     }
 
@@ -210,10 +209,7 @@ impl<F> Log<F> {
             }
         }
         if generation.objects == 0 {
-            add(Key::Name(
-                &folder_of(&generation.path).to_string_lossy(),
-                name,
-            ));
+            add(Key::Name(&dir_of(&generation.path).to_string_lossy(), name));
         }
         if self.is_barely_known() {
             add(Key::BarelyKnown(&generation.stream));
@@ -232,10 +228,7 @@ impl<F> UnidentifiedFile<F> {
             let name = file_name(&self.found.path);
             name_lengths.insert(name.len());
             add(Key::Name(stream, name));
-            add(Key::Name(
-                &folder_of(&self.found.path).to_string_lossy(),
-                name,
-            ));
+            add(Key::Name(&dir_of(&self.found.path).to_string_lossy(), name));
         }
         if self.unsaved() > 0 {
             add(Key::Unsaved(stream));

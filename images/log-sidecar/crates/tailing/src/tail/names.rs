@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use memchr::memrchr;
 
-use crate::disk::has_packed_ending;
+use crate::disk::has_compressed_extension;
 
-pub(super) fn folder_of(path: &Path) -> PathBuf {
+pub(super) fn dir_of(path: &Path) -> PathBuf {
     path.parent().unwrap_or(Path::new(".")).to_owned()
 }
 
@@ -28,22 +28,22 @@ pub(super) fn is_rotated_name(original: &[u8], name: &[u8]) -> bool {
         return true;
     }
 
-    let plain = without_packed_ending(name).unwrap_or(name);
+    let plain = without_compressed_extension(name).unwrap_or(name);
     let digit_count = |name: &[u8]| name.len() - letters(name).len();
     is_copy_name(original, plain, false) && digit_count(plain) > digit_count(original)
 }
 
 /// Returns `app.log` for `app.log.gz`, and `None` for a name without such an ending.
-fn without_packed_ending(name: &[u8]) -> Option<&[u8]> {
-    let ending_start = memrchr(b'.', name).filter(|_| has_packed_ending(name));
+fn without_compressed_extension(name: &[u8]) -> Option<&[u8]> {
+    let ending_start = memrchr(b'.', name).filter(|_| has_compressed_extension(name));
     ending_start.map(|start| &name[..start])
 }
 
 /// The names from which rotation may have made this one by appending a number or a date, an ending such as `.gz`, or
 /// both: `app.log` and `app.log.1` for `app.log.1.gz`.
 pub(super) fn numbered_original(name: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let unpacked = without_packed_ending(name);
-    let plain = unpacked.unwrap_or(name);
+    let decompressed = without_compressed_extension(name);
+    let plain = decompressed.unwrap_or(name);
 
     let is_separator = |byte: &u8| b".-_".contains(byte);
     let from_end = plain.iter().rev();
@@ -54,13 +54,13 @@ pub(super) fn numbered_original(name: &[u8]) -> impl Iterator<Item = &[u8]> {
     let numbered = (plain.len() - number_length..plain.len())
         .filter(move |start| ends_with_digit && is_separator(&plain[*start]))
         .map(move |start| &plain[..start]);
-    unpacked.into_iter().chain(numbered)
+    decompressed.into_iter().chain(numbered)
 }
 
 /// Whether rotation may give the name `copy` to a copy of `original`: something is added to it, as in
 /// `app.log.1` or `app-2026-01-31.log`. Names that differ in numbers alone are those of two files.
-pub(super) fn is_copy_name(original: &[u8], copy: &[u8], is_packed: bool) -> bool {
-    if is_packed && !has_packed_ending(original) {
+pub(super) fn is_copy_name(original: &[u8], copy: &[u8], is_compressed: bool) -> bool {
+    if is_compressed && !has_compressed_extension(original) {
         return true;
     }
     if copy.len() <= original.len() {

@@ -79,7 +79,7 @@ impl<D: Disk> Tail<D> {
             };
             found.stream == copy.stream
                 && unidentified.sequence.is_some_and(|own| own < sequence)
-                && !found.stat.is_packed
+                && !found.stat.is_compressed
                 && is_copy_name(file_name(&found.path), file_name(&copy.path), false)
                 && stat().is_ok_and(|stat| has_later_lines(&stat, copy))
         };

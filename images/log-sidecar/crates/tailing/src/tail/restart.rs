@@ -30,7 +30,7 @@ impl<D: Disk> Tail<D> {
         for generation in generations {
             let id = key(&generation);
             if replaced_ids.contains(&id) {
-                self.journal.write(&Entry::Forgotten(generation.folder()));
+                self.journal.write(&Entry::Forgotten(generation.dir()));
                 continue;
             }
             let Some(slot) = self.remember(generation, now) else {
@@ -76,7 +76,7 @@ impl<D: Disk> Tail<D> {
             scans: self.scans,
             cause: Cause::Gone,
         });
-        let place = self.disk.folder(&generation.path, &generation.stream);
+        let place = self.disk.dir(&generation.path, &generation.stream);
         let new_place = place.filter(|place| *place != generation.place);
         let slot = self.add(generation, missing, now);
         if let Some(log) = self.logs.get_mut(&slot) {
@@ -188,7 +188,7 @@ impl<D: Disk> Tail<D> {
             if let Some(last_round) = last_rounds.get(&first_key(generation))
                 && !generation.is_begun()
             {
-                self.journal.write(&Entry::Forgotten(generation.folder()));
+                self.journal.write(&Entry::Forgotten(generation.dir()));
                 generation.id.round += last_round + 1;
                 // The replaced log is forgotten, and its id may be that of an adopted one.
                 generation.replaces = None;

@@ -32,18 +32,18 @@ const CLOSED_TIMEOUT_MS: u64 = 600_000;
 /// A file whose inode has changed this long after its last write was probably renamed.
 const RENAMED_AFTER_NS: u64 = 4_000_000;
 
-type FolderAndName<'t> = (&'t Path, &'t [u8]);
+type DirAndName<'t> = (&'t Path, &'t [u8]);
 
 /// The logs that have lines, arranged to find the successor of a log at once.
 #[derive(Default)]
 struct Successors<'t> {
-    /// The time of the last write and the slot of each log, by the folder and the name of its file.
-    files: BTreeMap<FolderAndName<'t>, Vec<(u64, usize)>>,
+    /// The time of the last write and the slot of each log, by the directory and the name of its file.
+    files: BTreeMap<DirAndName<'t>, Vec<(u64, usize)>>,
     /// The highest sequence number among logs whose first names differ in digits alone.
     series: BTreeMap<Series<'t>, u32>,
 }
 
-/// Stream, folder, and first name without its digits.
+/// Stream, directory, and first name without its digits.
 type Series<'t> = (&'t str, Option<&'t Path>, Vec<u8>);
 
 impl<D: Disk> Tail<D> {
@@ -92,7 +92,7 @@ impl<D: Disk> Tail<D> {
         let State::Followed(followed) = &log.state else {
             return false;
         };
-        if log.rotation == Rotation::Superseded || followed.stat.is_packed {
+        if log.rotation == Rotation::Superseded || followed.stat.is_compressed {
             return self.is_left_by_writers(log, now);
         }
         log.generation.phase == Phase::Sealed
@@ -112,7 +112,7 @@ impl<D: Disk> Tail<D> {
         match log.writers() {
             Writers::Gone | Writers::Closed => true,
             Writers::Unknown => {
-                is_superseded || stat.is_packed || was_closed_earlier && is_long_quiet
+                is_superseded || stat.is_compressed || was_closed_earlier && is_long_quiet
             }
             Writers::Likely => is_superseded && is_long_quiet,
             Writers::Present => false,
@@ -191,8 +191,11 @@ impl<F: File> Log<F> {
     /// Whether more than a name shows that rotation has replaced the log: its file is compressed, was seen under
     /// another name, or has a successor.
     pub(super) fn is_rotated(&self) -> bool {
-        let is_packed = self.state.followed().is_some_and(|it| it.stat.is_packed);
-        is_packed || self.rotation == Rotation::Superseded || self.is_renamed()
+        let is_compressed = self
+            .state
+            .followed()
+            .is_some_and(|it| it.stat.is_compressed);
+        is_compressed || self.rotation == Rotation::Superseded || self.is_renamed()
     }
 
     /// Whether programs have the log's file open.
@@ -201,7 +204,7 @@ impl<F: File> Log<F> {
             return Writers::Gone;
         };
         // A program like gzip gives an archive the time of its original when it has finished.
-        let is_finished_archive = followed.stat.is_packed && followed.stat.has_kept_time();
+        let is_finished_archive = followed.stat.is_compressed && followed.stat.has_kept_time();
         match followed
             .file()
             .map(|file| file.writers())
@@ -221,10 +224,10 @@ impl<'t> Successors<'t> {
             return;
         };
         let generation = &log.generation;
-        let Some(folder) = generation.path.parent().filter(|_| followed.stat.size > 0) else {
+        let Some(dir) = generation.path.parent().filter(|_| followed.stat.size > 0) else {
             return;
         };
-        let key = (folder, file_name(&generation.path));
+        let key = (dir, file_name(&generation.path));
         let written = (followed.stat.modified_ns, slot);
         self.files.entry(key).or_default().push(written);
 
@@ -238,11 +241,11 @@ impl<'t> Successors<'t> {
         };
         let stat = &followed.stat;
         let path = &log.generation.path;
-        // Rotation may have moved the file into a folder below that of its successor.
+        // Rotation may have moved the file into a directory below that of its successor.
         let has_later_lines_in = |name: &[u8]| {
-            let folders = path.ancestors().skip(1);
-            let mut others = folders
-                .filter_map(|folder| self.files.get(&(folder, name)))
+            let dirs = path.ancestors().skip(1);
+            let mut others = dirs
+                .filter_map(|dir| self.files.get(&(dir, name)))
                 .flatten();
             others.any(|(written_ns, other)| *other != slot && *written_ns >= stat.modified_ns)
         };
@@ -257,9 +260,7 @@ impl<'t> Successors<'t> {
             };
         }
         // Another file has the path. This one was deleted, or has a name that no pattern matches.
-        let same_path = path
-            .parent()
-            .and_then(|folder| self.files.get(&(folder, name)));
+        let same_path = path.parent().and_then(|dir| self.files.get(&(dir, name)));
         let is_later =
             |(written_ns, other): &(u64, usize)| *other > slot && *written_ns >= stat.modified_ns;
         if same_path.is_some_and(|others| others.iter().any(is_later)) {

@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use tracing::debug;
 
-use super::identity::Answer;
+use super::identity::Verdict;
 use super::incidents::Incident;
 use super::indexed::List;
 use super::log::{Event, Followed, Log, State};
 use super::lookup::LOST_LOGS;
-use super::names::{file_name, folder_of};
+use super::names::{dir_of, file_name};
 use super::opening::read_opening;
 use super::{Now, Tail};
-use crate::disk::{Disk, File, Found, Inode, Neighbour, Stat, Window, has_packed_ending};
+use crate::disk::{Disk, File, Found, Inode, Neighbour, Stat, Window, has_compressed_extension};
 use crate::generation::Cause;
 
 /// The name by which users of log-sidecar select the log lines of this module.
@@ -59,7 +59,7 @@ impl<D: Disk> Tail<D> {
             let unidentified = self.unidentified_files.get(&found.stat.inode);
             let mut sequence = unidentified.and_then(|it| it.sequence);
             if sequence.is_none() && found.stat.size > 0 {
-                // A packed copy takes a while to identify, and its original may be uploaded meanwhile.
+                // A compressed copy takes a while to identify, and its original may be uploaded meanwhile.
                 let next = self.next_sequence(&found.stream);
                 sequence = Some(self.order_before_original(&found, next, now));
             }
@@ -78,7 +78,7 @@ impl<D: Disk> Tail<D> {
             let name = file_name(&found.path);
             let written_ms = found.stat.modified_ns / 1_000_000;
             let is_fresh = written_ms + FRESH_MS > now.wall_ms;
-            is_fresh.then(|| (has_packed_ending(name), name.len()))
+            is_fresh.then(|| (has_compressed_extension(name), name.len()))
         });
         self.leave_excluded(now);
         let has_unnamed_files = self.look_at_vanished(&inodes, now);
@@ -239,23 +239,23 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Searches for logs that have lost their file in files whose names no pattern matches: rotation may
-    /// have moved them, also into another folder.
+    /// have moved them, also into another directory.
     fn search_beside(&mut self, now: Now) {
-        let mut folders = BTreeMap::<PathBuf, (Vec<Neighbour>, BTreeSet<usize>)>::new();
+        let mut dirs = BTreeMap::<PathBuf, (Vec<Neighbour>, BTreeSet<usize>)>::new();
         for slot in self.logs.select(|_, log| log.may_be_beside()) {
             let Some(path) = self.logs.get(&slot).map(|log| &log.generation.path) else {
                 continue;
             };
             if path.ancestors().any(|path| self.unread.contains_key(path)) {
-                // The log may be in a folder that can be read later.
+                // The log may be in a directory that can be read later.
                 self.wait_for_search(slot);
                 continue;
             }
             let list = || (self.disk.neighbours(path), BTreeSet::new());
-            let (_, slots) = folders.entry(folder_of(path)).or_insert_with(list);
+            let (_, slots) = dirs.entry(dir_of(path)).or_insert_with(list);
             slots.insert(slot);
         }
-        if folders.is_empty() {
+        if dirs.is_empty() {
             return;
         }
 
@@ -264,7 +264,7 @@ impl<D: Disk> Tail<D> {
         let named: BTreeSet<PathBuf> = named.into_iter().map(|found| found.path).collect();
         self.update_lists(now);
         let mut neighbours_by_slot = BTreeMap::<usize, Vec<&Neighbour>>::new();
-        for (neighbours, slots) in folders.values() {
+        for (neighbours, slots) in dirs.values() {
             for neighbour in neighbours.iter().filter(|it| !named.contains(&it.path)) {
                 for slot in self.lost_logs_like(neighbour).intersection(slots) {
                     neighbours_by_slot.entry(*slot).or_default().push(neighbour);
@@ -272,10 +272,10 @@ impl<D: Disk> Tail<D> {
             }
         }
 
-        // Each file that is unpacked or compared in the background takes a descriptor.
+        // Each file that is decompressed or compared in the background takes a descriptor.
         let mut comparisons_left = (self.disk.open_max() / 8).max(COMPARISONS_MIN);
         for (slot, neighbours) in neighbours_by_slot {
-            if comparisons_left == 0 || self.search_in(slot, &neighbours, now) == Answer::Later {
+            if comparisons_left == 0 || self.search_in(slot, &neighbours, now) == Verdict::Later {
                 comparisons_left = comparisons_left.saturating_sub(1);
                 self.rescan = true;
                 self.is_search_incomplete = true;
@@ -293,7 +293,7 @@ impl<D: Disk> Tail<D> {
                 ..Inode::default()
             },
             links: 1,
-            is_packed: has_packed_ending(file_name(path)),
+            is_compressed: has_compressed_extension(file_name(path)),
             ..Stat::default()
         };
         let first_bytes = || read_opening(&self.disk.open(path)?, u64::MAX);
@@ -301,13 +301,13 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Searches for a log in these files. Returns whether it continues in one of them.
-    fn search_in(&mut self, slot: usize, neighbours: &[&Neighbour], now: Now) -> Answer {
+    fn search_in(&mut self, slot: usize, neighbours: &[&Neighbour], now: Now) -> Verdict {
         self.make_room(now);
         let mut best: Option<Candidate<D::File>> = None;
         let mut is_comparing = false;
         for neighbour in neighbours {
             let Some(log) = self.logs.get(&slot) else {
-                return Answer::No;
+                return Verdict::No;
             };
             let Some(candidate) = self.candidate(slot, log, neighbour) else {
                 continue;
@@ -316,21 +316,21 @@ impl<D: Disk> Tail<D> {
             let is_own = candidate.stat.inode == log.generation.inode;
             if is_missing && is_own && candidate.stat.inode.born_ns > 0 {
                 self.take_own(slot, &candidate.path, Some(Arc::new(candidate.file)), now);
-                return Answer::Yes;
+                return Verdict::Yes;
             }
             if candidate.stat.unclear {
                 is_comparing = true;
                 continue;
             }
             let mut answer = log.continues_in(&candidate.path, &candidate.file, &candidate.stat);
-            if answer == Answer::Yes && log.is_known_by_head(candidate.stat.size) {
+            if answer == Verdict::Yes && log.is_known_by_head(candidate.stat.size) {
                 answer = self.is_free_copy(slot, &candidate);
             }
             match answer {
-                Answer::No => {}
-                Answer::Later | Answer::AfterUpload => is_comparing = true,
+                Verdict::No => {}
+                Verdict::Later | Verdict::AfterUpload => is_comparing = true,
                 // If there are several copies, the longest has the last lines.
-                Answer::Yes => {
+                Verdict::Yes => {
                     let is_longer = |best: &Candidate<_>| best.stat.size < candidate.stat.size;
                     if best.as_ref().is_none_or(is_longer) {
                         best = Some(candidate);
@@ -339,20 +339,20 @@ impl<D: Disk> Tail<D> {
             }
         }
         if is_comparing {
-            return Answer::Later;
+            return Verdict::Later;
         }
         let Some(Candidate { path, file, .. }) = best else {
-            return Answer::No;
+            return Verdict::No;
         };
         self.take_copy(slot, &path, Arc::new(file), now);
-        Answer::Yes
+        Verdict::Yes
     }
 
     /// Whether no other log has the content of this file. Many files may begin with the same lines.
-    fn is_free_copy(&self, slot: usize, candidate: &Candidate<D::File>) -> Answer {
+    fn is_free_copy(&self, slot: usize, candidate: &Candidate<D::File>) -> Verdict {
         let Candidate { path, stat, file } = candidate;
         let Some(stream) = self.logs.get(&slot).map(|log| &log.generation.stream) else {
-            return Answer::No;
+            return Verdict::No;
         };
         for other in &self.related_logs(stream, path, stat, || read_opening(file, stat.size)) {
             let Some(log) = self.logs.get(other) else {
@@ -365,12 +365,12 @@ impl<D: Disk> Tail<D> {
                 continue;
             }
             match self.has_content_of(*other, file, stat.size) {
-                Answer::Yes => return Answer::No,
-                Answer::Later | Answer::AfterUpload => return Answer::Later,
-                Answer::No => {}
+                Verdict::Yes => return Verdict::No,
+                Verdict::Later | Verdict::AfterUpload => return Verdict::Later,
+                Verdict::No => {}
             }
         }
-        Answer::Yes
+        Verdict::Yes
     }
 
     /// Opens a file beside a log, if it may have the log's content and belongs to no other.
@@ -459,7 +459,7 @@ impl<D: Disk> Tail<D> {
         debug!(
             target: LOG_TARGET,
             path = %path.display(),
-            folder = generation.folder(),
+            folder = generation.dir(),
             from = generation.saved,
             "found a known log under a new name"
         );
@@ -490,7 +490,7 @@ impl<F: File> Log<F> {
     pub(super) fn may_be_beside_as(&self, path: &Path) -> bool {
         let name = file_name(path);
         let stat = Stat {
-            is_packed: has_packed_ending(name),
+            is_compressed: has_compressed_extension(name),
             ..Stat::default()
         };
         self.may_be_copied_to(path, &stat)

@@ -20,7 +20,7 @@ use crate::digest::Digest;
 use crate::disk::{File, Inode, Neighbour};
 use crate::generation::Compression;
 use crate::journal::{NullMedium, lock};
-use crate::object::{Label, Packer};
+use crate::object::{Encoder, Label};
 use crate::save::Saver;
 use crate::seal::Layout;
 use crate::store::{Failure, Store, Stored};
@@ -113,12 +113,12 @@ impl Disk for Files {
         self.count_access();
         let found = |(path, file): (&PathBuf, _)| {
             let stream = "web".into();
-            let folder = "{date}/web".into();
+            let dir = "{date}/web".into();
             Found {
                 path: path.clone(),
                 stat: stat(path, file),
                 stream,
-                folder,
+                dir,
             }
         };
         let state = lock(&self.0);
@@ -243,9 +243,9 @@ fn save(tail: &mut Tail<Files>, store: &Objects, now: Now) {
 fn upload<D: Disk>(tail: &mut Tail<D>, store: &Objects, now: Now) {
     let journal = Arc::clone(&tail.journal);
     let redaction = Redaction::default();
-    let packer = Packer {
+    let encoder = Encoder {
         piece: vec![0; 4096],
-        ..Packer::new(&redaction, tail.policy.raw, &|_| ())
+        ..Encoder::new(&redaction, tail.policy.raw, &|_| ())
     };
     let compression = Compression::Zstd;
     let wait = |_, _: &Failure| false;
@@ -255,7 +255,7 @@ fn upload<D: Disk>(tail: &mut Tail<D>, store: &Objects, now: Now) {
         compression,
         layout: Layout::Classic,
         timestamps: None,
-        packer,
+        encoder,
         wait: &wait,
     };
     while let Some(job) = tail.next(now) {
@@ -272,7 +272,7 @@ fn lines(store: &Objects) -> Vec<String> {
         .filter(|object| Label::parse(object).is_some())
     {
         Compression::Zstd
-            .unpack(&object[..])
+            .decompress(&object[..])
             .unwrap()
             .read_to_string(&mut text)
             .unwrap();
@@ -473,7 +473,7 @@ fn a_clock_that_jumps_loses_nothing() {
             "one follows upon the other"
         );
         Compression::Zstd
-            .unpack(&object[..])
+            .decompress(&object[..])
             .unwrap()
             .read_to_string(&mut saved)
             .unwrap();

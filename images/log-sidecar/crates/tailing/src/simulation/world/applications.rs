@@ -1,4 +1,4 @@
-//! Lets applications and their tools change logs: write, rotate, copy and empty, pack, delete.
+//! Lets applications and their tools change logs: write, rotate, copy and empty, compress, delete.
 //!
 //! Some things would lose lines whatever log-sidecar did, and are left out or recorded for the judge:
 //! a rotated name that no pattern matches, for example, is found only if the file was seen before.
@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use super::{Copying, SimInode, State};
 use crate::disk::{Inode, WINDOW_BYTES};
 
-const FOLDER: &str = "/logs";
+const DIR: &str = "/logs";
 /// Where rotated logs are, if the application moves them.
-const ROTATED_FOLDER: &str = "/logs/old";
+const ROTATED_DIR: &str = "/logs/old";
 /// A file that is written anew from time to time. Its first and its last kilobyte are always the same.
 const REPORT: &str = "/logs/r.log";
 /// A copy is emptied after this time at the latest.
@@ -23,10 +23,10 @@ impl State {
             return self.change_report(rotates);
         }
         let name = *self.rng.pick(&["a.log", "b.log"]);
-        let path = Path::new(FOLDER).join(name);
+        let path = Path::new(DIR).join(name);
         let action = if rotates { self.rng.below(20) } else { 20 };
         if action < 4 {
-            let name = ["rotate", "copy", "finish copy", "pack"][action];
+            let name = ["rotate", "copy", "finish copy", "compress"][action];
             self.print(|| format!("{name} {}", path.display()));
         }
 
@@ -34,8 +34,8 @@ impl State {
             0 => self.rotate(&path),
             1 => self.copy(&path),
             2 => self.finish_copy(),
-            3 => self.pack(),
-            4 if self.rng.one_in(4) => self.pack_again(),
+            3 => self.compress(),
+            4 if self.rng.one_in(4) => self.compress_again(),
             _ if self.now_ms < self.quiet_until_ms => {}
             _ => self.write(&path),
         }
@@ -214,13 +214,9 @@ impl State {
 
     /// Renames all rotated logs, and returns the free name for the newest.
     fn shift_rotated(&mut self, path: &Path) -> PathBuf {
-        let folder = if self.moves_to_folder {
-            ROTATED_FOLDER
-        } else {
-            FOLDER
-        };
+        let dir = if self.moves_to_dir { ROTATED_DIR } else { DIR };
         let name = path.file_name().unwrap().display();
-        let numbered = |number: u32| PathBuf::from(format!("{folder}/{name}.{number}"));
+        let numbered = |number: u32| PathBuf::from(format!("{dir}/{name}.{number}"));
         let free = (1..)
             .find(|number| !self.paths.contains_key(&numbered(*number)))
             .unwrap();
@@ -284,15 +280,15 @@ impl State {
         }
     }
 
-    /// Replaces a rotated log by a packed file with the same content.
-    fn pack(&mut self) {
+    /// Replaces a rotated log by a compressed file with the same content.
+    fn compress(&mut self) {
         let is_rotated = |path: &Path| {
             path.extension()
                 .is_some_and(|extension| extension != "log" && extension != "gz")
         };
         let is_copy = |index| self.copying.is_some_and(|copying| copying.copy == index);
         let found = self.paths.iter().find(|(path, index)| {
-            // A copy is packed when its file is empty. Under a name that no pattern matches, a packed file is
+            // A copy is compressed when its file is empty. Under a name that no pattern matches, a compressed file is
             // only found if its original was seen before.
             let can_be_found = self.matches_rotated || self.files[**index].was_seen;
             is_rotated(path) && can_be_found && !is_copy(**index)
@@ -301,38 +297,39 @@ impl State {
             return;
         };
         self.paths.remove(&path);
-        let packed = PathBuf::from(format!("{}.{}.gz", path.display(), self.files.len()));
-        self.replace_by_packed(index, &packed);
+        let compressed = PathBuf::from(format!("{}.{}.gz", path.display(), self.files.len()));
+        self.replace_by_compressed(index, &compressed);
         if self.is_like_logrotate {
             let file = &self.files[index];
             let modified_ms = file.original_modified_ms.unwrap_or(file.modified_ms);
-            self.files[self.paths[&packed]].modified_ms = modified_ms;
+            self.files[self.paths[&compressed]].modified_ms = modified_ms;
         }
     }
 
-    /// Unpacks a file and packs it again. Like gzip, both steps keep the time of the last write.
-    fn pack_again(&mut self) {
-        let is_packed = |path: &Path| path.extension().is_some_and(|extension| extension == "gz");
-        let found = self.paths.iter().find(|(path, _)| is_packed(path));
+    /// Decompresses a file and compresses it again. Like gzip, both steps keep the time of the last write.
+    fn compress_again(&mut self) {
+        let is_compressed =
+            |path: &Path| path.extension().is_some_and(|extension| extension == "gz");
+        let found = self.paths.iter().find(|(path, _)| is_compressed(path));
         let Some((path, index)) = found.map(|(path, index)| (path.clone(), *index)) else {
             return;
         };
         if self.matches_rotated || self.files[index].was_seen {
-            self.print(|| format!("pack {} anew", path.display()));
-            self.replace_by_packed(index, &path);
+            self.print(|| format!("compress {} anew", path.display()));
+            self.replace_by_compressed(index, &path);
             let copy = self.paths[&path];
             self.files[copy].modified_ms = self.files[index].modified_ms;
         }
     }
 
-    fn replace_by_packed(&mut self, index: usize, packed: &Path) {
+    fn replace_by_compressed(&mut self, index: usize, compressed: &Path) {
         let text = self.files[index].text.clone();
         self.files[index].links = 0;
-        // The number of the old file is taken until the packed file is there.
+        // The number of the old file is taken until the compressed file is there.
         self.files[index].open += 1;
-        let copy = self.create(packed, text);
-        self.files[copy].unpacked_ms = self.now_ms + self.rng.draw() % 4_000;
-        self.files[copy].is_packed = true;
+        let copy = self.create(compressed, text);
+        self.files[copy].decompressed_ms = self.now_ms + self.rng.draw() % 4_000;
+        self.files[copy].is_compressed = true;
         self.files[index].open -= 1;
     }
 

@@ -42,15 +42,11 @@ impl Disk for SimDisk {
                 continue;
             }
             let stream: Arc<str> = path.file_name().unwrap().to_string_lossy()[..1].into();
-            let parent = if state.has_date_folders {
-                "{date}"
-            } else {
-                "p"
-            };
+            let parent = if state.has_date_dirs { "{date}" } else { "p" };
             found.push(Found {
                 path: path.clone(),
                 stat: state.files[*index].stat(),
-                folder: format!("{parent}/{stream}").into(),
+                dir: format!("{parent}/{stream}").into(),
                 stream,
             });
         }
@@ -119,12 +115,12 @@ impl File for SimFile {
         let mut state = self.world.state();
         state.step()?;
         let file = &state.files[self.index];
-        let is_being_unpacked = state.now_ms < file.unpacked_ms;
+        let is_being_decompressed = state.now_ms < file.decompressed_ms;
         let stat = file.stat();
         let size = file.text.len() as u64;
         Ok(Stat {
-            unclear: is_being_unpacked,
-            size: if is_being_unpacked { 0 } else { size },
+            unclear: is_being_decompressed,
+            size: if is_being_decompressed { 0 } else { size },
             has_padding: size < stat.size,
             ..stat
         })

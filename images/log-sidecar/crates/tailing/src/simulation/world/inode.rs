@@ -15,9 +15,9 @@ pub(super) struct SimInode {
     pub(super) modified_ms: u64,
     /// Number of hard links; 0 after the file was deleted.
     pub(super) links: u32,
-    /// When log-sidecar has unpacked the file, if it is packed.
-    pub(super) unpacked_ms: u64,
-    pub(super) is_packed: bool,
+    /// When log-sidecar has decompressed the file, if it is compressed.
+    pub(super) decompressed_ms: u64,
+    pub(super) is_compressed: bool,
     /// Whether the modification time was set explicitly, as `touch` does.
     pub(super) is_touched: bool,
     /// How often the process has the file open.
@@ -45,8 +45,8 @@ impl SimInode {
             text,
             modified_ms: now_ms,
             links: 1,
-            unpacked_ms: 0,
-            is_packed: false,
+            decompressed_ms: 0,
+            is_compressed: false,
             is_touched: false,
             open: 0,
             was_seen: false,
@@ -101,7 +101,7 @@ impl SimInode {
             changed_ns: self.modified_ms * 1_000_000,
             links: self.links,
             unclear: false,
-            is_packed: self.is_packed,
+            is_compressed: self.is_compressed,
             is_touched: self.is_touched,
             has_padding: false,
         }

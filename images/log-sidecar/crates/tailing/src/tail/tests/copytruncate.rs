@@ -46,7 +46,7 @@ fn restored(store: &Objects) -> String {
     for object in lock(&store.0).iter() {
         if let Some(label) = Label::parse(object) {
             let mut text = String::new();
-            let mut content = Compression::Zstd.unpack(&object[..]).unwrap();
+            let mut content = Compression::Zstd.decompress(&object[..]).unwrap();
             content.read_to_string(&mut text).unwrap();
             parts.insert((label.origin.sequence, label.start), text);
         }

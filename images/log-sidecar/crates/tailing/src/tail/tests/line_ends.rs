@@ -13,8 +13,11 @@ fn at(second: u64) -> Now {
 fn texts(store: &Objects) -> Vec<String> {
     let objects = lock(&store.0);
     let with_lines = objects.iter().filter(|it| Label::parse(it).is_some());
-    let unpack = |object: &Bytes| io::read_to_string(Compression::Zstd.unpack(&object[..])?);
-    with_lines.map(|object| unpack(object).unwrap()).collect()
+    let decompress =
+        |object: &Bytes| io::read_to_string(Compression::Zstd.decompress(&object[..])?);
+    with_lines
+        .map(|object| decompress(object).unwrap())
+        .collect()
 }
 
 #[test]
