@@ -95,7 +95,7 @@ fn kind_of(
 }
 
 /// The rules file of an input; without one, all beans by their default names.
-fn rules(
+pub(super) fn rules(
     at: &Field<'_>,
     args: &Args,
     env: &dyn Environment,
@@ -104,11 +104,7 @@ fn rules(
     let path = keys.rules.map(|path| path.0);
     let rules = match &path {
         Some(path) => jmx::rules_file(path, args, env)?,
-        None => {
-            let mut rules = JmxConfig::parse(at.file(), "", env)?;
-            rules.jvm_metrics = args.jvm_metrics;
-            rules
-        }
+        None => jmx::with_flags(JmxConfig::parse(at.file(), "", env)?, args),
     };
     Ok((path.unwrap_or_else(|| at.file().to_owned()), rules))
 }

@@ -109,12 +109,17 @@ pub(super) fn rules_file(
         };
         rules.warnings.extend(foreign.map(warning));
     }
+    Ok(with_flags(rules, args))
+}
+
+/// Applies the flags that hold for all rules, with or without a file.
+pub(super) fn with_flags(mut rules: JmxConfig, args: &Args) -> JmxConfig {
     // The flag is for files that say nothing, and cannot be told from its own default.
     if args.naming == "jmx_0.20" {
         rules.naming = Naming::V0;
     }
     rules.jvm_metrics |= args.jvm_metrics && rules.follows_jvm_metrics_flag;
-    Ok(rules)
+    rules
 }
 
 /// The JVM that a rules file names. Without an address, the host is empty.

@@ -122,6 +122,20 @@ fn sections_and_limits_are_no_flags_of_their_own() {
 }
 
 #[test]
+fn the_jmx_flags_apply_to_an_input_without_a_rules_file() {
+    let command = <Args as clap::Args>::augment_args(Command::new("x").no_binary_name(true));
+    let matches = command.get_matches_from(["--naming=jmx_0.20", "--jvm-metrics"]);
+    let args = Args::from_arg_matches(&matches).unwrap();
+    let path = Path::new("adapter.yml");
+    let input = Node::parse(path, "{}").unwrap();
+
+    let env = BTreeMap::<String, String>::new();
+    let (_, rules) = inputs::rules(&Field::top(path, &input), &args, &env).unwrap();
+    assert_eq!(rules.naming, jmx_rules::config::Naming::V0);
+    assert!(rules.jvm_metrics);
+}
+
+#[test]
 fn secrets_come_from_the_file_a_variable_or_another_file() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("word"), "from a file\n").unwrap();
