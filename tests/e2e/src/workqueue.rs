@@ -84,7 +84,7 @@ impl WorkQueue {
         })
     }
 
-    /// Waits until the queue has given up the text that the program cannot read, and returns the
+    /// Waits until the queue has dead-lettered the text that the program cannot read, and returns the
     /// reason.
     ///
     /// # Errors
@@ -95,10 +95,14 @@ impl WorkQueue {
         // The text may be the last of all, so the time limit begins anew whenever another one is counted.
         loop {
             let before = counted();
-            let logs = wait::until("the text in Latin-1 to be given up", SEEN_WITHIN, || {
-                let logs = logs();
-                Ok((logs.contains("exit 65") || counted() > before).then_some(logs))
-            })?;
+            let logs = wait::until(
+                "the text in Latin-1 to be dead-lettered",
+                SEEN_WITHIN,
+                || {
+                    let logs = logs();
+                    Ok((logs.contains("exit 65") || counted() > before).then_some(logs))
+                },
+            )?;
             if logs.contains("exit 65") {
                 return Ok(logs);
             }

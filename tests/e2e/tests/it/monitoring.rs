@@ -114,7 +114,7 @@ fn a_real_prometheus_fills_the_dashboard_and_alerts_on_real_failures() -> Result
     system.break_routes()?;
     system.submit("bad")?;
     expect(&system, "ConfigurationNotInUse", "in search-0 ");
-    expect(&system, "WorkqueueItemsGivenUp", "queue has given up: 1.");
+    expect(&system, "WorkqueueItemsGivenUp", "queue: 1.");
 
     wait::until("log-sidecar has seen the lines", || {
         prometheus.has_data("log_sidecar_unsaved_bytes >= 18e6")

@@ -106,8 +106,5 @@ async fn missing_files_are_an_error() {
     let listen = "127.0.0.1:0".parse().unwrap();
     let bound = Transport::bind(listen, PeerAuth::Tls(files), hello(1, "a", None), inbox).await;
     let error = format!("{:#}", bound.err().unwrap());
-    assert!(
-        error.starts_with("cannot read /nowhere: "),
-        "{error}"
-    );
+    assert!(error.starts_with("cannot read /nowhere: "), "{error}");
 }
