@@ -39,7 +39,7 @@ spec:
             capabilities: {drop: [ALL]}
           resources:
             requests: {cpu: 50m, memory: 16Mi}
-            limits: {memory: 64Mi}
+            limits: {memory: 128Mi}
           volumeMounts:
             - {name: routes, mountPath: /etc/scatter-gather, readOnly: true}
       volumes:

@@ -22,6 +22,8 @@ services:
   scatter-gather:
     extends: {file: recipes/sidecars/scatter-gather.yml, service: scatter-gather}
     volumes: [".:/etc/scatter-gather:ro"]
+    # The limit of the Kubernetes base, which is lower than that of the fragment.
+    mem_limit: 128m
   leaf:
     image: ${PYTHON_IMAGE:-python:3.12-slim}
     command: [python3, /test/leaf.py]
