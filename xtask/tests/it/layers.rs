@@ -40,9 +40,11 @@ const IMPURE: [&str; 7] = [
     "rand::",
 ];
 
-/// Modules that may read the environment, beside `config`. Commands of the work queue get the
-/// environment of their worker.
-const READERS: [&str; 1] = ["images/workqueue-worker/src/worker/exec.rs"];
+/// Modules that may read the environment, beside `config`. They pass it on to a child process.
+const READERS: [&str; 2] = [
+    "images/container-init/src/environment.rs",
+    "images/workqueue-worker/src/worker/exec.rs",
+];
 
 /// Modules that may build a tokio runtime.
 const BUILD_RUNTIMES: [&str; 1] = ["crates/resource-limits/src/blocking.rs"];
