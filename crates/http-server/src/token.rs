@@ -107,13 +107,7 @@ impl TokenFile {
     fn code(&self) -> Option<String> {
         let token = self.current()?;
         let key = hmac::Key::new(hmac::HMAC_SHA256, token.expose().as_bytes());
-        let code = hmac::sign(&key, b"admin interface");
-        Some(
-            code.as_ref()
-                .iter()
-                .map(|byte| format!("{byte:02x}"))
-                .collect(),
-        )
+        Some(hex::encode(hmac::sign(&key, b"admin interface")))
     }
 
     /// Whether `given` is the cookie code of the current token.

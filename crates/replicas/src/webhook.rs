@@ -1,7 +1,5 @@
 //! Sends the wanted number of replicas to a controller of the user.
 
-use std::fmt::Write as _;
-
 use anyhow::{Context, Result, anyhow};
 use reqwest::Url;
 use reqwest::header::CONTENT_TYPE;
@@ -71,12 +69,7 @@ impl Webhook {
 
 fn signature(secret: &str, body: &str) -> String {
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
-    let mut text = "sha256=".to_owned();
-    for byte in hmac::sign(&key, body.as_bytes()).as_ref() {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
+    format!("sha256={}", hex::encode(hmac::sign(&key, body.as_bytes())))
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 //! The first line is a [`Header`] in JSON. The bytes of the image follow. The file ends with a line break and the line
 //! `sha256 HEX`, whose checksum covers the header and the bytes of the image.
 
-use std::fmt::Write as _;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
 use std::time::SystemTime;
@@ -195,12 +194,7 @@ impl<W> HashingWriter<W> {
 
     /// The checksum in hexadecimal digits.
     fn finish(self) -> String {
-        let mut digits = String::new();
-        for byte in self.hash.finish().as_ref() {
-            // Writing to a string cannot fail.
-            let _ = write!(digits, "{byte:02x}");
-        }
-        digits
+        hex::encode(self.hash.finish())
     }
 }
 

@@ -4,12 +4,11 @@
 //! POLYVAL (RFC 8452) is both: its whole state is one block. Two different files of the same length collide
 //! with a probability of less than 1 in 2^80, unless they were crafted to collide.
 
-use std::fmt;
 use std::io::{self, Read};
 
 use polyval::universal_hash::UniversalHash;
 use polyval::{BLOCK_SIZE, Block, Polyval};
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use serde::{Deserialize, Serialize};
 
 /// The POLYVAL key. Its value is arbitrary, but all versions must use the same one.
 const KEY: [u8; BLOCK_SIZE] = 0x9d3c_5be1_74a8_06f2_e15b_c07d_3a96_48cf_u128.to_be_bytes();
@@ -20,8 +19,9 @@ const INITIAL_STATE: [u8; BLOCK_SIZE] = [0xff; BLOCK_SIZE];
 const READ_BYTES: usize = 64 * 1024;
 
 /// State of [`Prefix`] after some whole blocks.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Fingerprint([u8; BLOCK_SIZE]);
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(transparent)]
+pub struct Fingerprint(#[serde(with = "hex")] [u8; BLOCK_SIZE]);
 
 /// The fingerprint of the first bytes of a file, as the application wrote them.
 ///
@@ -175,26 +175,6 @@ impl Fingerprint {
         hash.update(&[first]);
         hash.update(others);
         self.0 = hash.finalize().into();
-    }
-}
-
-impl fmt::Display for Fingerprint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}", u128::from_be_bytes(self.0))
-    }
-}
-
-impl Serialize for Fingerprint {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
-
-impl<'de> Deserialize<'de> for Fingerprint {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        let state = u128::from_str_radix(&text, 16).map_err(de::Error::custom)?;
-        Ok(Self(state.to_be_bytes()))
     }
 }
 
