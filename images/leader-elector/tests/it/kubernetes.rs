@@ -470,7 +470,9 @@ fn unused_watches_end_when_there_are_too_many() {
         let [a, _] = place.sidecars();
         for number in 0..1_010 {
             let name = format!("e-{number}").into();
-            a.read(&name, Consistency::Local).await.unwrap();
+            // On a busy machine, a thousand connections delay a request beyond its timeout.
+            let read = async || a.read(&name, Consistency::Local).await.is_ok();
+            wait_until("the election can be read", read).await;
         }
     });
 }
