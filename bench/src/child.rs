@@ -18,7 +18,7 @@ const LISTENING_WITHIN: Duration = Duration::from_secs(60);
 /// How many lines of a program's log an error message shows.
 const LAST_LINES: usize = 4;
 
-/// Starts `program` on `cores` in the given folder. `arguments` are separated by single spaces.
+/// Starts `program` on `cores` in the given directory. `arguments` are separated by single spaces.
 pub(crate) fn start(program: &Path, arguments: &str, cores: &[usize], folder: &Path) -> Child {
     Child::start(command(program, arguments, cores, folder))
 }
@@ -81,12 +81,12 @@ pub(crate) fn run(command: &mut Command) -> Result<String> {
     Ok(stdout.into_owned())
 }
 
-/// Runs a shell script in a folder, and returns its standard output.
+/// Runs a shell script in a directory, and returns its standard output.
 pub(crate) fn run_script(folder: &Path, script: &str) -> Result<String> {
     run(Command::new("sh").args(["-c", script]).current_dir(folder))
 }
 
-/// Installs Python packages on first use. Returns the folder with `python` and their programs.
+/// Installs Python packages on first use. Returns the directory with `python` and their programs.
 pub(crate) fn python_programs(packages: &str) -> Result<PathBuf> {
     testing::python::install(packages)
         .map_err(|reason| anyhow!("cannot install {packages} with pip: {reason}"))

@@ -57,7 +57,7 @@ impl Documents {
     }
 }
 
-/// Writes a file, and creates its folder if that is missing.
+/// Writes a file, and creates its directory if that is missing.
 fn create(path: &Path, text: &str) -> Result<()> {
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder)

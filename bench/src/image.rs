@@ -62,7 +62,7 @@ pub(crate) struct Bench {
     pub(crate) layout: Layout,
     /// The image's program, then its main peer or the older binary.
     pub(crate) programs: [Program; 2],
-    /// Folder for files and logs, removed at the end. It lies below `target/` and so on a disk, not
+    /// Directory for files and logs, removed at the end. It lies below `target/` and so on a disk, not
     /// in memory.
     folder: TempDir,
     pub(crate) open_files: u64,
@@ -163,7 +163,7 @@ impl Image {
         Ok([ours, peer])
     }
 
-    /// The image's binary at `path`, or in the folder `path`.
+    /// The image's binary at `path`, or in the directory `path`.
     fn binary(&self, name: &'static str, path: &Path) -> Result<Program> {
         let mut file = path.to_owned();
         if path.is_dir() {
@@ -211,7 +211,7 @@ impl Bench {
         self.folder.path()
     }
 
-    /// Creates an empty folder that is removed when it is dropped.
+    /// Creates an empty directory that is removed when it is dropped.
     pub(crate) fn new_folder(&self) -> Result<TempDir> {
         tempfile::tempdir_in(self.folder())
             .with_context(|| format!("cannot create a folder in {}", self.folder().display()))

@@ -89,7 +89,7 @@ pub(crate) fn pause(duration: Duration) {
     std::thread::sleep(duration);
 }
 
-/// Describes processor, memory and kernel, for the head of the pages.
+/// Describes CPU, memory and kernel, for the head of the pages.
 pub(crate) fn describe() -> String {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let processor = read("/proc/cpuinfo");
@@ -121,7 +121,7 @@ pub(crate) fn describe() -> String {
     )
 }
 
-/// Finds a program in the folders that Debian uses. `PATH` is not enough: `nutcracker` is in
+/// Finds a program in the directories that Debian uses. `PATH` is not enough: `nutcracker` is in
 /// `/usr/sbin`, which only root has in its `PATH`.
 pub(crate) fn find(program: &str) -> Result<PathBuf> {
     let folders = [

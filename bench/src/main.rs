@@ -74,11 +74,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(2);
 struct Options {
     /// Image to measure [default: all].
     image: Option<String>,
-    /// Binary to measure, or a folder with a binary for each image [default: dist].
+    /// Binary to measure, or a directory with a binary for each image [default: dist].
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
     /// Compare with this older binary instead of with other tools, and only print the results. A
-    /// folder has a binary for each image.
+    /// directory has a binary for each image.
     #[arg(long, value_name = "PATH", conflicts_with = "output")]
     against: Option<PathBuf>,
     /// Make a short run, to check that the benchmark works. Do not quote its figures.
@@ -101,7 +101,7 @@ struct Options {
         conflicts_with = "output"
     )]
     soak: Option<u32>,
-    /// Write the pages below this folder [default: the repository, but not after a short run].
+    /// Write the pages below this directory [default: the repository, but not after a short run].
     #[arg(long, value_name = "FOLDER")]
     output: Option<PathBuf>,
 }
@@ -171,7 +171,7 @@ impl Options {
         Ok(vec![image])
     }
 
-    /// The folder below which the pages are written, if any. Short and partial runs never change
+    /// The directory below which the pages are written, if any. Short and partial runs never change
     /// the pages of the repository.
     fn output_folder(&self) -> Option<PathBuf> {
         if self.output.is_some() {

@@ -21,7 +21,7 @@ pub(crate) const IMAGE: Image = Image {
     packages: &[AIOHTTP_PACKAGE],
     pinned: true,
     ordinary: "CPU time per call to a leaf, with 16 leaves",
-    method: "For each request, the program calls all leaves (servers that answer after 20 ms) and \
+    method: "For each request, the program calls all leaves (servers that respond after 20 ms) and \
              joins their JSON arrays, on one core. The peers are a script for nginx and a Python \
              program with aiohttp. CPU time and memory are measured with 512 calls open at once.",
     size_goal: 8.0,

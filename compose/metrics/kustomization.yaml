@@ -1,4 +1,4 @@
-# Gives the files of this folder to kubernetes/metrics/. kustomize reads only files below a kustomization.
+# Gives the files of this directory to kubernetes/metrics/. kustomize reads only files below a kustomization.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 generatorOptions: {disableNameSuffixHash: true}

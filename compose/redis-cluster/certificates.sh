@@ -1,7 +1,7 @@
 # Usage: certificates.sh FOLDER
 #
 # Makes an authority (ca.crt), and one certificate each for the Redis nodes and for the proxy. They are valid for ten
-# years. A folder that has them already stays as it is.
+# years. A directory that has them already stays as it is.
 set -e
 umask 077
 mkdir -p "$1"

@@ -2,7 +2,7 @@
 #
 # compose/container-init/README.md explains the example. In their pods, an init container copies
 # container-init into a volume, and the main container starts its program with it. Prometheus shows
-# the other way, a sidecar. Type the commands below in the root folder of this repository.
+# the other way, a sidecar. Type the commands below in the root directory of this repository.
 #
 # 1. Start
 #

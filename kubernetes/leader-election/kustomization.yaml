@@ -1,8 +1,8 @@
 # LEADER ELECTION: one of three instances works, and another takes over when it fails
 #
 # compose/leader-election/README.md explains the example, and what your own application has to do. Here
-# the sidecars form a Raft group. The folder lease/ uses a Lease object of Kubernetes instead, and
-# two-replicas/ is a Raft group for two instances. Type the commands below in the root folder of this
+# the sidecars form a Raft group. The directory lease/ uses a Lease object of Kubernetes instead, and
+# two-replicas/ is a Raft group for two instances. Type the commands below in the root directory of this
 # repository.
 #
 # 1. Start

@@ -1,7 +1,7 @@
 # LOG SAVER: the log files of a web server are saved in object storage, every line once
 #
 # compose/log-saver/README.md explains the example, and what your own application has to do. Type the
-# commands below in the root folder of this repository.
+# commands below in the root directory of this repository.
 #
 # 1. Start
 #

@@ -6,7 +6,7 @@
 # 1. Start
 #
 # Start the recipe in kustomization.yaml, which brings the store and its credentials. The agents run
-# as root and mount folders of the node, which only a privileged namespace allows. With any other
+# as root and mount directories of the node, which only a privileged namespace allows. With any other
 # Pod Security Standard, Kubernetes creates no pod. For the namespace `default`:
 #
 #     kubectl label --overwrite namespace default pod-security.kubernetes.io/enforce=privileged
@@ -64,7 +64,7 @@ spec:
           livenessProbe:
             httpGet: {path: /livez, port: logs-probe}
             periodSeconds: 10
-          # The lowest weight: when others need the processor too, they get it.
+          # The lowest weight: when others need the CPU too, they get it.
           resources:
             requests: {cpu: 1m, memory: 64Mi}
             limits: {memory: 128Mi}

@@ -69,7 +69,7 @@ data:
     cut: {age: 1s}
     layout: lines
     date-from: lines
-    # The folder for each day is useful for lifecycle rules and for query engines.
+    # The directory for each day is useful for lifecycle rules and for query engines.
     store: {url: "s3://logs/{namespace}/{pod}/dt={date}", endpoint: "http://store:8333"}
 ---
 apiVersion: v1

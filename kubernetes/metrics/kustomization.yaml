@@ -1,7 +1,7 @@
 # METRICS: Prometheus reads the metrics of applications that do not know Prometheus
 #
 # compose/metrics/README.md explains the example, and what your own application has to do. Type the
-# commands below in the root folder of this repository.
+# commands below in the root directory of this repository.
 #
 # 1. Start
 #

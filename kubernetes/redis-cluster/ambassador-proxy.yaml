@@ -1,4 +1,4 @@
-# The configuration of ambassador-proxy. The files of the Secret `ambassador-proxy` appear in the same folder.
+# The configuration of ambassador-proxy. The files of the Secret `ambassador-proxy` appear in the same directory.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,7 +1,7 @@
 # REDIS CLUSTER WITH TLS: an application uses one plain Redis, which is a cluster of six nodes
 #
 # compose/redis-cluster/README.md explains the example, and what your own application has to do. Type the
-# commands below in the root folder of this repository.
+# commands below in the root directory of this repository.
 #
 # 1. Start
 #

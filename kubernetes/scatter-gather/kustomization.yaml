@@ -2,7 +2,7 @@
 #
 # compose/scatter-gather/README.md explains the example, and what your own servers have to do. Each shard
 # has a headless Service, and the pods behind it are the copies of the shard. Type the commands
-# below in the root folder of this repository.
+# below in the root directory of this repository.
 #
 # 1. Start
 #

@@ -1,4 +1,4 @@
-# The rights that `--replicate` needs in any image: it changes the number of pods of one Deployment.
+# The permissions that `--replicate` needs in any image: it changes the number of pods of one Deployment.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,7 +1,7 @@
 # SHARDED CACHE: an application uses one memcached and one Redis, and each is three servers
 #
 # compose/sharded-cache/README.md explains the example, and what your own application has to do. Type the
-# commands below in the root folder of this repository.
+# commands below in the root directory of this repository.
 #
 # 1. Start
 #

@@ -1,7 +1,7 @@
 # WORK QUEUE: a program that turns one file into another becomes a stage of a queue
 #
 # compose/workqueue/README.md explains the example, and what your own program has to do. Type the commands
-# below in the root folder of this repository.
+# below in the root directory of this repository.
 #
 # 1. Start
 #
@@ -11,14 +11,14 @@
 #     cargo xtask images workqueue-worker
 #     kind load docker-image workqueue-worker:0.1.0
 #
-# Start the containers. The folders scale/ and keda/ each add a way to start and stop workers.
+# Start the containers. The directories scale/ and keda/ each add a way to start and stop workers.
 #
 #     kubectl apply -k kubernetes/workqueue/
 #
 # 2. Use
 #
-# Write texts to the folder /shared of a worker, submit them, and show the counts of all words. Each
-# worker has its own folder, so all commands must use the same pod:
+# Write texts to the directory /shared of a worker, submit them, and show the counts of all words. Each
+# worker has its own directory, so all commands must use the same pod:
 #
 #     POD=$(kubectl get pod -l app=worker -o name | head -n 1)
 #     kubectl exec "$POD" -c worker -- python3 /app/words.py texts /shared/texts 24

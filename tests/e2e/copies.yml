@@ -13,7 +13,7 @@ services:
     environment: {WORKQUEUE_WORKER_REPLICATE: "docker:${COMPOSE_PROJECT_NAME}-good"}
     volumes: ["/var/run/docker.sock:/var/run/docker.sock", "../../compose/workqueue:/etc/job:ro"]
 
-  # A replica gets an empty volume in the place of a writable folder, and does not find its token.
+  # A replica gets an empty volume in the place of a writable directory, and does not find its token.
   broken:
     <<: *worker
     container_name: ${COMPOSE_PROJECT_NAME}-broken

@@ -1,4 +1,4 @@
-//! `dist`: builds a static binary for each image into the folder `dist/`.
+//! `dist`: builds a static binary for each image into the directory `dist/`.
 //!
 //! The binaries contain glibc; docs/design-decisions.md gives the reasons. `crates` and `libraries`
 //! find what is in a binary. `auditable`, `materials` and `licences` describe that for scanners and for people, and
@@ -58,7 +58,7 @@ pub(crate) fn build(images: &[String], profile: &str) -> Result<()> {
     Ok(())
 }
 
-/// The folder with the binaries for a kind of machine. Those directly in `dist/` always run on this machine.
+/// The directory with the binaries for a kind of machine. Those directly in `dist/` always run on this machine.
 pub(crate) fn folder(target: &Target) -> PathBuf {
     let dist = e2e::root().join("dist");
     if target.is_this_machine() {
@@ -187,7 +187,7 @@ fn ship(
     fs::rename(&part, shipped).with_context(|| format!("cannot write {}", shipped.display()))
 }
 
-/// Keeps the folders of this machine out of the binaries, so that all machines build equal ones.
+/// Keeps the directories of this machine out of the binaries, so that all machines build equal ones.
 fn without_paths(triple: &str) -> String {
     let folders = [(e2e::root(), "/src"), (cargo_home(), "/cargo")];
     let flags =
@@ -195,11 +195,11 @@ fn without_paths(triple: &str) -> String {
     format!("target.{triple}.rustflags=[{}]", flags.join(","))
 }
 
-/// The folder in which cargo puts the binaries of a profile.
+/// The directory in which cargo puts the binaries of a profile.
 fn built(profile: &str, triple: &str) -> PathBuf {
     let root = e2e::root();
     let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-    // The folder of these profiles has another name.
+    // The directory of these profiles has another name.
     let folder = if [DEV, TEST].contains(&profile) {
         "debug"
     } else {

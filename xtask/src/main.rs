@@ -48,7 +48,7 @@ struct Args {
 enum Task {
     /// Install everything that the other commands need. Ends at once if nothing is missing.
     Setup,
-    /// Build static binaries into the folder dist/.
+    /// Build static binaries into the directory dist/.
     Dist(dist::Args),
     /// Build the Docker images.
     Images(images::Args),
@@ -138,7 +138,7 @@ fn bench(arguments: &[String]) -> Result<()> {
         .iter()
         .any(|it| it.starts_with("--binary") || it == "--help" || it == "-h");
     if needs_binaries {
-        // The folder dist/ may have the binaries of tests, which are several times slower.
+        // The directory dist/ may have the binaries of tests, which are several times slower.
         dist::build(&images, "dist")?;
     }
     let mut bench = process::cargo(&["run", "--quiet", "--release", "--package", "bench", "--"]);

@@ -30,7 +30,7 @@ impl Selection {
     }
 }
 
-/// A command that runs in the root folder of the workspace, with empty standard input.
+/// A command that runs in the root directory of the workspace, with empty standard input.
 pub(crate) fn command(program: &str, arguments: &[&str]) -> Command {
     let mut command = Command::new(program);
     command
@@ -57,7 +57,7 @@ pub(crate) fn cargo(arguments: &[&str]) -> Command {
     cargo
 }
 
-/// The folder in which cargo keeps downloads and installed programs.
+/// The directory in which cargo keeps downloads and installed programs.
 pub(crate) fn cargo_home() -> PathBuf {
     let home = std::env::home_dir().unwrap_or_default();
     std::env::var_os("CARGO_HOME").map_or(home.join(".cargo"), PathBuf::from)
@@ -147,7 +147,7 @@ pub(crate) fn commit_time() -> Result<u64> {
         .context("`git show` gives no time for the current commit")
 }
 
-/// The names of all images, sorted. Each is a folder in `images/`.
+/// The names of all images, sorted. Each is a directory in `images/`.
 pub(crate) fn all_images() -> Result<Vec<String>> {
     let folder = e2e::root().join("images");
     let mut names = Vec::new();

@@ -1,4 +1,4 @@
-//! `release`: builds all files of a release into the folder `dist/release/`, and publishes them.
+//! `release`: builds all files of a release into the directory `dist/release/`, and publishes them.
 //!
 //! For each image there are an archive with the binary, an archive that `docker load` reads, and a list of the libraries
 //! in it. One more archive has the recipes, which name the published images. Two builds of one commit give equal bytes.
@@ -64,7 +64,7 @@ pub(crate) struct Args {
     profile: String,
 }
 
-/// The folder and settings that all files of a release share.
+/// The directory and settings that all files of a release share.
 struct Release {
     folder: PathBuf,
     /// Time of the commit, in seconds since the epoch. All files in archives have it.
@@ -160,7 +160,7 @@ fn build_programs(images: &[String], profile: &str, target: &Target) -> Result<(
 // === impl Release ===
 
 impl Release {
-    /// Empties the folder for the files.
+    /// Empties the directory for the files.
     fn begin(args: &Args) -> Result<Self> {
         let folder = e2e::root().join("dist/release");
         if folder.exists() {
@@ -198,7 +198,7 @@ impl Release {
         self.write_checksums()
     }
 
-    /// The files in the folder of the release, sorted.
+    /// The files in the directory of the release, sorted.
     fn files(&self) -> Result<Vec<PathBuf>> {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.folder)? {

@@ -485,7 +485,7 @@ fn is_root() -> bool {
     id.is_ok_and(|output| output.stdout.trim_ascii() == b"0")
 }
 
-/// Whether a program is in a folder of `PATH`, or in Debian's folder for daemons.
+/// Whether a program is in a directory of `PATH`, or in Debian's directory for daemons.
 fn on_path(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path)

@@ -124,7 +124,7 @@ pub(crate) fn import(
         ("dpkgopt", "path-exclude=/usr/share/man/*"),
         // Only needed to build Java runtimes; a fifth of the file system.
         ("dpkgopt", "path-exclude=/usr/lib/jvm/*/jmods/*"),
-        // Java's packages create links in this folder, and fail if it does not exist.
+        // Java's packages create links in this directory, and fail if it does not exist.
         ("essential-hook", r#"mkdir -p "$1/usr/share/man/man1""#),
     ] {
         make.arg(format!("--{kind}={value}"));

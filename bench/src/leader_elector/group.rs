@@ -27,7 +27,7 @@ pub(super) struct Group {
     members: Vec<Member>,
     program: PathBuf,
     cores: Vec<usize>,
-    /// Folder for state and logs, removed with the group.
+    /// Directory for state and logs, removed with the group.
     folder: TempDir,
 }
 

@@ -27,7 +27,7 @@ const DRAINS: [(&str, Range<usize>); 2] = [
 /// Measures log-sidecar only.
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(format!(
-        "With many files, `drain` saves files of {LINES} lines to a folder in memory. Then each \
+        "With many files, `drain` saves files of {LINES} lines to a directory in memory. Then each \
          file gets one more line, and `drain` runs again."
     ));
 

@@ -1,4 +1,4 @@
-//! Prepares a folder with logs and a configuration, and runs log-sidecar there.
+//! Prepares a directory with logs and a configuration, and runs log-sidecar there.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -17,7 +17,7 @@ use crate::{Bench, Program, child, until, usage, write_file};
 /// Time limit for a drain. log-sidecar gets the same time as `--grace`.
 const DRAINED_WITHIN: Duration = Duration::from_mins(10);
 
-/// A binary of log-sidecar, and a folder with logs and the configuration that saves them.
+/// A binary of log-sidecar, and a directory with logs and the configuration that saves them.
 pub(super) struct Saver<'b> {
     bench: &'b Bench,
     program: &'b Program,
@@ -94,7 +94,7 @@ impl<'b> Saver<'b> {
     /// Saves to the S3 store at this port.
     pub(super) fn to_s3(bench: &'b Bench, program: &'b Program, port: u16) -> Result<Self> {
         let folder = bench.new_folder()?;
-        // Each folder has its own prefix in the store. Otherwise logs that another round has saved
+        // Each directory has its own prefix in the store. Otherwise logs that another round has saved
         // would not be saved again.
         let prefix = folder.path().file_name().unwrap_or_default().display();
         let store = format!(

@@ -112,7 +112,7 @@ impl Adapter {
              TimerPercentile 50.0\n  TimerPercentile 90.0\n  TimerPercentile 99.0\n</Plugin>\n"
         );
 
-        // The path is relative because collectd refuses folders whose name begins with a dot.
+        // The path is relative because collectd refuses directories whose name begins with a dot.
         let csv =
             "LoadPlugin csv\n<Plugin csv>\n  DataDir \"data\"\n  StoreRates false\n</Plugin>\n";
         let configuration = configuration + if writes_counters { csv } else { "" };

@@ -24,7 +24,7 @@ const OPEN_CALLS: usize = 512;
 /// Measures each root with 16, 64 and 256 leaves.
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(format!(
-        "A leaf answers 20 ms after each call. The time for an answer includes these 20 ms, and \
+        "A leaf responds 20 ms after each request. The response time includes these 20 ms, and \
          is the mean with one request at a time. CPU time and memory are measured with \
          {OPEN_CALLS} calls open at once."
     ));

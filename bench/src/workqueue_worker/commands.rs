@@ -1,4 +1,4 @@
-//! Measures how fast a short command is run for each file of a folder.
+//! Measures how fast a short command is run for each file of a directory.
 
 use std::fs;
 use std::io::{self, Write};
@@ -13,7 +13,7 @@ use crate::comparison::Case;
 use crate::figures::{Figures, measure_in_turn};
 use crate::{Bench, Program, Report, child};
 
-/// Number of files in the folder. The labels of the cases name it.
+/// Number of files in the directory. The labels of the cases name it.
 const FILES: usize = 2_000;
 /// Number of rounds for each program.
 const ROUNDS: usize = 3;
@@ -54,7 +54,7 @@ fn measure(bench: &Bench, job: Job) -> Result<Vec<Figures>> {
         bench.scaled(ROUNDS),
         &mut programs,
         |program, _, figures| {
-            // The folder stays until the end, because deleting files would slow down the next round.
+            // The directory stays until the end, because deleting files would slow down the next round.
             let folder = bench.new_folder()?.keep();
             create_files(&folder, files)
                 .with_context(|| format!("cannot create {files} files in {}", folder.display()))?;
@@ -80,7 +80,7 @@ fn file_name(number: usize) -> String {
     format!("{number:05}")
 }
 
-/// Creates the folder `in` with this many small files, and the empty folder `out`.
+/// Creates the directory `in` with this many small files, and the empty directory `out`.
 fn create_files(folder: &Path, count: usize) -> io::Result<()> {
     fs::create_dir(folder.join("in"))?;
     fs::create_dir(folder.join("out"))?;
@@ -94,7 +94,7 @@ fn create_files(folder: &Path, count: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// Runs the job for each file of the folder `in`.
+/// Runs the job for each file of the directory `in`.
 fn run_for_each(program: &Program, job: Job, folder: &Path) -> Result<()> {
     if program.is_image {
         let words: &[&str] = match job {

@@ -33,7 +33,7 @@ pub(super) struct Redis {
 // === impl Server ===
 
 impl Server {
-    /// Starts a program with an empty state folder. `words` are its command and further flags.
+    /// Starts a program with an empty state directory. `words` are its command and further flags.
     pub(super) fn start(
         bench: &Bench,
         program: &Program,

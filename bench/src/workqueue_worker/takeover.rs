@@ -22,7 +22,7 @@ const STAGE: &str = "a: {run: [\"true\"]}";
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(
         "For the takeover, the owner of a queue is killed. When its lease has expired, a new \
-         process starts with an empty state folder. The time counts from that start to its first \
+         process starts with an empty state directory. The time counts from that start to its first \
          answer, and is measured once.",
     );
 

@@ -1,4 +1,4 @@
-//! Runs the life of a process, from its start to its orderly end, and judges its health meanwhile.
+//! Runs the life of a process, from its start to its graceful shutdown, and judges its health meanwhile.
 //!
 //! Read `sequence` first, the state machine without I/O. [`Lifecycle`] shares it between threads, and [`driver`]
 //! carries out its steps. [`Health`] answers the probes from heartbeats and health checks. [`signals`], [`Watchdog`]

@@ -214,7 +214,7 @@ impl fmt::Display for State {
 // === impl ExitReason ===
 
 impl ExitReason {
-    /// Returns the exit code: 0 after an orderly stop, otherwise 1.
+    /// Returns the exit code: 0 after a graceful shutdown, otherwise 1.
     #[must_use]
     pub fn code(&self) -> u8 {
         match self {

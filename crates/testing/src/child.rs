@@ -44,7 +44,7 @@ struct State {
     ended: bool,
 }
 
-/// The binary that a test runs: the built one, or that of the same name in the folder `TEST_BINARIES` if this variable
+/// The binary that a test runs: the built one, or that of the same name in the directory `TEST_BINARIES` if this variable
 /// is set. So tests can run with the binaries of a release.
 #[must_use]
 pub fn program_under_test(built: &Path) -> PathBuf {
@@ -101,7 +101,7 @@ impl Child {
         Self::spawn(command, true)
     }
 
-    /// Starts a command as process 1 of a PID namespace with its own `/proc`, as in a container.
+    /// Starts a command as PID 1 of a PID namespace with its own `/proc`, as in a container.
     /// Returns `None` if this user may not create namespaces; the test is then skipped.
     ///
     /// # Panics

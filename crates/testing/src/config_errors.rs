@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::child;
 
-/// Runs `program check ARGUMENTS` for each case of a table, in a folder where `c.yml` is the file of the case.
+/// Runs `program check ARGUMENTS` for each case of a table, in a directory where `c.yml` is the file of the case.
 ///
 /// # Panics
 /// A message differs from the recorded one.

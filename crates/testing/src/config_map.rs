@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-/// Writes files, given as name and text, into a new folder, and points the link `..data` in `folder` to it. Each file
+/// Writes files, given as name and text, into a new directory, and points the link `..data` in `folder` to it. Each file
 /// appears in `folder` as a link through `..data`.
 ///
 /// # Panics

@@ -94,7 +94,7 @@ pub const CANARY: &str = "canary-7f3a/ in a mine";
 pub struct Subject {
     /// The built binary.
     pub program: PathBuf,
-    /// Writes the image's configuration into an empty folder, with all features switched on, and returns
+    /// Writes the image's configuration into an empty directory, with all features switched on, and returns
     /// how the image is started. The second argument is a host where no server runs. The configuration
     /// must name it for all servers on which the image depends.
     pub setup: fn(&Path, &str) -> Setup,

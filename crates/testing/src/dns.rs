@@ -39,7 +39,7 @@ impl NameServer {
     /// test is then skipped.
     ///
     /// # Panics
-    /// The user lacks these rights, and the test must not be skipped; see [`skip::because`].
+    /// The user lacks these permissions, and the test must not be skipped; see [`skip::because`].
     pub fn start(rng: &mut Rng) -> Option<Self> {
         let [a, b, c] = std::array::from_fn(|_| 1 + rng.below(250) as u8);
         let address = Ipv4Addr::new(127, a, b, c);
@@ -121,7 +121,7 @@ impl NameServer {
     /// `/etc/resolv.conf`. The caller may add further arguments.
     ///
     /// # Panics
-    /// The path of the folder for temporary files is not UTF-8.
+    /// The path of the directory for temporary files is not UTF-8.
     #[must_use]
     pub fn asked_by(&self, command: &Command) -> Command {
         let script = r#"mount --bind "$0" /etc/resolv.conf && exec "$@""#;

@@ -7,10 +7,10 @@ use std::process::Command;
 
 use crate::python::checked;
 
-/// Flags with which a JVM that runs for a few seconds needs half the processor time.
+/// Flags with which a JVM that runs for a few seconds needs half the CPU time.
 pub const QUICK_START: [&str; 2] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
 
-/// Compiles source files with the compiler `javac`, unless another test has done that. Returns the folder with the
+/// Compiles source files with the compiler `javac`, unless another test has done that. Returns the directory with the
 /// classes, which is below `cache`.
 ///
 /// # Panics

@@ -43,7 +43,7 @@ pub use nix::sys::signal::Signal;
 pub use port::{free_address, free_port, free_ports};
 pub use rng::Rng;
 
-/// The folder for tools that are downloaded once for a user, such as Python packages. `cargo clean` leaves it alone.
+/// The directory for tools that are downloaded once for a user, such as Python packages. `cargo clean` leaves it alone.
 ///
 /// # Panics
 /// The user has no home directory.

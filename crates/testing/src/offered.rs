@@ -55,7 +55,7 @@ impl Offered {
         &self.program
     }
 
-    /// The folder with the lists and the sample files of this image.
+    /// The directory with the lists and the sample files of this image.
     #[must_use]
     pub fn folder(&self) -> &Path {
         &self.folder

@@ -28,7 +28,7 @@ const INSTALL: [&str; 4] = [
     "--no-compile",
 ];
 
-/// Returns the folder with the programs of a virtual environment that has this package; `python` is one
+/// Returns the directory with the programs of a virtual environment that has this package; `python` is one
 /// of them. The environment is created on first use and stays in [`crate::cache_folder`]. Returns `None` if
 /// the package cannot be installed, for example without a network; the test is then skipped.
 ///
@@ -45,14 +45,14 @@ pub fn programs(package: &str) -> Option<PathBuf> {
     }
 }
 
-/// Creates a virtual environment with a package, unless it exists. Returns its folder of programs.
+/// Creates a virtual environment with a package, unless it exists. Returns its directory of programs.
 /// Several packages for one environment are separated by spaces.
 ///
 /// # Errors
 /// Python or the index of packages is not available.
 ///
 /// # Panics
-/// The cache folder cannot be written.
+/// The cache directory cannot be written.
 pub fn install(package: &str) -> Result<PathBuf, String> {
     let name = package.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
     // To give each environment a `pip` of its own would take longer than to install most packages.
@@ -77,7 +77,7 @@ pub fn install(package: &str) -> Result<PathBuf, String> {
     Ok(environment.join("bin"))
 }
 
-/// Lets `create` make the environment of this name, unless that was done before. Returns its folder.
+/// Lets `create` make the environment of this name, unless that was done before. Returns its directory.
 fn once(
     name: &str,
     create: impl FnOnce(&Path) -> Result<Output, String>,

@@ -27,7 +27,7 @@ pub struct Example {
 /// other pages in `docs/IMAGE/` by name.
 ///
 /// # Panics
-/// The image has no folder in `docs/`.
+/// The image has no directory in `docs/`.
 #[must_use]
 pub fn pages(image: &str) -> Vec<String> {
     let folder = format!("docs/{image}");
@@ -113,7 +113,7 @@ impl Example {
             .map(|output| replace_texts(&output, replacements));
     }
 
-    /// Runs the commands with `sh` in a folder, where they can call `program` by its name.
+    /// Runs the commands with `sh` in a directory, where they can call `program` by its name.
     ///
     /// # Errors
     /// A command failed, or the output is not the one that the page shows.

@@ -14,7 +14,7 @@ use crate::{Child, child, free_port, wait};
 /// Name under which [`Sentinel`] knows its servers.
 pub const GROUP: &str = "queues";
 
-/// A server with a folder of its own.
+/// A server with a directory of its own.
 pub struct Redis {
     /// The port on 127.0.0.1.
     pub port: u16,

@@ -1,13 +1,13 @@
 //! Opens state that released versions have stored, with the program as it is built today.
 //!
-//! An image keeps samples of such state in `tests/released/COMMIT/CASE/`. `state.tar.gz` is the folder that
+//! An image keeps samples of such state in `tests/released/COMMIT/CASE/`. `state.tar.gz` is the directory that
 //! the version of this commit left behind. `EXPECTED` is a [transcript](crate::transcript) of the commands that open
-//! it, which run in the unpacked folder. [`crate::released!`] makes a test of each sample.
+//! it, which run in the unpacked directory. [`crate::released!`] makes a test of each sample.
 //!
 //! A change that makes such a test fail would hurt users when they upgrade. Let the program read the old
 //! format too, and leave the sample as it is.
 //!
-//! For a sample of another version, stop or kill that version and pack its folder with
+//! For a sample of another version, stop or kill that version and pack its directory with
 //! `tar -C FOLDER -czf state.tar.gz .`. It must not contain the name of a person or a path of your machine.
 
 use std::fs;
@@ -66,10 +66,10 @@ pub fn open(program: &Path, sample: &Path) -> Result<(), String> {
     session.follow(&sample.join("EXPECTED"))
 }
 
-/// The samples in a folder that are not among the `tested` ones, as `COMMIT/CASE`.
+/// The samples in a directory that are not among the `tested` ones, as `COMMIT/CASE`.
 ///
 /// # Panics
-/// The folder cannot be read.
+/// The directory cannot be read.
 #[must_use]
 pub fn untested(samples: &Path, tested: &[&str]) -> Vec<String> {
     let mut untested = Vec::new();

@@ -48,7 +48,7 @@ pub fn start(folder: &Path) -> Option<(Child, u16)> {
     command.args(["-s3.port.iceberg=0", "-s3.port.lance=0"]);
     let child = Child::start(command);
 
-    // SeaweedFS keeps each bucket as a folder of its file system, so creating the folder is enough.
+    // SeaweedFS keeps each bucket as a directory of its file system, so creating the directory is enough.
     wait::until("the store has a bucket", || {
         let filer = ([127, 0, 0, 1], filer).into();
         http::call(filer, "POST", "/buckets/bucket/", &[], "")

@@ -7,9 +7,9 @@
 //! the lines that the command must print
 //! ```
 //!
-//! The program is found by its name. `$P` is the first of 20 free ports in a row, and `$HERE` is the folder of the
+//! The program is found by its name. `$P` is the first of 20 free ports in a row, and `$HERE` is the directory of the
 //! transcript. Each command has a shell of its own, with the functions of `transcript/functions.sh` and of a file
-//! `functions.sh` in the temporary folder. Commands may start processes in the background, which are killed at the end.
+//! `functions.sh` in the temporary directory. Commands may start processes in the background, which are killed at the end.
 //!
 //! The transcripts in `images/IMAGE/tests/behaviour/` have ordinary inputs, and the outputs that released versions give
 //! for them. A change that makes one fail would hurt users when they upgrade. [`crate::behaviour!`] makes a test of
@@ -36,7 +36,7 @@ const VARIABLES: [(&str, &str); 4] = [
     // With credentials, no request goes to the metadata service of a cloud.
     ("AWS_ACCESS_KEY_ID", "any"),
     ("AWS_SECRET_ACCESS_KEY", "any"),
-    // Otherwise log-sidecar uploads nothing while other tests keep the processors busy.
+    // Otherwise log-sidecar uploads nothing while other tests keep the CPUs busy.
     ("TEST_NORMAL_PRIORITY", "1"),
 ];
 
@@ -87,10 +87,10 @@ struct Printed {
     errors: String,
 }
 
-/// A folder and the processes that commands start in it, which are killed when this is dropped.
+/// A directory and the processes that commands start in it, which are killed when this is dropped.
 #[derive(Debug)]
 pub struct Session {
-    // Dropped first: no process writes to the folder while it is removed.
+    // Dropped first: no process writes to the directory while it is removed.
     group: ProcessGroup,
     folder: TempDir,
     /// `PATH` of the commands.
@@ -132,10 +132,10 @@ fn steps(text: &str) -> Vec<Step> {
 // === impl Session ===
 
 impl Session {
-    /// Prepares an empty folder in which commands find `program`.
+    /// Prepares an empty directory in which commands find `program`.
     ///
     /// # Panics
-    /// The folder cannot be created.
+    /// The directory cannot be created.
     #[must_use]
     pub fn new(program: &Path) -> Self {
         let program = child::program_under_test(program);
@@ -150,7 +150,7 @@ impl Session {
         session
     }
 
-    /// The folder in which the commands run.
+    /// The directory in which the commands run.
     #[must_use]
     pub fn working_folder(&self) -> PathBuf {
         self.folder.path().join("state")

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 /// Time limit for every condition. A machine that is busy with other work needs a large part of it.
 pub const LONGEST: Duration = Duration::from_secs(60);
-/// Shortest and longest pause between two checks. Pauses grow, so that a long wait leaves the processors to other
+/// Shortest and longest pause between two checks. Pauses grow, so that a long wait leaves the CPUs to other
 /// tests.
 const PAUSE_MIN: Duration = Duration::from_millis(3);
 const PAUSE_MAX: Duration = Duration::from_millis(100);

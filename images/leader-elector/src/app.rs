@@ -80,7 +80,7 @@ pub fn main() -> ExitCode {
     )
 }
 
-/// Reads the configuration. `management` holds back the signals of process 1 only until this returns.
+/// Reads the configuration. `management` holds back the signals of PID 1 only until this returns.
 fn load(early_signal: &EarlySignal) -> Result<Invocation<Args>, LoadError> {
     let invocation = config::load()?;
     if let Invocation::Program(loaded) = &invocation

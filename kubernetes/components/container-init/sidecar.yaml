@@ -35,7 +35,7 @@ spec:
             requests: {cpu: 10m, memory: 16Mi}
             limits: {memory: 64Mi}
           securityContext:
-            # The user comes from the application. `null` removes the rights that were copied with it.
+            # The user comes from the application. `null` removes the permissions that were copied with it.
             privileged: null
             seccompProfile: {type: RuntimeDefault, localhostProfile: null}
             allowPrivilegeEscalation: false

@@ -22,6 +22,6 @@ spec:
           volumeMounts:
             - {name: leader-elector-state, mountPath: /var/lib/leader-elector}
       volumes:
-        # In a StatefulSet, an entry of volumeClaimTemplates with this name takes the place of the folder.
+        # In a StatefulSet, an entry of volumeClaimTemplates with this name takes the place of the directory.
         - name: leader-elector-state
           emptyDir: {}

@@ -1,5 +1,5 @@
 # The sidecar has an account of its own, whose token is mounted into its container alone. The pod keeps
-# its ServiceAccount, and neither the application nor other pods with that account get new rights.
+# its ServiceAccount, and neither the application nor other pods with that account get new permissions.
 # All applications of a namespace share these objects; the component leader-pod-token removes them.
 apiVersion: v1
 kind: ServiceAccount

@@ -40,11 +40,11 @@ spec:
             httpGet: {path: /livez, port: logs-probe}
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
-            # The lowest weight: when both need the processor, the application gets it.
+            # The lowest weight: when both need the CPU, the application gets it.
             requests: {cpu: 1m, memory: 32Mi}
             limits: {memory: 256Mi}
           securityContext:
-            # The user comes from the application. `null` removes the rights that were copied with it.
+            # The user comes from the application. `null` removes the permissions that were copied with it.
             privileged: null
             seccompProfile: {type: RuntimeDefault, localhostProfile: null}
             allowPrivilegeEscalation: false

@@ -5,7 +5,7 @@
 # 1. Start
 #
 # Build the image and load it into the cluster, as ../kustomization.yaml describes. Then type this
-# command in the root folder of this repository:
+# command in the root directory of this repository:
 #
 #     kubectl apply -k kubernetes/leader-election/lease/
 #

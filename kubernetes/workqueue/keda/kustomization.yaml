@@ -1,7 +1,7 @@
 # Starts and stops workers by the number of items that wait and run. This needs KEDA (https://keda.sh) in
 # the cluster.
 #
-# Start the recipe in the folder above first, and enter its namespace and its token below. Then:
+# Start the recipe in the directory above first, and enter its namespace and its token below. Then:
 #
 #     kubectl apply -k kubernetes/workqueue/keda/
 #

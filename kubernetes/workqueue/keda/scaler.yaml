@@ -5,7 +5,7 @@ metadata:
   name: worker
 spec:
   scaleTargetRef: {name: worker}
-  # The example submits texts from the folder of a worker, so one must run.
+  # The example submits texts from the directory of a worker, so one must run.
   minReplicaCount: 1
   maxReplicaCount: 10
   triggers:

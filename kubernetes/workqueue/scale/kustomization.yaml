@@ -1,6 +1,6 @@
 # Starts and stops workers by the number of items that wait and run, with `workqueue-worker scale`.
 #
-# Start the recipe in the folder above first. Then:
+# Start the recipe in the directory above first. Then:
 #
 #     kubectl apply -k kubernetes/workqueue/scale/
 #

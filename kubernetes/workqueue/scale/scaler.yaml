@@ -21,7 +21,7 @@ spec:
       containers:
         - name: workqueue-worker
           image: workqueue-worker:0.1.0
-          # The example submits texts from the folder of a worker, so one must run.
+          # The example submits texts from the directory of a worker, so one must run.
           args: [scale, --deployment=worker, --min=1, --max=4]
           env:
             - {name: WORKQUEUE_WORKER_URL, value: "http://workqueue-worker:8650"}

@@ -1,7 +1,7 @@
 # Part of cluster.sh: isolates the node from the machine, and starts the programs of Kubernetes in it.
 
 # Makes a cgroup below the caller's in each hierarchy, so that the caller's limits still apply.
-# Writes one line for each to DIR/cgroups: the type, the mount options, the mount point, the folder.
+# Writes one line for each to DIR/cgroups: the type, the mount options, the mount point, the directory.
 create_cgroups() {
     local name=cluster-$(printf %s "$DIR" | sha256sum | cut -c 1-10)
     local type options point own folder
@@ -112,7 +112,7 @@ node() {
     # The size of the conntrack table belongs to the whole machine, so kube-proxy must leave it.
     start proxy kube-proxy "$config" --cluster-cidr=$POD_RANGE --conntrack-max-per-core=0 --oom-score-adj=0
     start coredns coredns -conf "$etc/Corefile"
-    # Tests ask the API server through this proxy, because each run of kubectl costs much processor time.
+    # Tests ask the API server through this proxy, because each run of kubectl costs much CPU time.
     start api-proxy kubectl "$config" proxy --port=8001
 
     # As the first process, the shell also reaps the orphans of the node.

@@ -97,7 +97,7 @@ impl Compose {
         compose.started()
     }
 
-    /// Starts `compose/<recipe>.yml` from another folder than that of the repository, and waits until every
+    /// Starts `compose/<recipe>.yml` from another directory than that of the repository, and waits until every
     /// container is healthy.
     ///
     /// # Errors

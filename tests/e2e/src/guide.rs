@@ -1,7 +1,7 @@
 //! Reads the tour in the README of a recipe.
 //!
 //! Blocks of the language `sh` have commands, which a user types one after the other in one terminal, in the root
-//! folder of the repository. A command may be followed by shell comments that show what it prints:
+//! directory of the repository. A command may be followed by shell comments that show what it prints:
 //!
 //! ```text
 //! curl "http://$APP/read/cache?count=300"

@@ -26,7 +26,7 @@ pub mod workqueue_redis;
 
 use std::path::{Path, PathBuf};
 
-/// The root folder of the workspace in which this crate was compiled.
+/// The root directory of the workspace in which this crate was compiled.
 #[must_use]
 pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -13,7 +13,7 @@ use crate::wait;
 const SEEN_WITHIN: Duration = Duration::from_secs(60);
 /// Pause between two looks at a queue that makes progress.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
-/// Folder in the containers with the submitted texts.
+/// Directory in the containers with the submitted texts.
 pub(crate) const TEXTS: &str = "/data/texts";
 
 /// The running recipe.

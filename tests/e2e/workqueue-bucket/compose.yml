@@ -1,4 +1,4 @@
-# A queue on Redis with two kinds of workers. No container can write to a folder that another one reads.
+# A queue on Redis with two kinds of workers. No container can write to a directory that another one reads.
 
 x-environment: &environment
   AWS_ACCESS_KEY_ID: any

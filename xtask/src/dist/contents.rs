@@ -1,10 +1,10 @@
 //! Writes the files of an image into `dist/images/IMAGE/`, from where its Dockerfile copies them.
 //!
-//! The folder has `LICENSE` and up to three parts, each laid out like the root folder of the image:
+//! The directory has `LICENSE` and up to three parts, each laid out like the root directory of the image:
 //!
 //! - `program/`: the binary, the licences of its libraries, and lists of these for scanners.
 //! - `authorities/`: the certificates of public authorities.
-//! - `shared-logs/`: the folders `/logs` and `/var/lib/log-sidecar`, to which every user may write.
+//! - `shared-logs/`: the directories `/logs` and `/var/lib/log-sidecar`, to which every user may write.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -95,7 +95,7 @@ impl Contents {
     }
 
     /// Records glibc as an installed package, because scanners cannot recognise it inside a binary. Images without a
-    /// package manager keep such records in the folder `status.d`.
+    /// package manager keep such records in the directory `status.d`.
     fn write_glibc_record(&self, libraries: &Libraries) -> Result<()> {
         let Some(package) = &libraries.glibc_package else {
             return Ok(());

@@ -115,7 +115,7 @@ impl Crate {
         self.authors.join(", ")
     }
 
-    /// The folder with the crate's sources.
+    /// The directory with the crate's sources.
     pub(super) fn folder(&self) -> PathBuf {
         self.manifest_path.with_file_name("")
     }

@@ -11,7 +11,7 @@ use crate::release::target::Target;
 /// The libraries that this machine links into the binaries for a target.
 pub(super) struct Libraries {
     pub(super) rust_version: String,
-    /// The folder of the Rust toolchain.
+    /// The directory of the Rust toolchain.
     pub(super) rust_folder: PathBuf,
     /// The version that glibc's own project uses, such as `2.36`.
     pub(super) glibc_version: String,

@@ -179,7 +179,7 @@ impl Licences {
     }
 }
 
-/// The licence files in a folder and below it, sorted. Crates keep those of copied C code beside that code.
+/// The licence files in a directory and below it, sorted. Crates keep those of copied C code beside that code.
 fn licence_files(folder: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let is_licence_folder = folder.ends_with(".licenses") || folder.ends_with("LICENSES");

@@ -10,7 +10,7 @@ use testing::python::{checked, install};
 use crate::process::run as run_command;
 use crate::setup::{MYPY, RUFF};
 
-/// Checks the Python files below a folder that has a `ruff.toml`.
+/// Checks the Python files below a directory that has a `ruff.toml`.
 pub(super) fn check(root: &Path) -> Result<()> {
     let ruff = install(RUFF).map_err(Error::msg)?.join("ruff");
     let ruff = |arguments: &[&str]| {

@@ -1,4 +1,4 @@
-# An application writes a log, which is saved to a folder.
+# An application writes a log, which is saved to a directory.
 cat > log-sidecar.yml <<END
 logs: [{stream: web, path: "$PWD/*.log*"}]
 store: {url: "file://$PWD/store"}

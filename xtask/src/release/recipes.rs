@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use super::{VERSION, append};
 use crate::process::{chosen_images, command};
 
-/// The files and folders in the archive. The fragments, the manifests and the alerts refer to pages of the manual,
+/// The files and directories in the archive. The fragments, the manifests and the alerts refer to pages of the manual,
 /// which link to each other, and the configuration files of the recipes refer to their schemas.
 const PATHS: [&str; 11] = [
     "compose",

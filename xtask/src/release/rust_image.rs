@@ -66,7 +66,7 @@ fn build(name: &str) -> Result<()> {
     stand_ins::import(name, &packages, &hooks, &settings)
 }
 
-/// The files and folders of a toolchain that `cargo xtask dist` needs.
+/// The files and directories of a toolchain that `cargo xtask dist` needs.
 fn toolchain_parts(toolchain: &Path) -> Result<Vec<String>> {
     let mut parts = vec![
         "bin/cargo".to_owned(),

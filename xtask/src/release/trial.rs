@@ -1,4 +1,4 @@
-//! Runs the tests of a dry run, which are in `tests/e2e/tests/it/release.rs` and the folder beside it.
+//! Runs the tests of a dry run, which are in `tests/e2e/tests/it/release.rs` and the directory beside it.
 
 use anyhow::Result;
 

@@ -49,7 +49,7 @@ impl CargoTool {
     }
 
     fn is_installed(&self) -> bool {
-        // Cargo also finds its commands in its own folder, which may be missing in `PATH`.
+        // Cargo also finds its commands in its own directory, which may be missing in `PATH`.
         succeeds(env!("CARGO"), &[self.name, "--version"])
     }
 

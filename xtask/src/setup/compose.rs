@@ -26,7 +26,7 @@ pub(super) fn install() -> Result<()> {
     Ok(())
 }
 
-/// The folder in which the Docker client of this user looks for plug-ins.
+/// The directory in which the Docker client of this user looks for plug-ins.
 fn plugin_folder() -> Result<PathBuf> {
     let settings = match std::env::var_os("DOCKER_CONFIG") {
         Some(folder) => folder.into(),

@@ -23,7 +23,7 @@ pub(super) fn install(program: &str, version: &str, folder: &Path) -> Result<()>
         .with_context(|| format!("cannot create the link {}", link.display()))
 }
 
-/// Installs packages such as `etcd=3.4` into the folder `prefix`.
+/// Installs packages such as `etcd=3.4` into the directory `prefix`.
 pub(super) fn create(prefix: &Path, packages: &[&str]) -> Result<()> {
     ensure!(
         on_path("micromamba"),

@@ -68,7 +68,7 @@ pub(super) fn install() {
 }
 
 fn install_from_conda() -> Result<()> {
-    // `cluster.sh` looks for the programs in this folder.
+    // `cluster.sh` looks for the programs in this directory.
     let prefix = testing::cache_folder().join("kubernetes");
     let is_installed = |(_, program): &(&str, &str)| prefix.join("bin").join(program).exists();
     if FROM_CONDA.iter().all(is_installed) {

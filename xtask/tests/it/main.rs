@@ -12,7 +12,7 @@ mod text;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The root folder of the workspace.
+/// The root directory of the workspace.
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
@@ -46,7 +46,7 @@ fn files() -> Vec<String> {
     files
 }
 
-/// The images: the folders of `images/`, sorted.
+/// The images: the directories of `images/`, sorted.
 fn images() -> Vec<String> {
     let mut names: Vec<String> = files()
         .iter()

@@ -1,4 +1,4 @@
-//! Folder, crate, binary, image, Dockerfile suffix, compose service and manifest have one name.
+//! Directory, crate, binary, image, Dockerfile suffix, compose service and manifest have one name.
 
 use crate::{files, images, read, recipes};
 
@@ -9,7 +9,7 @@ fn every_crate_is_named_as_its_folder() {
             continue;
         };
         let name = folder.rsplit('/').next().expect("a folder");
-        // Fuzz targets are a crate in the folder of the crate that they test.
+        // Fuzz targets are a crate in the directory of the crate that they test.
         if name != "fuzz" {
             assert!(
                 read(&path).contains(&format!("\nname = \"{name}\"\n")),

@@ -7,7 +7,7 @@ use crate::{files, read, root};
 /// Beginning of the comment from which editors take the schema of a file.
 const COMMENT: &str = "# yaml-language-server: $schema=";
 
-/// Whether a file in the folder of a recipe configures one of our images. Manifests end in `.yaml`.
+/// Whether a file in the directory of a recipe configures one of our images. Manifests end in `.yaml`.
 fn is_configuration(path: &str) -> bool {
     let is_in_recipe = path.starts_with("kubernetes/")
         || path.starts_with("compose/") && path.matches('/').count() > 1;

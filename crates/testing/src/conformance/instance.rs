@@ -11,12 +11,12 @@ use super::{Port, Setup, Subject};
 use crate::http::{self, Answer};
 use crate::{Child, child, free_address, wait};
 
-/// A configuration with its own folder and ports. Several processes can be started with it, one after
+/// A configuration with its own directory and ports. Several processes can be started with it, one after
 /// the other.
 #[derive(Debug)]
 pub(super) struct Instance {
     pub(super) program: PathBuf,
-    /// Folder with the configuration files.
+    /// Directory with the configuration files.
     pub(super) folder: TempDir,
     pub(super) setup: Setup,
     pub(super) probe: SocketAddr,

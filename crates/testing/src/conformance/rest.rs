@@ -1,4 +1,4 @@
-//! Tests how much processor time an idle process uses.
+//! Tests how much CPU time an idle process uses.
 
 use std::time::{Duration, Instant};
 

@@ -72,7 +72,7 @@ fn has_stopped_correctly(status: ExitStatus, signal: Signal, child: &Child) -> b
     status.code() == Some(0) || was_killed
 }
 
-/// SIGTERM and SIGINT also end an image that is process 1 of a container. The kernel ignores signals to
+/// SIGTERM and SIGINT also end an image that is PID 1 of a container. The kernel ignores signals to
 /// such a process unless it has a handler.
 ///
 /// # Panics

@@ -74,7 +74,7 @@ fn passed_signals() -> SigSet {
 // === impl EarlySignal ===
 
 impl EarlySignal {
-    /// Installs handlers for `SIGTERM` and `SIGINT`, if this is process 1. Other processes end by these signals.
+    /// Installs handlers for `SIGTERM` and `SIGINT`, if this is PID 1. Other processes end by these signals.
     pub(crate) fn catch(&self) {
         if std::process::id() != 1 {
             return;

@@ -21,7 +21,7 @@ use testing::{Child, http, wait};
 use crate::support::etcd::Server;
 use crate::support::{Group, PROGRAM, answered};
 
-/// Pause between two requests of a client, which leaves the processor to the members.
+/// Pause between two requests of a client, which leaves the CPU to the members.
 const PAUSE: Duration = Duration::from_millis(10);
 /// How long the leases last. A client that gets no answer for this time has lost its lease.
 const TTL: Duration = Duration::from_secs(4);

@@ -364,7 +364,7 @@ fn identity(path: &std::path::Path) -> Option<FileId> {
     Some((metadata.dev(), metadata.ino()))
 }
 
-// === impl Rights ===
+// === impl Permissions ===
 
 impl Permissions {
     fn new(config: &StoreConfig) -> Self {

@@ -11,7 +11,7 @@ pub(super) const BATCH: usize = 64;
 /// Longest datagram. Only unix sockets carry longer ones, and `statsd_exporter` truncates those at this length too.
 pub(super) const DATAGRAM_BYTES_MAX: usize = 65_535;
 /// Distance between the buffers of two datagrams. With a power of two, all buffers would compete for the same few lines
-/// of the processor's cache.
+/// of the CPU's cache.
 const STRIDE: usize = 65_536 + 1_536;
 
 /// Buffers for a batch of datagrams. Most of their pages are never touched, so they only need address space.

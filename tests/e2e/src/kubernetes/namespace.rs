@@ -53,7 +53,7 @@ impl Namespace {
         Ok(())
     }
 
-    /// Runs kubectl in this namespace and in the root folder of the workspace, and returns its output.
+    /// Runs kubectl in this namespace and in the root directory of the workspace, and returns its output.
     pub fn kubectl(&self, arguments: &[&str]) -> Result<String> {
         let mut kubectl = self.node.kubectl();
         kubectl.current_dir(crate::root());
@@ -86,7 +86,7 @@ impl Namespace {
         Ok(())
     }
 
-    /// Applies a user's folder with these files, each a name and a text. One of them is `kustomization.yaml`, in which
+    /// Applies a user's directory with these files, each a name and a text. One of them is `kustomization.yaml`, in which
     /// `patterns/` is the root of the workspace.
     pub fn apply_files(&self, files: &[(&str, &str)]) -> Result<()> {
         let folder = tempfile::tempdir()?;

@@ -32,7 +32,7 @@ pub struct Started {
 // === impl Node ===
 
 impl Node {
-    /// The variable that tells tests the folder of their node.
+    /// The variable that tells tests the directory of their node.
     pub const VARIABLE: &str = "TEST_NODE";
 
     /// Starts a node, whose DNS server caches names for this many seconds.
@@ -117,7 +117,7 @@ impl Node {
 // === impl Started ===
 
 impl Started {
-    /// The folder with all files of the node.
+    /// The directory with all files of the node.
     #[must_use]
     pub fn folder(&self) -> &Path {
         &self.folder

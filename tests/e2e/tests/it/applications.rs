@@ -28,7 +28,7 @@ const FLASK_PACKAGES: [&str; 4] = [
 /// The saved log after each of the four lives of an application has taken an order.
 const ALL_ORDERS: [&str; 4] = ["order 1", "order 2", "order 3", "order 4"];
 
-/// A copy of a folder of `tests/e2e/applications/`, which has this repository as its folder `patterns`.
+/// A copy of a directory of `tests/e2e/applications/`, which has this repository as its directory `patterns`.
 struct Project {
     compose: Compose,
     folder: TempDir,
@@ -253,7 +253,7 @@ impl Project {
     }
 }
 
-/// Copies everything in a folder, so that every user may read it.
+/// Copies everything in a directory, so that every user may read it.
 fn copy_files(from: &Path, to: &Path) -> Result<()> {
     let mut copy = Command::new("sh");
     copy.args(["-c", r#"cp -R "$0/." "$1" && chmod -R a+rX "$1""#]);

@@ -28,7 +28,7 @@ impl Drop for Volume {
     }
 }
 
-/// Installs the binary of the image, with its links, into a new folder.
+/// Installs the binary of the image, with its links, into a new directory.
 fn install() -> Result<TempDir> {
     let folder = tempfile::tempdir()?;
     let user = format!("--user={}", fs::metadata(folder.path())?.uid());

@@ -82,8 +82,8 @@ impl EmptyEngine {
 
 impl Drop for EmptyEngine {
     fn drop(&mut self) {
-        // The engine unmounts its containers when it ends, but not its own folder. Both must be done before the
-        // folder can be removed.
+        // The engine unmounts its containers when it ends, but not its own directory. Both must be done before the
+        // directory can be removed.
         self.process.signal(Signal::SIGTERM);
         self.process.end();
         let data = self.folder.path().join("data");

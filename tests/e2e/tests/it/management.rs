@@ -36,7 +36,7 @@ fn ctl_looks_into_a_container_without_privileges() -> Result<()> {
 
 #[test]
 fn a_container_starts_and_stops_replicas_of_itself() -> Result<()> {
-    // The socket of an engine gives the rights of root, so the container gets that of an engine of its own. All
+    // The socket of an engine gives the permissions of root, so the container gets that of an engine of its own. All
     // replicas end with that engine.
     let empty = EmptyEngine::start("replicas", &[])?;
     empty.load(IMAGE)?;

@@ -30,7 +30,7 @@ const USER: &str = "65532:65532";
 const SOURCE: &str = "https://example.com/team/patterns";
 const STARTED_WITHIN: Duration = Duration::from_secs(60);
 
-/// An image registry that keeps its data in a folder of the test.
+/// An image registry that keeps its data in a directory of the test.
 struct Registry {
     _process: Child,
     _folder: TempDir,
@@ -88,7 +88,7 @@ fn release(engine: &EmptyEngine, arguments: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Unpacks an archive of the release, and returns the folder in it.
+/// Unpacks an archive of the release, and returns the directory in it.
 fn unpack(archive: &str, folder: &Path) -> Result<PathBuf> {
     let path = root().join("dist/release").join(archive);
     let status = Command::new("tar")
@@ -302,7 +302,7 @@ fn cargo_installs_a_program_from_the_repository() -> Result<()> {
         .args(["install", "leader-elector", "--locked", "--debug"])
         .args(["--git", &repository, "--root"])
         .arg(folder.path())
-        // A second run finds the libraries compiled. A folder of its own keeps the other test from waiting for this one.
+        // A second run finds the libraries compiled. A directory of its own keeps the other test from waiting for this one.
         .arg("--target-dir")
         .arg(root().join("target/install"))
         .current_dir(root())

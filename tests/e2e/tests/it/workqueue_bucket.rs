@@ -1,4 +1,4 @@
-//! A job without a shared folder: inputs and results are in a bucket, two kinds of workers have different programs,
+//! A job without a shared directory: inputs and results are in a bucket, two kinds of workers have different programs,
 //! and the owner of the queue is killed in the middle.
 
 use std::net::SocketAddr;

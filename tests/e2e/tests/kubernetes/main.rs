@@ -17,5 +17,5 @@ mod shop;
 mod short;
 mod sidecars;
 
-/// The folder with the manifests of these tests, from the root of the workspace.
+/// The directory with the manifests of these tests, from the root of the workspace.
 const WORKLOADS: &str = "tests/e2e/tests/kubernetes/workloads";

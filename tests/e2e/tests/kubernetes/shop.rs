@@ -25,7 +25,7 @@ pub(crate) struct Shop<'a> {
     /// Version of the sidecars' configuration: 1 or 2.
     pub(crate) edition: u8,
     kind: Kind,
-    /// Folders in `kubernetes/components/`.
+    /// Directories in `kubernetes/components/`.
     components: Vec<&'a str>,
     /// Further lines of the kustomization.
     patches: &'a str,

@@ -6,7 +6,7 @@ use std::hint::black_box;
 use cache_pools::placement::{Distribution, Hash, Member, Placement, Rules};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 
-/// Different keys, so that the processor cannot predict all branches.
+/// Different keys, so that the CPU cannot predict all branches.
 const KEYS: usize = 4_096;
 
 fn placement(rules: Rules, servers: usize) -> Placement {

@@ -332,7 +332,7 @@ fn refusal(status: u16, bytes: &[u8]) -> Error {
         NOT_FOUND if message.contains("lease not found") => Error::NoLease,
         FAILED_PRECONDITION if message.contains("lease already exists") => Error::LeaseExists,
         UNAUTHENTICATED => Error::Unauthenticated(message),
-        // etcd also says this after a change of the user's rights.
+        // etcd also says this after a change of the user's permissions.
         _ if message.contains("user name is empty") || message.contains("auth store is old") => {
             Error::Unauthenticated(message)
         }

@@ -16,7 +16,7 @@ pub(super) enum Error {
     /// The API server has forgotten the version from which a watch should continue.
     #[error("the resource version of the watch has expired in Kubernetes")]
     Gone,
-    /// The credentials are invalid, or lack the rights for this request.
+    /// The credentials are invalid, or lack the permissions for this request.
     #[error("{0}")]
     Forbidden(String),
     /// The API server has too many requests. This one had no effect.

@@ -37,7 +37,7 @@ const READ_PAUSE_MAX: Duration = Duration::from_secs(10);
 const READ_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Pause between two reads if this service account may not watch Lease objects.
 const POLL_EVERY: Duration = Duration::from_millis(500);
-/// Number of polls before a watch is tried again, because the rights of the service account may have
+/// Number of polls before a watch is tried again, because the permissions of the service account may have
 /// changed.
 const POLLS: u32 = 60;
 /// A watch that has lasted for at least this time did not fail at its start, so it is repeated without a

@@ -5,7 +5,7 @@ use tempfile::TempDir;
 
 use super::*;
 
-/// An authority with a folder for its files.
+/// An authority with a directory for its files.
 struct Authority {
     folder: TempDir,
     issuer: Issuer<'static, KeyPair>,

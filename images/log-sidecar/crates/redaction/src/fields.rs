@@ -513,7 +513,7 @@ pub(crate) fn is_harmless(name: &[u8], value: &[u8], is_quoted: bool) -> bool {
     }
 
     let name = name.to_ascii_lowercase();
-    // `PWD` is also the environment variable that holds the current folder.
+    // `PWD` is also the environment variable that holds the current directory.
     let is_folder = name.ends_with(b"pwd") && value.starts_with('/');
     // `"token": 5` is a position or a count. Only passwords and one-time or card codes can be such short
     // numbers.

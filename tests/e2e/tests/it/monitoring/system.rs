@@ -24,7 +24,7 @@ pub(super) struct System {
     search: SocketAddr,
     statsd: SocketAddr,
     queue: SocketAddr,
-    /// The working folder of all programs.
+    /// The working directory of all programs.
     folder: TempDir,
 }
 
@@ -141,7 +141,7 @@ impl System {
         Ok(())
     }
 
-    /// Saves the logs in the folder `job` to the folder `JOB-store`, when they have this age.
+    /// Saves the logs in the directory `job` to the directory `JOB-store`, when they have this age.
     fn start_log_sidecar(&mut self, job: &'static str, age: &str) -> Result<()> {
         let folder = self.folder.path().join(job);
         fs::create_dir(&folder)?;
@@ -268,10 +268,10 @@ impl System {
         self.redis[1].kill();
     }
 
-    /// Puts a file in the place of the store's folder. Rights would not stop a test that runs as root.
+    /// Puts a file in the place of the store's directory. Permissions would not stop a test that runs as root.
     pub(super) fn break_store(&self) {
         let store = self.folder.path().join("web-store");
-        // A running upload may create the folder again between the two steps.
+        // A running upload may create the directory again between the two steps.
         wait::until("a file replaces the store", || {
             let _ = fs::remove_dir_all(&store);
             fs::write(&store, "").is_ok()

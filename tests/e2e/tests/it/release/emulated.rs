@@ -18,7 +18,7 @@ use super::{STARTED_WITHIN, ask_to_lead};
 /// Where the kernel lists the interpreters for programs of other machines.
 const INTERPRETERS: &str = "/proc/sys/fs/binfmt_misc";
 
-/// A program of the other kind of machine, and a folder in which it runs.
+/// A program of the other kind of machine, and a directory in which it runs.
 struct Emulated {
     program: PathBuf,
     /// The command that makes the kernel run the program with QEMU.

@@ -48,7 +48,7 @@ pub enum Hash {
 /// How hash functions read bytes above 0x7f.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum KeyBytes {
-    /// Bytes from 128 on count as negative numbers, as in nutcracker on x86. This is the default on all processors.
+    /// Bytes from 128 on count as negative numbers, as in nutcracker on x86. This is the default on all CPUs.
     #[default]
     Signed,
     /// Bytes from 128 on count as positive numbers, as in nutcracker on ARM.
