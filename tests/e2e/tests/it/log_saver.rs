@@ -71,6 +71,7 @@ fn a_log_that_is_mounted_as_a_single_file_gets_a_warning() -> Result<()> {
         &log_mount,
         &configuration_mount,
         IMAGE,
+        "--config=/etc/log-sidecar/log-sidecar.yml",
     ];
     let sidecar = Container::run(&Engine::default(), &arguments)?;
 

@@ -134,7 +134,7 @@ fn a_real_prometheus_fills_the_dashboard_and_alerts_on_real_failures() -> Result
     system.kill("queue-0");
     system.start_worker();
     system.start_second_group();
-    expect(&system, "LeaderElectorSplitBrain", "of app have met");
+    expect(&system, "LeaderElectorSplitBrain", "of app have detected");
     expect(&system, "WorkqueueWorkerGetsNoWork", "in worker-0.");
 
     let alerts = values_after("- alert: ", &rules);
