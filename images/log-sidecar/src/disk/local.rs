@@ -214,7 +214,8 @@ impl Disk for Local {
             logs.path.walk(&mut |entry| match entry {
                 Entry::File(path, _) if has_path(&found[..earlier_count], &path) => {}
                 Entry::File(path, captures) => found.push(Found {
-                    path,
+                    // Each followed file keeps its path, so the spare capacity is given back.
+                    path: path.as_path().to_owned(),
                     stat: Stat::default(),
                     stream: logs.stream(captures),
                     dir: logs.place(captures),

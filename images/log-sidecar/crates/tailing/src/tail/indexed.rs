@@ -56,8 +56,12 @@ pub(super) struct Indexed<K, V> {
 
 struct Item<V> {
     value: V,
-    entries: Box<[Entry]>,
+    entries: Box<[StoredEntry]>,
 }
+
+/// An [`Entry`] in 9 bytes instead of 16. Each of thousands of files has up to a dozen.
+#[derive(Clone, Copy, PartialEq)]
+struct StoredEntry(List, [u8; 8]);
 
 #[cfg(test)]
 thread_local! {
@@ -148,17 +152,21 @@ impl<K: Copy + Default + Ord, V> Indexed<K, V> {
         let Some(item) = self.items.get_mut(&key) else {
             return;
         };
-        for (list, number) in item.entries.iter().filter(|old| !entries.contains(old)) {
-            self.lists[*list as usize].remove(&(*number, key));
+        let stored = |(list, number): &Entry| StoredEntry(*list, number.to_ne_bytes());
+        let entries: Box<[StoredEntry]> = entries.iter().map(stored).collect();
+        for StoredEntry(list, bytes) in item.entries.iter().filter(|old| !entries.contains(old)) {
+            let number = u64::from_ne_bytes(*bytes);
+            self.lists[*list as usize].remove(&(number, key));
             let sum = &mut self.sums[*list as usize];
-            *sum = sum.wrapping_sub(*number);
+            *sum = sum.wrapping_sub(number);
         }
-        for (list, number) in entries.iter().filter(|new| !item.entries.contains(new)) {
-            self.lists[*list as usize].insert((*number, key));
+        for StoredEntry(list, bytes) in entries.iter().filter(|new| !item.entries.contains(new)) {
+            let number = u64::from_ne_bytes(*bytes);
+            self.lists[*list as usize].insert((number, key));
             let sum = &mut self.sums[*list as usize];
-            *sum = sum.wrapping_add(*number);
+            *sum = sum.wrapping_add(number);
         }
-        item.entries = entries.into();
+        item.entries = entries;
     }
 
     fn list(&self, list: List) -> &BTreeSet<(u64, K)> {
