@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use rustls::ClientConfig;
 use rustls::client::Resumption;
@@ -76,12 +76,10 @@ pub fn read_identity(cert: &Path, key: &Path) -> Result<Identity, FileError> {
     identity(&Pem::read(Role::Cert, cert)?, &Pem::read(Role::Key, key)?)
 }
 
-/// The CA bundle of the system, which is read once. Empty if there is none.
+/// Reads the system's CA bundle, or the file in `SSL_CERT_FILE`. Returns an empty list if no bundle is installed.
 #[must_use]
-pub fn system_certificates() -> &'static [CertificateDer<'static>] {
-    static BUNDLE: LazyLock<Vec<CertificateDer<'static>>> =
-        LazyLock::new(|| rustls_native_certs::load_native_certs().certs);
-    &BUNDLE
+pub fn system_certificates() -> Vec<CertificateDer<'static>> {
+    rustls_native_certs::load_native_certs().certs
 }
 
 fn identity(cert: &Pem, key: &Pem) -> Result<Identity, FileError> {
@@ -166,13 +164,13 @@ impl std::fmt::Debug for ClientFiles {
 
 impl Contents {
     fn client_config(&self) -> Result<ClientConfig, FileError> {
-        let verifier = match &self.ca {
-            Some(ca) => {
-                let trusted = ca.certificates()?;
-                Verifier::new(authorities(&trusted), NameCheck::Always).with_self_signed(trusted)
-            }
-            None => Verifier::new(authorities(system_certificates()), NameCheck::Always),
+        let trusted = match &self.ca {
+            Some(ca) => ca.certificates()?,
+            None => system_certificates(),
         };
+        let verifier = Verifier::new(authorities(&trusted), NameCheck::Always);
+        let verifier = verifier.with_self_signed(trusted);
+
         let pair = self.identity.as_ref();
         let identity = pair.map(|(cert, key)| identity(cert, key)).transpose()?;
 

@@ -15,10 +15,10 @@ pub(super) fn client_config(leaf: &Leaf) -> anyhow::Result<Option<Tls>> {
     if !leaf.is_tls() {
         return Ok(None);
     }
-    let certificates = leaf
-        .ca
-        .as_deref()
-        .unwrap_or_else(|| tls::system_certificates());
+    let certificates = match &leaf.ca {
+        Some(certificates) => certificates.to_vec(),
+        None => tls::system_certificates(),
+    };
     // `http_client` looks for the same CA bundle, and its error explains how to install one. Other leaves of the route
     // may not need TLS, so the route is served, and only requests over TLS fail.
     if certificates.is_empty()
@@ -26,7 +26,7 @@ pub(super) fn client_config(leaf: &Leaf) -> anyhow::Result<Option<Tls>> {
     {
         return Ok(Some(Err(error)));
     }
-    let verifier = Verifier::new(tls::authorities(certificates), NameCheck::Always);
+    let verifier = Verifier::new(tls::authorities(&certificates), NameCheck::Always);
     let mut config = Setup::default().client(verifier, None)?;
     if leaf.protocol == Protocol::H2c {
         // Over TLS, a server uses HTTP/2 only if the client offers it here (RFC 9113, 3.2).

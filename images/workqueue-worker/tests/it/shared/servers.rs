@@ -1,5 +1,6 @@
 //! Redis servers that need a login, TLS or Sentinel, and those that are unfit for a queue.
 
+use std::net::TcpStream;
 use std::process::Command;
 
 use testing::redis::{Cluster, Redis, Sentinel};
@@ -202,6 +203,40 @@ fn self_signed_certificates_of_both_sides_may_change_while_the_queue_runs() {
     wait::until("the queue takes items", || {
         submit(served.at, 1).status == 200
     });
+    assert_whole(&served, 2);
+}
+
+#[test]
+fn a_self_signed_certificate_in_ssl_cert_file_may_change_while_the_queue_runs() {
+    let served = Served::new(COPY);
+    let [cert, key] = write_certificate(&served, "server");
+    let port = free_port();
+    let options = [
+        ["--tls-port", &port.to_string()],
+        ["--tls-cert-file", &cert],
+        ["--tls-key-file", &key],
+        ["--tls-auth-clients", "no"],
+    ];
+    let mut redis = Redis::start(options.as_flattened());
+    let config = served.dir.path("pipeline.yaml");
+    let state = served.dir.path("queue");
+    let flags = [
+        ["--config", config.to_str().unwrap()],
+        ["--state", state.to_str().unwrap()],
+        ["--listen", &served.at.to_string()],
+        ["--store", &format!("rediss://127.0.0.1:{port}")],
+        ["--redis-server-name", "localhost"],
+    ];
+    let mut command = program(&[&["serve"], flags.as_flattened()].concat());
+    command.env("SSL_CERT_FILE", &cert);
+    let _queue = Child::start(command);
+    let accepts =
+        |number| TcpStream::connect(served.at).is_ok() && submit(served.at, number).status == 200;
+    wait::until("the queue takes items", || accepts(0));
+
+    write_certificate(&served, "server");
+    redis.restart();
+    wait::until("the queue trusts the new certificate", || accepts(1));
     assert_whole(&served, 2);
 }
 

@@ -29,8 +29,7 @@ pub struct TlsSettings {
 
 /// Opens TLS connections.
 pub(super) struct Connector {
-    files: ClientFiles,
-    server_name: Option<ServerName<'static>>,
+    settings: TlsSettings,
     /// Stays in use while the files cannot be used, as when the certificate is new and the key is not.
     last_valid: Arc<ClientConfig>,
     /// Why the files could not be used for the last connection.
@@ -47,13 +46,9 @@ impl Connector {
                 message: "a key needs its certificate; add --redis-cert-file".to_owned(),
             }));
         }
-        let key_file = settings.key_file.as_ref().or(settings.cert_file.as_ref());
-        let identity = settings.cert_file.clone().zip(key_file.cloned());
-        let files = ClientFiles::new(settings.ca_file.clone(), identity);
         Ok(Self {
-            last_valid: files.current().map_err(flag_error)?,
-            files,
-            server_name: settings.server_name.clone(),
+            last_valid: client_config(settings)?,
+            settings: settings.clone(),
             file_error: None,
         })
     }
@@ -67,7 +62,7 @@ impl Connector {
     ) -> io::Result<Connection> {
         self.read_files();
         let connect = |name| Connection::tls(address, Arc::clone(&self.last_valid), name);
-        if let Some(name) = &self.server_name {
+        if let Some(name) = &self.settings.server_name {
             return connect(name.clone());
         }
 
@@ -83,7 +78,7 @@ impl Connector {
     }
 
     fn read_files(&mut self) {
-        match self.files.current().map_err(flag_error) {
+        match client_config(&self.settings) {
             Ok(config) => {
                 self.last_valid = config;
                 self.file_error = None;
@@ -132,6 +127,14 @@ pub(super) fn explain(error: String) -> String {
         ""
     };
     tls::in_words(error) + remedy
+}
+
+/// Reads all files again, including the system's CA bundle.
+fn client_config(settings: &TlsSettings) -> Result<Arc<ClientConfig>, ConfigError> {
+    let key_file = settings.key_file.as_ref().or(settings.cert_file.as_ref());
+    let identity = settings.cert_file.clone().zip(key_file.cloned());
+    let files = ClientFiles::new(settings.ca_file.clone(), identity);
+    files.current().map_err(flag_error)
 }
 
 fn flag_error(FileError { role, message }: FileError) -> ConfigError {
