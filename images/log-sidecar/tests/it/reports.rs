@@ -49,7 +49,7 @@ fn quick_rotations_behind_a_link_lose_no_line() {
     assert_eq!(all, expected);
 }
 
-/// logback#921: a crash while a log is compressed leaves it under a name that nobody expects.
+/// logback#921: a crash while a log is compressed leaves it under an unexpected name.
 #[test]
 fn a_log_whose_compression_was_interrupted_is_saved_once() {
     let rig = Rig::new(QUICK);

@@ -41,7 +41,7 @@ pub(crate) trait Source: Send + Sync {
 
 /// An output that is about to be published.
 pub(crate) struct Output {
-    /// Its encoded name below the directory for outputs.
+    /// Encoded path of the file, relative to the output directory.
     pub(crate) name: String,
     pub(crate) from: PathBuf,
     pub(crate) to: PathBuf,

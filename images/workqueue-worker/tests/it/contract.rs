@@ -44,7 +44,7 @@ fn the_exit_code_decides_the_next_state_of_an_item() {
         assert_eq!(code, Some(dead), "{script}");
         assert!(error.contains(cause), "{script}: {error}");
     }
-    // What is retried may work; what is permanent is not tried again.
+    // A transient failure is retried, and a permanent failure is not.
     let count = "echo x >> \"${1%/*}/../../../../count\"; ";
     let (summary, ..) = outcome(&[], &format!("{count} test \"$WQ_ATTEMPT\" = 3"));
     assert_eq!(summary, "done=1 dead=0 cancelled=0 left=0");

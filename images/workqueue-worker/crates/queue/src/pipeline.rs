@@ -131,7 +131,7 @@ pub enum OnDead {
     Wait,
     /// They are passed on without the dead item.
     Skip,
-    /// They are dead-lettered too.
+    /// The collected items are dead-lettered too.
     Fail,
 }
 
