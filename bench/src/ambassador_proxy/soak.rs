@@ -169,7 +169,7 @@ fn take_samples(
             "soak: {} s, {:.1} MB, {} answers, {} failures",
             sample.elapsed.as_secs(),
             sample.memory,
-            sample.tally.answers,
+            sample.tally.replies,
             sample.failures()
         );
         samples.push(sample);
@@ -235,7 +235,7 @@ fn record_profiles(proxy: &Child, count: usize) -> Result<()> {
 /// Creates the table of right answers and of failures by their text.
 fn answers_table(tally: &Tally) -> Table {
     let mut table = Table::new(&["answer", "count"]);
-    table.row(["right".to_owned(), thousands(tally.answers as f64)]);
+    table.row(["right".to_owned(), thousands(tally.replies as f64)]);
     for (failure, count) in &tally.failures {
         table.row([format!("`{failure}`"), thousands(*count as f64)]);
     }
@@ -249,7 +249,7 @@ fn memory_table(samples: &[Sample]) -> Table {
         table.row([
             sample.elapsed.as_secs().to_string(),
             format!("{:.1}", sample.memory),
-            thousands(sample.tally.answers as f64),
+            thousands(sample.tally.replies as f64),
             thousands(sample.failures() as f64),
         ]);
     }

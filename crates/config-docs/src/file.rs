@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// Variable with which `cargo xtask docs` asks the tests to write the files.
+/// Variable with which `cargo xtask docs` makes the tests write the files.
 const WRITE: &str = "DOCS_WRITE";
 
 /// The text of a file of the repository. A missing file has an empty text.

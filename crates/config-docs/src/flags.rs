@@ -1,4 +1,4 @@
-//! Describes the flags of a program as keys of its configuration file.
+//! Describes the flags of an image as keys of its configuration file.
 
 use clap::{Arg, ArgAction, Command};
 use management::settings::settable;

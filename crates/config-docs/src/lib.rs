@@ -1,8 +1,8 @@
 //! Generates the JSON schemas in `schemas/` and the tables of keys in READMEs, from the structs of a configuration.
 //!
-//! Only tests use this crate, so that no program contains schemas or the help of keys. Each crate that reads a
-//! configuration file has a unit test `generated_files_are_current`. It fails if a file is outdated, and
-//! `cargo xtask docs` asks it to write the file instead.
+//! Only tests use this crate, so that no binary contains schemas or the help of keys. Each crate that reads a
+//! configuration file has a unit test `generated_files_are_current`. It fails if a file is outdated, and `cargo xtask
+//! docs` makes it write the file instead.
 
 #![expect(
     clippy::unwrap_used,

@@ -34,7 +34,7 @@ impl FileSchema {
         Self(empty).with_flags(command)
     }
 
-    /// Allows the flags of a program at the top of the file.
+    /// Allows the flags of an image at the top of the file.
     #[must_use]
     pub fn with_flags(mut self, command: &Command) -> Self {
         for (name, schema) in flags(command) {
@@ -67,7 +67,7 @@ impl FileSchema {
     }
 }
 
-/// Makes a schema for JSON say what `settings` accepts in YAML.
+/// Adapts a JSON schema to what `settings` accepts in YAML.
 fn adapt_to_yaml(schema: &mut Schema) {
     schema.remove("format");
     if schema.get("default").is_some_and(Value::is_null) {

@@ -1,4 +1,4 @@
-//! A client for programs that do not know in advance which URLs they will request.
+//! A client for callers that do not know in advance which URLs they will request.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -12,7 +12,7 @@ type Configure = dyn Fn(ClientBuilder) -> ClientBuilder + Send + Sync;
 
 /// Returns a [`reqwest::Client`] for each URL.
 ///
-/// The CA certificates of the system are loaded when the first `https:` URL is requested. So a program that requests
+/// The CA certificates of the system are loaded when the first `https:` URL is requested. So a process that requests
 /// only `http:` URLs also works on a system without certificates. Clones of this value share their connections.
 #[derive(Clone)]
 pub struct Client {

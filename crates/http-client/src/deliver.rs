@@ -1,4 +1,4 @@
-//! Repeats a request until its server accepts it.
+//! Retries a request until its server accepts it.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -8,16 +8,15 @@ use retry_policy::RetryPolicy;
 
 use crate::{Error, retry_after};
 
-/// Sends a request until the server answers with a status of success. `request` creates it for each attempt.
+/// Sends a request until the server responds with a success status. `request` creates it for each attempt.
 ///
-/// After `time_limit`, the request is not repeated. The longest pause of `policy` also holds if the server asks for a
-/// longer one.
+/// There are no retries after `time_limit`. The maximum pause of `policy` also caps the server's `Retry-After`.
 ///
-/// `is_transient` says after which statuses the request is repeated. `on_repeat` gets each new error before the
-/// request is repeated. An error that has occurred before is not passed again.
+/// `is_transient` selects the statuses that are retried. `on_repeat` gets each new error before the retry. An error
+/// that has occurred before is not passed again.
 ///
 /// # Errors
-/// The server refuses the request, or the time is over. This is the error of the last attempt.
+/// The server refuses the request, or the time limit has expired. This is the error of the last attempt.
 pub async fn deliver(
     request: impl Fn() -> RequestBuilder,
     policy: RetryPolicy,

@@ -2,9 +2,9 @@
 //! errors.
 //!
 //! Redirects are not followed, and a proxy is used only if the caller sets one. So each request goes to the
-//! configured address. No request is repeated unless the caller uses [`deliver`], because only the caller knows whether
-//! a repetition is safe. [`Error`] says whether the server may have received the request. Protocols above HTTP, such as those of object stores, have
-//! their own libraries, which can use the [`reqwest::Client`] that this crate creates.
+//! configured address. No request is retried unless the caller uses [`deliver`], because only the caller knows whether
+//! a retry is safe. [`Error`] shows whether the server may have received the request. Protocols above HTTP, such as
+//! those of object stores, have their own libraries, which can use the [`reqwest::Client`] that this crate creates.
 
 mod client;
 mod deliver;
@@ -28,7 +28,7 @@ const NO_CERTIFICATES: &str = "No CA certificates were loaded";
 /// Why a request got no response. The message never contains the URL, because there may be a secret in it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The request was not sent, for example because the connection was refused. Repeating the request is safe.
+    /// The request was not sent, for example because the connection was refused. A retry is safe.
     #[error("{0}")]
     NotSent(String),
     /// The request was sent, but the response is missing or incomplete. The server may have carried out the request.
@@ -60,7 +60,7 @@ fn needs_tls(url: &str) -> bool {
 /// Creates the client that [`builder`] has prepared.
 ///
 /// # Errors
-/// A URL begins with `https:`, and the system has no CA certificates. The error says how to install them.
+/// A URL begins with `https:`, and the system has no CA certificates. The error explains how to install them.
 pub fn build(builder: ClientBuilder) -> Result<reqwest::Client, Error> {
     builder.build().map_err(Error::from)
 }
@@ -108,7 +108,7 @@ pub async fn body(mut response: Response, bytes_max: usize) -> Result<Vec<u8>, E
     Ok(body)
 }
 
-/// How long the server asks clients to wait before they repeat a request, from the header `Retry-After` (RFC 9110,
+/// How long clients should wait before a retry, from the header `Retry-After` (RFC 9110,
 /// 10.2.3). `None` if the header is missing or contains a date.
 #[must_use]
 pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
@@ -129,7 +129,8 @@ impl From<reqwest::Error> for Error {
     }
 }
 
-/// The causes of an error, in words that tell the user what to do. The error itself says only that a request failed.
+/// Describes the causes of an error, with advice for the user. The error's own message only states that a request
+/// failed.
 fn describe(error: &reqwest::Error) -> String {
     let mut parts = Vec::new();
     if error.is_timeout() {
@@ -138,7 +139,7 @@ fn describe(error: &reqwest::Error) -> String {
     let mut source = std::error::Error::source(error);
     while let Some(cause) = source {
         if error.is_connect() && cause.downcast_ref().is_some_and(tls::speaks_no_tls) {
-            return "the server does not speak TLS, it seems; use http:// instead of https://"
+            return "the server does not seem to speak TLS; use http:// instead of https://"
                 .to_owned();
         }
         if cause.downcast_ref().is_some_and(hyper::Error::is_parse) {

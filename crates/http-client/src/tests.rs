@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use super::*;
 
 /// Requests a URL of a server that sends `response` to every request. At most 4 bytes of the body are accepted.
-async fn request(scheme: &str, answer: &'static str) -> Result<Vec<u8>, Error> {
+async fn request(scheme: &str, response: &'static str) -> Result<Vec<u8>, Error> {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!(
         "{scheme}://{}/?token=s3cret",
@@ -17,17 +17,17 @@ async fn request(scheme: &str, answer: &'static str) -> Result<Vec<u8>, Error> {
         let read = stream.read(&mut [0; 4096]).unwrap();
         assert_ne!(read, 0, "the client has sent nothing");
         // This fails if the client has closed the connection after the first bytes.
-        let _ = stream.write_all(answer.as_bytes());
+        let _ = stream.write_all(response.as_bytes());
     });
     // The test needs no CA certificates, and the system may have none.
     let client = builder(&[&url]).tls_certs_only([]).build().unwrap();
-    let answer = client.get(url).send().await;
-    let answer = match answer.and_then(Response::error_for_status) {
+    let response = client.get(url).send().await;
+    let response = match response.and_then(Response::error_for_status) {
         Ok(response) => body(response, 4).await,
         Err(error) => Err(error.into()),
     };
     server.join().unwrap();
-    answer
+    response
 }
 
 #[tokio::test]
@@ -49,7 +49,7 @@ async fn errors_explain_the_problem_without_the_url() {
     let no_http = lost("the response is not HTTP; if the server speaks TLS, use https://");
     assert_eq!(request("http", tls_alert).await, no_http);
 
-    let no_tls = "the server does not speak TLS, it seems; use http:// instead of https://";
+    let no_tls = "the server does not seem to speak TLS; use http:// instead of https://";
     let no_tls = Err(Error::NotSent(no_tls.to_owned()));
     assert_eq!(request("https", good).await, no_tls);
 }

@@ -62,7 +62,7 @@ pub(crate) struct Exchanges {
     is_new: AtomicBool,
     /// Requests whose response is not yet completely written to the socket.
     open: AtomicU64,
-    /// Requests that are answered, but whose response may still be in hyper's buffer.
+    /// Requests that were handled, but whose response may still be in hyper's buffer.
     unflushed: AtomicU64,
     /// How many [`LongPollGuard`] guards exist for this connection.
     waiting: AtomicU64,
@@ -75,8 +75,8 @@ pub(crate) struct Exchanges {
 #[derive(Debug)]
 pub(crate) struct Exchange(Arc<Exchanges>);
 
-/// Marks a request that waits for news, such as a long poll. A shutdown does not wait for the request while this guard
-/// exists.
+/// Marks a request that waits for events, such as a long poll. A shutdown does not wait for the request while this
+/// guard exists.
 #[derive(Debug)]
 pub struct LongPollGuard(Arc<Exchanges>);
 
@@ -87,7 +87,7 @@ pub(crate) struct ResponseBody<B> {
     _exchange: Exchange,
 }
 
-/// Wraps a client's connection, and counts answered requests as finished when the connection is flushed.
+/// Wraps a client's connection, and counts handled requests as finished when the connection is flushed.
 pub(crate) struct FlushedIo<I> {
     io: I,
     exchanges: Arc<Exchanges>,
@@ -118,7 +118,7 @@ impl Requests {
     }
 
     /// How many requests are probably on their way. A client that connected just before the listener was closed
-    /// cannot know that, and could not tell whether its unanswered request was carried out.
+    /// cannot know that, and without a response it could not know whether its request was executed.
     fn expected(&self) -> u64 {
         match *lock(&self.closed_at) {
             Some(at) if at.elapsed() < FIRST_REQUEST_WAIT => {
@@ -154,7 +154,7 @@ impl Exchanges {
         })
     }
 
-    /// Whether a response is in flight to a client that reads it. Responses that wait for news do not count.
+    /// Whether a response is in flight to a client that reads it. Long polls and event streams do not count.
     pub(crate) fn is_responding(&self) -> bool {
         if self.open.load(Ordering::Relaxed) <= self.waiting.load(Ordering::Relaxed) {
             return false;
@@ -185,7 +185,7 @@ impl Exchanges {
         }
     }
 
-    pub(crate) fn wait_for_news(self: &Arc<Self>) -> LongPollGuard {
+    pub(crate) fn mark_long_poll(self: &Arc<Self>) -> LongPollGuard {
         if self.waiting.fetch_add(1, Ordering::Relaxed) == 0 {
             self.listener.waiting.fetch_add(1, Ordering::Relaxed);
         }
@@ -207,12 +207,12 @@ impl Exchanges {
 impl Exchange {
     /// Wraps the response, so that the request counts as in flight until the response is written. During a drain, also
     /// adds `Connection: close`.
-    pub(crate) fn answer<B>(self, mut response: Response<B>) -> Response<ResponseBody<B>> {
+    pub(crate) fn track<B>(self, mut response: Response<B>) -> Response<ResponseBody<B>> {
         if self.0.listener.draining.load(Ordering::Relaxed) {
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
         }
-        let waiting = is_event_stream(response.headers()).then(|| self.0.wait_for_news());
+        let waiting = is_event_stream(response.headers()).then(|| self.0.mark_long_poll());
 
         response.map(|body| ResponseBody {
             body,

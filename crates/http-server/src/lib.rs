@@ -2,7 +2,7 @@
 //!
 //! Read [`listener`] first, which accepts connections, then `server`, which serves one of them, and `exchange`, which
 //! counts its requests for a shutdown. [`calls`] turns a table of calls into a router. [`security`], [`token`] and
-//! [`login`] guard the admin interface. [`page`] serves the files of the pages for people.
+//! [`login`] guard the admin interface. [`page`] serves the static files of the web UIs.
 
 #![forbid(unsafe_code)]
 
@@ -25,7 +25,7 @@ pub mod token;
 pub use calls::{AdminCall, Endpoint};
 pub use exchange::{Load, LongPollGuard, Requests};
 pub use html::escape_html;
-pub use large_responses::Pages;
+pub use large_responses::LargeResponses;
 pub use listener::{Listener, Slot};
 pub use management_port::ManagementPort;
 pub use problem::Problem;

@@ -63,7 +63,6 @@ pub(crate) struct Slots {
     /// Which part of [`DESCRIPTORS_RESERVED`] this listener leaves free: all with `Some(1)`, half with `Some(2)`, and
     /// none with `None`.
     leaves: Option<u64>,
-    next: AtomicU64,
     /// The open connections by their ids, so the oldest comes first.
     open: Mutex<BTreeMap<u64, Slot>>,
     accepted: AtomicU64,
@@ -174,7 +173,8 @@ impl Listener {
         self.tls_failed.load(Ordering::Relaxed)
     }
 
-    /// Makes [`Listener::serve_http`] and [`crate::serve_connection`] answer new requests with status 503, or ends that.
+    /// Makes [`Listener::serve_http`] and [`crate::serve_connection`] respond to new requests with status 503, or serve
+    /// them again.
     pub fn set_paused(&self, paused: bool) {
         self.slots.requests.set_paused(paused);
     }
@@ -191,7 +191,7 @@ impl Listener {
     /// Listens again, at the same address.
     ///
     /// # Errors
-    /// Another program has taken the address, or the closed socket has not been released yet. A retry may succeed.
+    /// Another process has taken the address, or the closed socket has not been released yet. A retry may succeed.
     pub fn reopen(&self) -> io::Result<()> {
         if self.socket.borrow().is_some() {
             return Ok(());
@@ -202,7 +202,7 @@ impl Listener {
         Ok(())
     }
 
-    /// Accepts connections for ever, and runs `connection` for each in a task of its own. Dropping the returned
+    /// Accepts connections forever, and runs `connection` for each in a task of its own. Dropping the returned
     /// future ends all these connections.
     pub async fn serve<F>(&self, connection: impl Fn(TcpStream, Slot) -> F)
     where
@@ -226,7 +226,7 @@ impl Listener {
                 continue;
             };
             let accept = |context: &mut Context<'_>| socket.poll_accept(context);
-            let serve = |(stream, _), slot| connection(stream, slot);
+            let serve = |stream, _, slot| connection(stream, slot);
             tokio::select! {
                 () = accept_all(self.name, accept, &self.slots, &tasks, &self.refusal, serve) => {}
                 _ = sockets.changed() => {}
@@ -265,17 +265,17 @@ fn accept_now(socket: &TcpListener) -> Poll<io::Result<(TcpStream, SocketAddr)>>
     }
 }
 
-/// Accepts connections for ever, and runs `serve` for each in a task of its own. Clients for which there is no slot
+/// Accepts connections forever, and runs `serve` for each in a task of its own. Clients for which there is no slot
 /// get the reply `refusal`.
-pub(crate) async fn accept_all<S, F>(
+pub(crate) async fn accept_all<S, A, F>(
     name: &'static str,
-    accept: impl Fn(&mut Context<'_>) -> Poll<io::Result<S>>,
+    accept: impl Fn(&mut Context<'_>) -> Poll<io::Result<(S, A)>>,
     slots: &Arc<Slots>,
     tasks: &TaskTracker,
     refusal: &[u8],
-    serve: impl Fn(S, Slot) -> F,
+    serve: impl Fn(S, A, Slot) -> F,
 ) where
-    S: Accepted,
+    S: AsFd,
     F: Future<Output = ()> + Send + 'static,
 {
     let mut backoff = ACCEPT_RETRY.backoff();
@@ -294,21 +294,21 @@ pub(crate) async fn accept_all<S, F>(
     };
     loop {
         match std::future::poll_fn(&accept).await {
-            Ok(stream) => {
+            Ok((stream, peer)) => {
                 backoff.reset();
                 if slots.are_full() {
                     // A new connection counts as idle until its task has read the first request. Without this pause,
                     // it could be closed for the next connection, although its request has arrived.
                     tokio::task::yield_now().await;
                 }
-                let Some(slot) = slots.take(&stream) else {
+                let Some(slot) = slots.take(stream.as_fd().as_raw_fd()) else {
                     warn_of_refusal(
                         &"too many connections are busy, or too few file descriptors are left",
                     );
-                    stream.refuse(refusal);
+                    refuse(stream, refusal);
                     continue;
                 };
-                let serving = serve(stream, slot.clone());
+                let serving = serve(stream, peer, slot.clone());
                 let slots = Arc::clone(slots);
                 tasks.spawn(async move {
                     tokio::select! {
@@ -332,28 +332,15 @@ pub(crate) async fn accept_all<S, F>(
     }
 }
 
-/// A connection that `accept` has returned.
-pub(crate) trait Accepted {
-    fn descriptor(&self) -> RawFd;
-
-    /// Sends a reply without waiting. The connection is closed afterwards.
-    fn refuse(&self, reply: &[u8]);
-}
-
-impl<S: AsRawFd + AsFd, P> Accepted for (S, P) {
-    fn descriptor(&self) -> RawFd {
-        self.0.as_raw_fd()
+/// Sends a reply to a refused client without waiting. The caller closes the connection afterwards.
+fn refuse(stream: impl AsFd, reply: &[u8]) {
+    if reply.is_empty() {
+        return;
     }
-
-    fn refuse(&self, reply: &[u8]) {
-        if reply.is_empty() {
-            return;
-        }
-        // If a request is left unread, the system resets the connection, and the client may lose the reply.
-        let mut request = [0; 4096];
-        let _ = rustix::io::read(&self.0, &mut request);
-        let _ = rustix::io::write(&self.0, reply);
-    }
+    // If a request is left unread, the system resets the connection, and the client may lose the reply.
+    let mut request = [0; 4096];
+    let _ = rustix::io::read(&stream, &mut request);
+    let _ = rustix::io::write(&stream, reply);
 }
 
 // === impl Slots ===
@@ -363,7 +350,6 @@ impl Slots {
         Self {
             max,
             leaves,
-            next: AtomicU64::new(0),
             open: Mutex::default(),
             accepted: AtomicU64::new(0),
             refused: AtomicU64::new(0),
@@ -383,17 +369,14 @@ impl Slots {
 
     /// Returns a slot for a new connection. If slots or file descriptors have run out, closes an idle connection
     /// first, and returns `None` if all are busy.
-    fn take(&self, stream: &impl Accepted) -> Option<Slot> {
+    fn take(&self, descriptor: RawFd) -> Option<Slot> {
         let full = self.are_full();
-        let lacks_descriptors = self
-            .leaves
-            .is_some_and(|part| !leaves(stream.descriptor(), part));
+        let lacks_descriptors = self.leaves.is_some_and(|part| !leaves(descriptor, part));
         if (full || lacks_descriptors) && !self.evict() {
             self.refused.fetch_add(1, Ordering::Relaxed);
             return None;
         }
-        self.accepted.fetch_add(1, Ordering::Relaxed);
-        let id = self.next.fetch_add(1, Ordering::Relaxed);
+        let id = self.accepted.fetch_add(1, Ordering::Relaxed);
         let connection = Connection {
             id,
             busy: AtomicUsize::new(0),
@@ -450,11 +433,11 @@ impl Slot {
         Busy(Arc::clone(&self.0))
     }
 
-    /// Marks the current request as one that may wait for ever, such as a long poll or a followed log. While the
+    /// Marks the current request as one that may wait forever, such as a long poll or a followed log. While the
     /// returned guard exists, a shutdown does not wait for this request.
     #[must_use]
-    pub fn wait_for_news(&self) -> LongPollGuard {
-        self.0.exchanges.wait_for_news()
+    pub fn mark_long_poll(&self) -> LongPollGuard {
+        self.0.exchanges.mark_long_poll()
     }
 
     /// The requests of this connection.

@@ -1,6 +1,6 @@
-//! Lets people open the pages of the admin interface in a browser, which cannot send the header `Authorization`.
+//! Authenticates browsers, which cannot send the header `Authorization`, to the web UI of the admin interface.
 //!
-//! A browser that shows no valid token gets a form that asks for it. The token itself stays out of the browser's
+//! A browser without a valid token gets a login form. The token itself stays out of the browser's
 //! cookies, because browsers send the cookies of a host to all of its ports. The cookie holds a code that is computed
 //! from the token, so it is valid until the token changes.
 
@@ -42,7 +42,7 @@ struct Login {
     page: String,
 }
 
-/// Whether the request is a `GET` that accepts HTML, as when a person opens a page in a browser.
+/// Whether the request is a `GET` that accepts HTML, as when a user opens a page in a browser.
 pub(crate) fn wants_page(method: &Method, headers: &HeaderMap) -> bool {
     let accepts = |value: &axum::http::HeaderValue| {
         value
@@ -52,7 +52,7 @@ pub(crate) fn wants_page(method: &Method, headers: &HeaderMap) -> bool {
     method == Method::GET && headers.get_all(ACCEPT).iter().any(accepts)
 }
 
-/// The form that asks for the token and then leads to `page`.
+/// The login form, which redirects to `page` afterwards.
 pub(crate) fn form(access: &Access, page: &Uri, problem: &str) -> Response {
     // The cookie is not sent to aliases such as `/debug/threads`, so these lead to the web UI.
     let own = page
@@ -68,7 +68,7 @@ pub(crate) fn form(access: &Access, page: &Uri, problem: &str) -> Response {
     let headers = [
         (CONTENT_TYPE, "text/html; charset=utf-8"),
         (CONTENT_SECURITY_POLICY, POLICY),
-        // With `no-referrer`, the browser would not say from which site the form comes.
+        // With `no-referrer`, the browser would not send the origin of the form.
         (REFERRER_POLICY, "same-origin"),
         (CACHE_CONTROL, "no-store"),
         (WWW_AUTHENTICATE, "Bearer"),
@@ -76,7 +76,7 @@ pub(crate) fn form(access: &Access, page: &Uri, problem: &str) -> Response {
     (StatusCode::UNAUTHORIZED, headers, text).into_response()
 }
 
-/// The scope of the token that a browser has shown earlier, from its cookie.
+/// The scope of the token with which a browser has logged in, from its cookie.
 pub(crate) fn scope_of_cookie(access: &Access, headers: &HeaderMap) -> Option<Scope> {
     let name = cookie_name(access);
     let cookies = headers.get_all(COOKIE).iter();

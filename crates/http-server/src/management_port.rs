@@ -56,32 +56,20 @@ impl ManagementPort {
         (self.name, Arc::clone(self.slots.requests()))
     }
 
-    /// Accepts TCP connections for ever, and serves each in a task of `tasks`.
+    /// Accepts TCP connections forever, and serves each in a task of `tasks`.
     pub async fn serve_tcp(self, socket: TcpListener, router: Router, tasks: TaskTracker) {
-        let serve = |(stream, peer), slot| {
-            serve(
-                stream,
-                slot,
-                Some(Peer::Tcp(peer)),
-                router.clone(),
-                self.life_max,
-            )
+        let serve = |stream, address, slot| {
+            let peer = Some(Peer::Tcp(address));
+            serve(stream, slot, peer, router.clone(), self.life_max)
         };
         let accept = |context: &mut Context<'_>| socket.poll_accept(context);
         accept_all(self.name, accept, &self.slots, &tasks, b"", serve).await;
     }
 
-    /// Accepts connections to a Unix socket for ever, and serves each in a task of `tasks`.
+    /// Accepts connections to a Unix socket forever, and serves each in a task of `tasks`.
     pub async fn serve_unix(self, socket: UnixListener, router: Router, tasks: TaskTracker) {
-        let serve = |(stream, _), slot| {
-            serve(
-                stream,
-                slot,
-                Some(Peer::Unix),
-                router.clone(),
-                self.life_max,
-            )
-        };
+        let peer = Some(Peer::Unix);
+        let serve = |stream, _, slot| serve(stream, slot, peer, router.clone(), self.life_max);
         let accept = |context: &mut Context<'_>| socket.poll_accept(context);
         accept_all(self.name, accept, &self.slots, &tasks, b"", serve).await;
     }

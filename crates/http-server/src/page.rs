@@ -1,4 +1,4 @@
-//! The pieces of which all pages for people are made: shared styles and scripts, and the headers of their files.
+//! Serves the static files of the web UIs, including the styles and scripts that all of them share.
 
 use axum::Router;
 use axum::http::header;
@@ -49,7 +49,7 @@ impl File {
 
     /// The response with this file.
     #[must_use]
-    pub fn answer(&self) -> Response {
+    pub fn response(&self) -> Response {
         let media_type = match self.name.rsplit('.').next() {
             Some("html") => "text/html; charset=utf-8",
             Some("css") => "text/css; charset=utf-8",
@@ -79,7 +79,7 @@ pub fn router<S: Clone + Send + Sync + 'static>(dir: &str, files: &[File]) -> Ro
     let mut router = Router::new();
     for &file in SHARED.iter().chain(files) {
         let path = format!("{dir}/{}", file.name);
-        router = router.route(&path, get(async move || file.answer()));
+        router = router.route(&path, get(async move || file.response()));
     }
     router
 }

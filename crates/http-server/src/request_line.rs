@@ -29,7 +29,7 @@ impl<I> LenientIo<I> {
         }
     }
 
-    /// Notes that these bytes are sent to the client. After a response, the next request begins. After
+    /// Records that these bytes are sent to the client. After a response, the next request begins. After
     /// `100 Continue`, the client first sends the body of its request.
     fn note_response(&mut self, bytes: &[u8]) {
         self.is_between_requests = !bytes.starts_with(b"HTTP/1.1 100");

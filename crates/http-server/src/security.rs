@@ -3,7 +3,7 @@
 //! Listening on loopback is not enough, because a web page can make a browser on the same machine send requests there.
 //! So requests with an `Origin` header or a foreign `Host` (DNS rebinding) are refused, and a request that changes
 //! something needs a header that an HTML form cannot set. If a token file is configured, everything but the probes
-//! needs the token. [`crate::login`] asks browsers for it.
+//! needs the token. [`crate::login`] lets browsers submit it.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub async fn guard(
         return Problem::new(status, detail).into_response();
     }
     let Some(scope) = scope(&access, &request) else {
-        return ask_for_token(&access, &request);
+        return unauthorized(&access, &request);
     };
     if let Err(problem) = check_intent(&request) {
         return problem.into_response();
@@ -88,8 +88,8 @@ fn scope(access: &Access, request: &Request) -> Option<Scope> {
     }
 }
 
-/// The response to a request without a valid token: a form for people, an error for programs.
-fn ask_for_token(access: &Access, request: &Request) -> Response {
+/// The response to a request without a valid token: a login form for browsers, an error for other clients.
+fn unauthorized(access: &Access, request: &Request) -> Response {
     let headers = request.headers();
     if bearer(headers).is_none() && login::wants_page(request.method(), headers) {
         return login::form(access, request.uri(), "");

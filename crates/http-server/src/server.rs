@@ -32,7 +32,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HEADER_BYTES_MAX: usize = 16 * 1024;
 /// Extra time to finish the current response when a connection has reached its maximum age.
-const LAST_ANSWER: Duration = Duration::from_secs(10);
+const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The client of a connection. Every request to a management listener carries it as an extension.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +44,7 @@ pub enum Peer {
 }
 
 impl Listener {
-    /// Accepts connections for ever and serves each one with [`serve_connection`]. `tls` is called for each connection,
+    /// Accepts connections forever and serves each one with [`serve_connection`]. `tls` is called for each connection,
     /// which uses TLS if the call returns a configuration.
     pub async fn serve_http(
         &self,
@@ -106,31 +106,23 @@ pub(crate) async fn serve<I>(
         if let Some(peer) = peer {
             request.extensions_mut().insert(peer);
         }
-        let answer = (!slot.exchanges().is_paused()).then(|| inner.call(request));
+        let response = (!slot.exchanges().is_paused()).then(|| inner.call(request));
         async move {
-            let answer = match answer {
-                Some(answer) => answer.await,
+            let response = match response {
+                Some(response) => response.await,
                 None => Ok(Problem::paused().into_response()),
             };
             drop(busy);
-            answer
+            response
         }
     });
+    let header_timeout = settings::for_tests::fixed_time("HEADER_TIMEOUT", HEADER_TIMEOUT);
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new())
-        .header_read_timeout(settings::for_tests::fixed_time(
-            "HEADER_TIMEOUT",
-            HEADER_TIMEOUT,
-        ))
+        .header_read_timeout(header_timeout)
         .max_buf_size(HEADER_BYTES_MAX);
-    serve_requests(
-        &http,
-        LenientIo::new(io),
-        &connection_slot,
-        service,
-        life_max,
-    )
-    .await;
+    let io = LenientIo::new(io);
+    serve_requests(&http, io, &connection_slot, service, life_max).await;
 }
 
 /// Serves one connection with the image's own service and limits. A request counts as in flight until the last byte of
@@ -155,8 +147,8 @@ pub async fn serve_requests<I, S, B>(
     let io = FlushedIo::new(io, Arc::clone(exchanges));
     let service = service_fn(|request| {
         let exchange = exchanges.begin();
-        let answer = service.call(request);
-        async move { Ok::<_, S::Error>(exchange.answer(answer.await?)) }
+        let response = service.call(request);
+        async move { Ok::<_, S::Error>(exchange.track(response.await?)) }
     });
     let mut serving = pin!(http.serve_connection(TokioIo::new(io), service));
 
@@ -167,6 +159,6 @@ pub async fn serve_requests<I, S, B>(
     };
     if tokio::time::timeout(life, serving.as_mut()).await.is_err() {
         serving.as_mut().graceful_shutdown();
-        let _ = tokio::time::timeout(LAST_ANSWER, serving).await;
+        let _ = tokio::time::timeout(LAST_RESPONSE_TIMEOUT, serving).await;
     }
 }

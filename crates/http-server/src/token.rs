@@ -1,4 +1,4 @@
-//! The tokens of the admin interface and their scopes. Programs send a token as a bearer token, and browsers send a
+//! The tokens of the admin interface and their scopes. API clients send a bearer token, and browsers send a
 //! code in a cookie.
 
 use std::fmt;
@@ -83,7 +83,7 @@ impl Tokens {
         matching.map(|(scope, _)| *scope).min()
     }
 
-    /// The code for the cookie of a browser that has shown this token; `None` if the token is not valid.
+    /// The code for the cookie of a browser that has submitted this token; `None` if the token is not valid.
     pub(crate) fn code_of(&self, token: &str) -> Option<String> {
         let (_, file) = self.0.iter().find(|(_, file)| file.admits(token))?;
         file.code()
@@ -95,7 +95,7 @@ impl Tokens {
 impl TokenFile {
     /// Reads a token from a file, and checks that clients can send it.
     pub fn open(path: &Path) -> std::io::Result<Self> {
-        WatchedFile::open(path, read).map(Self)
+        WatchedFile::open(path, Secret::read_token).map(Self)
     }
 
     /// Whether `given` is the token. While the file cannot be read, no token is accepted.
@@ -120,13 +120,4 @@ impl TokenFile {
     fn current(&self) -> Option<Arc<Secret>> {
         self.0.current()
     }
-}
-
-/// Reads the token from its file and trims whitespace, because HTTP also removes it around header values.
-fn read(path: &Path) -> std::io::Result<Secret> {
-    let file = Secret::read(path)?;
-    let token = file.expose().trim();
-    settings::secret::check_token(token)
-        .map_err(|message| std::io::Error::new(std::io::ErrorKind::InvalidData, message))?;
-    Ok(Secret::from(token.to_owned()))
 }

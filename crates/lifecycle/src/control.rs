@@ -1,6 +1,7 @@
 //! The lifecycle of the running process: its state machine behind a lock, and the work that a shutdown waits for.
 //!
-//! The image, admin requests and signals send requests from any thread. [`crate::driver`] carries out the resulting steps.
+//! The image, admin requests and signals send requests from any thread. [`crate::driver`] carries out the resulting
+//! steps.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -51,7 +52,7 @@ pub struct LifecycleReport {
     pub state: String,
     /// When the process entered this state, as in RFC 3339.
     pub since: String,
-    /// Whether the process is shutting down or has ended.
+    /// Whether the process is shutting down or has stopped.
     pub exiting: bool,
     /// Whether the image accepts work.
     pub accepting: bool,
@@ -92,7 +93,7 @@ struct End {
 
 impl Lifecycle {
     /// Creates the lifecycle in [`State::Starting`]. Take `started` just before the runtime of the driver is built;
-    /// [`crate::moment`] says why.
+    /// see [`crate::moment`] for the reason.
     #[must_use]
     pub fn new(image: &'static str, plan: Plan, in_kubernetes: bool, started: Instant) -> Self {
         Self {
@@ -132,12 +133,12 @@ impl Lifecycle {
         self.state.subscribe()
     }
 
-    /// Whether the process is shutting down or has ended.
+    /// Whether the process is shutting down or has stopped.
     pub fn is_ending(&self) -> bool {
         self.machine.lock().ending()
     }
 
-    /// The state, and whether the process is ending, at the same moment. A drain and a shutdown differ only in the
+    /// The state, and whether the process is exiting, at the same moment. A drain and a shutdown differ only in the
     /// second value.
     pub fn phase(&self) -> (State, bool) {
         let machine = self.machine.lock();
@@ -192,7 +193,7 @@ impl Lifecycle {
             .state
             .send_if_modified(|published| std::mem::replace(published, state) != state);
         if changed {
-            self.tell_listeners();
+            self.update_listeners();
         }
         result
     }
@@ -200,7 +201,7 @@ impl Lifecycle {
     /// Registers a listener of the image, so that a shutdown waits for its requests.
     pub fn add_listener(&self, listening: NamedRequests) {
         lock(&self.listeners).push(listening);
-        self.tell_listeners();
+        self.update_listeners();
     }
 
     /// Registers a socket of the management interface. A shutdown waits for its requests once work is refused.
@@ -208,9 +209,9 @@ impl Lifecycle {
         lock(&self.own_listeners).push(listening);
     }
 
-    /// Tells the image's listeners whether the process is draining. From the start of a drain, each response closes its
+    /// Passes the drain state on to the image's listeners. From the start of a drain, each response closes its
     /// connection, so that clients and load balancers with keep-alive send their next request elsewhere.
-    fn tell_listeners(&self) {
+    fn update_listeners(&self) {
         let listeners = lock(&self.listeners);
         let draining = !matches!(
             *self.state.borrow(),
@@ -293,10 +294,8 @@ impl Lifecycle {
     /// Requests in flight on the probe port, the admin port and the admin socket.
     pub(crate) fn own_in_flight(&self) -> u64 {
         let listeners = lock(&self.own_listeners);
-        let in_flight = listeners
-            .iter()
-            .map(|(_, requests)| requests.load().in_flight);
-        in_flight.sum()
+        let loads = listeners.iter().map(|(_, requests)| requests.load());
+        loads.map(|load| load.in_flight).sum()
     }
 
     /// Stores the exit reason and sends it to all waiting callers. Only the first call has an effect.
@@ -343,7 +342,7 @@ impl Lifecycle {
         lock(&self.drain).clone()
     }
 
-    /// Stores the image's drain. If the process already refuses work, the drain is told so at once.
+    /// Stores the image's drain. If the process already refuses work, [`Drain::stop_accepting`] is called at once.
     pub fn set_drain(&self, drain: Arc<dyn Drain>) {
         *lock(&self.drain) = Some(Arc::clone(&drain));
         if !self.is_accepting() {

@@ -1,4 +1,4 @@
-//! Carries out the steps of the lifecycle: calls the hooks of the image, saves its state and ends the process.
+//! Carries out the steps of the lifecycle: calls the hooks of the image, saves its state and exits the process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,20 +12,20 @@ use crate::sequence::{ExitReason, State, Step};
 use crate::termination::{self, Topic};
 
 /// The minimum time that `main` gets to return after it has received the exit reason.
-const LAST_RESORT: Duration = Duration::from_secs(1);
+const EXIT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// How long an image may wait for its threads and commands after the shutdown sequence has ended. This is a little
-/// less than the time after which the process is ended without waiting for `main`.
-pub const CLEANUP_TIME: Duration = LAST_RESORT.saturating_sub(Duration::from_millis(100));
+/// less than the time after which the process exits without waiting for `main`.
+pub const CLEANUP_TIME: Duration = EXIT_TIMEOUT_MIN.saturating_sub(Duration::from_millis(100));
 /// The pause before an immediate exit, so that the client that requested it still gets its response.
-const LAST_ANSWER: Duration = Duration::from_millis(50);
+const EXIT_DELAY: Duration = Duration::from_millis(50);
 
 /// Termination messages for a process that is killed during its shutdown.
 const SAVE_UNFINISHED: &str =
     "the process exited while saving its state; changes since the previous save are lost";
-const SAVED_ONLY_FIRST: &str = "the process saved its state when it was asked to stop, but exited before its \
+const SAVED_ONLY_FIRST: &str = "the process saved its state at the start of its shutdown, but exited before its \
                                 final save; any changes in between are lost";
 
-/// Runs the lifecycle until the process must end, and sends the reason to all callers of [`Lifecycle::wait`].
+/// Runs the lifecycle until the process must exit, and sends the reason to all callers of [`Lifecycle::wait`].
 pub async fn run(
     lifecycle: &Arc<Lifecycle>,
     store: &Arc<StateStore>,
@@ -41,7 +41,7 @@ pub async fn exit_after_main(lifecycle: &Lifecycle, reason: &ExitReason) {
     let is_aborted = *reason == ExitReason::Aborted;
     // Do not wait for `main` after an abort, or if it has not set a drain and so is probably still starting.
     if is_aborted || lifecycle.drain().is_none() {
-        tokio::time::sleep(LAST_ANSWER).await;
+        tokio::time::sleep(EXIT_DELAY).await;
     } else {
         tokio::time::sleep(time_for_main(lifecycle)).await;
         tracing::error!(
@@ -50,10 +50,10 @@ pub async fn exit_after_main(lifecycle: &Lifecycle, reason: &ExitReason) {
         );
     }
     let chosen = lifecycle.exit_code().filter(|_| !is_aborted);
-    end(chosen.unwrap_or(reason.code()));
+    exit(chosen.unwrap_or(reason.code()));
 }
 
-/// Saves the state of a process that is about to end, and keeps the termination message true meanwhile. Returns
+/// Saves the state of a process that is about to exit, and keeps the termination message up to date meanwhile. Returns
 /// whether the save has succeeded; the reason of a failure is logged.
 pub async fn save_before_exit(lifecycle: &Lifecycle, store: &StateStore) -> bool {
     let (is_after_drain, is_followed) = lifecycle.with_machine(|machine, _| {
@@ -93,7 +93,7 @@ async fn drive(
         }
         let step = lifecycle.with_machine(|machine, now| machine.next(now, load));
         // Read the drain after the step. If the image sets it at the same time, either this loop or
-        // `Lifecycle::set_drain` then tells it to stop accepting.
+        // `Lifecycle::set_drain` then calls `stop_accepting`.
         let drain = lifecycle.drain();
         if let (Step::Wait(_), false, Some(drain)) = (&step, has_begun_stop, &drain)
             && let Some(within) = lifecycle.with_machine(|machine, now| machine.time_to_stop(now))
@@ -135,7 +135,7 @@ async fn drive(
                         tracing::warn!(
                             target: "management",
                             error,
-                            "accepting new work again failed; trying until it succeeds"
+                            "accepting new work again failed; retrying"
                         );
                     }
                 }
@@ -150,7 +150,7 @@ async fn drive(
                 drain.iter().for_each(|drain| drain.resume());
             }
             Step::Save => save(lifecycle, store, tasks),
-            Step::GiveUpSave => tracing::error!(
+            Step::SaveTimedOut => tracing::error!(
                 target: "management",
                 "timed out saving the state; the previously saved state is kept"
             ),
@@ -169,12 +169,12 @@ async fn drive(
     }
 }
 
-/// Saves the state in a task, and tells the lifecycle when that has ended.
+/// Saves the state in a task, and notifies the lifecycle when the save has finished.
 fn save(lifecycle: &Arc<Lifecycle>, store: &Arc<StateStore>, tasks: &TaskTracker) {
     let lifecycle = Arc::clone(lifecycle);
     let store = Arc::clone(store);
     tasks.spawn(async move {
-        // A failure is logged, and the shutdown goes on.
+        // A failure is logged, and the shutdown continues.
         save_before_exit(&lifecycle, &store).await;
         lifecycle.with_machine(|machine, _| machine.saved());
         lifecycle.changed.notify_one();
@@ -184,9 +184,9 @@ fn save(lifecycle: &Arc<Lifecycle>, store: &Arc<StateStore>, tasks: &TaskTracker
 /// How long `main` may take to return after the shutdown.
 fn time_for_main(lifecycle: &Lifecycle) -> Duration {
     lifecycle.with_machine(|machine, now| {
-        let margin = machine.plan().margin().max(LAST_RESORT);
+        let margin = machine.plan().margin().max(EXIT_TIMEOUT_MIN);
         match machine.preempted_until() {
-            Some(deadline) => margin.min(deadline.saturating_sub(now + LAST_ANSWER)),
+            Some(deadline) => margin.min(deadline.saturating_sub(now + EXIT_DELAY)),
             None => margin,
         }
     })
@@ -206,8 +206,8 @@ fn abandon(lifecycle: &Lifecycle, in_flight: u64) {
 }
 
 /// Flushes the log and exits the process without waiting for `main` to return.
-#[expect(clippy::exit, reason = "the grace was promised to the orchestrator")]
-fn end(exit_code: u8) -> ! {
+#[expect(clippy::exit, reason = "the process must exit within its grace period")]
+fn exit(exit_code: u8) -> ! {
     logging::flush();
     std::process::exit(i32::from(exit_code));
 }

@@ -5,7 +5,6 @@
 //! never wait.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::fs::File;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,7 +31,8 @@ pub enum Critical {
 
 /// Shows that a thread or task is alive. Its owner must beat at least every [`Heartbeat::PAUSE_MAX`], even when idle.
 ///
-/// Dropping the last clone unregisters the heartbeat. To notice that a thread has ended, use [`crate::Watchdog::watch`].
+/// Dropping the last clone unregisters the heartbeat. To notice that a thread has ended, use
+/// [`crate::Watchdog::watch`].
 #[derive(Clone, Debug)]
 pub struct Heartbeat(Arc<AtomicU64>);
 
@@ -50,7 +50,7 @@ pub struct Check {
     /// A run that takes longer fails.
     pub timeout: Duration,
     /// Starts one run.
-    pub ask: Box<dyn Fn() -> CheckFuture + Send>,
+    pub probe: Box<dyn Fn() -> CheckFuture + Send>,
 }
 
 /// The last result of one check.
@@ -142,7 +142,7 @@ impl Heartbeats {
     }
 
     /// Watches the calling thread, which is about to wait for a long time. The thread need not beat, and so never has
-    /// to wake up: it counts as alive while the kernel says that it sleeps. Returns `None` without `/proc`.
+    /// to wake up: it counts as alive while the kernel reports it as sleeping. Returns `None` without `/proc`.
     pub(crate) fn register_waiting(&self, name: &str, now: Instant) -> Option<Heartbeat> {
         let status = File::open("/proc/thread-self/stat").ok()?;
         Some(self.add(name, Some(status), now))
@@ -188,7 +188,7 @@ impl Heartbeats {
     }
 }
 
-/// Whether a thread sleeps, according to its file `stat`. A file that cannot be read proves no fault.
+/// Whether a thread sleeps, according to its file `stat`. An unreadable file does not count as a stall.
 fn is_sleeping(status: &File) -> bool {
     Stat::read_open(status).is_none_or(|stat| stat.state == 'S')
 }
@@ -196,16 +196,16 @@ fn is_sleeping(status: &File) -> bool {
 // === impl Check ===
 
 impl Check {
-    /// Runs the check for ever, waiting for the next [`moment`] between runs. A check that hangs is cut off by its own
+    /// Runs the check forever, waiting for the next [`moment`] between runs. A check that hangs is cut off by its own
     /// timeout and delays no other check.
     pub(crate) async fn run(self, outcomes: &Outcomes, start: Instant) {
         let mut logged_reasons = LoggedReasons::default();
         loop {
-            let result = match tokio::time::timeout(self.timeout, (self.ask)()).await {
+            let result = match tokio::time::timeout(self.timeout, (self.probe)()).await {
                 Ok(result) => result,
                 Err(_) => {
                     let waited = settings::duration::format(self.timeout);
-                    Err(format!("no answer within {waited}"))
+                    Err(format!("no response within {waited}"))
                 }
             };
             self.note(outcomes, result, &mut logged_reasons);
@@ -233,14 +233,6 @@ impl Check {
             }
             Err(_) => {}
         }
-    }
-}
-
-impl fmt::Debug for Check {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Check")
-            .field("name", &self.name)
-            .finish_non_exhaustive()
     }
 }
 

@@ -1,9 +1,9 @@
-//! Runs the life of a process, from its start to its graceful shutdown, and judges its health meanwhile.
+//! Manages the lifecycle of a process, from startup to graceful shutdown, and tracks its health.
 //!
 //! Read `sequence` first, the state machine without I/O. [`Lifecycle`] shares it between threads, and [`driver`]
-//! carries out its steps. [`Health`] answers the probes from heartbeats and health checks. [`signals`], [`Watchdog`]
-//! and [`network_loss`] can end the process. [`Reloader`] applies a new configuration, and [`StateStore`] saves the
-//! state of the image.
+//! carries out its steps. [`Health`] computes the results of the probes from heartbeats and health checks. [`signals`],
+//! [`Watchdog`] and [`network_loss`] can trigger an exit. [`Reloader`] applies a new configuration, and [`StateStore`]
+//! saves the state of the image.
 
 #![forbid(unsafe_code)]
 

@@ -36,7 +36,7 @@ const INTERFACES: &str = "/proc/self/net/dev";
 /// A kernel setting that only the first network namespace of a machine has.
 const SETTING_OF_HOST: &str = "/proc/sys/net/core/netdev_max_backlog";
 
-/// Interfaces that say nothing about a connection. The kernel creates `lo` in every network
+/// Interfaces that do not indicate connectivity. The kernel creates `lo` in every network
 /// namespace, and also the others if it supports such tunnels, as it does in Docker Desktop.
 const BUILT_IN_INTERFACES: [&str; 10] = [
     "lo", "tunl0", "gre0", "gretap0", "erspan0", "ip_vti0", "ip6_vti0", "sit0", "ip6tnl0",
@@ -62,7 +62,7 @@ pub fn is_possible(in_kubernetes: bool) -> bool {
     !in_kubernetes && !Path::new(SETTING_OF_HOST).exists()
 }
 
-/// Looks at the interfaces until the process ends, and makes the probes fail while the network is lost.
+/// Polls the interfaces until the process exits, and makes the probes fail while the network is lost.
 /// With `shuts_down`, a loss starts a shutdown instead.
 pub async fn watch(health: Arc<Health>, shuts_down: bool) {
     let lifecycle = &health.lifecycle;
@@ -93,12 +93,12 @@ fn shut_down(lifecycle: &Lifecycle) {
     let _ = lifecycle.request(Request::Shutdown);
 }
 
-/// Notes that the process ends because of `--exit-on-network-loss`, so that its exit code is not 0.
+/// Records that the process exits because of `--exit-on-network-loss`, so that its exit code is not 0.
 pub fn set_has_ended_process() {
     HAS_ENDED_PROCESS.store(true, Ordering::Relaxed);
 }
 
-/// Whether the process ends because of `--exit-on-network-loss`.
+/// Whether the process exits because of `--exit-on-network-loss`.
 pub fn has_ended_process() -> bool {
     HAS_ENDED_PROCESS.load(Ordering::Relaxed)
 }
@@ -125,7 +125,7 @@ fn has_interface(table: impl BufRead) -> io::Result<bool> {
 // === impl NetworkLoss ===
 
 impl NetworkLoss {
-    /// Looks at the interfaces, and returns whether the network is lost. Call this every [`POLL_INTERVAL`].
+    /// Checks the interfaces, and returns whether the network is lost. Call this every [`POLL_INTERVAL`].
     pub fn check(&mut self) -> bool {
         // If the interfaces cannot be read, the network is assumed to be there.
         let connected = is_connected().unwrap_or(true);

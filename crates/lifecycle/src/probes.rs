@@ -39,7 +39,7 @@ pub struct Health {
     pub(crate) heartbeats: Heartbeats,
     pub(crate) outcomes: Outcomes,
     ever_ready: AtomicBool,
-    /// Why the image has not declared itself ready, if it has said so. `/readyz` shows it.
+    /// Why the image has not declared itself ready, if it has given a reason. `/readyz` shows it.
     not_ready_reason: Mutex<Option<String>>,
     /// Whether the process has lost its network. `/livez` then fails.
     pub(crate) network_lost: AtomicBool,
@@ -122,7 +122,7 @@ impl Health {
         self.ever_ready.store(true, Ordering::Relaxed);
     }
 
-    /// Lets `/readyz` say why the image has not declared itself ready.
+    /// Sets the reason that `/readyz` shows while the image has not declared itself ready.
     pub fn explain_not_ready(&self, reason: String) {
         *lock(&self.not_ready_reason) = Some(reason);
     }
@@ -190,15 +190,13 @@ impl Health {
     /// Adds the metrics of the state, the probes, the heartbeats and the health checks.
     pub fn add_metrics(&self, all: &mut Families) {
         let now = Instant::now();
-        let state = self.lifecycle.state();
-        let state = [([state.as_str()], 1.0)];
         all.gauges(
-        "mgmt_state",
-        &["state"],
-        "Always 1, labelled with the lifecycle state: starting, running, paused, draining, saving, \
-         stopped or failed",
-        state,
-    );
+            "mgmt_state",
+            &["state"],
+            "Always 1, labelled with the lifecycle state: starting, running, paused, draining, \
+             saving, stopped or failed",
+            [([self.lifecycle.state().as_str()], 1.0)],
+        );
         all.gauge(
             "mgmt_live",
             "1 if /livez passes, otherwise 0",
@@ -224,15 +222,9 @@ impl Health {
                 .map(|(name, age)| ([name], age.as_secs_f64())),
         );
         let checks = self.outcomes.all().into_iter().map(|(name, outcome)| {
-            let critical = if outcome.critical == Critical::Yes {
-                "true"
-            } else {
-                "false"
-            };
-            (
-                [name, critical.to_owned()],
-                matches!(outcome.result, Some(Ok(()))),
-            )
+            let is_critical = outcome.critical == Critical::Yes;
+            let passes = matches!(outcome.result, Some(Ok(())));
+            ([name, is_critical.to_string()], passes)
         });
         let help = "1 if the health check passes, otherwise 0. Only critical checks fail /readyz";
         all.gauges("mgmt_check_passing", &["check", "critical"], help, checks);

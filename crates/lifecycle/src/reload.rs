@@ -1,7 +1,7 @@
 //! Reloads the configuration while the process runs: on request, on a signal, or when one of its files has changed.
 //!
 //! One task runs all reloads, one after the other. If the new configuration is invalid or the image refuses it, the
-//! old one stays in use and the log says why.
+//! old one stays in use and the reason is logged.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,20 +24,20 @@ mod watch;
 /// How many requests for a reload may wait.
 const QUEUE: usize = 16;
 
-/// The health check that fails while the files say something other than the configuration in use. It appears with the
+/// The health check that fails while the files differ from the configuration in use. It appears with the
 /// first change.
 const CHECK: &str = "configuration";
 const NEEDS_RESTART: &str = "changed settings are not in use yet: they need a restart";
 /// The error of the health check. It lacks the reason, which may quote a file, because everyone can read `/readyz`.
 const FAILED: &str = "the last reload failed, and the old configuration stays in use; the log and `ctl reload` give the reason";
 
-/// The signal that asks for a reload, and how long a reload may take.
+/// The signal that triggers a reload, and how long a reload may take.
 #[derive(Clone, Copy, Debug)]
 pub struct ReloadOn {
     /// The signal that triggers a reload. SIGHUP also reopens the log file first, as it does in every image.
     pub signal: Signal,
-    /// Longest time that a reload may take. One that hangs, for example because a file system does not
-    /// response, is given up then, and the next reload begins.
+    /// Longest time that a reload may take. One that hangs, for example because a file system does not respond, is then
+    /// cancelled, and the next reload begins.
     pub limit: Duration,
 }
 
@@ -84,9 +84,9 @@ struct Request {
 enum Trigger {
     /// `--watch-interval` has found a changed file.
     Watch,
-    /// A client, a signal or the image has asked.
+    /// A client, a signal or the image has requested the reload.
     Request,
-    /// A client has asked, and accepts even a very large change.
+    /// A client has requested the reload, and accepts even a very large change.
     ForcedRequest,
 }
 
@@ -108,7 +108,7 @@ impl Reloader {
 
     /// Enables reloads, and returns the task that runs them. Each may take at most `limit`.
     ///
-    /// `load_and_apply` reads the configuration and gives it to the image. Its argument says whether even a very large
+    /// `load_and_apply` reads the configuration and gives it to the image. Its argument is whether even a very large
     /// change is to be accepted. It returns the new values of the flags, and the report of the image.
     pub fn enable<L, F>(
         self: &Arc<Self>,
@@ -140,7 +140,7 @@ impl Reloader {
     /// appears in the log.
     ///
     /// # Errors
-    /// The reload failed, was refused, or could not be queued. The message says why.
+    /// The reload failed, was refused, or could not be queued. The message gives the reason.
     pub async fn reload(&self, cause: &str, force: bool) -> Result<Value, String> {
         let trigger = if force {
             Trigger::ForcedRequest
@@ -150,10 +150,10 @@ impl Reloader {
         self.run(cause, trigger).await
     }
 
-    /// Asks for a reload without waiting for it. `cause` appears in the log.
+    /// Requests a reload without waiting for it. `cause` appears in the log.
     pub fn enqueue(&self, cause: String) {
         // If the queue is full, the request can be ignored: the waiting reloads will read the same file.
-        let _ = self.ask(Request {
+        let _ = self.submit(Request {
             cause,
             trigger: Trigger::Request,
             reply: None,
@@ -179,10 +179,10 @@ impl Reloader {
         self.requests.get().is_some()
     }
 
-    /// Asks for a reload, and waits for its result.
+    /// Requests a reload, and waits for its result.
     async fn run(&self, cause: &str, trigger: Trigger) -> Result<Value, String> {
         let (reply, response) = oneshot::channel();
-        self.ask(Request {
+        self.submit(Request {
             cause: cause.to_owned(),
             trigger,
             reply: Some(reply),
@@ -192,7 +192,7 @@ impl Reloader {
             .unwrap_or_else(|_| Err("the process is exiting".to_owned()))
     }
 
-    fn ask(&self, request: Request) -> Result<(), String> {
+    fn submit(&self, request: Request) -> Result<(), String> {
         let requests = self
             .requests
             .get()
@@ -251,8 +251,8 @@ impl Reloader {
         }
     }
 
-    /// Refuses a file that has lost its whole content: the program that writes it has failed, or is not done. A person who
-    /// asks for the reload may have emptied a file on purpose, unless it is the configuration file itself.
+    /// Refuses a file that has lost its whole content: the program that writes it has failed, or is not done. A user
+    /// who requests the reload may have emptied a file on purpose, unless it is the configuration file itself.
     fn refuse_emptied(&self, emptied: &[PathBuf], trigger: Trigger) -> Result<(), String> {
         let main_file = lock(&self.effective).file.clone();
         let is_refused =

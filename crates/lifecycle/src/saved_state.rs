@@ -15,14 +15,13 @@ use settings::Image;
 use telemetry::{Families, lock};
 
 use crate::sequence::SaveTime;
-use file::Manifest;
 pub use file::StateFileReport;
 
 mod file;
 #[cfg(test)]
 mod tests;
 
-/// Why an image that has not said otherwise saves no state.
+/// The default reason why an image saves no state.
 const NO_STATE: &str = "this image keeps no state that could be saved, or it is still starting";
 
 /// The state of an image. The methods run on a thread of their own, one at a time, and may block.
@@ -30,13 +29,13 @@ pub trait SavedState: Send + Sync {
     /// The version of the format that [`SavedState::save`] writes, from 1. A file with a higher version is refused.
     fn version(&self) -> u32;
 
-    /// Writes the present state, while the image may go on working.
+    /// Writes the present state, while the image may continue working.
     ///
     /// # Errors
     /// The state cannot be read, or `output` cannot be written.
     fn save(&self, output: &mut dyn Write) -> anyhow::Result<()>;
 
-    /// Takes over a state that was saved with this or an older version. Its checksum has been verified. The process is
+    /// Restores a state that was saved with this or an older version. Its checksum has been verified. The process is
     /// starting or paused.
     ///
     /// # Errors
@@ -49,7 +48,7 @@ pub trait SavedState: Send + Sync {
         true
     }
 
-    /// Is called before each save that is not a download. `file` is the file in `--save-dir` that the save replaces.
+    /// Called before each save that is not a download. `file` is the file in `--save-dir` that the save replaces.
     ///
     /// # Errors
     /// The save must not take place.
@@ -57,7 +56,7 @@ pub trait SavedState: Send + Sync {
         Ok(())
     }
 
-    /// Is called after each [`SavedState::before_save`], when the new state is on disk or the save has failed.
+    /// Called after each [`SavedState::before_save`], when the new state is on disk or the save has failed.
     fn after_save(&self, _error: Option<&anyhow::Error>) {}
 
     /// Whether [`SavedState::save`] is of use without `--save-dir`, because it stores the state somewhere by itself.
@@ -120,9 +119,9 @@ pub struct StateStore {
 #[derive(Default)]
 struct Status {
     /// The file that is in the directory.
-    saved: Option<Manifest>,
+    saved: Option<StateFileReport>,
     /// The file or snapshot that was restored last.
-    restored: Option<Manifest>,
+    restored: Option<StateFileReport>,
     /// Why the file was refused at the start, or why the last save failed.
     error: Option<String>,
 }
@@ -180,8 +179,8 @@ impl StateStore {
             image: self.image.name.to_owned(),
             version,
             file: self.path().map(|path| path.display().to_string()),
-            saved: status.saved.as_ref().map(Manifest::report),
-            restored: status.restored.as_ref().map(Manifest::report),
+            saved: status.saved.clone(),
+            restored: status.restored.clone(),
             error: status.error.clone(),
         })
     }
@@ -210,11 +209,11 @@ impl StateStore {
 
         let mut status = lock(&self.status);
         match result {
-            Ok(manifest) => {
-                let bytes = manifest.as_ref().map(|it| it.bytes);
+            Ok(report) => {
+                let bytes = report.as_ref().map(|it| it.bytes);
                 tracing::info!(target: "management", file, bytes, "the state is saved");
                 self.saves_succeeded.fetch_add(1, Ordering::Relaxed);
-                status.saved = manifest;
+                status.saved = report;
                 status.error = None;
                 Ok(())
             }
@@ -246,11 +245,11 @@ impl StateStore {
         let read =
             move |image: &Image, state: &dyn SavedState| file::restore(&mut snapshot, image, state);
         let result = self.run_exclusively(read).await?;
-        let manifest = result.map_err(|error| {
+        let report = result.map_err(|error| {
             Problem::unprocessable(format!("the snapshot is refused: {error:#}"))
         })?;
-        tracing::info!(target: "management", saved = manifest.header.saved, "the state is restored from a snapshot");
-        lock(&self.status).restored = Some(manifest);
+        tracing::info!(target: "management", saved = report.saved, "the state is restored from a snapshot");
+        lock(&self.status).restored = Some(report);
         Ok(())
     }
 
@@ -274,26 +273,23 @@ impl StateStore {
         Ok((file, bytes_max.min(processes::memory_bytes() / 4)))
     }
 
-    /// Adds the numbers of saves to a page of metrics.
+    /// Adds the numbers of saves to `families`.
     pub fn add_metrics(&self, families: &mut Families) {
         let outcomes = [
-            ("success", &self.saves_succeeded),
-            ("failure", &self.saves_failed),
+            (["success"], &self.saves_succeeded),
+            (["failure"], &self.saves_failed),
         ];
         families.counters(
             "mgmt_state_saves_total",
             &["outcome"],
             "State saves to --save-dir, by outcome: success or failure",
-            outcomes.map(|(outcome, count)| ([outcome], count.load(Ordering::Relaxed))),
+            outcomes,
         );
     }
 
     fn path(&self) -> Option<PathBuf> {
-        Some(
-            self.dir
-                .as_ref()?
-                .join(format!("{}.state", self.image.name)),
-        )
+        let dir = self.dir.as_ref()?;
+        Some(dir.join(format!("{}.state", self.image.name)))
     }
 
     fn state(&self) -> Result<Arc<dyn SavedState>, Problem> {
@@ -308,7 +304,7 @@ impl StateStore {
     ) -> Result<T, Problem> {
         let state = self.state()?;
         let image = self.image;
-        // The thread holds the lock, because it goes on if the client disconnects.
+        // The thread holds the lock, because it continues if the client disconnects.
         let exclusive = Arc::clone(&self.exclusive).lock_owned().await;
         let thread = tokio::task::spawn_blocking(move || {
             let _exclusive = exclusive;
@@ -348,12 +344,12 @@ impl StateStore {
 
         let mut status = lock(&self.status);
         match result {
-            Ok(manifest) => {
+            Ok(report) => {
                 if is_wanted {
-                    tracing::info!(target: "management", file, saved = manifest.header.saved, "the state is restored");
-                    status.restored = Some(manifest.clone());
+                    tracing::info!(target: "management", file, saved = report.saved, "the state is restored");
+                    status.restored = Some(report.clone());
                 }
-                status.saved = Some(manifest);
+                status.saved = Some(report);
             }
             Err(error) if error.is::<RestoreInterrupted>() => {
                 let error = format!("{error:#}");
@@ -361,7 +357,8 @@ impl StateStore {
             }
             Err(error) => {
                 let error = format!("{error:#}");
-                // The next save would overwrite the file, which a person or a newer version may still be able to use.
+                // The next save would overwrite the file, which an operator or a newer version may still be able to
+                // use.
                 let aside = name_for_refused(path);
                 let moved_to = fs::rename(path, &aside)
                     .ok()
@@ -404,7 +401,7 @@ fn open_regular(path: &Path) -> io::Result<File> {
 }
 
 /// Writes the state under another name and renames the file, so that a crash leaves the old or the new one whole.
-fn replace(path: &Path, image: &Image, state: &dyn SavedState) -> anyhow::Result<Manifest> {
+fn replace(path: &Path, image: &Image, state: &dyn SavedState) -> anyhow::Result<StateFileReport> {
     let new_path = path.with_extension("state.new");
     let dir = path.parent().unwrap_or(path);
     fs::create_dir_all(dir)?;
@@ -420,26 +417,26 @@ fn replace(path: &Path, image: &Image, state: &dyn SavedState) -> anyhow::Result
             .truncate(true)
             .mode(0o600)
             .open(&new_path)?;
-        let manifest = file::write(&mut file, u64::MAX, image, state)?;
+        let report = file::write(&mut file, u64::MAX, image, state)?;
         file.sync_all()?;
-        if manifest.is_empty() {
+        if report.is_empty {
             keep_before_empty(path, image)?;
         }
         fs::rename(&new_path, path)?;
         dir.sync_all()?;
-        Ok(manifest)
+        Ok(report)
     };
     write().inspect_err(|_| drop(fs::remove_file(&new_path)))
 }
 
 /// Copies a state that an empty one is about to replace. An empty state may be right, but it is also the result of a
-/// hook that fails without saying so.
+/// hook that fails silently.
 fn keep_before_empty(path: &Path, image: &Image) -> anyhow::Result<()> {
     let Ok(mut previous) = open_regular(path) else {
         return Ok(());
     };
-    let manifest = file::verify(&mut previous, image, u32::MAX);
-    let has_content = manifest.is_ok_and(|manifest| !manifest.is_empty());
+    let report = file::verify(&mut previous, image, u32::MAX);
+    let has_content = report.is_ok_and(|report| !report.is_empty);
     if !has_content {
         return Ok(());
     }

@@ -1,6 +1,6 @@
 //! The states of a process and its shutdown sequence, as a state machine without I/O.
 //!
-//! The caller passes in the time and asks for the next [`Step`]. So every order of drain, signal and deadline can be
+//! The caller passes in the time and gets the next [`Step`]. So every order of drain, signal and deadline can be
 //! tested without a clock.
 
 use std::fmt;
@@ -31,15 +31,16 @@ pub trait Drain: Send + Sync {
     fn pause(&self);
     /// Ends a pause.
     fn resume(&self);
-    /// Tells operators what a pause does, if it also stops the work in flight. The page then asks before a pause.
+    /// Describes the effect of a pause for operators, if it also stops the work in flight. The web UI then requires a
+    /// confirmation.
     fn pause_effect(&self) -> Option<&'static str> {
         None
     }
-    /// Tells operators what a drain does, if [`Drain::stop_accepting`] does not refuse new work.
+    /// Describes the effect of a drain for operators, if [`Drain::stop_accepting`] does not refuse new work.
     fn drain_effect(&self) -> Option<&'static str> {
         None
     }
-    /// Is asked before a pause begins.
+    /// Called before a pause begins.
     ///
     /// # Errors
     /// Returns why a pause would have no effect. The request is refused then, and changes nothing.
@@ -51,11 +52,11 @@ pub trait Drain: Send + Sync {
     fn outcome(&self, _request: &Request) -> Poll<Result<(), String>> {
         Poll::Ready(Ok(()))
     }
-    /// Is called once, when the process shuts down and accepts no more work. Work that would never end by itself must
-    /// be told to end now. [`Drain::close`] follows after `within` at the latest.
+    /// Called once, when the process shuts down and accepts no more work. The image must now stop work that would never
+    /// finish by itself. [`Drain::close`] follows after `within` at the latest.
     fn begin_stop(&self, _within: Duration) {}
-    /// Says which data would be lost if the process were killed now. A shutdown asks again and again, and keeps the
-    /// response in the termination message of the container.
+    /// Describes the data that would be lost if the process were killed now. A shutdown polls this method, and keeps
+    /// the result in the termination message of the container.
     fn loss(&self) -> Option<String> {
         None
     }
@@ -72,10 +73,11 @@ pub trait Drain: Send + Sync {
 }
 
 /// The lifecycle state of a process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum State {
     /// The image has not declared itself ready yet.
+    #[default]
     Starting,
     /// The image has started and is serving.
     Running,
@@ -94,18 +96,19 @@ pub enum State {
 /// When a shutdown saves the state of an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SaveTime {
-    /// The state is saved before the drain, because the drain ends the program that has the state.
+    /// The state is saved before the drain, because the drain stops the program that has the state.
     BeforeDrain,
     /// The state is saved after the drain, when it does not change any more.
     AfterDrain,
-    /// A shutdown does not save the state, because the image calls `management::Handle::save_state` at the right moment.
+    /// A shutdown does not save the state, because the image calls `management::Handle::save_state` at the right
+    /// moment.
     ChosenByImage,
 }
 
 /// Why the process exits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExitReason {
-    /// The process was asked to stop and went through the shutdown sequence.
+    /// The process got a stop request and went through the shutdown sequence.
     Stopped {
         /// How many requests were abandoned at the end of the grace period.
         in_flight: u64,
@@ -161,24 +164,24 @@ pub struct Conflict {
     wanted: &'static str,
 }
 
-/// The next action that the state machine asks of its caller.
+/// The next action that the caller of the state machine must perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Wait for the next request, or at most until the given time since the start.
     Wait(Option<Duration>),
-    /// Tell the image to stop accepting.
+    /// Call [`Drain::stop_accepting`].
     StopAccepting,
-    /// Tell the image to accept again.
+    /// Call [`Drain::undrain`].
     Undrain,
-    /// Tell the image to pause.
+    /// Call [`Drain::pause`].
     Pause,
-    /// Tell the image to end its pause.
+    /// Call [`Drain::resume`].
     Resume,
     /// Begin to save the state, and call [`Machine::saved`] when that has ended.
     Save,
-    /// Report that the time is over and the state is still being saved.
-    GiveUpSave,
-    /// Tell the image to close.
+    /// Report that the save has timed out.
+    SaveTimedOut,
+    /// Call [`Drain::close`].
     Close {
         /// How many requests are still in flight and will be abandoned.
         in_flight: u64,

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
+use nix::libc::{SIGTTIN, SIGTTOU, SIGXFSZ};
 use nix::sys::signal::{self, SigSet};
 use telemetry::lock;
 use telemetry::logging::{self, Logging};
@@ -118,15 +119,15 @@ impl SignalActions {
 /// that arrives earlier.
 pub fn hold() {
     // Blocking valid signals cannot fail.
-    let _ = ending().thread_block();
+    let _ = terminating_signals().thread_block();
 }
 
 /// Unblocks the signals that [`hold`] has blocked in this thread. Pending signals are then delivered.
 pub fn release() {
-    let _ = ending().thread_unblock();
+    let _ = terminating_signals().thread_unblock();
 }
 
-fn ending() -> SigSet {
+fn terminating_signals() -> SigSet {
     [
         signal::Signal::SIGTERM,
         signal::Signal::SIGINT,
@@ -143,9 +144,7 @@ fn ending() -> SigSet {
 pub fn listen(tasks: &TaskTracker) -> std::io::Result<mpsc::UnboundedReceiver<Signal>> {
     // The system sends SIGXFSZ when a file has reached the size limit of the process (`ulimit -f`). With a
     // handler, the process lives on and the write fails, as on a full disk. The handler stays installed.
-    drop(signal(SignalKind::from_raw(
-        rustix::process::Signal::XFSZ.as_raw(),
-    ))?);
+    drop(signal(SignalKind::from_raw(SIGXFSZ))?);
 
     let (sender, receiver) = mpsc::unbounded_channel();
     let kinds = [
@@ -154,14 +153,8 @@ pub fn listen(tasks: &TaskTracker) -> std::io::Result<mpsc::UnboundedReceiver<Si
         (Signal::Hup, SignalKind::hangup()),
         (Signal::Usr1, SignalKind::user_defined1()),
         (Signal::Usr2, SignalKind::user_defined2()),
-        (
-            Signal::Ttin,
-            SignalKind::from_raw(rustix::process::Signal::TTIN.as_raw()),
-        ),
-        (
-            Signal::Ttou,
-            SignalKind::from_raw(rustix::process::Signal::TTOU.as_raw()),
-        ),
+        (Signal::Ttin, SignalKind::from_raw(SIGTTIN)),
+        (Signal::Ttou, SignalKind::from_raw(SIGTTOU)),
     ];
     for (name, kind) in kinds {
         let mut stream = signal(kind)?;

@@ -1,7 +1,7 @@
 //! Writes losses and fatal errors to the termination message, which Kubernetes keeps in the status of the pod.
 //!
-//! Kubernetes ignores the exit code of a sidecar, and may kill it after 2 seconds. So a loss is written as soon as it
-//! threatens, and removed when the data is saved. Without the file, as outside Kubernetes, nothing is written.
+//! Kubernetes ignores the exit code of a sidecar, and may kill it after 2 seconds. So a possible loss is written in
+//! advance, and removed when the data is saved. Without the file, as outside Kubernetes, nothing is written.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -27,7 +27,7 @@ static CLAIMED: OnceLock<File> = OnceLock::new();
 /// The message has at most one line about each topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Topic {
-    /// The error that ends the process.
+    /// The fatal error.
     Error,
     /// The state for `--save-dir`.
     State,
@@ -35,7 +35,7 @@ pub enum Topic {
     Data,
 }
 
-/// Locks the file until the process ends, so that a command that fails in `kubectl exec` leaves no message.
+/// Locks the file until the process exits, so that a command that fails in `kubectl exec` leaves no message.
 pub fn claim() {
     if let Ok(file) = open() {
         // Two images may run in one container, such as container-init and its program.

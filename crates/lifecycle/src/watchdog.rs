@@ -1,4 +1,4 @@
-//! Samples the heartbeats, and notices when a watched thread has ended.
+//! Samples the heartbeats, and notices when a watched thread has exited.
 
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -16,7 +16,7 @@ pub struct Watchdog {
     threads: Mutex<Vec<WatchedThread>>,
 }
 
-/// A thread whose `JoinHandle` is polled to notice when the thread ends.
+/// A thread whose `JoinHandle` is polled to notice when the thread exits.
 struct WatchedThread {
     name: String,
     /// Gives `None` while the thread runs. After a panic, it gives the message of the panic as an error.
@@ -35,7 +35,7 @@ impl Watchdog {
         }
     }
 
-    /// Watches a running thread. If it ends before the process was asked to stop, the process fails.
+    /// Watches a running thread. If it exits before a stop request, the process fails.
     pub fn watch<T: Send + 'static>(&self, name: &str, thread: JoinHandle<T>) {
         let mut thread = Some(thread);
         let poll = move || {
@@ -53,7 +53,7 @@ impl Watchdog {
         lock(&self.threads).push(watched);
     }
 
-    /// Samples the heartbeats and polls the threads at intervals, for ever.
+    /// Samples the heartbeats and polls the threads at intervals, forever.
     pub async fn run(self: Arc<Self>) {
         let Health {
             lifecycle,
@@ -74,7 +74,7 @@ impl Watchdog {
 // === impl WatchedThread ===
 
 impl WatchedThread {
-    /// Returns whether the thread is still running. If it has ended, reports that to the lifecycle.
+    /// Returns whether the thread is still running. If it has exited, reports that to the lifecycle.
     fn is_alive(&mut self, lifecycle: &Lifecycle) -> bool {
         let name = &self.name;
         match (self.poll)() {

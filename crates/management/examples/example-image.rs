@@ -29,7 +29,7 @@ struct Args {
     /// Number of requests that never end, to see what a shutdown does with them
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     stuck: u64,
-    /// End the worker thread at once, to see that the process ends too
+    /// Stop the worker thread at once, to see that the process exits too
     #[arg(long)]
     fail: bool,
     /// A password that is never used, to see that it is hidden

@@ -18,7 +18,7 @@ mod tests;
 pub use shared::SharedArgs;
 pub(crate) use shared::bare_command;
 
-/// The result of loading the configuration: a health check to make, or a program to run.
+/// The result of loading the configuration: a health check, a `ctl` command, or a run of the image.
 #[derive(Debug)]
 pub enum Invocation<A> {
     /// The `healthcheck` subcommand, which needs only the probe address. An error is kept apart from the others,
@@ -43,7 +43,7 @@ pub struct Loaded<A> {
     pub subcommand: Subcommand,
 }
 
-/// The action that the command line asks for.
+/// The action that the command line selects.
 #[derive(Debug)]
 pub enum Subcommand {
     /// Run the image.
@@ -68,10 +68,9 @@ pub fn command<A: Args>(image: &Image) -> Command {
         .value_parser(clap::value_parser!(healthcheck::Kind))
         .default_value("ready")
         .help("Probe to query: live (liveness) or ready (readiness)");
-    A::augment_args(Command::new(image.name))
+    shared::add_flags(A::augment_args(Command::new(image.name)), image)
         .version(image.version)
         .about(image.about)
-        .args(shared::arguments(image))
         .mut_args(|arg| {
             let anywhere = arg.get_long().is_some() && !arg.is_required_set();
             arg.global(anywhere)
@@ -101,8 +100,8 @@ pub fn command<A: Args>(image: &Image) -> Command {
 
 /// Reads all layers into a typed configuration.
 ///
-/// `argv` begins with the program's name. If a configuration file is set, `file` is called with its path and returns
-/// the settings in it, each with its line. An image whose file holds more than settings reads the rest itself.
+/// `argv` begins with the name of the binary. If a configuration file is set, `file` is called with its path and
+/// returns the settings in it, each with its line. An image whose file holds more than settings reads the rest itself.
 ///
 /// # Errors
 /// Returns [`LoadError::Usage`] for anything that clap reports, including `--help`, and [`LoadError::Config`] for a
@@ -123,14 +122,14 @@ pub fn load<A: Args>(
 /// See [`load`].
 pub fn load_with_ctl<A: Args>(
     image: &Image,
-    ctl_commands: &[ctl::ImageCommand],
+    ctl_commands: &[ctl::CtlCommand],
     command: Command,
     argv: impl IntoIterator<Item = OsString>,
     env: &dyn Environment,
     file: impl FnOnce(&Path) -> Result<FileSettings, ConfigError>,
 ) -> Result<Invocation<A>, LoadError> {
     let argv: Vec<OsString> = argv.into_iter().collect();
-    // clap stops at a wrong flag, and so cannot tell which subcommand follows it.
+    // clap stops at a wrong flag, and so cannot report which subcommand follows it.
     let mut own_words = argv.iter().skip(1).take_while(|word| *word != "--");
     let names_healthcheck = own_words.any(|word| word == "healthcheck");
     let mut command_line = CommandLine::new(image, command, argv, env);
@@ -178,11 +177,11 @@ pub fn load_with_ctl<A: Args>(
     };
     let Resolved {
         args,
-        matches,
+        mut matches,
         mut effective,
         warnings,
     } = command_line.resolve(typed, &settings, config)?;
-    let mut shared = SharedArgs::collect(image, &matches, &effective, env)?;
+    let mut shared = SharedArgs::collect(&mut matches, &effective, env)?;
     if shared
         .replicate
         .as_ref()

@@ -15,6 +15,7 @@ use settings::{Image, settable};
 use telemetry::Metric;
 
 use crate::command_line::bare_command;
+use crate::runtime::PLACEHOLDER_IMAGE;
 
 mod offered;
 #[cfg(test)]
@@ -236,14 +237,7 @@ pub fn metrics_table(metrics: &[Metric]) -> String {
 /// # Errors
 /// The text lacks a marker.
 pub fn management_page(text: &str) -> Result<String, MarkerError> {
-    let image = Image {
-        name: "IMAGE",
-        version: "",
-        pattern: "",
-        about: "",
-        probe_port: 0,
-        admin_port: 0,
-    };
+    let image = PLACEHOLDER_IMAGE;
     // The default ports differ between images, so the page shows a placeholder.
     let flags = flags_table(&image, &bare_command(&image)).replace(":0`", ":PORT`");
     let text = splice(text, "probes", &endpoints_table(PROBES))?;

@@ -26,8 +26,8 @@ pub use runtime::{Builder, Handle, StartError, metrics};
 pub use http_server::page::Chart;
 pub use http_server::security::{bearer, refuse_browsers};
 pub use http_server::{
-    AdminCall, Endpoint, Listener, Pages, Problem, Scope, Slot, calls, escape_html, listener, page,
-    serve_connection, serve_requests,
+    AdminCall, Endpoint, LargeResponses, Listener, Problem, Scope, Slot, calls, escape_html,
+    listener, page, serve_connection, serve_requests,
 };
 pub use lifecycle::driver::CLEANUP_TIME;
 pub use lifecycle::{

@@ -53,7 +53,7 @@ pub fn main<A>(
                 signals::release();
             }
             let code = run_checked(image, *loaded, run).unwrap_or_else(|error| {
-                telemetry::logging::last_words(image.name, &error);
+                telemetry::logging::log_fatal_error(image.name, &error);
                 termination::set(image.name, Topic::Error, Some(&format!("{error:#}")));
                 ExitCode::from(if misconfigured(&error) { 2 } else { 1 })
             });
@@ -92,7 +92,7 @@ fn print_warning(image: &Image, warning: &str) {
     let _ = writeln!(std::io::stderr(), "{}: warning: {warning}", image.name);
 }
 
-/// Prints what `check --keys` asked for.
+/// Prints the keys that `check --keys` has recorded.
 fn print_known_keys() {
     let mut stdout = std::io::stdout().lock();
     for key in settings::known_keys().into_iter().flatten() {

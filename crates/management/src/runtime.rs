@@ -40,6 +40,16 @@ const LIVE_STALL: Duration = Duration::from_secs(10);
 /// Limit of the threads that render large responses and run the blocking calls that an image makes on this runtime.
 const BLOCKING_THREADS_MAX: usize = 4;
 
+/// Stands for any image where the documentation of shared flags and metrics is generated.
+pub(crate) const PLACEHOLDER_IMAGE: Image = Image {
+    name: "IMAGE",
+    version: "",
+    pattern: "",
+    about: "",
+    probe_port: 0,
+    admin_port: 0,
+};
+
 /// Why management could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -94,11 +104,12 @@ enum IfPortIsTaken {
 /// How much of the process belongs to the management interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
-    /// The log, the signals and the end of the process.
+    /// Management controls the log, the signals and the exit of the process.
     Image,
-    /// The log and the end of the process. Signals and limits are left as the wrapped program needs them.
+    /// Management controls the log and the exit of the process. Signals and limits are left as the wrapped program
+    /// needs them.
     Wrapper,
-    /// Nothing, because several interfaces run in one test.
+    /// Management controls nothing global, because several interfaces run in one test.
     Detached,
 }
 
@@ -225,7 +236,7 @@ impl Builder {
     }
 
     /// Binds the listeners, installs signal handlers and starts the management thread. The process is not ready until
-    /// [`Handle::set_ready`] is called. A stop request ends the process even before [`Handle::run`] is called.
+    /// [`Handle::set_ready`] is called. A stop request shuts the process down even before [`Handle::run`] is called.
     ///
     /// # Errors
     /// Fails if an address cannot be bound, if the admin address is not loopback and there is no token file, if the
@@ -276,7 +287,7 @@ impl Builder {
         let signals = if given_signals.is_some() || is_detached {
             given_signals
         } else {
-            Some(signals::listen(&parts.tasks).map_err(StartError::Thread)?)
+            Some(signals::listen(&parts.api.tasks).map_err(StartError::Thread)?)
         };
         let sockets = Sockets::register(probe, admin, socket).map_err(StartError::Thread)?;
         drop(entered);
@@ -294,8 +305,8 @@ impl Builder {
         // Log before the thread starts, so that this line comes before all of the thread's lines.
         tracing::info!(
             target: "management",
-            image = parts.process.image.name,
-            version = parts.process.image.version,
+            image = parts.api.process.image.name,
+            version = parts.api.process.image.version,
             probe = %probe_addr,
             admin = %admin_addr,
             "the management interface is listening"
@@ -314,7 +325,10 @@ impl Builder {
         })
         .map_err(StartError::Thread)?;
         blocking::add_second_thread(&runtime_handle);
-        Ok(Handle::new(parts, runtime_handle))
+        Ok(Handle {
+            parts,
+            runtime: runtime_handle,
+        })
     }
 }
 
@@ -324,19 +338,12 @@ impl Builder {
 /// Panics if logging cannot be started.
 #[must_use]
 pub fn metrics() -> Vec<Metric> {
-    let image = Image {
-        name: "image",
-        version: "",
-        pattern: "",
-        about: "",
-        probe_port: 0,
-        admin_port: 0,
-    };
+    let image = PLACEHOLDER_IMAGE;
     let builder = Builder::detached(image, &SharedArgs::defaults(&image));
     let builder = builder.expect("the defaults are valid");
     let unused = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let parts = Parts::new(builder, unused, unused, None, Instant::now());
-    parts.metrics.shared_metrics().declared()
+    parts.api.metrics.shared_metrics().declared()
 }
 
 #[cfg(test)]

@@ -30,8 +30,21 @@ pub(crate) struct Client {
 pub(crate) struct S3Headers {
     pub(crate) builder: AmazonS3Builder,
     pub(crate) options: ClientOptions,
-    /// Whether the library sends a checksum of another kind, because a variable asks for it.
+    /// Whether the library sends a checksum of another kind, because a variable enables it.
     pub(crate) has_checksum: bool,
+}
+
+// === impl Client ===
+
+impl Client {
+    pub(crate) fn new(store: impl ObjectStore + MultipartStore, s3: Option<S3Headers>) -> Self {
+        let store = Arc::new(store);
+        Self {
+            store: Arc::clone(&store) as _,
+            parts: store,
+            s3,
+        }
+    }
 }
 
 // === impl S3Headers ===

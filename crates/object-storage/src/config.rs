@@ -1,4 +1,4 @@
-//! Reads from a configuration file where objects are stored, and what each new object gets.
+//! Reads the location of a store and the settings of new objects from a configuration file.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,10 +18,10 @@ const PREFIXES: [&str; 3] = ["AWS_", "AZURE_", "GOOGLE_"];
 /// variable `IDENTITY_HEADER`, which belongs to it, from the process.
 const AZURE_IDENTITY_ENDPOINT: &str = "IDENTITY_ENDPOINT";
 
-/// What `url` may be.
+/// Describes valid values of `url` in error messages.
 const URLS: &str = "s3://BUCKET/PREFIX, gs://…, az://… or file:///DIR";
 
-/// How long a request may wait while nothing moves, if the configuration does not say it.
+/// The default idle timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 const ENDPOINT: &str = "a URL such as http://127.0.0.1:8333";
@@ -164,14 +164,14 @@ impl StoreConfig {
         Ok(config)
     }
 
-    /// The URL that people see in messages. It has no secrets.
+    /// The URL for messages. It has no secrets.
     #[must_use]
     pub fn url(&self) -> String {
         let slash = if self.prefix.is_empty() { "" } else { "/" };
         format!("{}://{}{slash}{}", self.scheme, self.place, self.prefix)
     }
 
-    /// Tells this store from others. Programs keep it with what they remember of a store.
+    /// Identifies this store. Images persist it with their state about the store.
     #[must_use]
     pub fn id(&self) -> String {
         match &self.endpoint {
@@ -228,7 +228,7 @@ fn timeout(text: &str) -> Result<Time, String> {
     }
 }
 
-/// The variables that stores read. Paths may begin with `~/`, as Amazon's own tools have it.
+/// The variables that stores read. Paths may begin with `~/`, as in Amazon's own tools.
 fn variables(env: &dyn Environment) -> BTreeMap<String, String> {
     let home = env.get("HOME").unwrap_or_default();
     let mut variables = BTreeMap::new();

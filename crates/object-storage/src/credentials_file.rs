@@ -1,6 +1,6 @@
 //! Reads credentials for S3 from a file in the format of Amazon's own tools.
 //!
-//! The file is read for each request, so that credentials can be replaced while a program runs.
+//! The file is read for each request, so that credentials can be replaced while the process runs.
 
 use std::io;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use object_store::aws::AwsCredential;
 
 use crate::problem::NoCredentials;
 
-/// A longer file is another one.
+/// Size limit. A larger file is probably the wrong one.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// A file with credentials for one or several profiles.

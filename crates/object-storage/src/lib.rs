@@ -2,13 +2,14 @@
 //! Google, and directories.
 //!
 //! [`object_store`] speaks the protocols. This crate adds what our images need beside that: credentials
-//! from the environment, time limits for servers that fall silent, checksums and settings of new objects,
-//! counters, and errors that say what to do. Each request is sent once, because only the caller knows what
-//! a lost response means. Only the parts of a large object are sent again, which changes nothing.
+//! from the environment, idle timeouts, checksums and settings of new objects,
+//! counters, and errors with advice for the user. Each request is sent once, because only the caller knows what
+//! a lost response means. Only the parts of a multipart upload are retried, because they are idempotent.
 
 mod client;
 mod config;
 mod credentials_file;
+mod idle_timer;
 mod listing;
 mod name;
 mod objects;
@@ -16,7 +17,6 @@ mod parts;
 mod problem;
 mod provider;
 mod service;
-mod silence;
 mod upload;
 
 use std::sync::Arc;

@@ -34,7 +34,7 @@ pub fn object_below(dir: &Path, name: &str) -> Path {
     if length <= NAME_BYTES_MAX {
         return object;
     }
-    // Many directories in each other can be too long together. The first one still says whose object it is.
+    // A deeply nested path can exceed the limit as a whole. Its first directory stays, to identify the owner.
     let first = parts.first().copied().unwrap_or_default();
     let rest = format!("long-name-{}", checksum(name));
     dir.clone().join(shortened(first)).join(rest)

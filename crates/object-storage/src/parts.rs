@@ -1,7 +1,7 @@
 //! Uploads a large object in parts.
 //!
-//! Thousands of requests hardly ever succeed without a single busy response. So a part that the store did not
-//! take is sent again, which is safe: the last one of the same number counts.
+//! Among thousands of requests, some usually fail because the store is busy. So a failed part is retried, which is
+//! safe: the store keeps the last part with each number.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -19,9 +19,9 @@ use telemetry::lock;
 use crate::client::Client;
 use crate::problem::{Problem, ProblemKind};
 
-/// How often a request of an upload is sent.
+/// Maximum number of attempts for each request of an upload.
 const TRIES_MAX: u32 = 6;
-/// Pauses before a request is sent again. The longest also holds if the store asks for a longer one.
+/// Pauses between the attempts. The maximum also caps the store's `Retry-After`.
 const RETRY: RetryPolicy = RetryPolicy {
     first_pause: Duration::from_millis(250),
     pause_max: Duration::from_secs(20),
@@ -114,7 +114,7 @@ impl MultipartUpload for Parts {
                 Some(s3) => Arc::new(s3.client_for(&payload, HeaderMap::new())?),
                 None => client.parts,
             };
-            let mut retries = Retries::new();
+            let mut retries = Retries::default();
             let part = loop {
                 match store.put_part(&path, &id, number, payload.clone()).await {
                     Err(error) => retries.wait_after(error).await?,
@@ -138,7 +138,7 @@ impl MultipartUpload for Parts {
             conditions.insert(http::header::IF_NONE_MATCH, HeaderValue::from_static("*"));
         }
         let store = self.store(conditions)?;
-        let mut retries = Retries::new();
+        let mut retries = Retries::default();
         loop {
             let completed = store.complete_multipart(&self.path, &self.id, parts.clone());
             match completed.await {
@@ -162,7 +162,7 @@ impl MultipartUpload for Parts {
 
     async fn abort(&mut self) -> Result<()> {
         let store = self.store(HeaderMap::new())?;
-        let mut retries = Retries::new();
+        let mut retries = Retries::default();
         loop {
             match store.abort_multipart(&self.path, &self.id).await {
                 // An earlier request was successful.
@@ -174,7 +174,8 @@ impl MultipartUpload for Parts {
     }
 }
 
-/// Decides whether a request is sent again, and when.
+/// Decides whether a request is retried, and when.
+#[derive(Default)]
 struct Retries {
     count: u32,
     was_silent: bool,
@@ -183,14 +184,7 @@ struct Retries {
 // === impl Retries ===
 
 impl Retries {
-    fn new() -> Self {
-        Self {
-            count: 0,
-            was_silent: false,
-        }
-    }
-
-    /// Waits until the request can be sent again.
+    /// Waits until the request can be retried.
     ///
     /// # Errors
     /// The same error, if another request would not help.
@@ -198,7 +192,7 @@ impl Retries {
         let problem = Problem::new(&error);
         let may_help = match problem.kind {
             ProblemKind::Unavailable => true,
-            // The wait for this response was long. A second one says that the store is gone.
+            // A timeout takes long, so it is retried only once. After a second one, the store is probably down.
             ProblemKind::Silent => !std::mem::replace(&mut self.was_silent, true),
             _ => false,
         };
@@ -207,7 +201,7 @@ impl Retries {
             return Err(error);
         }
 
-        tracing::debug!(reason = problem.reason, "a part of an upload is sent again");
+        tracing::debug!(reason = problem.reason, "retrying a part of an upload");
         let pause = problem.retry_after.unwrap_or(RETRY.pause(self.count - 1));
         tokio::time::sleep(pause.min(RETRY.pause_max)).await;
         Ok(())

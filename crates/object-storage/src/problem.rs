@@ -1,4 +1,4 @@
-//! Says why a store did not do what it was asked for, and what a user can do about it.
+//! Classifies the errors of a store, and explains them with advice for the user.
 
 use std::error::Error;
 use std::fmt;
@@ -12,7 +12,7 @@ const SHOWN_CHARS: usize = 300;
 /// Why a request failed.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Problem {
-    /// Whether to repeat the request, wait, or give up.
+    /// Decides whether the request is worth a retry.
     pub kind: ProblemKind,
     /// A sentence for users, without secrets.
     pub reason: String,
@@ -20,26 +20,26 @@ pub struct Problem {
     pub retry_after: Option<Duration>,
 }
 
-/// The kind of a failure, by which the caller decides whether to repeat the request.
+/// The kind of a failure, by which the caller decides whether to retry the request.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ProblemKind {
     /// An object of this name exists, and the request was to create one.
     Exists,
     /// There is no such object.
     NotFound,
-    /// The credentials lack a right. Asking again is of no use until a user has changed that.
+    /// The credentials lack a permission. Retries fail until a user grants it.
     Forbidden,
     /// The store refuses such requests until a user has changed the configuration or the credentials.
     Refused,
-    /// The store does not have the function that was asked for.
+    /// The store does not support the requested operation.
     NotSupported,
-    /// Nothing came back for as long as a request may wait. The store may have carried it out.
+    /// The request reached its idle timeout. The store may have executed it.
     Silent,
     /// The connection failed or the store is busy. The store may have carried out the request.
     Unavailable,
 }
 
-/// A response of a store that is not the one that was asked for.
+/// An error response of a store.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Refusal {
     status: u16,
@@ -47,7 +47,7 @@ pub(crate) struct Refusal {
     code: String,
     /// The store's explanation; empty if the response has none.
     message: String,
-    /// Region of the bucket, if another one was asked.
+    /// Region of the bucket, if the request went to another one.
     region: Option<String>,
     retry_after: Option<Duration>,
 }
@@ -60,7 +60,7 @@ pub(crate) struct TransportError {
     pub(crate) error: http_client::Error,
 }
 
-/// No byte was sent or received for as long as a request may wait.
+/// No byte was sent or received within the idle timeout.
 #[derive(Debug, thiserror::Error)]
 #[error("{server} has not responded for {} s", waited.as_secs_f32())]
 pub(crate) struct IdleTimeout {
@@ -84,18 +84,18 @@ impl Problem {
     /// Explains an error of a store that [`connect`](crate::connect) has opened.
     #[must_use]
     pub fn new(error: &object_store::Error) -> Self {
-        let known = match error {
+        match error {
             object_store::Error::AlreadyExists { .. }
-            | object_store::Error::Precondition { .. } => Some(ProblemKind::Exists),
-            object_store::Error::NotFound { .. } => Some(ProblemKind::NotFound),
-            _ => None,
-        };
-        if let Some(kind) = known {
-            return Self::described(kind, error);
+            | object_store::Error::Precondition { .. } => {
+                return Self::described(ProblemKind::Exists, error);
+            }
+            object_store::Error::NotFound { .. } => {
+                return Self::described(ProblemKind::NotFound, error);
+            }
+            _ => {}
         }
 
-        let mut cause = error.source();
-        while let Some(error) = cause {
+        for error in causes(error) {
             if let Some(refusal) = error.downcast_ref::<Refusal>() {
                 let mut problem = Self::described(refusal.kind(), refusal);
                 problem.retry_after = refusal.retry_after;
@@ -110,23 +110,16 @@ impl Problem {
             if error.is::<NoCredentials>() {
                 return Self::described(ProblemKind::Refused, error);
             }
-            cause = error.source();
         }
         Self::described(ProblemKind::Unavailable, error)
     }
 
-    /// Whether a store does not accept the credentials any longer. Those that a cloud gave may have been
-    /// replaced before their time.
+    /// Whether a store does not accept the credentials any longer. Those that a cloud gave may have been revoked before
+    /// their expiry.
     pub(crate) fn is_about_credentials(error: &object_store::Error) -> bool {
-        let mut cause = error.source();
-        while let Some(error) = cause {
-            if let Some(refusal) = error.downcast_ref::<Refusal>() {
-                let codes = ["ExpiredToken", "InvalidAccessKeyId", "InvalidToken"];
-                return refusal.status == 401 || codes.contains(&refusal.code.as_str());
-            }
-            cause = error.source();
-        }
-        false
+        let codes = ["ExpiredToken", "InvalidAccessKeyId", "InvalidToken"];
+        let refusal = causes(error).find_map(|cause| cause.downcast_ref::<Refusal>());
+        refusal.is_some_and(|it| it.status == 401 || codes.contains(&it.code.as_str()))
     }
 
     fn described(kind: ProblemKind, error: &(impl fmt::Display + ?Sized)) -> Self {
@@ -165,7 +158,7 @@ impl Refusal {
         }
     }
 
-    /// Whether the response only says that an object exists, or that it does not. Other errors have the same
+    /// Whether the response only reports that an object exists or is missing. Other errors have the same
     /// status.
     pub(crate) fn is_about_existence(&self) -> bool {
         let others = [
@@ -188,7 +181,7 @@ impl Refusal {
         }
     }
 
-    /// Advice for users, for errors whose names do not tell the remedy.
+    /// Advice for users, for errors whose names do not suggest the fix.
     fn advice(&self) -> Option<String> {
         let advice = match self.code.as_str() {
             "RequestTimeTooSkewed" => "set the clock of this machine",
@@ -238,23 +231,18 @@ impl fmt::Display for Refusal {
 
 impl Error for Refusal {}
 
+/// The chain of an error's sources, without the error itself.
+fn causes(error: &object_store::Error) -> impl Iterator<Item = &(dyn Error + 'static)> {
+    std::iter::successors(error.source(), |&cause| cause.source())
+}
+
 /// The text of the first XML element of this name.
 fn element(xml: &str, name: &str) -> Option<String> {
     let (_, after) = xml.split_once(&format!("<{name}>"))?;
     let (text, _) = after.split_once(&format!("</{name}>"))?;
-    let escapes = [
-        ("&quot;", "\""),
-        ("&apos;", "'"),
-        ("&#39;", "'"),
-        ("&lt;", "<"),
-        ("&gt;", ">"),
-        ("&amp;", "&"),
-    ];
-    let mut text = text.trim().to_owned();
-    for (escape, sign) in escapes {
-        text = text.replace(escape, sign);
-    }
-    (!text.is_empty()).then_some(text)
+    let escaped = text.trim();
+    let text = quick_xml::escape::unescape(escaped).unwrap_or(escaped.into());
+    (!text.is_empty()).then(|| text.into_owned())
 }
 
 /// At most this many characters of a text.

@@ -87,7 +87,7 @@ pub(crate) fn credentials(config: &StoreConfig) -> Credentials {
     let is_turned_off = config.environment.get("AWS_EC2_METADATA_DISABLED");
     Credentials {
         advice,
-        may_ask_cloud: !is_turned_off.is_some_and(|value| is_true(value)),
+        may_query_cloud: !is_turned_off.is_some_and(|value| is_true(value)),
     }
 }
 
@@ -152,10 +152,6 @@ fn options<K: FromStr>(config: &StoreConfig) -> impl Iterator<Item = (K, String)
         let key = name.to_ascii_lowercase().parse().ok()?;
         Some((key, value.clone()))
     })
-}
-
-fn is_plain(endpoint: &str) -> bool {
-    endpoint.starts_with("http:")
 }
 
 fn dir(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>> {
@@ -231,12 +227,7 @@ fn s3(config: &StoreConfig, service: Service) -> Result<Client> {
         options: client_options,
         has_checksum,
     });
-    let store = Arc::new(store);
-    Ok(Client {
-        store: Arc::clone(&store) as _,
-        parts: store,
-        s3,
-    })
+    Ok(Client::new(store, s3))
 }
 
 /// The file with credentials that the environment names, unless the environment has credentials itself.
@@ -257,7 +248,7 @@ fn credentials_file(config: &StoreConfig) -> Option<CredentialsFile> {
 }
 
 /// Where the bucket is. `of_environment` is the endpoint that the environment names, and
-/// `virtual_hosted` whether the environment asks for URLs with the bucket in the host.
+/// `virtual_hosted` whether the environment selects URLs with the bucket in the host.
 fn s3_address(
     config: &StoreConfig,
     of_environment: Option<String>,
@@ -285,7 +276,7 @@ fn s3_address(
         });
     }
 
-    // Without the bucket in the path, nothing but the host would say which bucket is meant.
+    // Without the bucket in the path, only the host would identify the bucket.
     if virtual_hosted && !is_configured {
         ensure!(
             names_bucket,
@@ -316,15 +307,10 @@ fn google(config: &StoreConfig, service: Service) -> Result<Client> {
         .with_retry(no_retries())
         .with_http_connector(service)
         .build()?;
-    let store = Arc::new(store);
-    Ok(Client {
-        store: Arc::clone(&store) as _,
-        parts: store,
-        s3: None,
-    })
+    Ok(Client::new(store, None))
 }
 
-/// Adds what a connection string of Azure says, unless the configuration or another variable says it.
+/// Adds the settings of an Azure connection string, unless the configuration or another variable overrides them.
 fn with_connection_string(config: &StoreConfig) -> StoreConfig {
     let mut config = config.clone();
     let text = config.environment.get("AZURE_STORAGE_CONNECTION_STRING");
@@ -377,7 +363,7 @@ fn azure(config: &StoreConfig, service: Service) -> Result<Client> {
             AzureConfigKey::ContainerName => continue,
             AzureConfigKey::AccountName => account = Some(value.clone()),
             AzureConfigKey::AccessKey => has_key = true,
-            // The library would ask the emulator on this machine, whatever the endpoint is.
+            // The library would connect to the emulator on this machine, whatever the endpoint is.
             AzureConfigKey::UseEmulator if config.endpoint.is_some() => {
                 emulator = is_true(&value);
                 continue;
@@ -403,7 +389,7 @@ fn azure(config: &StoreConfig, service: Service) -> Result<Client> {
         if let Some(account) = named.or(account) {
             builder = builder.with_account(account);
         }
-        let plain = is_plain(&endpoint);
+        let plain = endpoint.starts_with("http:");
         builder = builder.with_endpoint(endpoint).with_allow_http(plain);
     }
     let store = builder
@@ -411,12 +397,7 @@ fn azure(config: &StoreConfig, service: Service) -> Result<Client> {
         .with_retry(no_retries())
         .with_http_connector(service)
         .build()?;
-    let store = Arc::new(store);
-    Ok(Client {
-        store: Arc::clone(&store) as _,
-        parts: store,
-        s3: None,
-    })
+    Ok(Client::new(store, None))
 }
 
 /// The account that an endpoint of Azure names: `https://ACCOUNT.blob.core.windows.net`, or

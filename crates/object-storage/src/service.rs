@@ -1,11 +1,11 @@
-//! Sends the HTTP requests of `object_store`, and gives up those that do not move.
+//! Sends the HTTP requests of `object_store`, and applies an idle timeout to them.
 //!
-//! A request may take as long as bytes move. Errors say which server was asked, and what a user can do.
+//! A request may take any time while bytes are transferred. Errors name the server, and have advice for the user.
 
 use std::collections::BTreeSet;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -20,23 +20,22 @@ use object_store::client::{
     HttpResponse, HttpResponseBody, HttpService,
 };
 use reqwest::{Proxy, Url};
-use telemetry::{Traffic, TrafficKind, TrafficSource};
+use telemetry::{Traffic, TrafficKind, TrafficSource, lock};
 
+use crate::idle_timer::IdleTimer;
 use crate::listing::Format;
 use crate::problem::{IdleTimeout, NoCredentials, Refusal, TransportError};
-use crate::silence::IdleTimer;
 
-/// Longest time to connect to the metadata service of a cloud, which is near where there is one.
-const CONNECT_TO_METADATA_WITHIN: Duration = Duration::from_secs(1);
+/// Connect timeout for the metadata service of a cloud. If that service exists, it is close by.
+const METADATA_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest time without a response of a metadata service. On Amazon's machines, its responses do not reach
 /// containers unless their hop limit is raised.
-const METADATA_ANSWERS_WITHIN: Duration = Duration::from_secs(2);
+const METADATA_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Larger uploads may leave megabytes in the buffers of the system, which a slow line needs minutes
-/// to send. Nothing is seen to move meanwhile.
+/// to send. The upload looks idle meanwhile.
 const LARGE_BYTES: u64 = 64 * 1024;
-/// After each large upload that was given up, the next one may be silent for twice as long, up to so
-/// many times the limit.
+/// After each large upload that timed out, the idle timeout of the next one doubles, up to this factor.
 const TIMEOUT_FACTOR_MAX: u32 = 32;
 
 /// Longest response with an error that is read.
@@ -51,7 +50,7 @@ pub(crate) struct Service {
     client: http_client::Client,
     counters: Arc<Counters>,
     timeout: Duration,
-    /// How many times the limit a large upload may be silent.
+    /// The current factor for the idle timeout of large uploads.
     timeout_factor: Arc<AtomicU32>,
     credentials: Credentials,
     role: Role,
@@ -62,8 +61,8 @@ pub(crate) struct Service {
 pub(crate) struct Credentials {
     /// Which variables a user can set.
     pub(crate) advice: &'static str,
-    /// Whether the metadata service of the cloud may be asked.
-    pub(crate) may_ask_cloud: bool,
+    /// Whether the metadata service of the cloud may be queried.
+    pub(crate) may_query_cloud: bool,
 }
 
 /// Which server a client talks to.
@@ -78,11 +77,11 @@ enum Role {
 pub struct Counters {
     address: String,
     requests: AtomicU64,
-    answers: AtomicU64,
+    responses: AtomicU64,
     errors: AtomicU64,
     sent: AtomicU64,
     received: AtomicU64,
-    /// Milliseconds for which a request has waited while nothing moved; 0 after each response.
+    /// Milliseconds for which a request has been idle; 0 after each response.
     silent_ms: AtomicU64,
     unusable_keys: Mutex<BTreeSet<String>>,
 }
@@ -93,14 +92,14 @@ struct CountingBody<B> {
     moved: Arc<AtomicU64>,
     counters: Arc<Counters>,
     count: fn(&Counters) -> &AtomicU64,
-    /// Server that must go on sending; `None` for the body of a request.
+    /// Server that must continue sending; `None` for the body of a request.
     sender: Option<Sender>,
 }
 
 /// Server that sends the body of a response.
 struct Sender {
     server: String,
-    silence: IdleTimer,
+    idle_timer: IdleTimer,
 }
 
 // === impl Service ===
@@ -112,7 +111,7 @@ impl Service {
         credentials: Credentials,
         proxy: Option<Proxy>,
     ) -> anyhow::Result<Self> {
-        // Connecting counts as silence, so it has no limit of its own.
+        // The idle timeout also covers connecting, so there is no connect timeout.
         let client = http_client::Client::new(move |builder| match &proxy {
             Some(proxy) => builder.proxy(proxy.clone()),
             None => builder,
@@ -154,19 +153,19 @@ impl Service {
         *request.headers_mut() = parts.headers;
         *request.body_mut() = Some(reqwest::Body::wrap(body));
 
-        let answer = self.wait(client.execute(request), &moved, is_large).await;
-        let answer = answer
+        let response = self.wait(client.execute(request), &moved, is_large).await;
+        let response = response
             .map_err(|waited| silent(&server, waited))?
             .map_err(|error| broken(&server, error.into()))?;
 
         let is_token = path == METADATA_TOKEN_PATH;
-        if is_error(answer.status()) && !is_token {
-            return read_error(answer, &server).await;
+        if is_error(response.status()) && !is_token {
+            return read_error(response, &server).await;
         }
-        let (parts, body) = http::Response::<reqwest::Body>::from(answer).into_parts();
+        let (parts, body) = http::Response::<reqwest::Body>::from(response).into_parts();
         let sender = Sender {
             server: server.clone(),
-            silence: IdleTimer::new(self.timeout),
+            idle_timer: IdleTimer::new(self.timeout),
         };
         let body = body.map_err(move |error| broken(&server, error.into()));
         let body = self.counted(body, &moved, |counters| &counters.received, Some(sender));
@@ -176,10 +175,10 @@ impl Service {
     /// Waits for the head of a response.
     ///
     /// # Errors
-    /// How long nothing has moved, if that was too long.
+    /// The idle timeout has expired. The error is the idle time.
     async fn wait<T>(
         &self,
-        answer: impl Future<Output = T>,
+        response: impl Future<Output = T>,
         moved: &AtomicU64,
         is_large: bool,
     ) -> Result<T, Duration> {
@@ -187,30 +186,30 @@ impl Service {
             true => self.timeout_factor.load(Ordering::Relaxed),
             false => 1,
         };
-        let mut answer = pin!(answer);
-        let mut silence = IdleTimer::new(self.timeout * timeout_factor);
+        let mut response = pin!(response);
+        let mut idle_timer = IdleTimer::new(self.timeout * timeout_factor);
         let mut moved_before = 0;
         loop {
             let waited = tokio::select! {
-                answer = &mut answer => {
+                response = &mut response => {
                     self.counters.silent_ms.store(0, Ordering::Relaxed);
                     if is_large {
                         self.timeout_factor.store(1, Ordering::Relaxed);
                     }
-                    return Ok(answer);
+                    return Ok(response);
                 }
-                waited = std::future::poll_fn(|context| silence.poll_tick(context)) => waited,
+                waited = std::future::poll_fn(|context| idle_timer.poll_tick(context)) => waited,
             };
 
             let moved = moved.load(Ordering::Relaxed);
             if moved != moved_before {
                 moved_before = moved;
-                silence.end();
+                idle_timer.reset();
                 continue;
             }
             let waited_ms = settings::duration::millis(waited);
             self.counters.silent_ms.store(waited_ms, Ordering::Relaxed);
-            if silence.is_too_long() {
+            if idle_timer.has_expired() {
                 if is_large {
                     let timeout_factor = TIMEOUT_FACTOR_MAX.min(2 * timeout_factor);
                     self.timeout_factor.store(timeout_factor, Ordering::Relaxed);
@@ -239,20 +238,20 @@ impl Service {
 
 impl HttpConnector for Service {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        // The library asks for a short time to connect only where it looks for a metadata service.
+        // The library sets a short connect timeout only where it looks for a metadata service.
         let connect_timeout = options.get_config_value(&ClientConfigKey::ConnectTimeout);
         if connect_timeout.as_deref() != Some("1s") {
             return Ok(HttpClient::new(self.clone()));
         }
 
-        let client = http_client::Client::new(|it| it.connect_timeout(CONNECT_TO_METADATA_WITHIN));
+        let client = http_client::Client::new(|it| it.connect_timeout(METADATA_CONNECT_TIMEOUT));
         let client = client.map_err(|error| object_store::Error::Generic {
             store: "metadata service",
             source: error.into(),
         })?;
         Ok(HttpClient::new(Self {
             client,
-            timeout: self.timeout.min(METADATA_ANSWERS_WITHIN),
+            timeout: self.timeout.min(METADATA_IDLE_TIMEOUT),
             role: Role::Metadata,
             ..self.clone()
         }))
@@ -263,7 +262,7 @@ impl HttpConnector for Service {
 impl HttpService for Service {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         if self.role == Role::Metadata {
-            return self.ask_metadata(request).await;
+            return self.query_metadata(request).await;
         }
 
         let counters = &self.counters;
@@ -273,7 +272,7 @@ impl HttpService for Service {
             None => self.send(request).await,
         };
         let outcome = match &result {
-            Ok(_) => &counters.answers,
+            Ok(_) => &counters.responses,
             Err(_) => &counters.errors,
         };
         outcome.fetch_add(1, Ordering::Relaxed);
@@ -285,22 +284,20 @@ impl Service {
     async fn list(&self, request: HttpRequest, format: Format) -> Result<HttpResponse, HttpError> {
         let (parts, body) = self.send(request).await?.into_parts();
         let (listing, unusable) = format.filter(&String::from_utf8_lossy(&body.bytes().await?));
-        let keys = self.counters.unusable_keys.lock();
-        keys.unwrap_or_else(PoisonError::into_inner)
-            .extend(unusable);
+        lock(&self.counters.unusable_keys).extend(unusable);
         Ok(HttpResponse::from_parts(parts, listing.into()))
     }
 
-    /// Asks the metadata service of a cloud for credentials. It exists only on machines of that cloud.
-    async fn ask_metadata(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    /// Requests credentials from the metadata service of a cloud, which exists only on machines of that cloud.
+    async fn query_metadata(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let Credentials {
             advice,
-            may_ask_cloud,
+            may_query_cloud,
         } = self.credentials;
         let missing = |reason: String| {
             HttpError::new(HttpErrorKind::Unknown, NoCredentials { advice, reason })
         };
-        if !may_ask_cloud {
+        if !may_query_cloud {
             return Err(missing(
                 "the metadata service of the cloud is turned off".to_owned(),
             ));
@@ -312,29 +309,29 @@ impl Service {
     }
 }
 
-/// Whether a response is an error, apart from those that say only that a condition does not hold.
+/// Whether a response is an error, apart from the failures of conditional requests.
 fn is_error(status: StatusCode) -> bool {
     let is_condition = [StatusCode::NOT_MODIFIED, StatusCode::PRECONDITION_FAILED];
     !status.is_success() && !is_condition.contains(&status)
 }
 
-/// Reads a response with an error. The library gets it if it only says whether an object exists.
-async fn read_error(answer: reqwest::Response, server: &str) -> Result<HttpResponse, HttpError> {
-    let status = answer.status();
-    let headers = answer.headers().clone();
-    let body = http_client::body(answer, ERROR_BYTES_MAX).await;
+/// Reads a response with an error. The library gets it if it only reports whether an object exists.
+async fn read_error(response: reqwest::Response, server: &str) -> Result<HttpResponse, HttpError> {
+    let status = response.status();
+    let headers = response.headers().clone();
+    let body = http_client::body(response, ERROR_BYTES_MAX).await;
     let body = match &body {
         Ok(body) => String::from_utf8_lossy(body),
-        // The status says enough.
+        // The status is sufficient.
         Err(_) => "".into(),
     };
 
     let refusal = Refusal::new(status, &headers, &body);
     if refusal.is_about_existence() {
-        let mut answer = HttpResponse::new(HttpResponseBody::from(body.into_owned()));
-        *answer.status_mut() = status;
-        *answer.headers_mut() = headers;
-        return Ok(answer);
+        let mut response = HttpResponse::new(HttpResponseBody::from(body.into_owned()));
+        *response.status_mut() = status;
+        *response.headers_mut() = headers;
+        return Ok(response);
     }
     tracing::debug!(server, %refusal, "the store refused a request");
     Err(HttpError::new(HttpErrorKind::Unknown, refusal))
@@ -366,14 +363,14 @@ impl<B: Body<Data = Bytes, Error = HttpError> + Unpin> Body for CountingBody<B> 
     ) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
         let this = &mut *self;
         let frame = Pin::new(&mut this.body).poll_frame(context);
-        if let Some(Sender { server, silence }) = &mut this.sender {
+        if let Some(Sender { server, idle_timer }) = &mut this.sender {
             if frame.is_ready() {
-                silence.end();
+                idle_timer.reset();
             }
             while frame.is_pending()
-                && let Poll::Ready(waited) = silence.poll_tick(context)
+                && let Poll::Ready(waited) = idle_timer.poll_tick(context)
             {
-                if silence.is_too_long() {
+                if idle_timer.has_expired() {
                     return Poll::Ready(Some(Err(silent(server, waited))));
                 }
             }
@@ -401,12 +398,7 @@ impl<B: Body<Data = Bytes, Error = HttpError> + Unpin> Body for CountingBody<B> 
 impl Counters {
     /// The keys that were left out of listings since the last call, because no request can address them.
     pub fn take_unusable_keys(&self) -> BTreeSet<String> {
-        std::mem::take(
-            &mut self
-                .unusable_keys
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner),
-        )
+        std::mem::take(&mut lock(&self.unusable_keys))
     }
 
     /// Where the store is, as messages name it.
@@ -415,7 +407,7 @@ impl Counters {
         &self.address
     }
 
-    /// For how long the store has not answered a request that waits.
+    /// For how long the store has not responded to a pending request.
     #[must_use]
     pub fn silent_for(&self) -> Duration {
         Duration::from_millis(self.silent_ms.load(Ordering::Relaxed))
@@ -429,12 +421,12 @@ impl TrafficSource for Counters {
             kind: TrafficKind::Upstream,
             name: "store".to_owned(),
             address: self.address.clone(),
-            // The HTTP client does not say how many connections it has.
+            // The HTTP client does not report its number of connections.
             open: 0,
             connections: 0,
             bytes_in: read(&self.received),
             bytes_out: read(&self.sent),
-            messages_in: read(&self.answers),
+            messages_in: read(&self.responses),
             messages_out: read(&self.requests),
             errors: read(&self.errors),
         }]

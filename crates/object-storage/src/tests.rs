@@ -1,6 +1,6 @@
 //! Tests which requests a store gets, and how its responses are reported.
 
-mod answers;
+mod responses;
 mod uploads;
 
 use std::collections::BTreeMap;
@@ -49,7 +49,7 @@ fn config(scheme: &str, endpoint: Option<String>, environment: &[(&str, &str)]) 
     }
 }
 
-/// Stores an object, and returns the path that the server was asked for.
+/// Stores an object, and returns the path that the server received.
 async fn path_of_object(scheme: &str, environment: &[(&str, &str)]) -> String {
     let (server, requests) = recorder();
     let endpoint = format!("http://{}", server.address);

@@ -1,8 +1,8 @@
-//! Uploads objects with their checksum, and with what the configuration says of new objects.
+//! Uploads objects with their checksum, and with the configured settings of new objects.
 
 use std::fmt;
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError, RwLock};
+use std::sync::Mutex;
 use std::time::{Duration, Instant, SystemTime};
 
 use async_trait::async_trait;
@@ -23,11 +23,11 @@ use crate::problem::Problem;
 /// Shortest time between two requests for new credentials.
 const RENEW_EVERY: Duration = Duration::from_secs(1);
 
-/// A store that completes uploads. All other requests go to the store as they are.
+/// A store that adds checksums and settings to uploads. All other requests go to the store as they are.
 pub(crate) struct Uploader {
     settings: ObjectSettings,
-    client: RwLock<Client>,
-    /// Makes a client that asks the cloud for new credentials.
+    client: Mutex<Client>,
+    /// Creates a client, which fetches new credentials from the cloud.
     connect: Box<dyn Fn() -> anyhow::Result<Client> + Send + Sync>,
     /// When the client was made.
     connected_at: Mutex<Instant>,
@@ -42,21 +42,19 @@ impl Uploader {
     ) -> anyhow::Result<Self> {
         Ok(Self {
             settings,
-            client: RwLock::new(connect()?),
+            client: Mutex::new(connect()?),
             connect: Box::new(connect),
             connected_at: Mutex::new(Instant::now()),
         })
     }
 
     fn client(&self) -> Client {
-        let client = self.client.read();
-        client.unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.client).clone()
     }
 
-    /// Asks for new credentials if the store has refused the old ones.
+    /// Renews the credentials if the store has refused the old ones.
     fn renew_after<T>(&self, result: Result<T>) -> Result<T> {
-        let is_refused = |error: &object_store::Error| Problem::is_about_credentials(error);
-        if !result.as_ref().is_err_and(is_refused) {
+        if !result.as_ref().is_err_and(Problem::is_about_credentials) {
             return result;
         }
         let mut connected_at = lock(&self.connected_at);
@@ -64,7 +62,7 @@ impl Uploader {
             && let Ok(client) = (self.connect)()
         {
             *connected_at = Instant::now();
-            *self.client.write().unwrap_or_else(PoisonError::into_inner) = client;
+            *lock(&self.client) = client;
         }
         result
     }
@@ -118,8 +116,7 @@ impl ObjectStore for Uploader {
         self.settings.add_tags(&mut options.tags);
         let client = self.client();
         let upload = Parts::begin(client, path, options, self.retention()).await;
-        let upload = self.renew_after(upload)?;
-        Ok(upload)
+        self.renew_after(upload)
     }
 
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {

@@ -19,7 +19,7 @@ use http_server::security::guard;
 
 pub use crate::image_calls::ImageCalls;
 pub use crate::log_readers::LogReaders;
-use crate::metrics_page::RequestCounts;
+use crate::metrics_endpoint::RequestCounts;
 pub use crate::parts::ApiParts;
 pub use crate::probes::PROBES;
 use crate::tools::TOOLS;
@@ -29,7 +29,7 @@ use crate::{image_calls, page, probes};
 
 const BODY_BYTES_MAX: usize = 64 * 1024;
 /// How long a handler may take to begin its response. A body that is streamed afterwards has no time limit.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const HANDLER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Builds the router of the probe listener, which changes nothing and never reads a request body.
 pub fn probe(parts: &ApiParts) -> Router {
@@ -111,7 +111,7 @@ async fn in_time(request: Request, next: Next) -> Response {
     if TOOLS.iter().any(|tool| tool.slow_paths.contains(&path)) {
         return next.run(request).await;
     }
-    match tokio::time::timeout(ANSWER_TIMEOUT, next.run(request)).await {
+    match tokio::time::timeout(HANDLER_TIMEOUT, next.run(request)).await {
         Ok(response) => response,
         Err(_) => {
             let detail = "the request timed out after 30 seconds; try again";

@@ -14,7 +14,7 @@ pub(crate) mod output;
 pub(crate) mod text;
 
 pub use command::{CommandFuture, CtlCommand};
-use http::{ANSWER_WITHIN, Client};
+use http::{Client, REQUEST_TIMEOUT};
 use output::{Output, print};
 use text::printable;
 
@@ -27,7 +27,7 @@ pub enum Failure {
     /// The command line names a file or an address that cannot be used.
     #[error("{0}")]
     Usage(String),
-    /// No admin interface answers.
+    /// No admin interface responds.
     #[error("{0}")]
     Unreachable(String),
     /// The token is missing or wrong, or has too few permissions.
@@ -36,7 +36,7 @@ pub enum Failure {
     /// The program that reads the standard output has closed it, as `head` does.
     #[error("the standard output is closed")]
     OutputClosed,
-    /// A signal has ended the command. The value is the exit code that shells use for that.
+    /// A signal has interrupted the command. The value is the exit code that shells use for that.
     #[error("interrupted")]
     Interrupted(u8),
 }
@@ -55,7 +55,7 @@ pub struct Ctl<'r> {
     pub(crate) json: bool,
 }
 
-/// Tells the user something on standard error.
+/// Prints a message for the user to standard error.
 pub(crate) fn note(text: &str) {
     // The exit code does not depend on a closed stream.
     let _ = writeln!(std::io::stderr(), "{}", printable(text));
@@ -85,7 +85,7 @@ impl Ctl<'_> {
     pub async fn delete(&self, path: &str) -> Result<(), Failure> {
         let request = self.client.request(Method::DELETE, path);
         self.client
-            .send(request.timeout(ANSWER_WITHIN))
+            .send(request.timeout(REQUEST_TIMEOUT))
             .await
             .map(drop)
     }
@@ -102,7 +102,7 @@ impl Ctl<'_> {
         self.print(self.get(path).await?, render)
     }
 
-    /// Prints a response as text for people. With `--json`, or if a member has an unexpected type, prints the JSON.
+    /// Prints a response as human-readable text. With `--json`, or if a member has an unexpected type, prints the JSON.
     ///
     /// # Errors
     /// The standard output cannot be written.

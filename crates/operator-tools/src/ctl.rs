@@ -1,4 +1,4 @@
-//! The command `ctl`, with which people and scripts operate a running process through its admin interface.
+//! The command `ctl`, with which users and scripts operate a running process through its admin interface.
 //!
 //! This module reads the command line and runs a subcommand. The subcommands come from `tools` and from the image.
 
@@ -14,9 +14,6 @@ use crate::client::note;
 pub use crate::client::text::{row, table};
 pub use crate::client::{CommandFuture, Ctl, CtlCommand, Failure};
 pub use arguments::{Request, command, full_command};
-
-/// A subcommand of `ctl` that only one image has. `management::load_with_ctl` takes a list of them.
-pub type ImageCommand = CtlCommand;
 
 /// Runs the command, and returns its exit code. 69 and 77 have the meanings of sysexits.h.
 pub fn main(image: &Image, request: &Request) -> ExitCode {
@@ -45,7 +42,7 @@ pub fn main(image: &Image, request: &Request) -> ExitCode {
     ExitCode::from(code)
 }
 
-/// Gives up the command after Ctrl-C or SIGTERM, so that an incomplete file is removed.
+/// Cancels the command after Ctrl-C or SIGTERM, so that an incomplete file is removed.
 async fn run_until_interrupted(image: &Image, request: &Request) -> Result<(), Failure> {
     let listen = |kind| signal(kind).map_err(|error| Failure::Refused(error.to_string()));
     let mut interrupt = listen(SignalKind::interrupt())?;

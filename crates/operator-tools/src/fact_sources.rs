@@ -1,4 +1,4 @@
-//! Asks the image for the facts of its service, without letting a frozen worker block the management thread.
+//! Collects the facts of the image's service, without letting a frozen worker block the management thread.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! The facts that an image tells about its own service, such as its servers and their health.
+//! The facts that an image reports about its own service, such as its servers and their health.
 //!
-//! `/mgmt/v1/status` returns the facts as `service`. `ctl status` and the page show them in one way for all images.
-//! The texts are for people and may change with each version; scripts can rely on the levels.
+//! `/mgmt/v1/status` returns the facts as `service`. `ctl status` and the web UI show them in the same way for all
+//! images. The texts are human-readable and may change with each version; scripts can rely on the levels.
 
 use std::time::Duration;
 
@@ -26,11 +26,12 @@ pub enum Level {
     Ok,
 }
 
-/// Everything that an image tells about its service.
+/// Everything that an image reports about its service.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Facts {
-    /// The name that tells this service from others of the same image, such as the name of a program. May be empty.
+    /// The name that distinguishes this service from others of the same image, such as the name of a program. May be
+    /// empty.
     pub subject: String,
     /// The most urgent level of all facts and rows.
     pub level: Level,
@@ -46,7 +47,7 @@ pub struct Facts {
 pub struct Fact {
     /// A few words in lower case.
     pub name: String,
-    /// The value. If the level is not [`Level::Ok`], it says what is wrong.
+    /// The value. If the level is not [`Level::Ok`], it describes the problem.
     pub value: String,
     /// How much attention the fact needs.
     pub level: Level,
@@ -72,7 +73,7 @@ pub struct Table {
 pub struct Column {
     /// The heading.
     pub title: String,
-    /// Whether the cells are figures, which the page aligns to the right.
+    /// Whether the cells are figures, which the web UI aligns to the right.
     pub is_number: bool,
 }
 
@@ -80,7 +81,7 @@ pub struct Column {
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Row {
-    /// How much attention the row needs. If it needs any, a cell says why.
+    /// How much attention the row needs. If it needs any, a cell gives the reason.
     pub level: Level,
     /// One text for each column.
     pub cells: Vec<String>,
@@ -99,7 +100,7 @@ impl Level {
 // === impl Facts ===
 
 impl Facts {
-    /// Names the service in the heading of the page.
+    /// Names the service in the heading of the web UI.
     pub fn set_subject(&mut self, subject: &str) {
         self.subject = presentable(subject);
     }

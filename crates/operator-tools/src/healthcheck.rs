@@ -9,21 +9,19 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use clap::builder::PossibleValue;
 use settings::Image;
 
 use crate::published;
 
 /// Time to connect, and for each read and write.
 const TIMEOUT: Duration = Duration::from_secs(3);
-const ANSWER_BYTES_MAX: u64 = 64 * 1024;
+const RESPONSE_BYTES_MAX: u64 = 64 * 1024;
 
-/// The probes that `healthcheck` can query.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The probes that `healthcheck` can query: liveness and readiness.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+#[expect(missing_docs, reason = "clap would show them in --help")]
 pub enum Kind {
-    /// Does the process work at all?
     Live,
-    /// Can it serve now?
     #[default]
     Ready,
 }
@@ -37,21 +35,6 @@ pub struct Request {
     pub typed: bool,
     /// The probe to query.
     pub kind: Kind,
-}
-
-// === impl Kind ===
-
-impl ValueEnum for Kind {
-    fn value_variants<'a>() -> &'a [Self] {
-        &[Self::Live, Self::Ready]
-    }
-
-    fn to_possible_value(&self) -> Option<PossibleValue> {
-        Some(PossibleValue::new(match self {
-            Self::Live => "live",
-            Self::Ready => "ready",
-        }))
-    }
 }
 
 /// Queries the probe and prints the response to standard output. The exit code is 0 for status 200, otherwise 1.
@@ -76,7 +59,7 @@ fn check(image: &Image, request: &Request) -> Result<String, String> {
         }
         choose(&processes, request.addr)?
     };
-    match ask(&Request { addr, ..*request }) {
+    match query(addr, request.kind) {
         Ok((200, body)) => Ok(body),
         Ok((status, body)) => Err(format!("{status} {body}")),
         Err(error) => Err(format!("no health check response from {addr}: {error}")),
@@ -109,12 +92,12 @@ fn choose(processes: &[published::Process], configured: SocketAddr) -> Result<So
 ///
 /// # Errors
 /// Fails if the connection cannot be made, if the response times out, or if the response is not HTTP.
-pub fn ask(request: &Request) -> std::io::Result<(u16, String)> {
-    let path = match request.kind {
+fn query(addr: SocketAddr, kind: Kind) -> std::io::Result<(u16, String)> {
+    let path = match kind {
         Kind::Live => "/livez",
         Kind::Ready => "/readyz",
     };
-    let (mut stream, addr) = connect(request.addr)?;
+    let (mut stream, addr) = connect(addr)?;
     stream.set_read_timeout(Some(timeout()))?;
     stream.set_write_timeout(Some(timeout()))?;
     write!(
@@ -122,7 +105,7 @@ pub fn ask(request: &Request) -> std::io::Result<(u16, String)> {
         "GET {path} HTTP/1.1\r\nHost: {addr}\r\nConnection: close\r\n\r\n"
     )?;
     let mut response = Vec::new();
-    stream.take(ANSWER_BYTES_MAX).read_to_end(&mut response)?;
+    stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response)?;
     let response = String::from_utf8_lossy(&response);
     let status = response
         .strip_prefix("HTTP/1.1 ")

@@ -22,12 +22,12 @@ use crate::wrapped::WrappedProgram;
 use helper::Job;
 pub use helper::{NAME as HELPER_ARGUMENT, main as run_helper};
 
-pub(crate) mod answer;
 mod flame_graph;
 pub(crate) mod helper;
+pub(crate) mod report;
 pub(crate) mod text;
 
-/// The first characters of a flame graph, by which `ctl` tells it from other web pages.
+/// The first characters of a flame graph, by which `ctl` distinguishes it from other web pages.
 pub(crate) const FLAME_GRAPH_BEGINNING: &str = "<!doctype html><!-- flame graph -->";
 
 /// How long the helper may take, beside the time of a profile.
@@ -38,7 +38,7 @@ const RECENT_HELPERS_MAX: usize = 16;
 /// The process IDs of the helpers that were started last.
 static RECENT_HELPERS: std::sync::Mutex<VecDeque<Pid>> = std::sync::Mutex::new(VecDeque::new());
 
-/// Lets one request at a time look at the process.
+/// Lets one request at a time inspect the process.
 pub struct Inspector {
     wrapped: Arc<WrappedProgram>,
     /// False in tests, where the binary is not an image.
@@ -47,10 +47,10 @@ pub struct Inspector {
     profiling: Mutex<()>,
 }
 
-/// A running helper. It ends by itself when its standard input is closed, which happens when this value is dropped.
+/// A running helper. It exits by itself when its standard input is closed, which happens when this value is dropped.
 struct Helper(Option<Child>);
 
-/// Whether a child that has just ended was a helper that read stacks. An image that reaps all children asks this.
+/// Whether a child that has just exited was a helper that read stacks. An image that reaps all children needs this.
 #[must_use]
 pub fn was_helper(pid: Pid) -> bool {
     lock(&RECENT_HELPERS).contains(&pid)

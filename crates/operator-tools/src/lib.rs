@@ -1,20 +1,20 @@
-//! Lets operators look into a running process and change it: the admin interface, its page, and the command `ctl`.
+//! Lets operators look into a running process and change it: the admin interface, its web UI, and the command `ctl`.
 //!
-//! Read `tools` first: each tool has one module with its admin calls, its commands of `ctl` and its section of the
-//! page. [`api`] serves the calls, and [`ctl`] runs the commands. [`ConfigPage`], [`MetricsPage`], [`NetworkPage`],
-//! [`inspect`] and [`replicate`] do the work behind the calls. [`published`] lets [`ctl`] and [`healthcheck`] find the
-//! process.
+//! Read `tools` first: each tool has one module with its admin calls, its commands of `ctl` and its section of the web
+//! UI. [`api`] serves the calls, and [`ctl`] runs the commands. [`ConfigEndpoint`], [`MetricsEndpoint`],
+//! [`NetworkEndpoint`], [`inspect`] and [`replicate`] do the work behind the calls. [`published`] lets [`ctl`] and
+//! [`healthcheck`] find the process.
 
 #![forbid(unsafe_code)]
 
 pub mod api;
-mod config_page;
+mod config_endpoint;
 mod fact_sources;
 mod image_calls;
 pub mod inspect;
 mod log_readers;
-mod metrics_page;
-mod network_page;
+mod metrics_endpoint;
+mod network_endpoint;
 mod page;
 mod parts;
 mod probes;
@@ -31,10 +31,10 @@ pub mod healthcheck;
 mod progress;
 pub mod published;
 
-pub use config_page::ConfigPage;
+pub use config_endpoint::ConfigEndpoint;
 pub use fact_sources::FactSources;
-pub use metrics_page::{MetricSources, MetricsPage};
-pub use network_page::NetworkPage;
+pub use metrics_endpoint::{MetricSources, MetricsEndpoint};
+pub use network_endpoint::NetworkEndpoint;
 pub use process_info::{API_VERSION, ProcessInfo};
 pub use progress::Progress;
 pub use wrapped::{Wrapped, WrappedProgram};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use http_server::Pages;
+use http_server::LargeResponses;
 use telemetry::logging::Logging;
 use tokio::sync::Semaphore;
 
@@ -14,7 +14,7 @@ pub struct LogReaders {
     pub(crate) logging: Logging,
     /// A permit for each client that may follow the log.
     pub(crate) streams: Arc<Semaphore>,
-    pub(crate) pages: Pages,
+    pub(crate) responses: LargeResponses,
 }
 
 impl LogReaders {
@@ -24,7 +24,7 @@ impl LogReaders {
         Self {
             logging,
             streams: Arc::new(Semaphore::new(LOG_STREAMS_MAX)),
-            pages: Pages::default(),
+            responses: LargeResponses::default(),
         }
     }
 }

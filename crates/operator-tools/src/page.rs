@@ -24,10 +24,10 @@ const FILES: [File; 12] = [
     File::new("status.js", include_str!("page/status.js")),
 ];
 
-/// The styles and scripts of the page, and the paths that lead to it. The targets are relative, so that they also work
-/// behind a proxy that adds a prefix.
+/// The styles and scripts of the web UI, and the paths that lead to it. The targets are relative, so that they also
+/// work behind a proxy that adds a prefix.
 ///
-/// `sections` has the name and the text of the script of each tool. The page loads them through `tools.js`.
+/// `sections` has the name and the text of the script of each tool. The web UI loads them through `tools.js`.
 pub(crate) fn routes(sections: &[(&'static str, &'static str)]) -> Router<ApiParts> {
     let mut files = FILES.to_vec();
     let mut imports = String::new();
@@ -46,5 +46,5 @@ pub(crate) fn routes(sections: &[(&'static str, &'static str)]) -> Router<ApiPar
 }
 
 pub(crate) async fn index() -> Response {
-    INDEX.answer()
+    INDEX.response()
 }

@@ -7,13 +7,13 @@ use http_server::Access;
 use lifecycle::{Health, Lifecycle, StateStore};
 use tokio_util::task::TaskTracker;
 
-use crate::config_page::ConfigPage;
+use crate::config_endpoint::ConfigEndpoint;
 use crate::fact_sources::FactSources;
 use crate::image_calls::ImageCalls;
 use crate::inspect::Inspector;
 use crate::log_readers::LogReaders;
-use crate::metrics_page::MetricsPage;
-use crate::network_page::NetworkPage;
+use crate::metrics_endpoint::MetricsEndpoint;
+use crate::network_endpoint::NetworkEndpoint;
 use crate::process_info::ProcessInfo;
 use crate::replicate::Replicator;
 
@@ -25,20 +25,20 @@ use crate::replicate::Replicator;
 )]
 pub struct ApiParts {
     pub access: Arc<Access>,
-    pub config: Arc<ConfigPage>,
+    pub config: Arc<ConfigEndpoint>,
     pub facts: Arc<FactSources>,
     pub health: Arc<Health>,
     pub image_calls: Arc<ImageCalls>,
     pub inspector: Arc<Inspector>,
     pub lifecycle: Arc<Lifecycle>,
     pub logs: Arc<LogReaders>,
-    pub metrics: Arc<MetricsPage>,
-    pub network: Arc<NetworkPage>,
+    pub metrics: Arc<MetricsEndpoint>,
+    pub network: Arc<NetworkEndpoint>,
     pub process: Arc<ProcessInfo>,
     /// `None` unless `--replicate` is set.
     pub replicator: Option<Arc<Replicator>>,
     pub store: Arc<StateStore>,
-    /// Runs the work that goes on when its client disconnects.
+    /// Runs the work that continues when its client disconnects.
     pub tasks: TaskTracker,
 }
 
@@ -58,14 +58,14 @@ macro_rules! extractable {
 
 extractable! {
     access: Arc<Access>,
-    config: Arc<ConfigPage>,
+    config: Arc<ConfigEndpoint>,
     health: Arc<Health>,
     image_calls: Arc<ImageCalls>,
     inspector: Arc<Inspector>,
     lifecycle: Arc<Lifecycle>,
     logs: Arc<LogReaders>,
-    metrics: Arc<MetricsPage>,
-    network: Arc<NetworkPage>,
+    metrics: Arc<MetricsEndpoint>,
+    network: Arc<NetworkEndpoint>,
     replicator: Option<Arc<Replicator>>,
     store: Arc<StateStore>,
     tasks: TaskTracker,

@@ -1,6 +1,5 @@
 //! The read-only endpoints `/livez`, `/readyz`, `/pod-readyz`, `/startupz` and `/metrics`.
 
-use axum::body::Body;
 use axum::extract::{Extension, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -14,12 +13,12 @@ use serde_json::{Value, json};
 use telemetry::metrics::Format;
 use tokio::time::Instant;
 
-use crate::metrics_page::MetricsPage;
+use crate::metrics_endpoint::MetricsEndpoint;
 use crate::parts::{ApiParts, Part};
 
-const fn endpoint(method: &'static str, path: &'static str, about: &'static str) -> Endpoint {
+const fn probe(path: &'static str, about: &'static str) -> Endpoint {
     Endpoint {
-        method,
+        method: "GET",
         path,
         scope: None,
         about,
@@ -28,28 +27,23 @@ const fn endpoint(method: &'static str, path: &'static str, about: &'static str)
 
 /// The endpoints that both listeners serve. They need no token.
 pub const PROBES: &[Endpoint] = &[
-    endpoint(
-        "GET",
+    probe(
         "/livez",
         "Liveness: 200, or 503 if the process hangs or has failed. Alias: `/healthz`",
     ),
-    endpoint(
-        "GET",
+    probe(
         "/readyz",
         "Readiness: 200 or 503, with the result of each health check",
     ),
-    endpoint(
-        "GET",
+    probe(
         "/pod-readyz",
         "Pod readiness: like `/readyz`, but ignores sidecar failures that the application can tolerate",
     ),
-    endpoint(
-        "GET",
+    probe(
         "/startupz",
         "Startup: 503 until the process is first ready, then always 200",
     ),
-    endpoint(
-        "GET",
+    probe(
         "/metrics",
         "Prometheus metrics, or OpenMetrics if the client requests it",
     ),
@@ -57,7 +51,7 @@ pub const PROBES: &[Endpoint] = &[
 
 pub(crate) fn routes() -> Router<ApiParts> {
     Router::new()
-        // HAProxy asks with OPTIONS if its `option httpchk` has only a path.
+        // HAProxy sends OPTIONS if its `option httpchk` has only a path.
         .route("/livez", get(livez).options(livez))
         .route("/healthz", get(livez).options(livez))
         .route("/readyz", get(readyz).options(readyz))
@@ -69,22 +63,22 @@ pub(crate) fn routes() -> Router<ApiParts> {
 async fn livez(State(health): Part<Health>) -> Response {
     let stalled = health.stalled(Instant::now());
     if stalled.is_empty() {
-        answer(true, json!({"status": "pass"}))
+        probe_response(true, json!({"status": "pass"}))
     } else {
-        answer(false, json!({"status": "fail", "errors": stalled}))
+        probe_response(false, json!({"status": "fail", "errors": stalled}))
     }
 }
 
 async fn readyz(State(health): Part<Health>) -> Response {
     let (is_ready, body) = health.readiness_report();
-    answer(is_ready, json!(body))
+    probe_response(is_ready, json!(body))
 }
 
 async fn pod_readyz(health: Part<Health>) -> Response {
     match health.pod_readiness() {
-        PodReadiness::Ready => answer(true, json!({"status": "pass"})),
+        PodReadiness::Ready => probe_response(true, json!({"status": "pass"})),
         PodReadiness::Waiting(reason) => {
-            answer(false, json!({"status": "fail", "errors": [reason]}))
+            probe_response(false, json!({"status": "fail", "errors": [reason]}))
         }
         PodReadiness::SameAsProcess => readyz(health).await,
     }
@@ -92,27 +86,23 @@ async fn pod_readyz(health: Part<Health>) -> Response {
 
 async fn startupz(State(health): Part<Health>) -> Response {
     let started = health.was_ready();
-    answer(
+    probe_response(
         started,
         json!({"status": if started { "pass" } else { "fail" }}),
     )
 }
 
 async fn metrics(
-    State(metrics): Part<MetricsPage>,
+    State(metrics): Part<MetricsEndpoint>,
     Extension(slot): Extension<Slot>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let format = Format::of(&headers);
-    let page = metrics.answer(slot, format).await?;
-    Ok((
-        [(header::CONTENT_TYPE, format.content_type())],
-        Body::from(page),
-    )
-        .into_response())
+    let body = metrics.respond(slot, format).await?;
+    Ok(([(header::CONTENT_TYPE, format.content_type())], body).into_response())
 }
 
-fn answer(passes: bool, body: Value) -> Response {
+fn probe_response(passes: bool, body: Value) -> Response {
     let status = if passes {
         StatusCode::OK
     } else {

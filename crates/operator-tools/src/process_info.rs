@@ -7,7 +7,7 @@ use settings::Image;
 /// The version of the management contract, shown in `/mgmt/v1/info`.
 pub const API_VERSION: &str = "1.0";
 
-/// The program that runs, and where its management interface listens.
+/// The image that runs, and where its management interface listens.
 #[derive(Clone, Copy, Debug)]
 pub struct ProcessInfo {
     /// The constants of the image.

@@ -50,7 +50,7 @@ impl Progress {
         let end = if terminal && !last { "" } else { "\n" };
         // A line that is written in pieces can be torn by standard output.
         let line = format!("{begin}{done}/{total} {}{end}", self.what);
-        // The command goes on even if standard error is closed.
+        // The command continues even if standard error is closed.
         let _ = io::stderr().write_all(line.as_bytes());
     }
 }

@@ -35,7 +35,7 @@ pub(crate) struct Process {
     pub(crate) is_in_this_container: bool,
 }
 
-/// The ways into the admin interface of a process.
+/// How the admin interface of a process can be reached.
 #[derive(Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub struct Admin {
     /// The address of the admin port.
@@ -61,8 +61,8 @@ pub fn publish(image: &Image, probe: SocketAddr, mut admin: Admin) -> Option<Fil
     Some(file)
 }
 
-/// Announces that this process has no interface, for as long as the result is held. `healthcheck` and `ctl` then say
-/// so, instead of asking another container that has the default ports.
+/// Announces that this process has no interface, for as long as the result is held. `healthcheck` and `ctl` then report
+/// that, instead of querying another container that has the default ports.
 #[must_use]
 pub fn without_interface(image: &Image) -> Option<File> {
     announce(image, NO_INTERFACE)

@@ -1,4 +1,4 @@
-//! Asks the platform of `--replicate` for more or fewer replicas of this container.
+//! Changes the number of replicas of this container, on the platform of `--replicate`.
 
 use std::time::{Duration, SystemTime};
 
@@ -11,7 +11,7 @@ use settings::{Image, Secret};
 use tokio::sync::Mutex;
 
 use flags::Executor;
-pub use flags::{Settings, arguments};
+pub use flags::{Flags, Settings};
 use messages::{Replicas, Replicate};
 
 mod flags;
@@ -19,7 +19,7 @@ pub(crate) mod messages;
 
 /// Time limit for all requests to the platform together.
 const TIME_MAX: Duration = Duration::from_mins(2);
-/// How long new copies in Docker must run before the request is answered.
+/// How long new copies in Docker must run before the response is sent.
 const WATCH_TIME: Duration = Duration::from_secs(3);
 
 /// Passes on one request at a time.
@@ -65,17 +65,16 @@ impl Replicator {
             ));
         };
 
-        let result = tokio::time::timeout(TIME_MAX, self.ask(&request, &mut copies)).await;
-        let from = match result
-            .with_context(|| {
-                let platform = self.settings.executor.name();
-                format!(
-                    "the platform ({platform}) did not respond in time when asked to scale to {} replicas; unless this \
-                     was a dry run, it may still do so", request.replicas
-                )
-            })
-            .flatten()
-        {
+        let executor = self.settings.executor.name();
+        let to = request.replicas;
+        let result = tokio::time::timeout(TIME_MAX, self.scale(&request, &mut copies)).await;
+        let result = result.with_context(|| {
+            format!(
+                "the platform ({executor}) did not respond in time to the request for {to} replicas; unless this was \
+                 a dry run, it may still scale"
+            )
+});
+        let from = match result.flatten() {
             Ok(from) => from,
             Err(error) if error.is::<Autoscaled>() => {
                 return Err(Problem::conflict(error.to_string()));
@@ -83,8 +82,6 @@ impl Replicator {
             Err(error) => return Err(Problem::new(StatusCode::BAD_GATEWAY, format!("{error:#}"))),
         };
 
-        let executor = self.settings.executor.name();
-        let to = request.replicas;
         let response = Replicas {
             executor: executor.to_owned(),
             from,
@@ -94,12 +91,12 @@ impl Replicator {
         if request.dry_run || from == Some(to) {
             return Ok((StatusCode::OK, response));
         }
-        tracing::info!(target: "management", executor, from, to, reason = request.reason, "asked for another number of replicas");
+        tracing::info!(target: "management", executor, from, to, reason = request.reason, "requested a different number of replicas");
         Ok((StatusCode::ACCEPTED, response))
     }
 
-    /// Carries out a request. Returns the previous number of replicas, if the platform tells it.
-    async fn ask(
+    /// Carries out a request. Returns the previous number of replicas, if the platform reports it.
+    async fn scale(
         &self,
         request: &Replicate,
         copies: &mut Option<Copies>,

@@ -1,10 +1,10 @@
 //! The tools that every image has. The module of a tool has its admin calls, its commands of `ctl` and its section of
-//! the page. To add a tool, write such a module and name it in [`TOOLS`]. `locks` is a short example.
+//! the web UI. To add a tool, write such a module and name it in [`TOOLS`]. `locks` is a short example.
 //!
 //! `ctl` may be newer or older than the process, so the types that both use follow these rules:
 //!
 //! - A response has `#[serde(default)]`, ignores unknown members, and has texts instead of enums that may grow. The
-//!   scripts of the page read the same members, so a member is never renamed.
+//!   scripts of the web UI read the same members, so a member is never renamed.
 //! - The server refuses unknown members in a request body. So `ctl` leaves out a member that has no value.
 
 use axum::Json;
@@ -54,7 +54,7 @@ pub(crate) const TOOLS: &[Tool] = &[
 
 type Call = AdminCall<ApiParts>;
 
-/// The admin calls, `ctl` commands and page script of one tool for operators.
+/// The admin calls, `ctl` commands and web UI script of one tool for operators.
 pub(crate) struct Tool {
     pub(crate) calls: &'static [Call],
     /// The paths whose calls may take longer than the usual time limit.
@@ -62,7 +62,7 @@ pub(crate) struct Tool {
     pub(crate) commands: &'static [CtlCommand],
     /// The names that `/mgmt/v1/info` lists in every image.
     capabilities: &'static [&'static str],
-    /// The file name and the text of a script that adds a section to the page.
+    /// The file name and the text of a script that adds a section to the web UI.
     pub(crate) section: Option<(&'static str, &'static str)>,
 }
 

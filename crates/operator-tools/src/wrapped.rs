@@ -7,8 +7,8 @@ pub trait Wrapped: Send + Sync {
     /// The processes of the program. Thread dumps, profiles and network statistics include them.
     fn processes(&self) -> Vec<u32>;
 
-    /// Adds the program's own metrics to a page in Prometheus' text format.
-    fn merge_metrics(&self, page: String) -> String;
+    /// Adds the program's own metrics to an exposition in Prometheus' text format.
+    fn merge_metrics(&self, exposition: String) -> String;
 }
 
 /// The wrapped program of this process. Most images have none.

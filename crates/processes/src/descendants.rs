@@ -1,7 +1,7 @@
-//! Finds and ends the processes below this one.
+//! Finds, signals and kills the descendants of this process.
 //!
 //! The caller should be a child subreaper (`PR_SET_CHILD_SUBREAPER`). The kernel then makes it the parent of every
-//! descendant whose parent ends, so that daemons are found too.
+//! descendant whose parent exits, so that daemons are found too.
 
 use std::collections::HashMap;
 
@@ -12,15 +12,15 @@ use rustix::process::{
 
 use crate::{Stat, pids};
 
-/// Options of `waitid` that look for an ended child, but neither wait for it nor reap it.
+/// Options of `waitid` that look for a child that has exited, but neither wait for it nor reap it.
 pub const PEEK: WaitIdOptions = WaitIdOptions::EXITED
     .union(WaitIdOptions::NOHANG)
     .union(WaitIdOptions::NOWAIT);
 
-/// Kills all descendants and waits for their end. The children in `spared` stay, with their own descendants.
+/// Kills all descendants and reaps them. The children in `spared` stay, with their own descendants.
 pub fn kill_and_reap(spared: &[Pid]) {
     loop {
-        // When a child ends, its own children become children of this process.
+        // When a child exits, its own children become children of this process.
         let mut victims = children();
         victims.retain(|pid| !spared.contains(pid));
         if victims.is_empty() {
@@ -42,13 +42,13 @@ pub fn signal(signal: Signal, spared: &[Pid]) {
     let mut targets = children_by_parent.remove(&getpid()).unwrap_or_default();
     targets.retain(|pid| !spared.contains(pid));
     while let Some(pid) = targets.pop() {
-        // The process may have ended just now.
+        // The process may have exited just now.
         let _ = kill_process(pid, signal);
         targets.extend(children_by_parent.remove(&pid).unwrap_or_default());
     }
 }
 
-/// Whether this process has a child. A child that has ended counts until it is reaped.
+/// Whether this process has a child. A child that has exited counts until it is reaped.
 #[must_use]
 pub fn has_children() -> bool {
     !matches!(waitid(WaitId::All, PEEK), Err(Errno::CHILD))

@@ -2,8 +2,8 @@
 //!
 //! - [`pids`] lists the processes in `/proc`, and [`Stat`] describes one process or thread.
 //! - [`Cgroup`] reads the limits and counters of this process's cgroup, and [`memory_bytes`] its memory limit.
-//! - [`own_program`] copies the image's binary into another container, and starts it again as a supervisor.
-//! - [`descendants`] finds and ends all processes that a command has started.
+//! - [`own_binary`] copies the image's binary into another container, and starts it again as a supervisor.
+//! - [`descendants`] finds and kills all processes that a command has started.
 
 #![forbid(unsafe_code)]
 
@@ -11,7 +11,7 @@ mod cgroup;
 pub mod descendants;
 mod list;
 mod memory;
-pub mod own_program;
+pub mod own_binary;
 mod stat;
 
 pub use cgroup::Cgroup;

@@ -4,7 +4,7 @@ use std::fs;
 
 use crate::Cgroup;
 
-/// Stands for an unknown amount of memory. It is huge but leaves room, so that sums of it do not overflow.
+/// Stands for an unknown amount of memory. It is huge, but small enough that sums do not overflow.
 const UNKNOWN: u64 = u64::MAX / 1024;
 
 /// How much memory this process and those that it starts may use together, in bytes: the lowest limit of its cgroups,

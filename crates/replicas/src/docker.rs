@@ -1,6 +1,6 @@
 //! Starts and stops copies of a container, through the API of the Docker Engine.
 //!
-//! The original container is never changed. A label marks its copies, and Docker removes a copy when it has ended.
+//! The original container is never changed. A label marks its copies, and Docker removes a copy when it has exited.
 
 mod description;
 mod watch;
@@ -45,7 +45,7 @@ pub struct Copies {
     original: Value,
     /// Ids of the copies that run, by their numbers.
     running: BTreeMap<u64, String>,
-    /// Ids of the copies that were asked to stop and are finishing their work, by their numbers.
+    /// Ids of the copies that got SIGTERM and are finishing their work, by their numbers.
     stopping: BTreeMap<u64, String>,
     /// Ids of the copies whose start has failed, or was interrupted.
     unstarted: Vec<String>,
@@ -119,7 +119,7 @@ impl Copies {
             .await
             .with_context(|| {
                 format!(
-                    "asking Docker at {} for the copies of the container {} failed",
+                    "querying Docker at {} for the copies of the container {} failed",
                     self.socket.display(),
                     self.name()
                 )
@@ -172,7 +172,7 @@ impl Copies {
         self.watches.values().any(Watch::is_starting)
     }
 
-    /// Describes a copy that has ended soon after its start, with its exit code and its last lines. Each failure is
+    /// Describes a copy that has exited soon after its start, with its exit code and its last lines. Each failure is
     /// returned at most once.
     pub fn take_failed_start(&mut self) -> Option<String> {
         let ended = self.watches.extract_if(.., |_, watch| watch.has_ended());
@@ -180,9 +180,9 @@ impl Copies {
         failures.pop()
     }
 
-    /// Waits until the new copies have run for this time. Returns early with the description of a copy that ends.
+    /// Waits until the new copies have run for this time. Returns early with the description of a copy that exits.
     pub async fn watch_starts(&mut self, time: Duration) -> Option<String> {
-        const LOOK_EVERY: Duration = Duration::from_millis(50);
+        const POLL_INTERVAL: Duration = Duration::from_millis(50);
         loop {
             if let Some(failure) = self.take_failed_start() {
                 return Some(failure);
@@ -190,11 +190,12 @@ impl Copies {
             if self.watches.values().all(|watch| watch.age() >= time) {
                 return None;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Starts or stops copies, and returns the number of containers afterwards. [`Copies::count`] must have been called.
+    /// Starts or stops copies, and returns the number of containers afterwards. [`Copies::count`] must have been
+    /// called.
     ///
     /// # Errors
     /// The engine does not respond, or a copy cannot be started.
@@ -241,7 +242,7 @@ impl Copies {
         let request = self.request(Method::GET, &format!("containers/{container}/json"), &[])?;
         call(request).await.with_context(|| {
             format!(
-                "asking Docker at {} for the container {container} failed; check the name and the socket",
+                "querying Docker at {} for the container {container} failed; check the name and the socket",
                 self.socket.display()
             )
         })
@@ -283,12 +284,12 @@ impl Copies {
         Ok(id.to_owned())
     }
 
-    /// Asks a copy to end. `docker stop` would kill it after 10 seconds, before its work may be finished.
+    /// Sends SIGTERM to a copy. `docker stop` would kill it after 10 seconds, before its work may be finished.
     async fn stop(&mut self, number: u64, id: String) -> Result<()> {
         self.watches.remove(&id);
         let path = format!("containers/{id}/kill");
         let result = send(self.request(Method::POST, &path, &[("signal", "SIGTERM")])?).await;
-        // These statuses mean that the copy has ended already.
+        // These statuses mean that the copy has exited already.
         if let Err(error) = result
             && !has_status(&error, &[404, 409])
         {

@@ -95,7 +95,7 @@ impl Workload {
     pub async fn replicas(&self) -> Result<u64> {
         let scale = self.call(Method::GET, &self.scale_path(), None).await;
         let scale = scale.with_context(|| {
-            format!("asking Kubernetes for the number of replicas of {self} failed")
+            format!("querying Kubernetes for the number of replicas of {self} failed")
         })?;
         // Kubernetes leaves out the number 0.
         Ok(scale["spec"]["replicas"].as_u64().unwrap_or(0))
@@ -128,7 +128,7 @@ impl Workload {
             Err(error) if has_status(&error, &[403, 404]) => return Ok(None),
             Err(error) => {
                 return Err(error.context(format!(
-                    "{self} was not scaled: asking the API server for the HorizontalPodAutoscalers in the \
+                    "{self} was not scaled: querying the API server for the HorizontalPodAutoscalers in the \
                      namespace {namespace} failed"
                 )));
             }

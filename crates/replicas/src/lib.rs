@@ -1,4 +1,4 @@
-//! Asks a platform for more or fewer replicas of a container: the Docker Engine, Kubernetes, or a webhook.
+//! Changes the number of replicas of a container through a platform: the Docker Engine, Kubernetes, or a webhook.
 
 mod docker;
 mod kubernetes;
@@ -15,9 +15,9 @@ pub use kubernetes::{ApiServer, Kind, Workload};
 pub use webhook::Webhook;
 
 /// Time limit for one request to a platform.
-const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// Longest response of a platform.
-const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Longest part of a platform's error that is shown.
 const MESSAGE_CHARS_MAX: usize = 500;
@@ -38,10 +38,10 @@ fn has_status(error: &anyhow::Error, statuses: &[u16]) -> bool {
 
 /// Sends a request, and returns the body of a successful response.
 async fn send(request: RequestBuilder) -> Result<Vec<u8>> {
-    let response = request.timeout(ANSWER_WITHIN).send().await;
+    let response = request.timeout(REQUEST_TIMEOUT).send().await;
     let response = response.map_err(http_client::Error::from)?;
     let status = response.status();
-    let body = http_client::body(response, ANSWER_BYTES_MAX).await?;
+    let body = http_client::body(response, RESPONSE_BYTES_MAX).await?;
     if status.is_success() {
         return Ok(body);
     }

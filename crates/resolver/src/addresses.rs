@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// An address stays trusted for so long after a lookup or a new connection. No container is replaced that fast, and a
+/// An address stays trusted for this long after a lookup or a new connection. No container is replaced that fast, and a
 /// server without keep-alive needs no lookup per request.
 const TRUSTED_FOR: Duration = Duration::from_millis(100);
 
@@ -38,7 +38,7 @@ impl Addresses {
         matches!(self.trust(address), Some(Trust::Until(end)) if Instant::now() < end)
     }
 
-    /// Takes the result of a lookup. Returns the addresses that are new.
+    /// Applies the result of a lookup. Returns the addresses that are new.
     pub(crate) fn replace(&mut self, found: &[SocketAddr]) -> Vec<SocketAddr> {
         self.0.retain(|(address, _)| found.contains(address));
         let trusted = Trust::Until(Instant::now() + TRUSTED_FOR);
@@ -56,12 +56,12 @@ impl Addresses {
         new
     }
 
-    /// Takes the failure of a lookup, after which the contested addresses belong to the other name.
-    pub(crate) fn give_up_contested(&mut self) {
+    /// Handles a failed lookup, after which the contested addresses belong to the other name.
+    pub(crate) fn remove_contested(&mut self) {
         self.0.retain(|(_, trust)| *trust != Trust::Contested);
     }
 
-    /// Notes that another name has moved to these addresses. Returns whether this name has one of them.
+    /// Records that another name has moved to these addresses. Returns whether this name has one of them.
     pub(crate) fn contest(&mut self, addresses: &[SocketAddr]) -> bool {
         for &address in addresses {
             self.set(address, Trust::Contested);
@@ -69,7 +69,7 @@ impl Addresses {
         addresses.iter().any(|&it| self.trust(it).is_some())
     }
 
-    /// Notes a failed connection. Returns whether it is the first since one has succeeded.
+    /// Records a failed connection. Returns whether it is the first since one has succeeded.
     pub(crate) fn lose(&mut self, address: SocketAddr) -> bool {
         let is_first = matches!(self.trust(address), Some(Trust::Until(_)));
         if is_first {
@@ -78,7 +78,7 @@ impl Addresses {
         is_first
     }
 
-    /// Notes a new connection.
+    /// Records a new connection.
     pub(crate) fn accept(&mut self, address: SocketAddr) {
         if self.trust(address) != Some(Trust::Contested) {
             self.set(address, Trust::Until(Instant::now() + TRUSTED_FOR));

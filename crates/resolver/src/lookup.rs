@@ -23,7 +23,7 @@ pub async fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
         return Ok(vec![address]);
     }
     let Ok(result) = timeout(LOOKUP_WITHIN, look_up_on_thread(name.to_owned())).await else {
-        let message = "looking up the host name took longer than 5 seconds";
+        let message = "resolving the host name took longer than 5 seconds";
         return Err(io::Error::new(io::ErrorKind::TimedOut, message));
     };
     result

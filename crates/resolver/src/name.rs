@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -70,7 +71,7 @@ impl Name {
     /// Like [`Name::new`], with another way to resolve the name.
     #[must_use]
     pub fn with_lookup(text: &str, lookup: Lookup) -> Arc<Name> {
-        let mut names = lock(&NAMES);
+        let mut names = NAMES.lock();
         if let Some(name) = names.get(text).and_then(Weak::upgrade) {
             return name;
         }
@@ -111,7 +112,7 @@ impl Name {
         self.lookup.is_none() || self.state.borrow().addresses.is_trusted(address)
     }
 
-    /// Notes that a connection to this address has failed, or that the server has closed it unexpectedly.
+    /// Records that a connection to this address has failed, or that the server has closed it unexpectedly.
     pub fn lose(&self, address: SocketAddr) {
         self.update(|state| state.is_urgent |= state.addresses.lose(address));
     }
@@ -251,7 +252,7 @@ impl Name {
 
         let name = Arc::downgrade(self);
         let running = lookup(self.text.clone());
-        let mut tasks = lock(&self.tasks);
+        let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
             let result = running.await;
@@ -316,7 +317,7 @@ impl Name {
     }
 
     fn others(&self) -> Vec<Arc<Name>> {
-        let names = lock(&NAMES);
+        let names = NAMES.lock();
         let alive = names.values().filter_map(Weak::upgrade);
         alive.filter(|other| other.text != self.text).collect()
     }
@@ -351,14 +352,10 @@ impl State {
         };
 
         if previous_error.as_ref() != Some(&error) {
-            warn!(target: "resolver", name, error, "looking up a host name failed; trying again");
+            warn!(target: "resolver", name, error, "resolving a host name failed; retrying");
         }
         self.error = Some(error);
-        self.addresses.give_up_contested();
+        self.addresses.remove_contested();
         Vec::new()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -57,7 +57,7 @@ async fn a_move_between_lookup_and_connection_is_noticed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_address_is_given_up_when_another_name_takes_it_while_both_lookups_hang() {
+async fn an_address_is_dropped_when_another_name_takes_it_while_both_lookups_hang() {
     let [first, second] = addresses(2);
     set_records(&[("a:2", first), ("b:2", second)]);
     let a = resolved("a:2").await;

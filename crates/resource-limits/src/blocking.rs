@@ -1,4 +1,4 @@
-//! Builds tokio runtimes that go on when the kernel refuses a further thread, as under `--pids-limit`.
+//! Builds tokio runtimes that continue when the kernel refuses a further thread, as under `--pids-limit`.
 //!
 //! tokio starts a thread when a blocking call needs one: `spawn_blocking`, `tokio::fs` or the lookup of a host name.
 //! If the thread is refused, tokio lets the call wait for an existing one, and panics if the runtime has none. So each
@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// The default limit of threads for blocking calls. These threads never end, so the limit is low.
+/// The default limit of threads for blocking calls. These threads never exit, so the limit is low.
 pub const THREADS_MAX: usize = 16;
 
 /// How many file descriptors tokio opens for a runtime and for signals. It panics if some of them are refused.
 const DESCRIPTORS_OF_RUNTIME: usize = 6;
-/// How long the kernel may take to remove a thread that has ended.
+/// How long the kernel may take to remove a thread that has exited.
 const THREAD_REMOVED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Builds a single-threaded runtime with up to `threads_max` threads for blocking calls, and starts the first of them.

@@ -1,6 +1,7 @@
-//! Says how long to wait before a retry: exponential backoff with an upper limit.
+//! Computes how long to wait before a retry: exponential backoff with an upper limit.
 //!
-//! This crate has no clock and no random numbers, so cores can use it. The caller waits, and adds jitter if it needs any.
+//! This crate has no clock and no random numbers, so cores can use it. The caller waits, and adds jitter if it needs
+//! any.
 
 use std::time::Duration;
 

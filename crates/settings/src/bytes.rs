@@ -40,20 +40,13 @@ pub fn parse(text: &str) -> Option<u64> {
 /// The power of two that a unit stands for, in any spelling: `M`, `Mi`, `MB`, `MiB`, `megabytes`.
 fn shift(unit: &str) -> Option<u32> {
     let unit = unit.to_ascii_lowercase();
-    let words = [
-        ("byte", 0),
-        ("kilobyte", 10),
-        ("kibibyte", 10),
-        ("megabyte", 20),
-        ("mebibyte", 20),
-        ("gigabyte", 30),
-        ("gibibyte", 30),
-        ("terabyte", 40),
-        ("tebibyte", 40),
-    ];
-    let word = unit.strip_suffix('s').unwrap_or(&unit);
-    if let Some((_, shift)) = words.iter().find(|(name, _)| *name == word) {
-        return Some(*shift);
+    match unit.strip_suffix('s').unwrap_or(&unit) {
+        "byte" => return Some(0),
+        "kilobyte" | "kibibyte" => return Some(10),
+        "megabyte" | "mebibyte" => return Some(20),
+        "gigabyte" | "gibibyte" => return Some(30),
+        "terabyte" | "tebibyte" => return Some(40),
+        _ => {}
     }
     // The `i` of `Mi` or `MiB` is valid only after the letter of a unit.
     let short = unit.strip_suffix('b').unwrap_or(&unit);

@@ -36,7 +36,7 @@ pub struct Resolved<A> {
 // === impl CommandLine ===
 
 impl<'a> CommandLine<'a> {
-    /// Prepares `command` for the arguments `argv`, which begin with the name of the program.
+    /// Prepares `command` for the arguments `argv`, which begin with the name of the binary.
     pub fn new(
         image: &'a Image,
         command: Command,
@@ -71,7 +71,7 @@ impl<'a> CommandLine<'a> {
     /// Parses what the user has typed. A required flag may be missing, because another layer may have it.
     ///
     /// # Errors
-    /// clap refuses the command line, or the user has asked for `--help` or `--version`.
+    /// clap refuses the command line, or the user has requested `--help` or `--version`.
     pub fn parse_typed(&mut self) -> Result<ArgMatches, clap::Error> {
         if self.has_required_flags() {
             lenient(&self.command).try_get_matches_from(&self.argv)
@@ -197,7 +197,7 @@ fn adapt_flags(
     let words = || argv.iter().skip(1).take_while(|word| *word != "--");
     let names_subcommand =
         words().any(|word| word == "help" || command.find_subcommand(word).is_some());
-    let may_ask_for_help = words().any(|word| match word.as_encoded_bytes() {
+    let may_request_help = words().any(|word| match word.as_encoded_bytes() {
         [b'-', b'-', long @ ..] => long == b"help",
         [b'-', ..] => true,
         _ => false,
@@ -208,7 +208,7 @@ fn adapt_flags(
     }
     // clap would copy each global flag into each subcommand.
     let command = command.mut_args(|arg| arg.global(false));
-    if may_ask_for_help {
+    if may_request_help {
         describe_variables(command, image)
     } else {
         command

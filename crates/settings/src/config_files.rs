@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 
-use crate::mutex::lock;
+use parking_lot::Mutex;
 
 /// A longer file counts as unreadable.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
@@ -28,7 +27,7 @@ struct Entry {
     is_named: bool,
 }
 
-/// Tells one content of a file from another.
+/// Identifies the content of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
     /// The file is missing, unreadable, too large or not a regular file.
@@ -48,14 +47,14 @@ pub fn reload_on_change(path: &Path) {
     add(path, false);
 }
 
-/// Makes the log and the status ask for a restart when this file has changed. Call this before a file is read that a
-/// reload does not apply. A reload and `--watch-interval` notice the change.
+/// Reports in the log and the status that a restart is needed when this file changes. Call this before reading a file
+/// that a reload does not apply. A reload and `--watch-interval` notice the change.
 pub fn needs_restart_on_change(path: &Path) {
     add(path, true);
 }
 
 fn add(path: &Path, is_fixed: bool) {
-    if let Some(entry) = lock(&FILES).get_mut(path) {
+    if let Some(entry) = FILES.lock().get_mut(path) {
         entry.is_named = true;
         entry.is_fixed |= is_fixed;
         return;
@@ -68,13 +67,13 @@ fn add(path: &Path, is_fixed: bool) {
         is_fixed,
         is_named: true,
     };
-    lock(&FILES).insert(path.to_owned(), entry);
+    FILES.lock().insert(path.to_owned(), entry);
 }
 
 /// Reads all files, and returns those that have changed since the start or the last reload, with their new content.
 pub fn changed() -> BTreeMap<PathBuf, Content> {
     // The lock is not held while the files are read, because a file system may hang.
-    let files = lock(&FILES).clone();
+    let files = FILES.lock().clone();
     let changed = files.into_iter().filter_map(|(path, entry)| {
         let content = Content::of(&path);
         (content != entry.tried).then_some((path, content))
@@ -82,12 +81,12 @@ pub fn changed() -> BTreeMap<PathBuf, Content> {
     changed.collect()
 }
 
-/// Notes the content of all files before a reload reads them, so that a write in between triggers another reload.
+/// Records the content of all files before a reload reads them, so that a write in between triggers another reload.
 /// Returns the files that have lost their whole content.
 pub fn begin_reload() -> Vec<PathBuf> {
     let changed = changed();
     let mut emptied = Vec::new();
-    for (path, entry) in lock(&FILES).iter_mut() {
+    for (path, entry) in FILES.lock().iter_mut() {
         entry.tried = changed.get(path).copied().unwrap_or(entry.tried);
         entry.is_named = false;
         if entry.tried == Content::Empty && entry.in_use != Content::Empty {
@@ -97,10 +96,10 @@ pub fn begin_reload() -> Vec<PathBuf> {
     emptied
 }
 
-/// Notes that a reload has succeeded, and forgets the files that the new configuration does not name. Returns the
+/// Records that a reload has succeeded, and forgets the files that the new configuration does not name. Returns the
 /// changed files that need a restart.
 pub fn finish_reload() -> Vec<String> {
-    let mut files = lock(&FILES);
+    let mut files = FILES.lock();
     files.retain(|_, entry| entry.is_named || entry.is_fixed);
 
     let mut needs_restart = Vec::new();

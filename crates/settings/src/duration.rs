@@ -23,39 +23,6 @@ const UNITS: [(&str, u64); 7] = [
     ("w", 604_800_000_000),
 ];
 
-/// Other spellings of units, each with its name in [`UNITS`].
-const MORE_UNITS: [(&str, &str); 29] = [
-    ("µs", "us"),
-    ("μs", "us"),
-    ("usec", "us"),
-    ("usecs", "us"),
-    ("microsecond", "us"),
-    ("microseconds", "us"),
-    ("msec", "ms"),
-    ("msecs", "ms"),
-    ("milli", "ms"),
-    ("millis", "ms"),
-    ("millisecond", "ms"),
-    ("milliseconds", "ms"),
-    ("sec", "s"),
-    ("secs", "s"),
-    ("second", "s"),
-    ("seconds", "s"),
-    ("min", "m"),
-    ("mins", "m"),
-    ("minute", "m"),
-    ("minutes", "m"),
-    ("hr", "h"),
-    ("hrs", "h"),
-    ("hour", "h"),
-    ("hours", "h"),
-    ("day", "d"),
-    ("days", "d"),
-    ("wk", "w"),
-    ("week", "w"),
-    ("weeks", "w"),
-];
-
 /// Reads a duration such as `150ms`, `1.5s`, `1m30s`, `1 min`, `2 weeks`, `01:30:00` or `PT90S`.
 ///
 /// # Errors
@@ -65,29 +32,28 @@ pub fn parse(text: &str) -> Result<Duration, DurationError> {
     if text == "0" {
         return Ok(Duration::ZERO);
     }
-    if text.contains(':') {
-        return clock(text).ok_or(DurationError);
-    }
-    let without_marks = iso_8601(text);
-    let mut rest = without_marks.as_deref().unwrap_or(text);
+    let duration = if text.contains(':') {
+        clock(text)
+    } else {
+        sum_of_parts(iso_8601(text).as_deref().unwrap_or(text))
+    };
+    duration.ok_or(DurationError)
+}
+
+/// Reads one or more numbers with their units, as in `1m30s`.
+fn sum_of_parts(mut rest: &str) -> Option<Duration> {
     let mut total: u64 = 0;
-    if rest.is_empty() {
-        return Err(DurationError);
-    }
-    while !rest.is_empty() {
-        let number_end = rest.find(char::is_alphabetic).ok_or(DurationError)?;
-        let (number, tail) = rest.split_at(number_end);
-        let unit_end = tail
-            .find(|c: char| !c.is_alphabetic())
-            .unwrap_or(tail.len());
-        let (unit, next) = tail.split_at(unit_end);
-        let scale = scale(unit).ok_or(DurationError)?;
-        total = total
-            .checked_add(scaled(number.trim_end(), scale)?)
-            .ok_or(DurationError)?;
+    loop {
+        let (number, tail) = rest.split_at(rest.find(char::is_alphabetic)?);
+        let next = tail.trim_start_matches(char::is_alphabetic);
+        let unit = &tail[..tail.len() - next.len()];
+        total = total.checked_add(scaled(number.trim_end(), scale(unit)?)?)?;
+
         rest = next.trim_start();
+        if rest.is_empty() {
+            return Some(Duration::from_micros(total));
+        }
     }
-    Ok(Duration::from_micros(total))
 }
 
 /// Reads hours, minutes and seconds, as in `01:30:00`. `01:30` is refused, because it could begin with hours or with
@@ -125,8 +91,16 @@ fn scale(unit: &str) -> Option<u64> {
         return None;
     }
     let unit = unit.to_lowercase();
-    let other = MORE_UNITS.iter().find(|(name, _)| *name == unit);
-    let unit = other.map_or(&unit[..], |(_, unit)| unit);
+    let unit = match unit.as_str() {
+        "µs" | "μs" | "usec" | "usecs" | "microsecond" | "microseconds" => "us",
+        "msec" | "msecs" | "milli" | "millis" | "millisecond" | "milliseconds" => "ms",
+        "sec" | "secs" | "second" | "seconds" => "s",
+        "min" | "mins" | "minute" | "minutes" => "m",
+        "hr" | "hrs" | "hour" | "hours" => "h",
+        "day" | "days" => "d",
+        "wk" | "week" | "weeks" => "w",
+        short => short,
+    };
     let known = UNITS.iter().find(|(name, _)| *name == unit);
     known.map(|(_, scale)| *scale)
 }
@@ -157,23 +131,18 @@ pub fn format(duration: Duration) -> String {
 }
 
 /// Multiplies a decimal number such as `1.5` by `scale`, without the rounding errors of floating point.
-fn scaled(number: &str, scale: u64) -> Result<u64, DurationError> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if number.is_empty() || whole.is_empty() || (number.contains('.') && fraction.is_empty()) {
-        return Err(DurationError);
+fn scaled(number: &str, scale: u64) -> Option<u64> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
+    let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    if !is_digits(whole) || !is_digits(fraction) || fraction.len() > 6 {
+        return None;
     }
-    let all_digits = |s: &str| s.bytes().all(|b| b.is_ascii_digit());
-    if !all_digits(whole) || !all_digits(fraction) || fraction.len() > 6 {
-        return Err(DurationError);
-    }
-    let whole: u64 = whole.parse().map_err(|_| DurationError)?;
-    let mut total = whole.checked_mul(scale).ok_or(DurationError)?;
+
+    let mut total = whole.parse::<u64>().ok()?.checked_mul(scale)?;
     let mut unit = scale;
     for digit in fraction.bytes() {
         unit /= 10;
-        total = total
-            .checked_add(u64::from(digit - b'0') * unit)
-            .ok_or(DurationError)?;
+        total = total.checked_add(u64::from(digit - b'0') * unit)?;
     }
-    Ok(total)
+    Some(total)
 }

@@ -196,19 +196,14 @@ impl Effective {
                     .locations
                     .insert(long.to_owned(), location.clone());
             }
-            let secret = secret_type(arg) || secret_name(long);
-            let value = current(arg, matches);
-            let dynamic = long == "log";
-            effective.insert(
-                long,
-                EffectiveValue {
-                    value,
-                    source,
-                    line,
-                    secret,
-                    dynamic,
-                },
-            );
+            let value = EffectiveValue {
+                value: current(arg, matches),
+                source,
+                line,
+                secret: secret_type(arg) || secret_name(long),
+                dynamic: long == "log",
+            };
+            effective.insert(long, value);
         }
         effective
     }

@@ -22,7 +22,7 @@ pub enum Location {
     Start,
 }
 
-/// An invalid value in the configuration, or several in one file. At the start, it ends the process with exit code 2.
+/// An invalid value in the configuration, or several in one file. At startup, it makes the process exit with code 2.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
     location: Location,
@@ -35,7 +35,7 @@ pub struct ConfigError {
 /// Why loading returned no configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// clap refused the command line, or the user asked for `--help` or `--version`.
+    /// clap refused the command line, or the user requested `--help` or `--version`.
     #[error("{0}")]
     Usage(#[from] clap::Error),
     /// A variable or a file has an invalid value, or two values contradict each other.
@@ -75,10 +75,8 @@ impl ConfigError {
     ) -> Self {
         let message = format!("found {}, expected {}", found.into(), expected.into());
         Self {
-            location,
             key: key.map(str::to_owned),
-            message,
-            more: Vec::new(),
+            ..Self::message(location, message)
         }
     }
 
@@ -166,7 +164,7 @@ impl LoadError {
         }
     }
 
-    /// The text of the error with its secrets redacted. `None` after `--help` or `--version`, which are no failures.
+    /// The text of the error with its secrets redacted. `None` after `--help` or `--version`, which are not failures.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
         match self {

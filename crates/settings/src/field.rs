@@ -113,8 +113,8 @@ impl<'a> Field<'a> {
         self.unexpected(found, expected)
     }
 
-    /// Like [`Field::invalid_value`], for a place where a scalar was expected. Suggests quotes if YAML has read a text as a
-    /// mapping.
+    /// Like [`Field::invalid_value`], for a place where a scalar was expected. Suggests quotes if YAML has read a text
+    /// as a mapping.
     fn wrong_value(&self, expected: &str) -> ConfigError {
         let Value::Map(map) = &self.node.value else {
             return self.invalid_value(expected);
@@ -124,7 +124,7 @@ impl<'a> Field<'a> {
         if secret_name(name) {
             return self.invalid_value(expected);
         }
-        // YAML reads `{in}` and `echo: done` as mappings, but people mean texts.
+        // YAML reads `{in}` and `echo: done` as mappings, but the user probably meant a string.
         let text = match &map.pairs[..] {
             [(key, value)] if value.is_null() => format!("{{{}}}", key.text),
             [(key, value)] if let Value::Scalar { text, .. } = &value.value => {
@@ -205,7 +205,7 @@ impl<'a> Field<'a> {
     }
 
     /// Checks that this value is a mapping in which a member has a value. `expected` describes that value in the
-    /// error, where the type of the key would say too little.
+    /// error, where the type of the key would be too vague.
     ///
     /// # Errors
     /// The value is not a mapping, or the member is missing or null.
@@ -353,8 +353,8 @@ impl<'a> Field<'a> {
             .ok_or_else(|| self.wrong_value(expected))
     }
 
-    /// Converts the text of a scalar with `read`, whose error says what was expected. For a list or a mapping, `read`
-    /// gets an empty text.
+    /// Converts the text of a scalar with `read`, whose error describes the expected value. For a list or a mapping,
+    /// `read` gets an empty text.
     ///
     /// # Errors
     /// `read` refuses the text.

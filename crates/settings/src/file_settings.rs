@@ -76,18 +76,18 @@ pub fn yaml_settings_file(path: &Path) -> Result<FileSettings, ConfigError> {
 /// # Errors
 /// See [`yaml_settings_file`].
 pub fn yaml_settings_beside(path: &Path, sections: &[&str]) -> Result<FileSettings, ConfigError> {
-    flags(path, &read_file(path)?, sections)
+    yaml_settings(path, &read_file(path)?, sections)
 }
 
-/// Parses the text of a file whose top level is flag names with a scalar or a list of scalars.
+/// Parses the text of a file whose top level has flag names with a scalar or a list of scalars. Skips its `sections`.
 ///
 /// # Errors
 /// The text is not YAML, or a value is a mapping.
-pub fn yaml_settings(path: &Path, text: &str) -> Result<FileSettings, ConfigError> {
-    flags(path, text, &[])
-}
-
-fn flags(path: &Path, text: &str, sections: &[&str]) -> Result<FileSettings, ConfigError> {
+pub fn yaml_settings(
+    path: &Path,
+    text: &str,
+    sections: &[&str],
+) -> Result<FileSettings, ConfigError> {
     let root = Node::parse(path, text)?;
     let mut settings = FileSettings {
         path: path.to_owned(),

@@ -11,7 +11,7 @@ use rustix::fs::{Access, OFlags};
 mod encoding;
 
 /// Reads a text file of at most `bytes_max` bytes. Only a regular file is accepted, because reading a named pipe, for
-/// example, could block for ever.
+/// example, could block forever.
 ///
 /// # Errors
 /// The file cannot be read. The kind of the error is `InvalidData` if it is not a regular file or not text, and

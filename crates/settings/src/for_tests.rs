@@ -1,9 +1,9 @@
-//! Lets tests change values that users cannot configure. Only debug builds read the variables, so the programs of
-//! a release always have the built-in values.
+//! Lets tests change values that users cannot configure. Only debug builds read the variables, so release binaries
+//! always have the built-in values.
 
 use std::time::Duration;
 
-/// A fixed time of the product. A test changes it with the variable `TEST_<name>`, such as `TEST_LIVE_STALL=3s`.
+/// A built-in duration. A test changes it with the variable `TEST_<name>`, such as `TEST_LIVE_STALL=3s`.
 #[must_use]
 pub fn fixed_time(name: &str, built_in: Duration) -> Duration {
     let shortened = variable(name).and_then(|text| crate::duration::parse(&text).ok());

@@ -4,10 +4,9 @@
 //! the file does not have it.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::mutex::lock;
+use parking_lot::Mutex;
 
 static RECORDING: AtomicBool = AtomicBool::new(false);
 static KEYS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
@@ -20,7 +19,7 @@ pub fn record() {
 /// Records the full path of a key, such as `pools[2].listen`.
 pub(crate) fn note(key: impl FnOnce() -> String) {
     if RECORDING.load(Ordering::Relaxed) {
-        lock(&KEYS).insert(without_indices(&key()));
+        KEYS.lock().insert(without_indices(&key()));
     }
 }
 
@@ -28,7 +27,7 @@ pub(crate) fn note(key: impl FnOnce() -> String) {
 pub fn keys() -> Option<BTreeSet<String>> {
     RECORDING
         .load(Ordering::Relaxed)
-        .then(|| lock(&KEYS).clone())
+        .then(|| KEYS.lock().clone())
 }
 
 /// Removes the indices from the path of a key: `routes[3].merge` becomes `routes[].merge`.

@@ -45,7 +45,7 @@ pub fn settable(command: &Command) -> impl Iterator<Item = &Arg> {
     })
 }
 
-/// Whether a flag's type says that its value is a secret.
+/// Whether the type of a flag is [`Secret`].
 pub(crate) fn secret_type(arg: &Arg) -> bool {
     arg.get_value_parser().type_id() == TypeId::of::<Secret>()
 }
@@ -139,9 +139,9 @@ pub(crate) fn unknown_variables(
         .collect()
 }
 
-/// Whether a variable has the prefix of the image, but was not set for this program.
+/// Whether a variable has the prefix of the image, but was not set for this binary.
 fn is_foreign(name: &str, value: &str) -> bool {
-    // Dockerfiles and compose files say with such variables which release they install. ambassador-proxy also has
+    // Dockerfiles and Compose files use such variables to name the release that they install. ambassador-proxy also has
     // a flag `--version`.
     let endings = ["_VERSION", "_IMAGE", "_SHA256"];
     let names_release = endings.iter().any(|ending| name.ends_with(ending)) && value != "true";

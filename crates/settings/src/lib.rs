@@ -41,7 +41,6 @@ pub mod secret;
 pub mod config_files;
 mod files;
 pub mod for_tests;
-mod mutex;
 mod watched_file;
 
 pub use command_line::{CommandLine, Resolved, typed_value};

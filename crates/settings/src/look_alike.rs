@@ -139,7 +139,7 @@ fn letter(character: char) -> Option<Appearance> {
     None
 }
 
-/// Says which character it is and what to do, such as `a dash (U+2013); type - instead`.
+/// Names the character and the fix, such as `a dash (U+2013); type - instead`.
 fn describe(character: char, looks: Appearance) -> String {
     let code = format!("U+{:04X}", u32::from(character));
     match looks {

@@ -16,7 +16,7 @@ pub(crate) fn whole_number(text: &str) -> Option<i128> {
     integer(text).or_else(|| scientific(text))
 }
 
-/// Reads a whole number within a range. The error says what was expected.
+/// Reads a whole number within a range. The error describes the expected value.
 pub(crate) fn within(text: &str, range: RangeInclusive<usize>) -> Result<usize, String> {
     let number = whole_number(text.trim()).and_then(|number| usize::try_from(number).ok());
     let number = number.filter(|number| range.contains(number));

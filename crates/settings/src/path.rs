@@ -1,4 +1,4 @@
-//! Reads paths as people write them in flags, variables and configuration files.
+//! Reads paths as users write them in flags, variables and configuration files.
 //!
 //! No shell expands these texts. Without this module, `~/results` would be in a directory named `~`, and `s3://bucket`
 //! in a directory named `s3:`. Earlier versions took every path as it was written, and the data that they stored under
@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 
-use crate::mutex::lock;
+use parking_lot::Mutex;
 
-/// The warnings about paths, each with whether it was shown. A path is read several times, and warned of once.
+/// The warnings about paths, each with whether it was shown. A path is read several times, and its warning is shown
+/// once.
 static WARNINGS: Mutex<BTreeMap<String, bool>> = Mutex::new(BTreeMap::new());
 
 /// A path that was read, with a warning if it may not be what the user meant.
@@ -24,7 +24,7 @@ struct Reading {
 /// A path that begins with `./`, or has `/./` in it, is taken as written.
 ///
 /// # Errors
-/// The text is a URL or a path of Windows, or two directories with data fit it. The error says what was expected.
+/// The text is a URL or a path of Windows, or two directories with data fit it. The error describes the expected value.
 pub(crate) fn parse(text: &str, home: Option<&str>, base: &Path) -> Result<PathBuf, String> {
     let reading = read(text, home, &|path| holds_data(&base.join(path)))?;
     if let Some(warning) = reading.warning {
@@ -35,7 +35,7 @@ pub(crate) fn parse(text: &str, home: Option<&str>, base: &Path) -> Result<PathB
 
 /// Logs the warning, or keeps it for [`take_warnings`] while the process has no log.
 fn warn(warning: String) {
-    let mut warnings = lock(&WARNINGS);
+    let mut warnings = WARNINGS.lock();
     if warnings.contains_key(&warning) {
         return;
     }
@@ -49,7 +49,7 @@ fn warn(warning: String) {
 /// The warnings about paths that have not been shown yet.
 pub fn take_warnings() -> Vec<String> {
     let mut new = Vec::new();
-    for (warning, is_shown) in lock(&WARNINGS).iter_mut() {
+    for (warning, is_shown) in WARNINGS.lock().iter_mut() {
         if !*is_shown {
             new.push(warning.clone());
         }

@@ -44,6 +44,16 @@ impl Secret {
         Ok(Self(text.to_owned()))
     }
 
+    /// Reads a bearer token from a file. Surrounding whitespace is removed, as HTTP does with header values.
+    ///
+    /// # Errors
+    /// [`Secret::read`] fails, or [`check_token`] refuses the token.
+    pub fn read_token(path: &Path) -> io::Result<Self> {
+        let token = Self::read(path)?.0.trim().to_owned();
+        check_token(&token).map_err(|message| io::Error::new(ErrorKind::InvalidData, message))?;
+        Ok(Self(token))
+    }
+
     /// Returns the secret itself. This is the only way to get it, so a search for `expose` finds all uses.
     #[must_use]
     pub fn expose(&self) -> &str {

@@ -1,4 +1,5 @@
-//! Types for the keys of a configuration file. Each type reads its value, says what it expects, and has a JSON schema.
+//! Types for the keys of a configuration file. Each type reads its value, describes valid values, and has a JSON
+//! schema.
 //!
 //! `String`, `bool`, `Option`, `Vec`, `BTreeMap` and derived structs and enums work too: see
 //! [`Field::deserialize`](crate::Field::deserialize). [`scalar!`](crate::scalar) and [`words!`](crate::words)

@@ -3,10 +3,10 @@
 use std::fmt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::mutex::lock;
+use parking_lot::{Mutex, MutexGuard};
 
 /// The times of a file are coarse, so a second change within this time may leave them as they are.
 const TIME_RESOLUTION: Duration = Duration::from_secs(1);
@@ -69,25 +69,20 @@ impl<T> WatchedFile<T> {
     /// a token from the file always revokes it.
     #[must_use]
     pub fn current(&self) -> Option<Arc<T>> {
-        let mut state = lock(&self.0.state);
-        self.0.refresh(&mut state);
+        let state = self.0.refreshed();
         state.error.is_none().then(|| Arc::clone(&state.last_valid))
     }
 
     /// The content of the file, or its last valid content. A client uses this, because an old token may still work.
     #[must_use]
     pub fn last_valid(&self) -> Arc<T> {
-        let mut state = lock(&self.0.state);
-        self.0.refresh(&mut state);
-        Arc::clone(&state.last_valid)
+        Arc::clone(&self.0.refreshed().last_valid)
     }
 
     /// Why the file cannot be used at the moment.
     #[must_use]
     pub fn error(&self) -> Option<String> {
-        let mut state = lock(&self.0.state);
-        self.0.refresh(&mut state);
-        state.error.clone()
+        self.0.refreshed().error.clone()
     }
 }
 
@@ -106,10 +101,12 @@ impl<T> fmt::Debug for WatchedFile<T> {
 // === impl Shared ===
 
 impl<T> Shared<T> {
-    fn refresh(&self, state: &mut State<T>) {
+    /// Locks the state, and reads the file again if it has changed.
+    fn refreshed(&self) -> MutexGuard<'_, State<T>> {
+        let mut state = self.state.lock();
         let version = Version::of(&self.path);
         if self.is_pipe || (version.is_some() && version == state.version) {
-            return;
+            return state;
         }
 
         match (self.read)(&self.path) {
@@ -131,6 +128,7 @@ impl<T> Shared<T> {
                 state.error = Some(error);
             }
         }
+        state
     }
 }
 

@@ -226,7 +226,7 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
                 Event::StreamEnd => break,
                 _ if root.is_some() => {
                     let found = "a second YAML document";
-                    return Err(self.wrong(place.line, found, "one document a file"));
+                    return Err(self.unexpected(place.line, found, "one document a file"));
                 }
                 event => root = Some(self.node(event, place, 0)?),
             }
@@ -260,34 +260,23 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
             }
             None => (1, "the document ends too early".to_owned()),
         };
-        let location = Location::File(self.file.to_owned(), Some(line as u64));
-        Err(ConfigError::message(
-            location,
-            format!("not valid YAML: {cause}"),
-        ))
+        let message = format!("not valid YAML: {cause}");
+        Err(ConfigError::message(self.location(line as u64), message))
     }
 
     fn node(&mut self, event: Event<'t>, place: Place, depth: usize) -> Result<Node, ConfigError> {
         let Place { line, column } = place;
         if depth >= DEPTH_MAX {
-            return Err(self.wrong(
-                line,
-                "values nested too deeply",
-                format!("at most {DEPTH_MAX} levels"),
-            ));
+            let expected = format!("at most {DEPTH_MAX} levels");
+            return Err(self.unexpected(line, "values nested too deeply", expected));
         }
         let known = |tag: Option<&Tag>| tag.is_none_or(Tag::is_yaml_core_schema);
         let (value, anchor) = match event {
             Event::Scalar(text, style, anchor, tag) if known(tag.as_deref()) => {
                 let plain = style == ScalarStyle::Plain
                     && !tag.is_some_and(|tag| tag.is_yaml_core_schema_tag("str"));
-                (
-                    Value::Scalar {
-                        text: text.into_owned(),
-                        plain,
-                    },
-                    anchor,
-                )
+                let text = text.into_owned();
+                (Value::Scalar { text, plain }, anchor)
             }
             Event::SequenceStart(_, anchor, tag) if known(tag.as_deref()) => {
                 (self.list(depth)?, anchor)
@@ -298,14 +287,14 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
             Event::Alias(anchor) => {
                 let node = self.anchors.get(&anchor).cloned().ok_or_else(|| {
                     let found = "an alias inside its own anchor";
-                    self.wrong(line, found, "an alias of an earlier value")
+                    self.unexpected(line, found, "an alias of an earlier value")
                 })?;
                 self.count(node.len(), line)?;
                 return Ok(node);
             }
             _ => {
                 let found = "a YAML tag or another construct that is not supported";
-                return Err(self.wrong(line, found, "plain values, lists and mappings"));
+                return Err(self.unexpected(line, found, "plain values, lists and mappings"));
             }
         };
         self.count(1, line)?;
@@ -332,7 +321,7 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
 
     fn map(&mut self, depth: usize) -> Result<Value, ConfigError> {
         let mut pairs: Vec<(Key, Node)> = Vec::new();
-        let mut locations = HashMap::new();
+        let mut indices = HashMap::new();
         let mut merged = Vec::new();
         loop {
             let (event, place) = self.next()?;
@@ -348,11 +337,11 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
                         Value::Map(_) => "a text; put quotes around text that begins with {",
                         _ => "a text",
                     };
-                    return Err(self.wrong(line, &found, expected));
+                    return Err(self.unexpected(line, &found, expected));
                 }
             };
             if plain && let Some((index, character)) = look_alike::hidden(&text) {
-                let location = Location::File(self.file.to_owned(), Some(line));
+                let location = self.location(line);
                 let column = column + index as u64;
                 let message = format!("column {column} of this line has {character}");
                 self.problems.push(ConfigError::message(location, message));
@@ -363,22 +352,19 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
                 merged.push(value);
                 continue;
             }
-            match locations.entry(text.clone()) {
-                Entry::Vacant(location) => {
-                    location.insert(pairs.len());
+            match indices.entry(text.clone()) {
+                Entry::Vacant(index) => {
+                    index.insert(pairs.len());
                     let key = Key { line, column, text };
                     pairs.push((key, value));
                 }
-                Entry::Occupied(location) => {
-                    let pair = &mut pairs[*location.get()];
+                Entry::Occupied(index) => {
+                    let pair = &mut pairs[*index.get()];
                     let found = format!("a second value (the first is on line {})", pair.0.line);
-                    let location = Location::File(self.file.to_owned(), Some(line));
-                    self.problems.push(ConfigError::described(
-                        location,
-                        Some(&text),
-                        found,
-                        "this key once",
-                    ));
+                    let location = self.location(line);
+                    let error =
+                        ConfigError::described(location, Some(&text), found, "this key once");
+                    self.problems.push(error);
                     *pair = (Key { line, column, text }, value);
                 }
             }
@@ -393,11 +379,11 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
             for map in maps {
                 let Value::Map(map) = map.value else {
                     let found = "`<<` with a value that cannot be merged";
-                    return Err(self.wrong(line, found, "a mapping"));
+                    return Err(self.unexpected(line, found, "a mapping"));
                 };
                 for (key, value) in map.pairs {
-                    if let Entry::Vacant(location) = locations.entry(key.text.clone()) {
-                        location.insert(pairs.len());
+                    if let Entry::Vacant(index) = indices.entry(key.text.clone()) {
+                        index.insert(pairs.len());
                         pairs.push((key, value));
                     }
                 }
@@ -413,18 +399,17 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
         self.nodes += nodes;
         if self.nodes > NODES_MAX {
             let expected = format!("at most {NODES_MAX} values");
-            return Err(self.wrong(line, "too many values", expected));
+            return Err(self.unexpected(line, "too many values", expected));
         }
         Ok(())
     }
 
-    fn wrong(&self, line: u64, found: &str, expected: impl Into<String>) -> ConfigError {
-        ConfigError::described(
-            Location::File(self.file.to_owned(), Some(line)),
-            None,
-            found,
-            expected,
-        )
+    fn unexpected(&self, line: u64, found: &str, expected: impl Into<String>) -> ConfigError {
+        ConfigError::described(self.location(line), None, found, expected)
+    }
+
+    fn location(&self, line: u64) -> Location {
+        Location::File(self.file.to_owned(), Some(line))
     }
 }
 

@@ -26,7 +26,7 @@ pub struct ThreadDump {
 /// `may_stop` is false, only the waiting threads get stacks, and only on x86-64.
 ///
 /// # Errors
-/// The process has ended, or `/proc` is not mounted.
+/// The process has exited, or `/proc` is not mounted.
 pub fn dump(pid: u32, may_stop: bool) -> Result<Vec<ThreadDump>, Error> {
     let threads = threads(pid)?;
     let mut process = match Process::open(pid) {
@@ -81,7 +81,7 @@ impl ThreadDump {
     }
 }
 
-/// A thread whose stack was not asked for.
+/// A thread whose stack was not requested.
 impl From<Thread> for ThreadDump {
     fn from(thread: Thread) -> Self {
         Self {

@@ -1,7 +1,7 @@
 //! Finds the frame pointer of a waiting thread on x86-64, which `/proc` does not show.
 //!
-//! The first instructions of a function say how large its frame is. The frame pointer is at the end of the frame, just
-//! below the return address.
+//! The first instructions of a function reveal the size of its frame. The frame pointer is at the end of the frame,
+//! just below the return address.
 
 /// `push rbp; mov rbp, rsp`, with which a function sets up its frame pointer.
 const PROLOGUE: [u8; 4] = [0x55, 0x48, 0x89, 0xe5];

@@ -74,7 +74,7 @@ impl Mapping {
         Some(self.addresses.start.wrapping_sub(address_in_file))
     }
 
-    /// Loads the tables that say where each function of this mapping keeps its return address.
+    /// Loads the unwind tables, which locate the return address of each function of this mapping.
     pub(crate) fn unwind_tables(&self, pid: u32) -> Option<Module<Vec<u8>>> {
         let file = self.open(pid)?;
         let elf = Elf::parse(&file).ok()?;

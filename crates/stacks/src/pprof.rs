@@ -67,7 +67,7 @@ struct Mapping {
     id: u64,
     #[prost(uint64, tag = "5")]
     file_name: u64,
-    /// Tells `pprof` not to search the binary for names.
+    /// Keeps `pprof` from searching the binary for names.
     #[prost(bool, tag = "7")]
     has_functions: bool,
 }

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::time::{Duration, Instant, SystemTime};
 
 use processes::Stat;
+use serde::{Deserialize, Serialize};
 
 use crate::Error;
 use crate::threads::{Ticks, cpu_ns, run_delay_ns, stat, thread_ids, ticks};
@@ -33,7 +34,8 @@ pub struct Profile {
 }
 
 /// A stack of a thread, and the time that the thread has spent there.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default)]
 pub struct Stack {
     /// Name of the thread.
     pub thread: String,
@@ -74,7 +76,7 @@ struct Recorded {
     threads: BTreeMap<u32, Recording>,
 }
 
-/// Records one profile of other processes. `period` is the time between two samples. A process that ends before the
+/// Records one profile of other processes. `period` is the time between two samples. A process that exits before the
 /// recording is left out.
 ///
 /// # Errors
@@ -176,7 +178,7 @@ impl Recorded {
     }
 
     fn list_threads(&mut self) {
-        // A process that has ended keeps what was recorded of it.
+        // A process that has exited keeps what was recorded of it.
         let _ = list_threads(self.pid, &mut self.threads);
     }
 }
@@ -249,14 +251,21 @@ impl Recording {
         stat.state == 'R'
     }
 
-    /// Whether the thread is mostly seen in system calls, and its own code less than once in two clock ticks of its time.
+    /// Whether the thread is mostly seen in system calls, and its own code less than once in two clock ticks of its
+    /// time.
     fn lacks_samples(&self) -> bool {
         let own_samples = self.in_own_code.count();
-        let user_ticks = self
-            .ticks_last
-            .user
-            .saturating_sub(self.ticks_at_start.user);
+        let user_ticks = self.ticks_used().user;
         own_samples < self.in_calls.count() + self.wake_ups && 2 * own_samples < user_ticks
+    }
+
+    /// The CPU time that the thread has used during the recording.
+    fn ticks_used(&self) -> Ticks {
+        let start = self.ticks_at_start;
+        Ticks {
+            user: self.ticks_last.user.saturating_sub(start.user),
+            kernel: self.ticks_last.kernel.saturating_sub(start.kernel),
+        }
     }
 
     /// Divides the CPU time between the thread's own code and its system calls, in nanoseconds.
@@ -269,15 +278,8 @@ impl Recording {
         let all_samples = call_samples + self.in_own_code.count();
         let by_samples = (cpu_ns * call_samples).checked_div(all_samples);
 
-        let user_ticks = self
-            .ticks_last
-            .user
-            .saturating_sub(self.ticks_at_start.user);
-        let kernel_ticks = self
-            .ticks_last
-            .kernel
-            .saturating_sub(self.ticks_at_start.kernel);
-        let by_ticks = (cpu_ns * kernel_ticks).checked_div(user_ticks + kernel_ticks);
+        let Ticks { user, kernel } = self.ticks_used();
+        let by_ticks = (cpu_ns * kernel).checked_div(user + kernel);
 
         let calls_ns = by_samples.unwrap_or(0).min(by_ticks.unwrap_or(u64::MAX));
         [

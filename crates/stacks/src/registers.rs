@@ -34,10 +34,10 @@ const WAITING_CALLS: [i64; 10] = [
 
 /// Whether the system call with this number does little else than wait.
 pub(crate) fn is_waiting_call(number: i64) -> bool {
-    WAITING_CALLS.contains(&number) || processor::OLD_WAITING_CALLS.contains(&number)
+    WAITING_CALLS.contains(&number) || arch::OLD_WAITING_CALLS.contains(&number)
 }
 
-/// A thread that this process has stopped. The thread goes on when this value is dropped, or when this process ends.
+/// A thread that this process has stopped. The thread resumes when this value is dropped, or when this process exits.
 pub(crate) struct Stopped {
     tid: Pid,
     /// A signal that has reached the thread at this moment, and that it must still get.
@@ -45,7 +45,7 @@ pub(crate) struct Stopped {
 }
 
 impl Stopped {
-    /// Stops a thread; `None` if the thread has ended.
+    /// Stops a thread; `None` if the thread has exited.
     pub(crate) fn new(tid: u32) -> Result<Option<Self>, Error> {
         let tid = Pid::from_raw(tid.cast_signed());
         match ptrace::seize(tid, ptrace::Options::empty()) {
@@ -55,7 +55,7 @@ impl Stopped {
         }
         let mut stopped = Self { tid, signal: None };
 
-        // If the thread ends at this moment, this call fails, and `waitpid` reports the end.
+        // If the thread exits at this moment, this call fails, and `waitpid` reports the exit.
         let _ = ptrace::interrupt(tid);
         loop {
             match waitpid(tid, Some(WaitPidFlag::__WALL)) {
@@ -69,21 +69,21 @@ impl Stopped {
     }
 
     pub(crate) fn registers(&self) -> Option<Registers> {
-        processor::of_stopped(self.tid)
+        arch::of_stopped(self.tid)
     }
 }
 
 impl Drop for Stopped {
     fn drop(&mut self) {
-        // This fails only if the thread has ended.
+        // This fails only if the thread has exited.
         let _ = ptrace::detach(self.tid, self.signal);
     }
 }
 
-pub(crate) use processor::{SYSTEM_CALL, of_waiting, set_missing_frame_pointer};
+pub(crate) use arch::{SYSTEM_CALL, of_waiting, set_missing_frame_pointer};
 
 #[cfg(target_arch = "x86_64")]
-mod processor {
+mod arch {
     use nix::libc;
 
     use super::{Pid, Registers, UnwindRegsNative, ptrace};
@@ -151,7 +151,7 @@ mod processor {
 }
 
 #[cfg(target_arch = "aarch64")]
-mod processor {
+mod arch {
     use super::{Pid, Registers, UnwindRegsNative, ptrace};
 
     /// The instruction `svc #0`.

@@ -1,4 +1,4 @@
-//! Lists the threads of a process, with what the kernel says about each in `/proc`.
+//! Lists the threads of a process, with their statistics from `/proc`.
 
 use std::fs;
 
@@ -18,7 +18,7 @@ pub struct Thread {
     pub name: String,
     /// `running`, `sleeping`, `uninterruptible`, `stopped` or `ended`.
     pub state: String,
-    /// The function of the kernel in which the thread waits, if the kernel tells it.
+    /// The function of the kernel in which the thread waits, if the kernel reports it.
     pub wchan: Option<String>,
     /// The event that the thread waits for, in plain words; `None` if it runs or the reason is unknown.
     pub waits_for: Option<String>,
@@ -51,10 +51,10 @@ const WAITS: [(&str, &str); 14] = [
 /// All threads of a process, ordered by their ids.
 ///
 /// # Errors
-/// The process has ended, or `/proc` is not mounted.
+/// The process has exited, or `/proc` is not mounted.
 pub fn threads(pid: u32) -> Result<Vec<Thread>, Error> {
     let ids = thread_ids(pid)?;
-    // A thread that has ended in the meantime is left out.
+    // A thread that has exited in the meantime is left out.
     Ok(ids.into_iter().filter_map(|tid| read(pid, tid)).collect())
 }
 

@@ -77,7 +77,7 @@ impl Process {
         (after.instruction == instruction && after.unwind == unwind).then_some(trace)
     }
 
-    /// Stops a thread, reads its stack, and lets it go on; `None` if the thread has ended.
+    /// Stops a thread, reads its stack, and lets it continue; `None` if the thread has exited.
     pub(crate) fn trace_running(&mut self, tid: u32) -> Result<Option<Trace>, Error> {
         let Some(stopped) = Stopped::new(tid)? else {
             return Ok(None);

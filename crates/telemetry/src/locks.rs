@@ -82,7 +82,7 @@ pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 // === impl NamedMutex ===
 
 impl<T> NamedMutex<T> {
-    /// Puts a value behind a lock. The name says what the lock protects, such as `series`.
+    /// Puts a value behind a lock. The name describes what the lock protects, such as `series`.
     pub fn new(name: &'static str, value: T) -> Self {
         Self {
             value: Mutex::new(value),
@@ -172,7 +172,7 @@ pub fn report() -> LocksReport {
     LocksReport { locks }
 }
 
-/// Adds the counters of all named mutexes to a page of metrics.
+/// Adds the counters of all named mutexes to `families`.
 pub fn add_metrics(families: &mut Families) {
     let all = lock(&ALL).clone();
     families.counters(

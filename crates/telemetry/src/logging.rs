@@ -38,8 +38,8 @@ const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 const EXPIRY_MAX: Duration = Duration::from_hours(24);
 /// Size of the buffer for lines in the plain format that wait to be written.
 const PLAIN_BYTES_MAX: usize = 256 * 1024;
-/// How long an ending process waits until its last log lines are written.
-const LAST_LINES: Duration = Duration::from_millis(500);
+/// How long an exiting process waits until its last log lines are written.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The output of the installed log, which [`flush`] waits for.
 static INSTALLED: OnceLock<Arc<Output>> = OnceLock::new();
@@ -92,7 +92,7 @@ pub enum LevelError {
     /// The level would stay for too long.
     #[error("`for` is too long: a log level can be changed for at most 24h")]
     TooLong,
-    /// The process is ending.
+    /// The process is exiting.
     #[error("the log level cannot be changed because the process is exiting")]
     Gone,
 }
@@ -113,7 +113,7 @@ impl Logging {
         } = *options;
         let (filter, reload) = reload::Layer::new(filter);
         let ring = Arc::new(Ring::new(ring_bytes));
-        // This ring always holds JSON, so that programs can follow the log whatever `--log-format` is. If that format
+        // This ring always holds JSON, so that clients can follow the log whatever `--log-format` is. If that format
         // is JSON too, the output is written from the same ring, unless that also gets lines of another program.
         let json = fmt::layer().json().flatten_event(true).with_ansi(false);
         let json = json.with_writer(RingSink(Arc::clone(&ring)));
@@ -225,8 +225,7 @@ impl Logging {
 
     /// Restores the configured filter.
     pub fn reset_level(&self) -> Result<(), LevelError> {
-        let configured = self.level.configured.clone();
-        self.set_level(&configured, None)
+        self.set_level(self.configured_level(), None)
     }
 
     /// Makes the log `step` levels more verbose, or quieter if `step` is negative. Targets with a directive of their
@@ -294,15 +293,15 @@ fn add_directive(filter: Targets, directive: &str) -> Option<Targets> {
     is_target.then(|| filter.with_target(target, level))
 }
 
-/// Waits until all lines are written, but at most for half a second. Call it before the process ends.
+/// Waits until all lines are written, but at most for half a second. Call it before the process exits.
 pub fn flush() {
     if let Some(output) = INSTALLED.get() {
-        output.flush(LAST_LINES);
+        output.flush(FLUSH_TIMEOUT);
     }
 }
 
-/// Reports an error that ends the process: in the log if one is installed, and otherwise on standard error.
-pub fn last_words(image: &str, error: &anyhow::Error) {
+/// Reports a fatal error: in the log if one is installed, and otherwise on standard error.
+pub fn log_fatal_error(image: &str, error: &anyhow::Error) {
     if tracing::dispatcher::has_been_set() {
         tracing::error!(
             target: "management",

@@ -1,4 +1,4 @@
-//! Collects metrics and writes them as a page for Prometheus.
+//! Collects metrics and writes them in the exposition formats of Prometheus.
 
 mod encode;
 mod families;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 mod report;
 mod tcp;
@@ -25,17 +25,19 @@ pub trait TrafficSource: Send + Sync {
 }
 
 /// Whether traffic counters belong to a listener or to an upstream server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum TrafficKind {
     /// A socket on which the image accepts clients.
+    #[default]
     Listener,
     /// A server to which the image connects.
     Upstream,
 }
 
 /// The counters of one listener or upstream, since the start of the process.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
 pub struct Traffic {
     /// Whether the counters belong to a listener or to an upstream server.
     pub kind: TrafficKind,

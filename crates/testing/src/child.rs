@@ -44,14 +44,14 @@ struct State {
     ended: bool,
 }
 
-/// The binary that a test runs: the built one, or that of the same name in the directory `TEST_BINARIES` if this variable
-/// is set. So tests can run with the binaries of a release.
+/// The binary that a test runs: the built one, or that of the same name in the directory `TEST_BINARIES` if this
+/// variable is set. So tests can run with the binaries of a release.
 #[must_use]
 pub fn program_under_test(built: &Path) -> PathBuf {
     match (std::env::var_os("TEST_BINARIES"), built.file_name()) {
-        (Some(folder), Some(name)) => {
+        (Some(dir), Some(name)) => {
             let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-            root.join(folder).join(name)
+            root.join(dir).join(name)
         }
         _ => built.to_owned(),
     }
@@ -177,7 +177,7 @@ impl Child {
     /// returned only once, so a second call waits for the next one.
     ///
     /// # Panics
-    /// The process ends without such a line, or the line does not come in time.
+    /// The process exits without such a line, or the line does not come in time.
     pub fn logged(&self, message: &str) -> Value {
         let mut returned = self.returned.lock().unwrap();
         let (index, line) = self.find_line(message, |index, line| {
@@ -191,7 +191,7 @@ impl Child {
     /// Waits until a line of the JSON log has an address in this field, and returns the address.
     ///
     /// # Panics
-    /// The process ends without such a line, or the line does not come in time.
+    /// The process exits without such a line, or the line does not come in time.
     pub fn address(&self, field: &str) -> SocketAddr {
         self.find_line(field, |_, line| line[field].as_str()?.parse().ok())
     }
@@ -232,7 +232,7 @@ impl Child {
     /// on a busy machine, do not count.
     ///
     /// # Panics
-    /// The process has ended.
+    /// The process has exited.
     #[must_use]
     pub fn wake_ups(&self) -> u64 {
         let tasks = std::fs::read_dir(format!("/proc/{}/task", self.pid)).unwrap();
@@ -250,7 +250,7 @@ impl Child {
     /// Sends a signal.
     ///
     /// # Panics
-    /// The process has ended.
+    /// The process has exited.
     pub fn signal(&self, signal: Signal) {
         kill(self.pid, signal).unwrap();
     }
@@ -259,7 +259,7 @@ impl Child {
     /// connections for a paused process. `SIGCONT` ends the pause.
     ///
     /// # Panics
-    /// The process has ended.
+    /// The process has exited.
     pub fn freeze(&self) {
         self.signal(Signal::SIGSTOP);
         let tasks = format!("/proc/{}/task", self.pid);
@@ -295,15 +295,15 @@ impl Child {
     ///
     /// # Panics
     /// The process has closed its standard input.
-    pub fn tell(&mut self, line: &str) {
+    pub fn write_line(&mut self, line: &str) {
         writeln!(self.process.stdin.as_mut().unwrap(), "{line}").unwrap();
     }
 
-    /// Waits until the process has ended and its log is complete. A log that is not being read stays
+    /// Waits until the process has exited and its log is complete. A log that is not being read stays
     /// incomplete.
     ///
     /// # Panics
-    /// The process does not end in time.
+    /// The process does not exit in time.
     pub fn end(&mut self) -> process::ExitStatus {
         let status = wait::until_some("the process ends", || self.process.try_wait().unwrap());
         wait::until("the log is read", || {

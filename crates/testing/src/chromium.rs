@@ -1,4 +1,4 @@
-//! Drives a Chromium over the DevTools protocol, as a person with a mouse, a keyboard or a phone would.
+//! Drives a Chromium over the DevTools protocol, as a user with a mouse, a keyboard or a phone would.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -93,14 +93,14 @@ impl Browser {
     /// Sends a command of the DevTools protocol, and returns its result.
     ///
     /// # Panics
-    /// The browser refuses the command, or does not answer.
+    /// The browser refuses the command, or does not respond.
     pub fn command(&mut self, method: &str, parameters: Value) -> Value {
-        let answer = self.send(method, parameters);
-        assert_eq!(answer["error"], Value::Null, "{method}");
-        answer["result"].clone()
+        let response = self.send(method, parameters);
+        assert_eq!(response["error"], Value::Null, "{method}");
+        response["result"].clone()
     }
 
-    /// Sends a command, and returns the whole answer, which may be an error.
+    /// Sends a command, and returns the whole response, which may be an error.
     fn send(&mut self, method: &str, parameters: Value) -> Value {
         self.commands_sent += 1;
         let id = self.commands_sent;
@@ -127,7 +127,7 @@ impl Browser {
         let is_error = match message["method"].as_str() {
             Some("Runtime.exceptionThrown") => true,
             Some("Log.entryAdded") => {
-                // Answers with an error status are a part of some tests.
+                // Responses with an error status are a part of some tests.
                 let entry = &parameters["entry"];
                 entry["level"] == "error" && entry["source"] != "network"
             }
@@ -144,9 +144,9 @@ impl Browser {
     /// The script throws an error.
     pub fn run(&mut self, script: &str) -> Value {
         let parameters = json!({"expression": script, "returnByValue": true, "awaitPromise": true});
-        let answer = self.command("Runtime.evaluate", parameters);
-        assert_eq!(answer["exceptionDetails"], Value::Null, "{script}");
-        answer["result"]["value"].clone()
+        let response = self.command("Runtime.evaluate", parameters);
+        assert_eq!(response["exceptionDetails"], Value::Null, "{script}");
+        response["result"]["value"].clone()
     }
 
     /// Waits until a condition is true in the page.
@@ -158,19 +158,19 @@ impl Browser {
         let script = format!("Boolean({condition})");
         let parameters = json!({"expression": script, "returnByValue": true});
         let is_true = || {
-            // While the browser goes to another page, the answer is an error, and the condition is not true yet.
-            let answer = self.send("Runtime.evaluate", parameters.clone());
+            // While the browser goes to another page, the response is an error, and the condition is not true yet.
+            let response = self.send("Runtime.evaluate", parameters.clone());
             assert_eq!(
-                answer["result"]["exceptionDetails"],
+                response["result"]["exceptionDetails"],
                 Value::Null,
                 "{script}"
             );
-            answer["result"]["result"]["value"] == true
+            response["result"]["result"]["value"] == true
         };
         if !wait::came(is_true) {
             let text = self.run("document.body.innerText");
             panic!(
-                "{condition} is not true within {:?}. The page says: {text}",
+                "{condition} is not true within {:?}. The page shows: {text}",
                 wait::LONGEST
             );
         }
@@ -279,7 +279,7 @@ impl Browser {
 
     /// Errors that the page has reported so far.
     pub fn errors(&mut self) -> &[String] {
-        // The answer to a command comes after all earlier reports.
+        // The response to a command comes after all earlier reports.
         self.run("0");
         &self.errors
     }

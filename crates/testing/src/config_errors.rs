@@ -13,7 +13,7 @@ use crate::child;
 /// A message differs from the recorded one.
 pub fn compare(program: &str, arguments: &[&str], table: &str) {
     let image = Path::new(program).file_name().unwrap().to_str().unwrap();
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
 
     let mut differences = Vec::new();
     for case in table.split("\n\n") {
@@ -25,10 +25,10 @@ pub fn compare(program: &str, arguments: &[&str], table: &str) {
                 None => recorded += &format!("{line}\n"),
             }
         }
-        std::fs::write(folder.path().join("c.yml"), &file).unwrap();
+        std::fs::write(dir.path().join("c.yml"), &file).unwrap();
 
         let mut check = child::command(program, &["check"]);
-        let output = check.args(arguments).current_dir(&folder).output().unwrap();
+        let output = check.args(arguments).current_dir(&dir).output().unwrap();
         let message = match output.status.code() {
             Some(0) => "accepted\n".to_owned(),
             Some(2) => String::from_utf8_lossy(&output.stderr).replace(&format!("{image}: "), ""),

@@ -4,25 +4,25 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-/// Writes files, given as name and text, into a new directory, and points the link `..data` in `folder` to it. Each file
-/// appears in `folder` as a link through `..data`.
+/// Writes files, given as name and text, into a new directory, and points the link `..data` in `dir` to it. Each file
+/// appears in `dir` as a link through `..data`.
 ///
 /// # Panics
 /// A file cannot be written.
-pub fn mount(folder: &Path, files: &[(&str, &str)]) {
-    let version = tempfile::tempdir_in(folder).unwrap().keep();
+pub fn mount(dir: &Path, files: &[(&str, &str)]) {
+    let version = tempfile::tempdir_in(dir).unwrap().keep();
     for (name, text) in files {
         fs::write(version.join(name), text).unwrap();
     }
 
-    replace_link(folder, "..data", &version);
+    replace_link(dir, "..data", &version);
     for (name, _) in files {
-        replace_link(folder, name, &Path::new("..data").join(name));
+        replace_link(dir, name, &Path::new("..data").join(name));
     }
 }
 
-fn replace_link(folder: &Path, name: &str, target: &Path) {
-    let next = folder.join("..next");
+fn replace_link(dir: &Path, name: &str, target: &Path) {
+    let next = dir.join("..next");
     symlink(target, &next).unwrap();
-    fs::rename(&next, folder.join(name)).unwrap();
+    fs::rename(&next, dir.join(name)).unwrap();
 }

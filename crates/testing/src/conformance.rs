@@ -4,18 +4,18 @@
 //! Each case runs where it can fail. Cases that depend on the code of an image run once for each image. Cases about
 //! the crate `management` alone run only with its example program; see [`crate::management_conformance!`].
 //!
-//! An image says in its `tests/it/management.rs` how it is started, and [`crate::conformance!`] makes a
+//! An image declares in its `tests/it/management.rs` how it is started, and [`crate::conformance!`] makes a
 //! test of each case:
 //!
 //! ```text
 //! testing::conformance!(Subject { program: env!("CARGO_BIN_EXE_…").into(), setup, resting: &[], misnamed: &[] });
 //! ```
 
+mod admin_access;
 mod browser;
-mod crowd;
 mod ctl;
-mod doors;
 mod drain;
+mod flood;
 mod health;
 mod inspect;
 mod instance;
@@ -38,21 +38,23 @@ mod state;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+pub use admin_access::{
+    admin_socket_on_a_file, headers_of_the_admin_port, token_file_that_becomes_a_pipe,
+};
 pub use browser::browser_on_another_machine;
-pub use crowd::{crowd_on_every_port, more_connections_than_64_files, more_than_1024_files};
 pub use ctl::{
     ctl_commands_and_exit_codes, ctl_finds_the_process, support_bundle, tokens_have_scopes,
 };
-pub use doors::{
-    admin_socket_on_a_file, headers_of_the_admin_port, token_file_that_becomes_a_pipe,
-};
 pub use drain::{drains_in_a_row, undrain_while_a_port_is_taken};
+pub use flood::{
+    connection_flood_on_every_port, more_connections_than_64_files, more_than_1024_files,
+};
 pub use health::{
     blocked_log_thread, blocked_thread, default_time_until_a_blocked_thread_is_noticed,
     health_check_finds_the_process, health_check_of_haproxy,
 };
 pub use inspect::{
-    network_has_round_trip_times, profile_beside_a_debugger, profile_that_is_given_up,
+    network_has_round_trip_times, profile_beside_a_debugger, profile_that_is_cancelled,
     profiles_under_load, threads_have_stacks,
 };
 use instance::Instance;
@@ -60,7 +62,7 @@ pub use limits::{
     every_route_at_the_limit_of_descriptors, every_route_at_the_limit_of_processes,
     every_route_without_optional_calls, start_under_low_limits,
 };
-pub use log::{log_file_at_its_size_limit, log_that_is_read_again, log_that_nobody_reads};
+pub use log::{log_file_at_its_size_limit, log_that_is_not_read, log_that_is_read_again};
 pub use neighbours::{
     commands_stay_in_their_container, named_port_that_is_taken,
     names_are_found_without_modules_of_the_system,
@@ -74,15 +76,15 @@ pub use replicate::{replicas_from_a_webhook, replicas_from_kubernetes};
 pub use rest::process_at_rest;
 pub use secrets::{secrets_in_force_are_not_shown, secrets_refused_are_not_shown};
 pub use sending::{
-    stop_while_a_body_is_received, stop_while_an_answer_is_sent, stop_while_nobody_reads_an_answer,
-    stop_while_requests_are_unread, stop_while_the_log_is_followed,
+    stop_while_a_body_is_received, stop_while_a_response_is_not_read,
+    stop_while_a_response_is_sent, stop_while_requests_are_unread, stop_while_the_log_is_followed,
 };
 pub use shutdown::{
     default_pre_drain_in_kubernetes, forced_shutdown, idle_shutdown_in_kubernetes,
     late_client_before_the_drain,
 };
 pub use signals::{
-    signal_at_any_stage_of_the_start, signal_to_process_1, signal_while_a_name_is_looked_up,
+    signal_at_any_stage_of_the_start, signal_to_pid_1, signal_while_a_name_is_looked_up,
 };
 pub use state::{state_after_a_kill_and_after_damage, state_that_is_saved_and_restored};
 
@@ -115,7 +117,7 @@ pub struct Setup {
     pub ports: Vec<Port>,
 }
 
-/// A port that an image serves, and a request that it must answer there.
+/// A port that an image serves, and a request that it must respond to there.
 #[derive(Clone, Copy, Debug)]
 pub struct Port {
     /// Name of the port in messages of tests.
@@ -123,18 +125,18 @@ pub struct Port {
     /// Address of the port.
     pub at: SocketAddr,
     /// The request.
-    pub ask: &'static str,
+    pub request: &'static str,
     /// Beginning of the response. If it is empty, the client closes its sending side after the request,
     /// and the image must close the connection.
-    pub answer: &'static str,
+    pub response: &'static str,
     /// Whether the image stops listening on the port when it is drained.
     pub closes: bool,
 }
 
 impl Subject {
-    /// Replaces the program as [`crate::child::program_under_test`] says.
+    /// Replaces the binary as described in [`crate::child::program_under_test`].
     #[must_use]
-    pub fn or_built_in_folder(mut self) -> Self {
+    pub fn or_built_in_dir(mut self) -> Self {
         self.program = crate::child::program_under_test(&self.program);
         self
     }
@@ -159,11 +161,11 @@ macro_rules! management_conformance {
             log_that_is_read_again
             blocked_log_thread
             profile_beside_a_debugger
-            profile_that_is_given_up
+            profile_that_is_cancelled
             replicas_from_a_webhook
             replicas_from_kubernetes
             stop_while_a_body_is_received
-            stop_while_nobody_reads_an_answer
+            stop_while_a_response_is_not_read
             stop_while_the_log_is_followed
             support_bundle
             token_file_that_becomes_a_pipe
@@ -178,7 +180,7 @@ macro_rules! conformance {
     (@every_program $subject:expr) => {
         $crate::conformance! { $subject;
             configuration_that_is_read_again
-            crowd_on_every_port
+            connection_flood_on_every_port
             ctl_finds_the_process
             drains_in_a_row
             every_route_at_the_limit_of_descriptors
@@ -189,7 +191,7 @@ macro_rules! conformance {
             idle_shutdown_in_kubernetes
             late_client_before_the_drain
             log_file_at_its_size_limit
-            log_that_nobody_reads
+            log_that_is_not_read
             metrics_as_prometheus_wants_them
             more_connections_than_64_files
             more_than_1024_files
@@ -204,12 +206,12 @@ macro_rules! conformance {
             secrets_in_force_are_not_shown
             secrets_refused_are_not_shown
             signal_at_any_stage_of_the_start
-            signal_to_process_1
+            signal_to_pid_1
             signal_while_a_name_is_looked_up
             start_under_low_limits
             state_after_a_kill_and_after_damage
             state_that_is_saved_and_restored
-            stop_while_an_answer_is_sent
+            stop_while_a_response_is_sent
             stop_while_requests_are_unread
             blocked_thread
             threads_have_stacks
@@ -224,7 +226,7 @@ macro_rules! conformance {
         $(
             #[test]
             fn $case() {
-                $crate::conformance::$case(&$subject.or_built_in_folder());
+                $crate::conformance::$case(&$subject.or_built_in_dir());
             }
         )+
     };

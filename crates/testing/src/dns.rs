@@ -17,7 +17,7 @@ const SRV: u8 = 33;
 /// A DNS server that answers every query for an address with the same addresses, and every query for a
 /// service with the same hosts.
 pub struct NameServer {
-    folder: TempDir,
+    dir: TempDir,
     answers: Arc<Mutex<Answers>>,
 }
 
@@ -54,9 +54,9 @@ impl NameServer {
             return None;
         };
 
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         std::fs::write(
-            folder.path().join("resolv.conf"),
+            dir.path().join("resolv.conf"),
             format!("nameserver {address}\n"),
         )
         .unwrap();
@@ -68,7 +68,7 @@ impl NameServer {
             while let Ok((length, client)) = udp.recv_from(&mut query) {
                 let response = udp_answers.lock().unwrap().response(&query[..length]);
                 if !response.is_empty() {
-                    // The client may have given up.
+                    // The client may have timed out.
                     let _ = udp.send_to(&response, client);
                 }
             }
@@ -76,11 +76,11 @@ impl NameServer {
         let tcp_answers = Arc::clone(&answers);
         std::thread::spawn(move || {
             for stream in tcp.incoming() {
-                // The client may have given up.
+                // The client may have timed out.
                 let _ = stream.and_then(|stream| answer_over_tcp(stream, &tcp_answers));
             }
         });
-        Some(Self { folder, answers })
+        Some(Self { dir, answers })
     }
 
     /// Sets the addresses of every name.
@@ -91,7 +91,8 @@ impl NameServer {
         self.answers.lock().unwrap().addresses = addresses.to_vec();
     }
 
-    /// Gives each of these names its own address. Queries for other names time out, as those for a stopped container do.
+    /// Gives each of these names its own address. Queries for other names time out, as those for a stopped container
+    /// do.
     ///
     /// # Panics
     /// A thread of the server has panicked.
@@ -123,9 +124,9 @@ impl NameServer {
     /// # Panics
     /// The path of the directory for temporary files is not UTF-8.
     #[must_use]
-    pub fn asked_by(&self, command: &Command) -> Command {
+    pub fn used_by(&self, command: &Command) -> Command {
         let script = r#"mount --bind "$0" /etc/resolv.conf && exec "$@""#;
-        let file = self.folder.path().join("resolv.conf");
+        let file = self.dir.path().join("resolv.conf");
         let wrapper = ["unshare", "-m", "sh", "-c", script, file.to_str().unwrap()];
         child::through(&wrapper, command)
     }

@@ -1,4 +1,4 @@
-//! Stops a single thread of a process, as if it were blocked for ever, while the others go on.
+//! Stops a single thread of a process, as if it were blocked forever, while the others go on.
 
 use std::fmt;
 use std::sync::mpsc::{Sender, channel};
@@ -13,7 +13,7 @@ use crate::Child;
 /// A stopped thread. It continues when this value is dropped.
 #[derive(Debug)]
 pub struct Frozen {
-    /// Dropping this sender tells the tracer to let the thread continue.
+    /// Dropping this sender makes the tracer let the thread continue.
     hold: Option<Sender<()>>,
     /// The thread of this process that has stopped the other one. The kernel lets only this thread
     /// continue it.
@@ -31,7 +31,7 @@ pub struct Thread {
 /// Returns all threads of a process except its main thread.
 ///
 /// # Panics
-/// The process has ended.
+/// The process has exited.
 #[must_use]
 pub fn threads(child: &Child) -> Vec<Thread> {
     let tasks = std::fs::read_dir(format!("/proc/{}/task", child.pid())).unwrap();
@@ -68,7 +68,7 @@ impl Frozen {
         Self::unless_ended(thread).expect("the thread has not ended")
     }
 
-    /// Does the same as [`Frozen::new`], but returns `None` if the thread has ended.
+    /// Does the same as [`Frozen::new`], but returns `None` if the thread has exited.
     ///
     /// # Panics
     /// This user may not trace the process.

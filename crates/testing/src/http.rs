@@ -11,7 +11,7 @@ use crate::wait::LONGEST;
 
 /// The response to a request.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct Response {
     /// The status code, such as 200.
     pub status: u16,
     /// Status line and headers, without the empty line after them.
@@ -20,9 +20,9 @@ pub struct Answer {
     pub body: Vec<u8>,
 }
 
-// === impl Answer ===
+// === impl Response ===
 
-impl Answer {
+impl Response {
     /// Returns the value of a header. Upper and lower case are the same in its name.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
@@ -61,7 +61,7 @@ pub(crate) fn header<'h>(head: &'h str, name: &str) -> Option<&'h str> {
 ///
 /// # Errors
 /// The connection fails, or there is no response within [`LONGEST`].
-pub fn get(at: SocketAddr, path: &str) -> io::Result<Answer> {
+pub fn get(at: SocketAddr, path: &str) -> io::Result<Response> {
     call(at, "GET", path, &[], "")
 }
 
@@ -69,7 +69,7 @@ pub fn get(at: SocketAddr, path: &str) -> io::Result<Answer> {
 ///
 /// # Errors
 /// See [`get`].
-pub fn post(at: SocketAddr, path: &str, body: &str) -> io::Result<Answer> {
+pub fn post(at: SocketAddr, path: &str, body: &str) -> io::Result<Response> {
     call(
         at,
         "POST",
@@ -89,10 +89,10 @@ pub fn call(
     path: &str,
     headers: &[(&str, &str)],
     body: &str,
-) -> io::Result<Answer> {
-    let answer = connect(at, LONGEST)
+) -> io::Result<Response> {
+    let response = connect(at, LONGEST)
         .and_then(|stream| exchange(stream, &request(method, path, headers, body)));
-    answer
+    response
         .map_err(|error| io::Error::new(error.kind(), format!("{method} {path} at {at}: {error}")))
 }
 
@@ -130,13 +130,14 @@ pub fn request(method: &str, path: &str, headers: &[(&str, &str)], body: &str) -
 ///
 /// # Errors
 /// The connection fails or times out before a response, or the response is not HTTP.
-pub fn exchange(mut stream: impl Read + Write, request: &[u8]) -> io::Result<Answer> {
+pub fn exchange(mut stream: impl Read + Write, request: &[u8]) -> io::Result<Response> {
     stream.write_all(request)?;
     let mut bytes = Vec::new();
     match stream.read_to_end(&mut bytes) {
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-            Err(io::Error::new(io::ErrorKind::TimedOut, "no answer in time"))
-        }
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(io::Error::new(
+            io::ErrorKind::TimedOut,
+            "no response in time",
+        )),
         // A server that refuses a body while it is being sent resets the connection after its response.
         // Some TLS connections end without a close message. In both cases the response is complete.
         Err(error) if bytes.is_empty() => Err(error),
@@ -144,14 +145,14 @@ pub fn exchange(mut stream: impl Read + Write, request: &[u8]) -> io::Result<Ans
             let text = String::from_utf8_lossy(&bytes);
             io::Error::new(
                 io::ErrorKind::InvalidData,
-                format!("the answer is not HTTP: {text:?}"),
+                format!("the response is not HTTP: {text:?}"),
             )
         }),
     }
 }
 
 /// Parses a complete response; `None` if the bytes are not one.
-fn parse(bytes: &[u8]) -> Option<Answer> {
+fn parse(bytes: &[u8]) -> Option<Response> {
     let end = bytes.windows(4).position(|four| four == b"\r\n\r\n")?;
     let head = String::from_utf8_lossy(&bytes[..end]).into_owned();
     let status = head
@@ -160,15 +161,15 @@ fn parse(bytes: &[u8]) -> Option<Answer> {
         .nth(1)?
         .parse()
         .ok()?;
-    let mut answer = Answer {
+    let mut response = Response {
         status,
         head,
         body: bytes[end + 4..].to_vec(),
     };
-    if answer.header("transfer-encoding") == Some("chunked") {
-        answer.body = join_chunks(&answer.body)?;
+    if response.header("transfer-encoding") == Some("chunked") {
+        response.body = join_chunks(&response.body)?;
     }
-    Some(answer)
+    Some(response)
 }
 
 /// Decodes a chunked body; `None` if it is not complete.

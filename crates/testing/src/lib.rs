@@ -48,9 +48,9 @@ pub use rng::Rng;
 /// # Panics
 /// The user has no home directory.
 #[must_use]
-pub fn cache_folder() -> std::path::PathBuf {
+pub fn cache_dir() -> std::path::PathBuf {
     let caches = match std::env::var_os("XDG_CACHE_HOME") {
-        Some(folder) if !folder.is_empty() => folder.into(),
+        Some(dir) if !dir.is_empty() => dir.into(),
         _ => std::env::home_dir().unwrap().join(".cache"),
     };
     caches.join("container-patterns")

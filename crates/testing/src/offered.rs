@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::child;
 
-/// Variable with which `cargo xtask offered` asks the tests to store new lines.
+/// Variable with which `cargo xtask offered` makes the tests store new lines.
 const ADD: &str = "OFFERED_ADD";
 /// Beginning of the lines about members of JSON documents.
 const JSON: &str = "json ";
@@ -23,7 +23,7 @@ const JSON: &str = "json ";
 #[derive(Debug)]
 pub struct Offered {
     program: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
     lines: BTreeSet<String>,
 }
 
@@ -38,13 +38,13 @@ impl Offered {
     pub fn new(program: impl Into<PathBuf>) -> Self {
         let program = child::program_under_test(&program.into());
         let image = program.file_name().unwrap();
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("../../images")
             .join(image)
             .join("tests/offered");
         Self {
             program,
-            folder,
+            dir,
             lines: BTreeSet::new(),
         }
     }
@@ -57,8 +57,8 @@ impl Offered {
 
     /// The directory with the lists and the sample files of this image.
     #[must_use]
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// Adds a line to the list.
@@ -66,13 +66,13 @@ impl Offered {
         self.lines.insert(line.into());
     }
 
-    /// Adds the keys that a configuration file may have. `sample` is a file in [`Offered::folder`]
+    /// Adds the keys that a configuration file may have. `sample` is a file in [`Offered::dir`]
     /// that uses every section, and `flag` the one that names such a file to `check`.
     ///
     /// # Panics
     /// The program refuses the sample.
     pub fn add_keys(&mut self, flag: &str, sample: &str) {
-        let path = self.folder.join(sample);
+        let path = self.dir.join(sample);
         let output = self.run(&["check", "--keys", flag, path.to_str().unwrap()]);
         assert!(
             output.status.success(),
@@ -139,7 +139,7 @@ impl Offered {
         output
     }
 
-    /// Adds the names of all members of a JSON document. `source` says where the document comes from.
+    /// Adds the names of all members of a JSON document. `source` names where the document comes from.
     pub fn add_json(&mut self, source: &str, document: &Value) {
         let mut members = BTreeSet::new();
         collect_members("", document, &mut members);
@@ -177,12 +177,12 @@ impl Offered {
     /// # Panics
     /// The list does not exist, a stored line is missing today, or a new line is not stored.
     pub fn compare(self, list: &str) {
-        let path = self.folder.join(list);
+        let path = self.dir.join(list);
         let mut stored = self.stored(list);
         if std::env::var_os(ADD).is_some() {
             stored.extend(self.lines.iter().cloned());
             let text: String = stored.iter().map(|line| format!("{line}\n")).collect();
-            std::fs::create_dir_all(&self.folder).unwrap();
+            std::fs::create_dir_all(&self.dir).unwrap();
             std::fs::write(&path, text).unwrap();
         }
         if let Err(difference) = check(&stored, &self.lines) {
@@ -192,7 +192,7 @@ impl Offered {
 
     /// The lines of a stored list; none if the file is missing.
     fn stored(&self, list: &str) -> BTreeSet<String> {
-        let text = std::fs::read_to_string(self.folder.join(list)).unwrap_or_default();
+        let text = std::fs::read_to_string(self.dir.join(list)).unwrap_or_default();
         text.lines().map(str::to_owned).collect()
     }
 
@@ -214,7 +214,7 @@ fn check(stored: &BTreeSet<String>, today: &BTreeSet<String>) -> Result<(), Stri
         ));
     }
 
-    // Some members are only in some answers, such as the error of a health check.
+    // Some members are only in some responses, such as the error of a health check.
     let mut new: Vec<&String> = today.difference(stored).collect();
     new.retain(|line| !line.starts_with(JSON));
     if !new.is_empty() {

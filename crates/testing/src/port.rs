@@ -13,10 +13,10 @@ const SERVER_PORTS: u16 = 10_000;
 const CLIENT_PORTS: u16 = 32_768;
 
 /// Sockets that are bound but never listen. While they exist, the kernel gives their ports to no other
-/// program that asks for a free port.
+/// program that requests a free port.
 static HELD: Mutex<Vec<Socket>> = Mutex::new(Vec::new());
 
-/// Reserves a TCP port of 127.0.0.1 until this process ends. Connections to the port are refused until
+/// Reserves a TCP port of 127.0.0.1 until this process exits. Connections to the port are refused until
 /// a server listens there. The server must set `SO_REUSEADDR`, as nearly all servers do.
 ///
 /// # Panics

@@ -29,7 +29,7 @@ const INSTALL: [&str; 4] = [
 ];
 
 /// Returns the directory with the programs of a virtual environment that has this package; `python` is one
-/// of them. The environment is created on first use and stays in [`crate::cache_folder`]. Returns `None` if
+/// of them. The environment is created on first use and stays in [`crate::cache_dir`]. Returns `None` if
 /// the package cannot be installed, for example without a network; the test is then skipped.
 ///
 /// # Panics
@@ -82,7 +82,7 @@ fn once(
     name: &str,
     create: impl FnOnce(&Path) -> Result<Output, String>,
 ) -> Result<PathBuf, String> {
-    let root = crate::cache_folder().join("python");
+    let root = crate::cache_dir().join("python");
     fs::create_dir_all(&root).unwrap();
     // Tests in other processes may need the same environment at this moment.
     let lock = File::create(root.join(format!("{name}.lock"))).unwrap();

@@ -30,10 +30,10 @@ pub struct Example {
 /// The image has no directory in `docs/`.
 #[must_use]
 pub fn pages(image: &str) -> Vec<String> {
-    let folder = format!("docs/{image}");
+    let dir = format!("docs/{image}");
     let mut pages = Vec::new();
-    for entry in std::fs::read_dir(in_repository(&folder)).unwrap() {
-        pages.push(format!("{folder}/{}", entry.unwrap().file_name().display()));
+    for entry in std::fs::read_dir(in_repository(&dir)).unwrap() {
+        pages.push(format!("{dir}/{}", entry.unwrap().file_name().display()));
     }
     pages.retain(|page| page.ends_with(".md"));
     pages.sort_by_key(|page| (!page.ends_with("/quickstart.md"), page.clone()));
@@ -120,8 +120,8 @@ impl Example {
     ///
     /// # Panics
     /// `sh` cannot be started.
-    pub fn run(&self, program: &str, folder: &Path) -> Result<(), String> {
-        run_in_one_shell(std::slice::from_ref(self), program, folder)
+    pub fn run(&self, program: &str, dir: &Path) -> Result<(), String> {
+        run_in_one_shell(std::slice::from_ref(self), program, dir)
     }
 }
 
@@ -133,7 +133,7 @@ impl Example {
 ///
 /// # Panics
 /// `sh` cannot be started.
-pub fn run_in_one_shell(examples: &[Example], program: &str, folder: &Path) -> Result<(), String> {
+pub fn run_in_one_shell(examples: &[Example], program: &str, dir: &Path) -> Result<(), String> {
     let mut path = Path::new(program).parent().unwrap().as_os_str().to_owned();
     path.push(":");
     path.push(std::env::var_os("PATH").unwrap_or_default());
@@ -146,11 +146,11 @@ pub fn run_in_one_shell(examples: &[Example], program: &str, folder: &Path) -> R
     }
     let output = child::command("sh", &["-e", "-c", &script])
         .env("PATH", path)
-        .current_dir(folder)
+        .current_dir(dir)
         .output()
         .unwrap();
 
-    // The headers of HTTP answers end with a carriage return, which a README cannot show.
+    // The headers of HTTP responses end with a carriage return, which a README cannot show.
     let printed = String::from_utf8_lossy(&output.stdout).replace("\r\n", "\n");
     let mut rest = printed.as_str();
     for example in examples {
@@ -313,7 +313,7 @@ not an output
 
     #[test]
     fn commands_must_succeed_and_print_what_the_readme_shows() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let run = |commands: &str, output: &str| {
             let example = Example {
                 page: "a.md".to_owned(),
@@ -321,7 +321,7 @@ not an output
                 commands: commands.to_owned(),
                 output: Some(output.to_owned()),
             };
-            example.run("/bin/echo", folder.path())
+            example.run("/bin/echo", dir.path())
         };
 
         assert_eq!(run("echo one two three", "one ... three\n"), Ok(()));
@@ -333,14 +333,14 @@ not an output
 
     #[test]
     fn examples_in_one_shell_share_variables_and_have_outputs_of_their_own() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let example = |line: usize, commands: &str, output: &str| Example {
             page: "a.md".to_owned(),
             line,
             commands: commands.to_owned(),
             output: Some(output.to_owned()),
         };
-        let run = |examples: &[Example]| run_in_one_shell(examples, "/bin/echo", folder.path());
+        let run = |examples: &[Example]| run_in_one_shell(examples, "/bin/echo", dir.path());
 
         let first = example(3, "NAME=one; printf two", "two\n");
         let second = example(9, "echo $NAME", "one\n");

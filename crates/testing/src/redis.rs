@@ -20,7 +20,7 @@ pub struct Redis {
     pub port: u16,
     program: &'static str,
     options: Vec<String>,
-    folder: TempDir,
+    dir: TempDir,
     /// `None` after [`Redis::kill`].
     process: Option<Child>,
 }
@@ -59,7 +59,7 @@ impl Redis {
             port: free_port(),
             program,
             options: options.iter().map(ToString::to_string).collect(),
-            folder: tempfile::tempdir().unwrap(),
+            dir: tempfile::tempdir().unwrap(),
             process: None,
         };
         server.restart();
@@ -84,7 +84,7 @@ impl Redis {
         command.args(["--bind", "127.0.0.1"]);
         // A replica gets its first copy at once, and not after 5 seconds.
         command.args(["--repl-diskless-sync-delay", "0"]);
-        command.args(&self.options).current_dir(self.folder.path());
+        command.args(&self.options).current_dir(self.dir.path());
         self.process = Some(Child::start(command));
         wait::until("the server accepts connections", || {
             TcpStream::connect(("127.0.0.1", self.port)).is_ok()
@@ -110,22 +110,22 @@ impl Redis {
         format!("redis://127.0.0.1:{}", self.port)
     }
 
-    /// Sends a command, and returns the answer or the error as text. The text is empty if the server does not run.
-    pub fn ask(&self, command: &[&str]) -> String {
-        ask(self.port, command)
+    /// Sends a command, and returns the reply or the error as text. The text is empty if the server does not run.
+    pub fn query(&self, command: &[&str]) -> String {
+        query(self.port, command)
     }
 
     /// Whether this server is a replica that is connected to its primary.
     #[must_use]
     pub fn follows(&self) -> bool {
-        self.ask(&["info", "replication"])
+        self.query(&["info", "replication"])
             .contains("master_link_status:up")
     }
 
     /// Whether this server runs and is a primary.
     #[must_use]
     pub fn is_primary(&self) -> bool {
-        self.ask(&["role"]).starts_with("master")
+        self.query(&["role"]).starts_with("master")
     }
 }
 
@@ -144,20 +144,20 @@ impl Sentinel {
              sentinel down-after-milliseconds {GROUP} 3000\nsentinel failover-timeout {GROUP} 5000\n",
             primary.port
         );
-        let file = replica.folder.path().join("sentinel.conf");
+        let file = replica.dir.path().join("sentinel.conf");
         fs::write(&file, config).unwrap();
         let arguments = [file.to_str().unwrap(), "--sentinel"];
         let process = Child::start(child::command("redis-server", &arguments));
         wait::until("Sentinel knows the replica", || {
-            ask(port, &["sentinel", "replicas", GROUP]).contains(&replica.port.to_string())
+            query(port, &["sentinel", "replicas", GROUP]).contains(&replica.port.to_string())
         });
 
         if let Some(password) = password {
-            ask(port, &["sentinel", "set", GROUP, "auth-pass", password]);
-            replica.ask(&["config", "set", "masterauth", password]);
+            query(port, &["sentinel", "set", GROUP, "auth-pass", password]);
+            replica.query(&["config", "set", "masterauth", password]);
             for port in [primary.port, replica.port, port] {
                 let rule = format!(">{password}");
-                ask(port, &["acl", "setuser", "default", "resetpass", &rule]);
+                query(port, &["acl", "setuser", "default", "resetpass", &rule]);
             }
         }
         Self {
@@ -168,10 +168,10 @@ impl Sentinel {
         }
     }
 
-    /// Asks for a failover although the primary works. Returns whether Sentinel has begun it.
+    /// Requests a failover although the primary works. Returns whether Sentinel has begun it.
     #[must_use]
     pub fn fail_over(&self) -> bool {
-        ask(self.port, &["sentinel", "failover", GROUP]) == "OK"
+        query(self.port, &["sentinel", "failover", GROUP]) == "OK"
     }
 
     /// The address as `redis+sentinel://127.0.0.1:PORT/GROUP`.
@@ -181,7 +181,7 @@ impl Sentinel {
     }
 }
 
-fn ask(port: u16, command: &[&str]) -> String {
+fn query(port: u16, command: &[&str]) -> String {
     let mut redis_cli = Command::new("redis-cli");
     redis_cli.args(["-p", &port.to_string()]).args(command);
     let output = redis_cli.output().unwrap();

@@ -8,7 +8,7 @@
 //! format too, and leave the sample as it is.
 //!
 //! For a sample of another version, stop or kill that version and pack its directory with
-//! `tar -C FOLDER -czf state.tar.gz .`. It must not contain the name of a person or a path of your machine.
+//! `tar -C DIR -czf state.tar.gz .`. It must not contain the name of a person or a path of your machine.
 
 use std::fs;
 use std::path::Path;
@@ -58,7 +58,7 @@ pub fn open(program: &Path, sample: &Path) -> Result<(), String> {
         .arg("-xzpf")
         .arg(&archive)
         .arg("-C")
-        .arg(session.working_folder())
+        .arg(session.working_dir())
         .status()
         .expect("tar is installed (`cargo xtask setup`)");
     assert!(unpacked.success(), "{}: {unpacked}", archive.display());

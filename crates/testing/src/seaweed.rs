@@ -19,9 +19,9 @@ const IDENTITIES: &str = r#"{"identities": [{"name": "any", "actions": ["Admin"]
 /// # Panics
 /// The store does not start.
 #[must_use]
-pub fn start(folder: &Path) -> Option<(Child, u16)> {
+pub fn start(dir: &Path) -> Option<(Child, u16)> {
     let programs = python::programs(PACKAGE)?;
-    let identities = folder.join("identities.json");
+    let identities = dir.join("identities.json");
     fs::write(&identities, IDENTITIES).unwrap();
     let [master, volume, filer, s3] = std::array::from_fn(|_| free_port());
     let mut command = Command::new(programs.join("weed"));
@@ -33,7 +33,7 @@ pub fn start(folder: &Path) -> Option<(Child, u16)> {
         "-volume.max=100",
         "-master.telemetry=false",
     ]);
-    command.arg(format!("-dir={}", folder.display()));
+    command.arg(format!("-dir={}", dir.display()));
     command.arg(format!("-s3.config={}", identities.display()));
     for (part, port) in [
         ("master", master),
@@ -52,9 +52,9 @@ pub fn start(folder: &Path) -> Option<(Child, u16)> {
     wait::until("the store has a bucket", || {
         let filer = ([127, 0, 0, 1], filer).into();
         http::call(filer, "POST", "/buckets/bucket/", &[], "")
-            .is_ok_and(|answer| answer.status < 300)
+            .is_ok_and(|response| response.status < 300)
     });
-    wait::until("the store answers S3 requests", || {
+    wait::until("the store serves S3 requests", || {
         http::get(([127, 0, 0, 1], s3).into(), "/").is_ok()
     });
     Some((child, s3))

@@ -22,20 +22,20 @@ pub struct Request {
     pub body: Vec<u8>,
 }
 
-/// A running server. Its threads run until this process ends.
+/// A running server. Its threads run until this process exits.
 pub struct Server {
     /// The address on which the server listens.
     pub address: SocketAddr,
     shared: Arc<Shared>,
 }
 
-type Answer = dyn Fn(&Request, &mut TcpStream) -> io::Result<()> + Send + Sync;
+type Handler = dyn Fn(&Request, &mut TcpStream) -> io::Result<()> + Send + Sync;
 
 struct Shared {
-    answer: Box<Answer>,
+    handler: Box<Handler>,
     /// Number of received requests.
     requests: AtomicUsize,
-    /// Whether requests are answered; see [`Server::set_open`].
+    /// Whether requests get responses; see [`Server::set_open`].
     open: Mutex<bool>,
     changed: Condvar,
 }
@@ -59,24 +59,24 @@ pub fn respond(
 // === impl Server ===
 
 impl Server {
-    /// Starts a server. `answer` returns the status and the body of each response.
+    /// Starts a server. `handler` returns the status and the body of each response.
     ///
     /// # Panics
     /// There is no free port.
-    pub fn start(answer: impl Fn(&Request) -> (u16, String) + Send + Sync + 'static) -> Self {
+    pub fn start(handler: impl Fn(&Request) -> (u16, String) + Send + Sync + 'static) -> Self {
         Self::streaming(move |request, stream| {
-            let (status, body) = answer(request);
+            let (status, body) = handler(request);
             respond(stream, status, "", &body)
         })
     }
 
-    /// Starts a server. `answer` writes each response itself, and may take its time. The connection is
+    /// Starts a server. `handler` writes each response itself, and may take its time. The connection is
     /// closed if it returns an error.
     ///
     /// # Panics
     /// There is no free port.
     pub fn streaming(
-        answer: impl Fn(&Request, &mut TcpStream) -> io::Result<()> + Send + Sync + 'static,
+        handler: impl Fn(&Request, &mut TcpStream) -> io::Result<()> + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         // By default 128 clients may wait. The kernel lets further ones try again after a second, which
@@ -84,7 +84,7 @@ impl Server {
         SockRef::from(&listener).listen(4096).unwrap();
         let address = listener.local_addr().unwrap();
         let shared = Arc::new(Shared {
-            answer: Box::new(answer),
+            handler: Box::new(handler),
             requests: AtomicUsize::new(0),
             open: Mutex::new(true),
             changed: Condvar::new(),
@@ -105,8 +105,8 @@ impl Server {
         self.shared.requests.load(Ordering::SeqCst)
     }
 
-    /// Pauses or continues the server. A paused server reads requests but does not answer them. When it
-    /// continues, it answers those whose clients are still connected.
+    /// Pauses or continues the server. A paused server reads requests but does not respond. When it continues, it
+    /// responds to those whose clients are still connected.
     ///
     /// # Panics
     /// A thread of the server has panicked.
@@ -185,7 +185,7 @@ impl Request {
 // === impl Shared ===
 
 impl Shared {
-    /// Answers all requests of one connection until it ends.
+    /// Serves all requests of one connection until it ends.
     fn serve(&self, stream: TcpStream) -> io::Result<()> {
         let mut stream = BufReader::new(stream);
         while let Some(request) = Request::read(&mut stream) {
@@ -199,7 +199,7 @@ impl Shared {
             } else {
                 drop(open);
             }
-            (self.answer)(&request, stream.get_mut())?;
+            (self.handler)(&request, stream.get_mut())?;
         }
         Ok(())
     }

@@ -1,11 +1,11 @@
 //! Skips a test if the machine lacks something that the test needs.
 //!
-//! A running test cannot tell its runner that it was skipped. So it prints a line that begins with [`MARK`] and
+//! A running test cannot report to its runner that it was skipped. So it prints a line that begins with [`MARK`] and
 //! returns, and `cargo xtask test` counts it as skipped instead of passed.
 
 use std::fmt::Display;
 
-/// Beginning of the line with which a test says that it was skipped. The reason follows.
+/// Beginning of the line with which a test reports that it was skipped. The reason follows.
 pub const MARK: &str = "this test is skipped: ";
 
 /// Equipment that even a machine for continuous integration may lack.
@@ -63,7 +63,7 @@ pub fn for_lack_of(equipment: Equipment) {
     println!("{MARK}it needs {name}");
 }
 
-/// Whether the variable `CI` says that this is a run of continuous integration.
+/// Whether the variable `CI` marks this as a CI run.
 fn in_ci() -> bool {
     std::env::var_os("CI").is_some_and(|value| value == "true" || value == "1")
 }
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
     use crate::child;
 
-    /// Variable with which the tests below tell a copy of themselves to skip.
+    /// Variable with which the tests below make a copy of themselves skip.
     const ROLE: &str = "IS_SKIPPING_COPY";
 
     /// Runs a test of this module in a new process, in which it skips.

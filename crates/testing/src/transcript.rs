@@ -2,14 +2,15 @@
 //!
 //! ```text
 //! # A comment.
-//! $ a command for bash, run in a temporary folder
+//! $ a command for bash, run in a temporary directory
 //! > a further line of the command
 //! the lines that the command must print
 //! ```
 //!
 //! The program is found by its name. `$P` is the first of 20 free ports in a row, and `$HERE` is the directory of the
 //! transcript. Each command has a shell of its own, with the functions of `transcript/functions.sh` and of a file
-//! `functions.sh` in the temporary directory. Commands may start processes in the background, which are killed at the end.
+//! `functions.sh` in the temporary directory. Commands may start processes in the background, which are killed at the
+//! end.
 //!
 //! The transcripts in `images/IMAGE/tests/behaviour/` have ordinary inputs, and the outputs that released versions give
 //! for them. A change that makes one fail would hurt users when they upgrade. [`crate::behaviour!`] makes a test of
@@ -92,7 +93,7 @@ struct Printed {
 pub struct Session {
     // Dropped first: no process writes to the directory while it is removed.
     group: ProcessGroup,
-    folder: TempDir,
+    dir: TempDir,
     /// `PATH` of the commands.
     path: String,
     first_port: u16,
@@ -142,18 +143,18 @@ impl Session {
         let programs = program.parent().unwrap().display();
         let session = Self {
             group: ProcessGroup::start(),
-            folder: tempfile::tempdir().unwrap(),
+            dir: tempfile::tempdir().unwrap(),
             path: format!("{programs}:/usr/local/bin:/usr/bin:/bin"),
             first_port: free_ports(PORTS),
         };
-        fs::create_dir(session.working_folder()).unwrap();
+        fs::create_dir(session.working_dir()).unwrap();
         session
     }
 
     /// The directory in which the commands run.
     #[must_use]
-    pub fn working_folder(&self) -> PathBuf {
-        self.folder.path().join("state")
+    pub fn working_dir(&self) -> PathBuf {
+        self.dir.path().join("state")
     }
 
     /// Runs the commands of a transcript.
@@ -177,10 +178,10 @@ impl Session {
 
     /// Runs a command until it ends; what it starts in the background goes on.
     fn run(&self, command: &str, here: &Path) -> Printed {
-        let [output, errors] = ["output", "errors"].map(|name| self.folder.path().join(name));
+        let [output, errors] = ["output", "errors"].map(|name| self.dir.path().join(name));
         let script = format!("{FUNCTIONS}\n{command}");
         let mut bash = child::command("bash", &["-c", &script]);
-        bash.current_dir(self.working_folder())
+        bash.current_dir(self.working_dir())
             .env("PATH", &self.path)
             .env("P", self.first_port.to_string())
             .env("HERE", here)
@@ -222,7 +223,7 @@ impl Session {
     /// The logs of processes in the background, by name.
     fn logs(&self) -> Vec<(String, String)> {
         let mut logs = Vec::new();
-        for entry in fs::read_dir(self.working_folder()).unwrap().flatten() {
+        for entry in fs::read_dir(self.working_dir()).unwrap().flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
             if name.ends_with(".log") {
                 let content = fs::read(entry.path()).unwrap_or_default();
@@ -252,7 +253,7 @@ fn tail(text: &str) -> impl Iterator<Item = &str> {
 
 impl ProcessGroup {
     /// Starts the first process of the group. It waits for the end of its standard input, which comes
-    /// when this process ends or closes it, and then kills the whole group.
+    /// when this process exits or closes it, and then kills the whole group.
     fn start() -> Self {
         let leader = Command::new("bash")
             .args(["-c", "read -r; kill -KILL 0"])

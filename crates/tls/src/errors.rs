@@ -24,7 +24,7 @@ pub fn in_words(message: String) -> String {
         return message;
     }
 
-    // In `Other(OtherError(Name))`, only the innermost name says something.
+    // In `Other(OtherError(Name))`, only the innermost name is informative.
     let mut after = rest;
     let mut depth = 0;
     while let Some(inner) = after
@@ -46,16 +46,14 @@ pub fn in_words(message: String) -> String {
 fn meaning(name: &str) -> String {
     let sentence = match name {
         // Users search the web for this name.
-        "UnknownIssuer" => "no trusted authority has signed it (UnknownIssuer)",
+        "UnknownIssuer" => "no trusted CA has signed it (UnknownIssuer)",
         "CaUsedAsEndEntity" => {
-            "it is marked as an authority (CA:TRUE); use a certificate that an authority has signed"
+            "it is a CA certificate (CA:TRUE); use a certificate that a CA has signed"
         }
         "UnsupportedCertVersion" => {
             "it is not of version 3 of X.509; create it with a subjectAltName"
         }
-        "UnknownCA" => {
-            "the other side does not trust the authority that has signed our certificate"
-        }
+        "UnknownCA" => "the peer does not trust the CA that has signed our certificate",
         "CertificateRequired" => "the server requires a client certificate",
         _ => return words(name),
     };
@@ -77,7 +75,7 @@ fn words(name: &str) -> String {
 }
 
 /// Whether a TLS handshake probably failed because the server does not speak TLS. Such a server closes the
-/// connection or answers with something other than a TLS message.
+/// connection or responds with something other than a TLS message.
 #[must_use]
 pub fn speaks_no_tls(error: &std::io::Error) -> bool {
     if error.kind() == std::io::ErrorKind::UnexpectedEof {
@@ -119,7 +117,7 @@ mod tests {
         for (error, expected) in [
             (
                 Error::InvalidCertificate(other),
-                "invalid peer certificate: it is marked as an authority (CA:TRUE); use a certificate that an authority has signed",
+                "invalid peer certificate: it is a CA certificate (CA:TRUE); use a certificate that a CA has signed",
             ),
             (
                 Error::InvalidCertificate(CertificateError::BadSignature),

@@ -3,8 +3,9 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::crypto::ring;
@@ -128,10 +129,7 @@ impl ClientFiles {
         };
         let contents = Contents { ca, identity };
 
-        let mut last_valid = self
-            .last_valid
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut last_valid = self.last_valid.lock();
         if let Some((known, config)) = &*last_valid
             && *known == contents
         {
@@ -145,10 +143,7 @@ impl ClientFiles {
     /// The last configuration that [`Self::current`] has returned.
     #[must_use]
     pub fn last_valid(&self) -> Option<Arc<ClientConfig>> {
-        let last_valid = self
-            .last_valid
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let last_valid = self.last_valid.lock();
         last_valid.as_ref().map(|(_, config)| Arc::clone(config))
     }
 }
@@ -179,7 +174,7 @@ impl Contents {
             role: Role::Key,
             message: in_words(error.to_string()),
         })?;
-        // Servers that ask for client certificates may refuse a resumed session, as OpenSSL does by default. A resumed
+        // Servers that request client certificates may refuse a resumed session, as OpenSSL does by default. A resumed
         // session would also skip the check of the server's certificate.
         config.resumption = Resumption::disabled();
         Ok(config)

@@ -25,12 +25,12 @@ pub use errors::{distrusts, in_words, speaks_no_tls};
 pub use files::{ClientFiles, FileError, Role, read_ca, read_identity, system_certificates};
 pub use verifier::{NameCheck, Verifier};
 
-/// The certificate with which one side of a connection proves who it is.
+/// The certificate with which one side of a connection authenticates itself.
 #[derive(Debug)]
 pub struct Identity {
-    /// The own certificate, followed by those of intermediate authorities.
+    /// Our certificate, followed by those of intermediate CAs.
     pub chain: Vec<CertificateDer<'static>>,
-    /// The private key of the own certificate.
+    /// The private key of our certificate.
     pub key: PrivateKeyDer<'static>,
 }
 
@@ -55,7 +55,7 @@ impl Default for Setup {
 }
 
 impl Setup {
-    /// Configures a client. It shows `identity` to servers that ask for a certificate.
+    /// Configures a client. It presents `identity` to servers that request a client certificate.
     ///
     /// # Errors
     /// No cipher suite fits a version, or the key cannot be used with its certificate.
@@ -82,10 +82,10 @@ impl Setup {
         self.server_with(identity, WebPkiClientVerifier::no_client_auth())
     }
 
-    /// Configures a server that accepts only clients with a certificate from one of these authorities.
+    /// Configures a server that accepts only clients with a certificate from one of these CAs.
     ///
     /// # Errors
-    /// There is no authority. See also [`Setup::client`].
+    /// The trust store is empty. See also [`Setup::client`].
     pub fn mutual_server(
         &self,
         identity: Identity,
@@ -123,7 +123,7 @@ pub fn install_provider() {
     let _ = ring::default_provider().install_default();
 }
 
-/// Makes authorities of certificates. Certificates that `rustls` cannot read are left out.
+/// Builds a trust store from CA certificates. Certificates that `rustls` cannot read are left out.
 #[must_use]
 pub fn authorities(certificates: &[CertificateDer<'static>]) -> RootCertStore {
     let mut authorities = RootCertStore::empty();

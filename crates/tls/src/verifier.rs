@@ -9,17 +9,17 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
-/// Whether the server's certificate must be made out to the host that was connected to.
+/// Whether the server's certificate must be issued to the host that was connected to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NameCheck {
     /// The certificate must have the name or the address of the server, as in browsers.
     Always,
     /// The certificate must have the name of a server that was reached by name. A server that was found by its
-    /// address may have any certificate of a trusted authority.
+    /// address may have any certificate of a trusted CA.
     UnlessAddress,
     /// The certificate may have any name. This is for RMI: its stubs contain internal host names for which no
-    /// certificate exists, and the JDK's own client does not check them either. A public authority would admit every
-    /// server that it certifies, so only a private authority or the server's own certificate should be trusted.
+    /// certificate exists, and the JDK's own client does not check them either. A public CA would admit every server
+    /// that it certifies, so only a private CA or the server's own certificate should be trusted.
     Never,
 }
 
@@ -30,13 +30,13 @@ pub struct Verifier {
     names: NameCheck,
     /// Certificates that are accepted without any check.
     pinned: Vec<CertificateDer<'static>>,
-    /// Certificates that are accepted without the signature of an authority.
+    /// Certificates that are accepted without the signature of a CA.
     self_signed: Vec<CertificateDer<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Verifier {
-    /// Trusts valid certificates that one of these authorities has signed.
+    /// Trusts valid certificates that one of these CAs has signed.
     #[must_use]
     pub fn new(authorities: RootCertStore, names: NameCheck) -> Self {
         Self {
@@ -56,7 +56,7 @@ impl Verifier {
     }
 
     /// Also trusts a server that has one of these certificates, if its name and its dates are right. The certificate
-    /// may be marked as an authority and have only a common name, as `openssl req -x509` makes it.
+    /// may be marked as a CA and have only a common name, as `openssl req -x509` makes it.
     #[must_use]
     pub fn with_self_signed(mut self, certificates: Vec<CertificateDer<'static>>) -> Self {
         self.self_signed = certificates;
@@ -134,7 +134,7 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// Whether a certificate was refused because no authority has signed it, or because it is an authority itself.
+/// Whether a certificate was refused because no trusted CA has signed it, or because it is a CA certificate itself.
 fn lacks_authority(error: &Error) -> bool {
     match error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => true,

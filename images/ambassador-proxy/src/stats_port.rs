@@ -13,7 +13,7 @@ use axum::extract::{Extension, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
-use management::{ImageMetrics, Listener, Pages, Problem, Slot};
+use management::{ImageMetrics, LargeResponses, Listener, Problem, Slot};
 use routing::counters::{Description, Descriptions, PoolStats, ServerStats};
 use serde_json::{Map, Value, json};
 use tokio::io::AsyncWriteExt;
@@ -36,9 +36,9 @@ pub(crate) struct StatsPort {
     metrics: ImageMetrics,
     listener: Listener,
     /// The last line of statistics, for clients that ask at the same time.
-    lines: Pages,
+    lines: LargeResponses,
     /// The last page of metrics, for clients that ask at the same time.
-    pages: Pages,
+    pages: LargeResponses,
     started: Instant,
     /// Host name of this machine.
     source: String,
@@ -59,8 +59,8 @@ impl StatsPort {
             workers,
             metrics,
             listener,
-            lines: Pages::default(),
-            pages: Pages::default(),
+            lines: LargeResponses::default(),
+            pages: LargeResponses::default(),
             started: Instant::now(),
             source,
         }
@@ -114,7 +114,7 @@ impl StatsPort {
         }
 
         let this = Arc::clone(&self);
-        let Ok(line) = self.lines.page(slot, move || this.line().into()).await else {
+        let Ok(line) = self.lines.render(slot, move || this.line().into()).await else {
             return;
         };
         let sent = tokio::time::timeout(CONNECTION_MAX, async {
@@ -134,7 +134,7 @@ impl StatsPort {
     }
 }
 
-/// Serves `/stats`. [`Pages`] writes the line on another thread, because a pool may have thousands of servers.
+/// Serves `/stats`. [`LargeResponses`] writes the line on another thread, because a pool may have thousands of servers.
 async fn stats(
     State(statistics): State<Arc<StatsPort>>,
     Extension(slot): Extension<Slot>,
@@ -142,7 +142,7 @@ async fn stats(
     let this = Arc::clone(&statistics);
     let line = statistics
         .lines
-        .page(slot, move || this.line().into())
+        .render(slot, move || this.line().into())
         .await?;
     Ok(([(CONTENT_TYPE, "application/json")], Body::from(line)))
 }
@@ -153,7 +153,10 @@ async fn metrics(
     Extension(slot): Extension<Slot>,
 ) -> Result<impl IntoResponse, Problem> {
     let metrics = statistics.metrics.clone();
-    let page = statistics.pages.page(slot, move || metrics.text()).await?;
+    let page = statistics
+        .pages
+        .render(slot, move || metrics.text())
+        .await?;
     Ok(([(CONTENT_TYPE, TEXT_FORMAT)], Body::from(page)))
 }
 

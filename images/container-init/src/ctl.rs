@@ -1,13 +1,13 @@
 //! `ctl signal`, which sends a signal to the program.
 
 use clap::{Arg, ArgMatches, Command};
-use management::ctl::{Ctl, Failure, ImageCommand};
+use management::ctl::{Ctl, CtlCommand, Failure};
 use serde_json::{Value, json};
 
 use crate::signal::{self, Signal};
 
 /// The commands that this image adds to `ctl`.
-pub(crate) const COMMANDS: &[ImageCommand] = &[ImageCommand {
+pub(crate) const COMMANDS: &[CtlCommand] = &[CtlCommand {
     name: "signal",
     describe,
     run: |ctl, arguments| Box::pin(run(ctl, arguments)),

@@ -19,7 +19,7 @@ use management::{
     Builder, Chart, Critical, Invocation, Listener, LoadError, Loaded, PodReadiness, Subcommand,
     docs,
 };
-use processes::own_program;
+use processes::own_binary;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -120,7 +120,7 @@ fn install(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let directory = matches
         .get_one::<PathBuf>("folder")
         .context("missing argument DIR: the directory to copy the binary to")?;
-    let path = own_program::install(IMAGE.name, directory)?;
+    let path = own_binary::install(IMAGE.name, directory)?;
     writeln!(std::io::stdout(), "{}", path.display())?;
     Ok(ExitCode::SUCCESS)
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgMatches, Command};
-use management::ctl::{Ctl, Failure, ImageCommand, row, table};
+use management::ctl::{Ctl, CtlCommand, Failure, row, table};
 use serde::Deserialize;
 
 use crate::names::is_name;
@@ -14,7 +14,7 @@ const REMOVAL_WITHIN: Duration = Duration::from_secs(10);
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 
 /// The commands that this image adds to `ctl`.
-pub(crate) const COMMANDS: &[ImageCommand] = &[ImageCommand {
+pub(crate) const COMMANDS: &[CtlCommand] = &[CtlCommand {
     name: "members",
     describe,
     run: |ctl, arguments| Box::pin(run(ctl, arguments)),

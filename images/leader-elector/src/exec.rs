@@ -91,7 +91,7 @@ async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
             result = wait_for_lease(&sidecar, pause) => match result {
                 Ok(lease) => lease,
                 Err(refusal) => {
-                    logging::last_words(IMAGE.name, &refusal);
+                    logging::log_fatal_error(IMAGE.name, &refusal);
                     return Ok(REFUSED);
                 }
             },
@@ -170,6 +170,6 @@ async fn wait_for_lease(sidecar: &Sidecar<'_>, mut pause: Duration) -> Result<Le
 
 /// Says why the command cannot be started, and returns the exit code.
 fn report(failure: StartFailure) -> u8 {
-    logging::last_words(IMAGE.name, &anyhow::Error::msg(failure.reason));
+    logging::log_fatal_error(IMAGE.name, &anyhow::Error::msg(failure.reason));
     failure.exit_code
 }

@@ -111,7 +111,7 @@ fn exit_code(result: Result<bool>) -> Result<ExitCode> {
 
 fn report_store_error(error: anyhow::Error) -> ExitCode {
     let error = error.context("a request to the log store failed");
-    management::logging::last_words(crate::IMAGE.name, &error);
+    management::logging::log_fatal_error(crate::IMAGE.name, &error);
     ExitCode::from(STORE_UNAVAILABLE)
 }
 

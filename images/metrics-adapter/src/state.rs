@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use management::{Handle, Listener, Pages, lock};
+use management::{Handle, LargeResponses, Listener, lock};
 use tokio::sync::Semaphore;
 
 use crate::auth::Auth;
@@ -35,7 +35,7 @@ pub(crate) struct AppState {
     /// Whether scrapes are refused because of a pause.
     pub is_paused: AtomicBool,
     /// Responses that are being sent.
-    pub sending: Pages,
+    pub sending: LargeResponses,
     pub renders: Semaphore,
     /// Pulled metrics whose omitted series have been logged.
     pub logged_names: Mutex<BTreeSet<String>>,
@@ -100,7 +100,7 @@ impl AppState {
             started,
             counters: Counters::default(),
             is_paused: AtomicBool::new(false),
-            sending: Pages::default(),
+            sending: LargeResponses::default(),
             renders: Semaphore::new(RENDERS_MAX),
             logged_names: Mutex::default(),
             live: Mutex::new(Arc::new(live)),

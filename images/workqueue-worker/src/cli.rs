@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
-use processes::own_program;
+use processes::own_binary;
 use queue::ask::Ask;
 use queue::pipeline::{Kind, Pipeline, Scope};
 use queue::{Changed, Checked, Choice, Item, Outcome, Page, Pause, State, ask};
@@ -105,7 +105,7 @@ pub(crate) fn run(name: &str, matches: &ArgMatches, args: &Args) -> Result<ExitC
     match result {
         Ok(code) => Ok(code.into()),
         Err(error) if error.downcast_ref::<Unavailable>().is_some() => {
-            management::logging::last_words(IMAGE.name, &error);
+            management::logging::log_fatal_error(IMAGE.name, &error);
             Ok(QUEUE_UNAVAILABLE.into())
         }
         Err(error) => Err(error),
@@ -202,7 +202,7 @@ pub(crate) fn install(matches: &ArgMatches) -> Result<ExitCode> {
     let dir = matches
         .get_one::<PathBuf>("folder")
         .context("missing argument DIR: the directory to copy this program to")?;
-    let path = own_program::install(IMAGE.name, dir)?;
+    let path = own_binary::install(IMAGE.name, dir)?;
     print::result(path.display())?;
     Ok(ExitCode::SUCCESS)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde_json::json;
-use testing::http::{self, Answer};
+use testing::http::{self, Response};
 
 use crate::compose::Compose;
 use crate::docker::docker;
@@ -151,7 +151,7 @@ impl DocumentSearch {
         ])
     }
 
-    fn request(&self, method: &str, path: &str, body: &str) -> Result<Answer> {
+    fn request(&self, method: &str, path: &str, body: &str) -> Result<Response> {
         let known = || self.address.lock().unwrap_or_else(PoisonError::into_inner);
         let last_address = *known();
         let address = match last_address {

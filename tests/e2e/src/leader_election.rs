@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde_json::Value;
-use testing::http::{self, Answer};
+use testing::http::{self, Response};
 
 use crate::answer::json;
 use crate::compose::Compose;
@@ -429,7 +429,7 @@ fn leader_query(compose: &Arc<Compose>) -> LeaderQuery {
     })
 }
 
-fn ask(address: SocketAddr, method: &str, path: &str) -> Result<Answer> {
+fn ask(address: SocketAddr, method: &str, path: &str) -> Result<Response> {
     let stream = http::connect(address, ANSWERED_WITHIN)?;
     let request = http::request(method, path, &[], "");
     Ok(http::exchange(stream, &request)?)

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::Result;
-use testing::http::{self, Answer};
+use testing::http::{self, Response};
 
 use crate::wait::pause;
 
@@ -40,7 +40,7 @@ impl Published {
     }
 
     /// Sends a request to a container. Returns nothing when the container is gone or paused.
-    pub(crate) fn ask(&self, number: usize, request: &[u8]) -> Option<Answer> {
+    pub(crate) fn ask(&self, number: usize, request: &[u8]) -> Option<Response> {
         let answer = self.try_ask(number, request);
         if answer.is_none() {
             self.addresses().remove(&number);
@@ -49,7 +49,7 @@ impl Published {
         answer
     }
 
-    fn try_ask(&self, number: usize, request: &[u8]) -> Option<Answer> {
+    fn try_ask(&self, number: usize, request: &[u8]) -> Option<Response> {
         let known = self.addresses().get(&number).copied();
         let address = match known {
             Some(address) => address,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use testing::http::{self, Answer};
+use testing::http::{self, Response};
 
 use crate::compose::Compose;
 use crate::docker::docker;
@@ -35,7 +35,7 @@ impl ScatterGather {
     ///
     /// # Errors
     /// scatter-gather does not answer.
-    pub fn search(&self, route: &str, text: &str) -> Result<Answer> {
+    pub fn search(&self, route: &str, text: &str) -> Result<Response> {
         let root = self.compose.address("scatter-gather", 8080)?;
         Ok(http::get(root, &format!("{route}?q={text}"))?)
     }

@@ -45,7 +45,7 @@ pub(super) fn check(root: &Path) -> Result<()> {
             "--follow-imports=silent",
         ]);
         command.args(["--allow-untyped-decorators", "--cache-dir"]);
-        command.arg(testing::cache_folder().join("mypy"));
+        command.arg(testing::cache_dir().join("mypy"));
         run_command(command.arg(file).current_dir(&root))?;
     }
     Ok(())

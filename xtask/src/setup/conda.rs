@@ -9,7 +9,7 @@ use crate::process::{command, run as run_command};
 
 /// Installs the package of a program into the cache, and puts a link to the program into `folder`.
 pub(super) fn install(program: &str, version: &str, folder: &Path) -> Result<()> {
-    let prefix = testing::cache_folder().join(program);
+    let prefix = testing::cache_dir().join(program);
     create(&prefix, &[&format!("{program}={version}")])?;
 
     std::fs::create_dir_all(folder)

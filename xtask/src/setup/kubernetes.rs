@@ -69,7 +69,7 @@ pub(super) fn install() {
 
 fn install_from_conda() -> Result<()> {
     // `cluster.sh` looks for the programs in this directory.
-    let prefix = testing::cache_folder().join("kubernetes");
+    let prefix = testing::cache_dir().join("kubernetes");
     let is_installed = |(_, program): &(&str, &str)| prefix.join("bin").join(program).exists();
     if FROM_CONDA.iter().all(is_installed) {
         println!("setup: found Kubernetes");

@@ -12,7 +12,7 @@ const VERSION: &str = "0.5.2";
 
 /// Returns the path of the program, which is downloaded or compiled if the cache lacks it.
 pub(super) fn install() -> Result<PathBuf> {
-    let prefix = testing::cache_folder().join(format!("mdbook-{VERSION}"));
+    let prefix = testing::cache_dir().join(format!("mdbook-{VERSION}"));
     let program = prefix.join("bin/mdbook");
     if program.is_file() {
         println!("setup: found mdbook");

@@ -13,20 +13,12 @@ use crate::exchange::{FIRST_REQUEST_WAIT, STALL_TIME};
 const BUFFER_BYTES: usize = 1024;
 const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n";
 
-/// A connection with a descriptor that is far from the limit.
-struct FakeConnection;
-
-impl Accepted for FakeConnection {
-    fn descriptor(&self) -> RawFd {
-        3
-    }
-
-    fn refuse(&self, _: &[u8]) {}
-}
+/// A descriptor that is far from the limit.
+const DESCRIPTOR: RawFd = 3;
 
 /// Opens a connection in memory to a server whose response is much larger than the buffer, and ends with `!`.
 fn connect(slots: &Slots) -> DuplexStream {
-    let slot = slots.take(&FakeConnection).unwrap();
+    let slot = slots.take(DESCRIPTOR).unwrap();
     let (client, server) = tokio::io::duplex(BUFFER_BYTES);
     let router = Router::new().route("/", get(async || "x".repeat(10 * BUFFER_BYTES) + "!"));
     TaskTracker::new().spawn(crate::server::serve(server, slot, None, router, None));
@@ -34,7 +26,7 @@ fn connect(slots: &Slots) -> DuplexStream {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_is_kept_until_its_answer_is_sent() {
+async fn a_connection_is_kept_until_its_response_is_sent() {
     let slots = Slots::new(1, None);
     let mut client = connect(&slots);
     client.write_all(REQUEST).await.unwrap();
@@ -44,23 +36,23 @@ async fn a_connection_is_kept_until_its_answer_is_sent() {
     for _ in 0..4 {
         client.read_exact(&mut buffer).await.unwrap();
         tokio::time::sleep(STALL_TIME / 2).await;
-        assert!(slots.take(&FakeConnection).is_none());
+        assert!(slots.take(DESCRIPTOR).is_none());
     }
 
     while client.read_u8().await.unwrap() != b'!' {}
-    assert!(slots.take(&FakeConnection).is_some());
+    assert!(slots.take(DESCRIPTOR).is_some());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_does_not_read_its_answer_loses_its_slot() {
+async fn a_client_that_does_not_read_its_response_loses_its_slot() {
     let slots = Slots::new(1, None);
     let mut client = connect(&slots);
     client.write_all(REQUEST).await.unwrap();
 
     tokio::time::sleep(STALL_TIME / 2).await;
-    assert!(slots.take(&FakeConnection).is_none());
+    assert!(slots.take(DESCRIPTOR).is_none());
     tokio::time::sleep(STALL_TIME).await;
-    assert!(slots.take(&FakeConnection).is_some());
+    assert!(slots.take(DESCRIPTOR).is_some());
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,7 +60,7 @@ async fn a_closed_listener_expects_the_first_request_of_each_connection() {
     let listener = Listener::bind("test", "127.0.0.1:0", 8).unwrap();
     let mut late = connect(&listener.slots);
     let _silent = connect(&listener.slots);
-    let disconnected = listener.slots.take(&FakeConnection).unwrap();
+    let disconnected = listener.slots.take(DESCRIPTOR).unwrap();
     listener.slots.leave(&disconnected);
     assert_eq!(listener.load().in_flight, 0);
 
@@ -86,14 +78,14 @@ async fn a_closed_listener_expects_the_first_request_of_each_connection() {
 #[test]
 fn the_oldest_idle_connection_is_evicted_and_busy_ones_are_kept() {
     let slots = Slots::new(2, Some(1));
-    let first = slots.take(&FakeConnection).unwrap();
-    let second = slots.take(&FakeConnection).unwrap();
+    let first = slots.take(DESCRIPTOR).unwrap();
+    let second = slots.take(DESCRIPTOR).unwrap();
     let at_work = first.busy();
-    let third = slots.take(&FakeConnection).unwrap();
+    let third = slots.take(DESCRIPTOR).unwrap();
     let open = |slot: &Slot| lock(&slots.open).contains_key(&slot.0.id);
     assert_eq!([&first, &second, &third].map(open), [true, false, true]);
     let also_at_work = third.busy();
-    assert!(slots.take(&FakeConnection).is_none());
+    assert!(slots.take(DESCRIPTOR).is_none());
     assert_eq!(
         slots.count(),
         Connections {
@@ -103,7 +95,7 @@ fn the_oldest_idle_connection_is_evicted_and_busy_ones_are_kept() {
         }
     );
     drop((at_work, also_at_work));
-    assert!(slots.take(&FakeConnection).is_some());
+    assert!(slots.take(DESCRIPTOR).is_some());
     assert!(!open(&first), "it has been idle for longest");
 }
 

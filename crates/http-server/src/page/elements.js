@@ -79,7 +79,7 @@ export function showTable(frame, columns, entries, keyOf, mark = () => {}) {
 /** Removes the present message, if there is one. */
 let removeMessage = () => {};
 
-/** Says what an action did. Screen readers read it aloud. */
+/** Shows the result of an action. Screen readers read it aloud. */
 export function say(text, isError = false) {
   removeMessage();
   // In front of an open dialog, only what is inside of it can be seen.
@@ -94,7 +94,7 @@ export function say(text, isError = false) {
   };
 }
 
-/** Asks before an action with serious effects. The page must have the dialog `#question`. */
+/** Requests a confirmation of an action with serious effects. The page must have the dialog `#question`. */
 export function confirm(text, yes) {
   const dialog = byId('question');
   setText(byId('question-text'), text);

@@ -1,4 +1,4 @@
-// Writes numbers, times and sizes as people read them.
+// Formats numbers, times and sizes for display.
 
 const SECOND = 1000;
 const MINUTE = 60 * SECOND;

@@ -2,7 +2,11 @@
 
 use super::*;
 
-fn check(name: &str, critical: Critical, ask: impl Fn() -> CheckFuture + Send + 'static) -> Check {
+fn check(
+    name: &str,
+    critical: Critical,
+    probe: impl Fn() -> CheckFuture + Send + 'static,
+) -> Check {
     let interval = Duration::from_secs(5);
     let timeout = Duration::from_secs(1);
     Check {
@@ -10,7 +14,7 @@ fn check(name: &str, critical: Critical, ask: impl Fn() -> CheckFuture + Send + 
         critical,
         interval,
         timeout,
-        ask: Box::new(ask),
+        probe: Box::new(probe),
     }
 }
 
@@ -58,7 +62,7 @@ async fn a_hanging_check_times_out_and_does_not_delay_other_checks() {
     }
     assert_eq!(outcomes.status(), Status::Warn);
     let shown = serde_json::json!(outcomes.reports(Instant::now()));
-    assert_eq!(shown["hangs"]["error"], "no answer within 1s");
+    assert_eq!(shown["hangs"]["error"], "no response within 1s");
     assert_eq!(shown["works"]["status"], "pass");
     outcomes.set("works", Critical::Yes, Some(Err("down".to_owned())));
     assert_eq!(outcomes.status(), Status::Fail);

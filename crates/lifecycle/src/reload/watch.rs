@@ -17,9 +17,9 @@ use crate::health::moment;
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 impl Reloader {
-    /// Reloads the configuration after each change. A process that cannot reload asks for a restart instead.
+    /// Reloads the configuration after each change. A process that cannot reload reports that it needs a restart.
     pub async fn watch_files(self: Arc<Self>, interval: Duration) {
-        // The TLS libraries read these authorities by themselves, and some clients only at the start.
+        // The TLS libraries read this CA bundle themselves, and some clients only at the start.
         if let Some(path) = ProcessEnvironment.get("SSL_CERT_FILE") {
             config_files::needs_restart_on_change(Path::new(&path));
         }

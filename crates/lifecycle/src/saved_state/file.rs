@@ -21,7 +21,7 @@ const HEADER_BYTES_MAX: u64 = 4096;
 
 /// The first line of a file.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub(super) struct Header {
+struct Header {
     /// Name of the image whose state follows.
     image: String,
     /// Version of the format of the image's bytes.
@@ -29,15 +29,7 @@ pub(super) struct Header {
     /// Release of the image that has written the file.
     image_version: String,
     /// When the save began, as in RFC 3339.
-    pub(super) saved: String,
-}
-
-/// The header, size and checksum of a complete state file.
-#[derive(Clone, Debug)]
-pub(super) struct Manifest {
-    pub(super) header: Header,
-    pub(super) bytes: u64,
-    sha256: String,
+    saved: String,
 }
 
 /// A complete state file, as `/mgmt/v1/state` describes it.
@@ -56,29 +48,24 @@ pub struct StateFileReport {
     pub bytes: u64,
     /// The checksum at the end of the file, in hexadecimal digits.
     pub sha256: String,
+    /// Whether the file has nothing between its header and its checksum.
+    #[serde(skip)]
+    pub(super) is_empty: bool,
 }
 
-impl Manifest {
-    pub(super) fn report(&self) -> StateFileReport {
-        let Self {
-            header,
-            bytes,
-            sha256,
-        } = self.clone();
+impl Header {
+    /// Describes the complete file that begins with this header.
+    fn into_report(self, bytes: u64, sha256: String) -> StateFileReport {
+        let line = serde_json::to_string(&self).unwrap_or_default();
         StateFileReport {
-            image: header.image,
-            version: header.version,
-            image_version: header.image_version,
-            saved: header.saved,
+            image: self.image,
+            version: self.version,
+            image_version: self.image_version,
+            saved: self.saved,
             bytes,
             sha256,
+            is_empty: bytes <= line.len() as u64 + 1 + TRAILER_BYTES,
         }
-    }
-
-    /// Whether the file has nothing between its header and its checksum.
-    pub(super) fn is_empty(&self) -> bool {
-        let header = serde_json::to_string(&self.header).unwrap_or_default();
-        self.bytes <= header.len() as u64 + 1 + TRAILER_BYTES
     }
 }
 
@@ -96,7 +83,7 @@ pub(super) fn write(
     bytes_max: u64,
     image: &Image,
     state: &dyn SavedState,
-) -> Result<Manifest> {
+) -> Result<StateFileReport> {
     let header = Header {
         image: image.name.to_owned(),
         version: state.version(),
@@ -113,15 +100,11 @@ pub(super) fn write(
     let bytes = hashing.bytes + TRAILER_BYTES;
     let sha256 = hashing.finish();
     file.write_all(trailer(&sha256).as_bytes())?;
-    Ok(Manifest {
-        header,
-        bytes,
-        sha256,
-    })
+    Ok(header.into_report(bytes, sha256))
 }
 
 /// Checks that a file is whole, and that this image can read its version.
-pub(super) fn verify(file: &mut File, image: &Image, version_max: u32) -> Result<Manifest> {
+pub(super) fn verify(file: &mut File, image: &Image, version_max: u32) -> Result<StateFileReport> {
     let bytes = file.metadata()?.len();
     let header: Header = serde_json::from_slice(&first_line(file)?).ok().context(
         "the saved state is damaged, or this is another file: its first line is not a valid header",
@@ -154,21 +137,21 @@ pub(super) fn verify(file: &mut File, image: &Image, version_max: u32) -> Result
         image.name,
         header.image_version
     );
-    Ok(Manifest {
-        header,
-        bytes,
-        sha256,
-    })
+    Ok(header.into_report(bytes, sha256))
 }
 
 /// Verifies a file, and gives its content to the image.
-pub(super) fn restore(file: &mut File, image: &Image, state: &dyn SavedState) -> Result<Manifest> {
-    let manifest = verify(file, image, state.version())?;
+pub(super) fn restore(
+    file: &mut File,
+    image: &Image,
+    state: &dyn SavedState,
+) -> Result<StateFileReport> {
+    let report = verify(file, image, state.version())?;
     file.rewind()?;
-    let mut content = BufReader::new(file.take(manifest.bytes - TRAILER_BYTES));
+    let mut content = BufReader::new(file.take(report.bytes - TRAILER_BYTES));
     content.skip_until(b'\n')?;
-    state.restore(manifest.header.version, &mut content)?;
-    Ok(manifest)
+    state.restore(report.version, &mut content)?;
+    Ok(report)
 }
 
 fn first_line(file: &mut File) -> io::Result<Vec<u8>> {

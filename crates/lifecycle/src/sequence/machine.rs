@@ -1,4 +1,4 @@
-//! Decides the next step in the life of a process, from requests, the time and the work in flight.
+//! Decides the next lifecycle step, from requests, the time and the work in flight.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(super) const LATE_REQUESTS: Duration = Duration::from_secs(1);
 pub(super) const UNDRAIN_RETRY: Duration = Duration::from_millis(200);
 
 /// The lifecycle state machine. All its times are durations since the start of the process.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Machine {
     plan: Plan,
     state: State,
@@ -33,7 +33,7 @@ pub(crate) struct Machine {
     is_preempted: bool,
     /// When the pause ends by itself.
     paused_until: Option<Duration>,
-    /// Whether the image was told to pause, and not to resume yet.
+    /// Whether [`Step::Pause`] was returned, and [`Step::Resume`] not yet.
     is_image_paused: bool,
     /// When the state is saved; `None` if the image saves no state, or if the last save has begun.
     save_time: Option<SaveTime>,
@@ -57,8 +57,9 @@ pub(crate) struct Machine {
 }
 
 /// The progress of a save that belongs to a shutdown.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Save {
+    #[default]
     Idle,
     Wanted,
     Running,
@@ -72,28 +73,9 @@ impl Machine {
     pub(crate) fn new(plan: Plan) -> Self {
         Self {
             plan,
-            state: State::Starting,
-            since: Duration::ZERO,
-            before: State::Starting,
             accepting: true,
-            undrain_at: Duration::ZERO,
-            draining_since: Duration::ZERO,
-            deadlines: None,
-            is_preempted: false,
-            paused_until: None,
-            is_image_paused: false,
-            save_time: None,
-            saves_first_too: false,
-            save: Save::Idle,
-            skip_pre_drain: false,
-            idle_polls: 0,
             idle_polls_needed: IDLE_POLLS,
-            next_poll: Duration::ZERO,
-            idle_since: None,
-            taken: 0,
-            stop_signals: 0,
-            closed: None,
-            end: None,
+            ..Self::default()
         }
     }
 
@@ -121,7 +103,8 @@ impl Machine {
         self.accepting
     }
 
-    /// Whether the process is shutting down or has ended. From then on, a watched task may end without being a failure.
+    /// Whether the process is shutting down or has stopped. From then on, a watched task may end without being a
+    /// failure.
     #[must_use]
     pub(crate) fn ending(&self) -> bool {
         self.deadlines.is_some() || self.end.is_some()
@@ -224,7 +207,7 @@ impl Machine {
         (!is_saving_first).then(|| deadlines.drain.saturating_sub(now))
     }
 
-    /// The time by which a preempted process must have ended.
+    /// The time by which a preempted process must have exited.
     #[must_use]
     pub(crate) fn preempted_until(&self) -> Option<Duration> {
         let deadlines = self.deadlines.filter(|_| self.is_preempted)?;
@@ -316,7 +299,7 @@ impl Machine {
             }
             self.save = Save::Idle;
             self.save_time = None;
-            return Step::GiveUpSave;
+            return Step::SaveTimedOut;
         }
         if self.save_time.take() == Some(SaveTime::AfterDrain) {
             self.enter(State::Saving, now);
@@ -327,7 +310,7 @@ impl Machine {
         Step::Finish(ExitReason::Stopped { in_flight })
     }
 
-    /// Updates the count of idle polls. A request that arrived and was answered since the last poll counts as work.
+    /// Updates the count of idle polls. A request that arrived and was completed since the last poll counts as work.
     fn poll(&mut self, now: Duration, load: Load) {
         let has_work = load.in_flight > 0;
         if !has_work && *self.idle_since.get_or_insert(now) + LATE_REQUESTS <= now {

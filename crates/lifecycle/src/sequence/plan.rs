@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 /// How the grace period is divided between the phases of a shutdown.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Plan {
     /// Seconds for which work is still accepted after readiness fails, because load balancers notice that late.
     pub pre_drain_s: f64,

@@ -227,17 +227,17 @@ fn a_request_that_is_read_late_is_awaited() {
     assert_eq!(machine.next(ms(60), busy(1)), Step::Wait(Some(ms(80))));
     assert_eq!(machine.next(ms(500), busy(1)), Step::Wait(Some(ms(520))));
 
-    // Another request was answered between two checks of the load.
-    let answered = Load {
+    // Another request was completed between two checks of the load.
+    let completed = Load {
         in_flight: 0,
         taken: 2,
     };
     for now in [520, 540, 560, 580, 600] {
         let until = ms(now + 20);
-        assert_eq!(machine.next(ms(now), answered), Step::Wait(Some(until)));
+        assert_eq!(machine.next(ms(now), completed), Step::Wait(Some(until)));
     }
     let closed = Step::Close { in_flight: 0 };
-    assert_eq!(machine.next(ms(620), answered), closed);
+    assert_eq!(machine.next(ms(620), completed), closed);
 }
 
 #[test]
@@ -361,7 +361,7 @@ fn a_preemption_saves_first_and_last_and_keeps_its_deadline() {
             (0, Step::Save),
             (500, Step::StopAccepting),
             (700, close),
-            (900, Step::GiveUpSave)
+            (900, Step::SaveTimedOut)
         ]
     );
 }

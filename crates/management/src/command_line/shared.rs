@@ -4,168 +4,101 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 use http_server::token::{Scope, TokenFile, Tokens};
 use lifecycle::Plan;
 use operator_tools::replicate;
 use settings::secret::redact_one;
-use settings::{ConfigError, Effective, Environment, Image, Location, LogFormat, duration};
+use settings::{
+    ConfigError, Effective, Environment, Image, LoadError, Location, LogFormat, duration,
+};
 
-/// Tells the user what a socket address looks like.
+/// Describes a valid socket address in error messages.
 pub(super) const ADDRESS_EXPECTED: &str =
     "an address and a port, such as 127.0.0.1:9600 or [::1]:9600";
 
-const HEADING: &str = "Shared by all images";
-
 /// The shared flags, typed and checked against each other.
-#[derive(Clone, Debug)]
+// The ID of each flag is its long name. `add_flags` sets the default addresses, which depend on the image.
+#[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "Shared by all images")]
+#[group(skip)]
 pub struct SharedArgs {
-    /// The path of the configuration file in use.
+    /// YAML configuration file
+    #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// How often the files of the configuration are checked for changes. Zero turns the check off.
+    /// How often to poll the configuration and referenced files. Changes are reloaded, or reported if they need a
+    /// restart. 0s disables polling
+    #[arg(id = "watch-interval", long, value_name = "DURATION", value_parser = duration::parse, default_value = "0s")]
     pub watch_interval: Duration,
-    /// Where the open, read-only probes are served.
+    /// Listen address for health checks and metrics (read-only, unauthenticated)
+    #[arg(id = "probe-addr", long, value_name = "ADDR", value_parser = address, required = false)]
     pub probe_addr: SocketAddr,
-    /// Where the admin interface is served.
+    /// Listen address of the admin interface, which cannot be disabled. A non-loopback address requires
+    /// --admin-token-file
+    #[arg(id = "admin-addr", long, value_name = "ADDR", value_parser = address, required = false)]
     pub admin_addr: SocketAddr,
-    /// A Unix socket with mode 0600 on which the admin interface is served too.
+    /// Also serve the admin interface on this Unix socket (mode 0600, no token required)
+    #[arg(id = "admin-socket", long, value_name = "PATH")]
     pub admin_socket: Option<PathBuf>,
-    /// File with the bearer token of the admin interface.
+    /// File with the bearer token for full access to --admin-addr
+    #[arg(id = "admin-token-file", long, value_name = "FILE")]
     pub admin_token_file: Option<PathBuf>,
-    /// The file with a bearer token that has the scope `operate`.
+    /// File with a token that may read, drain, pause, reload and shut down
+    #[arg(id = "operate-token-file", long, value_name = "FILE")]
     pub operate_token_file: Option<PathBuf>,
-    /// The file with a bearer token that has the scope `read`.
+    /// File with a read-only token
+    #[arg(id = "read-token-file", long, value_name = "FILE")]
     pub read_token_file: Option<PathBuf>,
-    /// The directory in which the image saves its state.
-    pub save_dir: Option<PathBuf>,
-    /// The platform that starts replicas, if the image may ask for them.
-    pub replicate: Option<replicate::Settings>,
-    /// Log filter: a level, or directives such as `info,hyper=warn`.
+    /// Log level: off, error, warn, info, debug or trace. Accepts per-target levels, as in info,hyper=warn
+    #[arg(long, value_name = "FILTER", value_parser = filter, default_value = "info")]
     pub log: String,
-    /// The format of log lines.
+    /// Log format: plain or json
+    #[arg(
+        id = "log-format",
+        long,
+        value_name = "FORMAT",
+        default_value = "plain"
+    )]
     pub log_format: LogFormat,
-    /// The longest time from a stop request to the end of the process.
+    /// Grace period: maximum time from a stop request to exit. Unfinished work is then abandoned
+    // The default stays below the 30 s that Kubernetes gives a pod to stop.
+    #[arg(long, value_name = "DURATION", value_parser = grace, default_value = "25s")]
     pub grace: Duration,
-    /// How long work is still accepted after a stop request, so that load balancers can notice. With `None`, the
-    /// default depends on whether the process runs in Kubernetes (see [`Plan::new`]).
+    /// How long to keep accepting work after a stop request, while load balancers catch up. Part of --grace. Default
+    /// in Kubernetes: 5s, elsewhere 0s
+    #[arg(id = "pre-drain", long, value_name = "DURATION", value_parser = duration::parse)]
     pub pre_drain: Option<Duration>,
-    /// Whether the process ends when its container has lost its network.
+    /// Directory where state is saved on exit and restored from at startup, in images that support `ctl state`
+    #[arg(id = "save-dir", long, value_name = "DIR")]
+    pub save_dir: Option<PathBuf>,
+    /// Exit with code 1 when the container whose network this one shares is restarted, so that a restart policy
+    /// reconnects it
+    #[arg(id = "exit-on-network-loss", long)]
     pub exit_on_network_loss: bool,
-    /// Whether this process runs in Kubernetes, where an endpoint is still sent traffic for some
-    /// seconds after the request to stop.
+    /// The platform that starts replicas, if `--replicate` is set.
+    #[arg(skip)]
+    pub replicate: Option<replicate::Settings>,
+    /// Whether this process runs in Kubernetes, where a pod still gets traffic for some seconds after a stop request.
+    #[arg(skip)]
     pub kubernetes: bool,
     /// Whether colour is unwanted (`NO_COLOR`).
+    #[arg(skip)]
     pub no_color: bool,
     /// Warnings about the configuration, such as an unknown variable. They are logged once logging has started.
+    #[arg(skip)]
     pub warnings: Vec<String>,
 }
 
-/// The shared flags as clap arguments; their ids are their long names.
-pub(super) fn arguments(image: &Image) -> Vec<Arg> {
-    let flag = |name: &'static str, value: &'static str, help: &'static str| {
-        Arg::new(name)
-            .long(name)
-            .value_name(value)
-            .help(help)
-            .help_heading(HEADING)
-    };
-    let mut arguments = vec![
-        flag("config", "FILE", "YAML configuration file")
-            .value_parser(clap::value_parser!(PathBuf))
-            .value_hint(ValueHint::FilePath),
-        flag(
-            "watch-interval",
-            "DURATION",
-            "How often to poll the configuration and referenced files. Changes are reloaded, or reported if they need \
-             a restart. 0s disables polling",
-        )
-        .value_parser(duration::parse)
-        .default_value("0s"),
-        flag(
-            "probe-addr",
-            "ADDR",
-            "Listen address for health checks and metrics (read-only, unauthenticated)",
-        )
-        .value_parser(address)
-        .default_value(format!("[::]:{}", image.probe_port)),
-        flag(
-            "admin-addr",
-            "ADDR",
-            "Listen address of the admin interface, which cannot be disabled. A non-loopback address requires \
-             --admin-token-file",
-        )
-        .value_parser(address)
-        .default_value(format!("127.0.0.1:{}", image.admin_port)),
-        flag(
-            "admin-socket",
-            "PATH",
-            "Also serve the admin interface on this Unix socket (mode 0600, no token required)",
-        )
-        .value_parser(clap::value_parser!(PathBuf)),
-        flag(
-            "admin-token-file",
-            "FILE",
-            "File with the bearer token for full access to --admin-addr",
-        )
-        .value_parser(clap::value_parser!(PathBuf)),
-        flag(
-            "operate-token-file",
-            "FILE",
-            "File with a token that may read, drain, pause, reload and shut down",
-        )
-        .value_parser(clap::value_parser!(PathBuf)),
-        flag(
-            "read-token-file",
-            "FILE",
-            "File with a read-only token",
-        )
-        .value_parser(clap::value_parser!(PathBuf)),
-        flag(
-            "log",
-            "FILTER",
-            "Log level: off, error, warn, info, debug or trace. Accepts per-target levels, as in info,hyper=warn",
-        )
-        .value_parser(filter)
-        .default_value("info"),
-        flag(
-            "log-format",
-            "FORMAT",
-            "Log format: plain or json",
-        )
-        .value_parser(clap::value_parser!(LogFormat))
-        .default_value("plain"),
-        // The default stays below the 30 s that Kubernetes gives a pod to stop.
-        flag(
-            "grace",
-            "DURATION",
-            "Grace period: maximum time from a stop request to exit. Unfinished work is then abandoned",
-        )
-        .value_parser(grace)
-        .default_value("25s"),
-        flag(
-            "pre-drain",
-            "DURATION",
-            "How long to keep accepting work after a stop request, while load balancers catch up. Part of --grace. \
-             Default in Kubernetes: 5s, elsewhere 0s",
-        )
-        .value_parser(duration::parse),
-        flag(
-            "save-dir",
-            "DIR",
-            "Directory where state is saved on exit and restored from at startup, in images that support `ctl state`",
-        )
-        .value_parser(clap::value_parser!(PathBuf)),
-        Arg::new("exit-on-network-loss")
-            .long("exit-on-network-loss")
-            .action(ArgAction::SetTrue)
-            .help_heading(HEADING)
-            .help(
-                "Exit with code 1 when the container whose network this one shares is restarted, so that a restart \
-                 policy reconnects it",
-            ),
-    ];
-    arguments.extend(replicate::arguments(flag));
-    arguments
+/// Adds the shared flags to a command. This overwrites the description of the command.
+pub(super) fn add_flags(command: Command, image: &Image) -> Command {
+    let command = SharedArgs::augment_args(command);
+    replicate::Flags::augment_args(command)
+        .next_help_heading(None)
+        .mut_args(|arg| match arg.get_id().as_str() {
+            "probe-addr" => arg.default_value(format!("[::]:{}", image.probe_port)),
+            "admin-addr" => arg.default_value(format!("127.0.0.1:{}", image.admin_port)),
+            _ => arg,
+        })
 }
 
 // === impl SharedArgs ===
@@ -202,43 +135,19 @@ impl SharedArgs {
         }
     }
 
+    /// Takes the values of the shared flags out of `matches`, and checks them against each other.
     pub(super) fn collect(
-        image: &Image,
-        matches: &ArgMatches,
+        matches: &mut ArgMatches,
         effective: &Effective,
         env: &dyn Environment,
-    ) -> Result<Self, ConfigError> {
-        let path = |name: &str| matches.get_one::<PathBuf>(name).cloned();
-        let addr = |name: &str| matches.get_one::<SocketAddr>(name).copied();
-        let defaults = Self::defaults(image);
+    ) -> Result<Self, LoadError> {
         let shared = Self {
             config: effective.file.clone(),
-            watch_interval: matches
-                .get_one("watch-interval")
-                .copied()
-                .unwrap_or_default(),
-            probe_addr: addr("probe-addr").unwrap_or(defaults.probe_addr),
-            admin_addr: addr("admin-addr").unwrap_or(defaults.admin_addr),
-            admin_socket: path("admin-socket"),
-            admin_token_file: path("admin-token-file"),
-            operate_token_file: path("operate-token-file"),
-            read_token_file: path("read-token-file"),
-            save_dir: path("save-dir"),
-            replicate: replicate::Settings::collect(matches, effective, env)?,
-            log: matches
-                .get_one::<String>("log")
-                .cloned()
-                .unwrap_or(defaults.log),
-            log_format: matches.get_one("log-format").copied().unwrap_or_default(),
-            grace: matches
-                .get_one::<Duration>("grace")
-                .copied()
-                .unwrap_or(defaults.grace),
-            pre_drain: matches.get_one("pre-drain").copied(),
-            exit_on_network_loss: matches.get_flag("exit-on-network-loss"),
+            replicate: replicate::Flags::from_arg_matches_mut(matches)?
+                .into_settings(effective, env)?,
             kubernetes: env.get("KUBERNETES_SERVICE_HOST").is_some(),
             no_color: env.get("NO_COLOR").is_some_and(|value| !value.is_empty()),
-            warnings: Vec::new(),
+            ..Self::from_arg_matches_mut(matches)?
         };
         shared.check(effective.location("admin-addr"))?;
         Ok(shared)
@@ -332,5 +241,5 @@ fn grace(text: &str) -> Result<Duration, String> {
 
 /// Builds a command with only the shared flags, from which their table in the docs is rendered.
 pub(crate) fn bare_command(image: &Image) -> Command {
-    Command::new(image.name).args(arguments(image))
+    add_flags(Command::new(image.name), image)
 }

@@ -49,7 +49,7 @@ fn from(argv: &[&str], env: &[(&str, &str)], yaml: &str) -> Result<Invocation<Ow
         .chain(argv.iter().copied())
         .map(OsString::from);
     load(&IMAGE, command::<Own>(&IMAGE), argv, &env, |path| {
-        yaml_settings(path, yaml)
+        yaml_settings(path, yaml, &[])
     })
 }
 
@@ -244,7 +244,7 @@ fn broken_yaml_names_its_line() {
 #[test]
 fn a_tilde_in_a_path_flag_is_the_home_directory() {
     #[derive(Args, Debug)]
-    struct Folders {
+    struct Directories {
         #[arg(long)]
         state: PathBuf,
     }
@@ -253,9 +253,9 @@ fn a_tilde_in_a_path_flag_is_the_home_directory() {
         let argv = argv.map(OsString::from);
         let file = |path: &Path| {
             assert_eq!(path, Path::new("/srv/ann/e.yml"));
-            yaml_settings(path, yaml)
+            yaml_settings(path, yaml, &[])
         };
-        match load::<Folders>(&IMAGE, command::<Folders>(&IMAGE), argv, &env, file) {
+        match load::<Directories>(&IMAGE, command::<Directories>(&IMAGE), argv, &env, file) {
             Ok(Invocation::Program(loaded)) => loaded.args.state.display().to_string(),
             Ok(other) => panic!("{other:?}"),
             Err(error) => error.to_string(),
@@ -474,7 +474,7 @@ fn an_image_may_own_short_flags_and_add_subcommands() {
 }
 
 fn yaml_settings_path(path: &Path) -> Result<FileSettings, ConfigError> {
-    yaml_settings(path, "")
+    yaml_settings(path, "", &[])
 }
 
 #[test]

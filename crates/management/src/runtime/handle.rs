@@ -40,42 +40,38 @@ struct Guard {
 // === impl Handle ===
 
 impl Handle {
-    pub(super) fn new(parts: Arc<Parts>, runtime: runtime::Handle) -> Self {
-        Self { parts, runtime }
-    }
-
     /// Returns the address of the probe listener.
     #[must_use]
     pub fn probe_addr(&self) -> SocketAddr {
-        self.parts.process.probe_addr
+        self.parts.api.process.probe_addr
     }
 
     /// Returns the address of the admin listener.
     #[must_use]
     pub fn admin_addr(&self) -> SocketAddr {
-        self.parts.process.admin_addr
+        self.parts.api.process.admin_addr
     }
 
     /// Returns the metrics of [`Handle::set_metrics`], for an image that also serves them on a port of its own.
     #[must_use]
     pub fn image_metrics(&self) -> &ImageMetrics {
-        self.parts.metrics.of_image()
+        self.parts.api.metrics.of_image()
     }
 
-    /// Registers a health check. `ask` is called every `interval` on the management thread and must not block. The
-    /// check fails if `ask` returns `Err` with a reason, or takes longer than `timeout`.
+    /// Registers a health check. `probe` is called every `interval` on the management thread and must not block. The
+    /// check fails if `probe` returns `Err` with a reason, or takes longer than `timeout`.
     pub fn check<F, A>(
         &self,
         name: &str,
         critical: Critical,
         interval: Duration,
         timeout: Duration,
-        ask: F,
+        probe: F,
     ) where
         F: Fn() -> A + Send + 'static,
         A: Future<Output = Result<(), String>> + Send + 'static,
     {
-        let ask = Box::new(move || -> CheckFuture { Box::pin(ask()) });
+        let probe = Box::new(move || -> CheckFuture { Box::pin(probe()) });
         // A zero interval would be a busy loop.
         let interval = interval.max(Duration::from_millis(1));
         let check = Check {
@@ -83,10 +79,10 @@ impl Handle {
             critical,
             interval,
             timeout,
-            ask,
+            probe,
         };
-        let running = self.parts.health.add_check(check);
-        self.parts.tasks.spawn_on(running, &self.runtime);
+        let running = self.parts.api.health.add_check(check);
+        self.parts.api.tasks.spawn_on(running, &self.runtime);
     }
 
     /// Sets the callback that reads the image's metrics each time `/metrics` is rendered. Only the first call has an
@@ -97,7 +93,7 @@ impl Handle {
 
     /// Sets the source of the traffic counters that `/mgmt/v1/network` and `/metrics` show.
     pub fn set_network(&self, network: Arc<dyn TrafficSource>) {
-        self.parts.network.set_source(network);
+        self.parts.api.network.set_source(network);
     }
 
     /// Adds admin endpoints of the image's own, with paths below `/mgmt/v1`. The usual security rules apply, and
@@ -106,59 +102,59 @@ impl Handle {
     where
         S: Clone + Send + Sync + 'static,
     {
-        self.parts.image_calls.add(calls, state);
+        self.parts.api.image_calls.add(calls, state);
     }
 
     /// Chooses the metrics that the web UI shows as charts, beside CPU time and memory.
     pub fn set_charts(&self, charts: &'static [Chart]) {
-        self.parts.image_calls.set_charts(charts);
+        self.parts.api.image_calls.set_charts(charts);
     }
 
     /// Chooses further charts, of metrics that count failures. Such a chart is red while its value is above zero.
     pub fn set_trouble_charts(&self, charts: &'static [Chart]) {
-        self.parts.image_calls.set_trouble_charts(charts);
+        self.parts.api.image_calls.set_trouble_charts(charts);
     }
 
-    /// Adds facts about the image's service to the top of `ctl status` and of the page. `describe` is called only when
-    /// a client of the admin port asks, on a thread that may block. It must hide secrets other than those in URLs.
+    /// Adds facts about the image's service to the top of `ctl status` and of the web UI. `describe` is called only for
+    /// requests to the admin port, on a thread that may block. It must hide secrets other than those in URLs.
     pub fn add_facts(&self, describe: impl Fn(&mut Facts) + Send + Sync + 'static) {
-        self.parts.facts.add(Arc::new(describe));
+        self.parts.api.facts.add(Arc::new(describe));
     }
 
     /// Makes the image's state available to `ctl state`. With `--save-dir`, this call restores the saved state, and a
     /// shutdown saves it. Call this before [`Handle::set_ready`].
     pub fn keep_state(&self, state: Arc<dyn SavedState>) {
         let time = state.save_time();
-        if self.parts.store.keep(state) {
-            self.parts.lifecycle.save_at(time);
+        if self.parts.api.store.keep(state) {
+            self.parts.api.lifecycle.save_at(time);
         }
     }
 
     /// Replaces the last result of [`Drain::loss`] in the termination message, for an image that knows more after
     /// [`Handle::run`] has returned.
     pub fn report_loss(&self, loss: Option<&str>) {
-        self.parts.lifecycle.report_loss(loss);
+        self.parts.api.lifecycle.report_loss(loss);
     }
 
-    /// Tells users of `ctl state` why this image saves no state, and what they can do instead.
+    /// Sets the message of `ctl state` for an image that saves no state: the reason, and what users can do instead.
     pub fn without_saved_state(&self, reason: &'static str) {
-        self.parts.store.set_reason(reason);
+        self.parts.api.store.set_reason(reason);
     }
 
     /// Returns the lifecycle state of the process.
     #[must_use]
     pub fn state(&self) -> State {
-        self.parts.lifecycle.state()
+        self.parts.api.lifecycle.state()
     }
 
     /// Returns a receiver that is notified when the lifecycle state changes.
     #[must_use]
     pub fn states(&self) -> watch::Receiver<State> {
-        self.parts.lifecycle.states()
+        self.parts.api.lifecycle.states()
     }
 
     /// Starts the image's main runtime on a watched thread called `name`. The runtime is single-threaded, has its own
-    /// heartbeat and runs until the process ends. Enter it before calling [`Handle::spawn`].
+    /// heartbeat and runs until the process exits. Enter it before calling [`Handle::spawn`].
     ///
     /// `blocking_threads_max` limits the threads for blocking calls; `None` means [`blocking::THREADS_MAX`].
     ///
@@ -189,35 +185,35 @@ impl Handle {
     /// [`Heartbeat::PAUSE_MAX`], busy or idle.
     #[must_use]
     pub fn heartbeat(&self, name: &str) -> Heartbeat {
-        self.parts.health.heartbeat(name)
+        self.parts.api.health.heartbeat(name)
     }
 
     /// Declares whether the image is ready. The process is not ready before the first `true`, which also ends the
     /// starting state.
     pub fn set_ready(&self, ready: bool) {
-        self.parts.lifecycle.set_ready(ready);
+        self.parts.api.lifecycle.set_ready(ready);
     }
 
     /// Sets an extra liveness check, which is called for each `/livez` and returns `Err` with a reason to fail it.
     ///
-    /// This is for an image that answers probes on behalf of an application and wants that application restarted. For
+    /// This is for an image that serves probes on behalf of an application and wants that application restarted. For
     /// the image's own dependencies, use [`Handle::check`].
-    pub fn set_liveness(&self, ask: impl Fn() -> Result<(), String> + Send + Sync + 'static) {
-        self.parts.health.set_liveness(ask);
+    pub fn set_liveness(&self, check: impl Fn() -> Result<(), String> + Send + Sync + 'static) {
+        self.parts.api.health.set_liveness(check);
     }
 
     /// Sets the check behind `/pod-readyz`, for a sidecar that does not carry the application's traffic. Without
     /// one, that endpoint is the same as `/readyz`.
     pub fn set_pod_readiness(&self, check: impl Fn() -> PodReadiness + Send + Sync + 'static) {
-        self.parts.health.set_pod_readiness(check);
+        self.parts.api.health.set_pod_readiness(check);
     }
 
-    /// Checks liveness as `/livez` does, for an image that also answers this probe on one of its own ports.
+    /// Checks liveness as `/livez` does, for an image that also serves this probe on one of its own ports.
     ///
     /// # Errors
     /// Returns the reasons why the process is not alive, separated by commas.
     pub fn live(&self) -> Result<(), String> {
-        let stalled = self.parts.health.stalled(Instant::now());
+        let stalled = self.parts.api.health.stalled(Instant::now());
         if stalled.is_empty() {
             Ok(())
         } else {
@@ -225,7 +221,7 @@ impl Handle {
         }
     }
 
-    /// Spawns a watched task on the caller's runtime. If the task ends before the process was asked to stop, the
+    /// Spawns a watched task on the caller's runtime. If the task finishes before a stop request, the
     /// process logs an error with the task's name and exits with code 1.
     ///
     /// # Panics
@@ -235,16 +231,16 @@ impl Handle {
         F: Future<Output = ()> + Send + 'static,
     {
         let guard = Guard {
-            lifecycle: Arc::clone(&self.parts.lifecycle),
+            lifecycle: Arc::clone(&self.parts.api.lifecycle),
             what: format!("task {name}"),
         };
-        self.parts.tasks.spawn(async move {
+        self.parts.api.tasks.spawn(async move {
             future.await;
             drop(guard);
         })
     }
 
-    /// Starts a watched thread. If it ends before the process was asked to stop, the process exits with code 1.
+    /// Starts a watched thread. If it exits before a stop request, the process exits with code 1.
     ///
     /// # Errors
     /// Fails if the operating system cannot create the thread.
@@ -253,7 +249,7 @@ impl Handle {
         name: &str,
         run: impl FnOnce() + Send + 'static,
     ) -> io::Result<JoinHandle<()>> {
-        let lifecycle = Arc::clone(&self.parts.lifecycle);
+        let lifecycle = Arc::clone(&self.parts.api.lifecycle);
         let what = format!("thread {name}");
         blocking::spawn_thread(name, move || {
             // A guard that was made before a refused start would report an end instead of the refusal.
@@ -263,7 +259,7 @@ impl Handle {
         })
     }
 
-    /// Watches a thread that is already running, like one from [`Handle::spawn_thread`]. Its end is noticed within a
+    /// Watches a thread that is already running, like one from [`Handle::spawn_thread`]. Its exit is noticed within a
     /// tenth of the heartbeat limit, which is 1 s by default.
     pub fn watch<T: Send + 'static>(&self, name: &str, thread: JoinHandle<T>) {
         self.parts.watchdog.watch(name, thread);
@@ -271,13 +267,13 @@ impl Handle {
 
     /// Logs `reason` and makes the process exit with code 1.
     pub fn fail(&self, reason: impl Into<String>) {
-        self.parts.lifecycle.fail(reason.into());
+        self.parts.api.lifecycle.fail(reason.into());
     }
 
     /// Starts the shutdown sequence, as SIGTERM does.
     pub fn shutdown(&self) {
         // `Request::Shutdown` is allowed in every state, so there is no error to handle.
-        let _ = self.parts.lifecycle.request(Request::Shutdown);
+        let _ = self.parts.api.lifecycle.request(Request::Shutdown);
     }
 
     /// Runs `action` on a signal, on the management thread, instead of the default. SIGTERM and
@@ -297,20 +293,20 @@ impl Handle {
     /// Adds an entry `name` to `/mgmt/v1/config`, for settings that are not flags. `read` is called for each response,
     /// so the entry stays correct after a reload.
     pub fn show(&self, name: &'static str, read: impl Fn() -> Value + Send + Sync + 'static) {
-        self.parts.config.add(name, read);
+        self.parts.api.config.add(name, read);
     }
 
     /// Registers a listener on which the image serves HTTP. A shutdown waits until the last byte of each response is
-    /// written, except for event streams and requests that called [`http_server::Slot::wait_for_news`]. While the process
-    /// drains, each response asks the client to close its connection.
+    /// written, except for event streams and requests that called [`http_server::Slot::mark_long_poll`]. While the
+    /// process drains, each response has `Connection: close`.
     pub fn add_listener(&self, listener: &Listener) {
-        self.parts.lifecycle.add_listener(listener.requests());
+        self.parts.api.lifecycle.add_listener(listener.requests());
     }
 
     /// Sets the drain before [`Handle::run`] is called. Without it, a shutdown that starts earlier, such as one that
     /// the image requests itself, would not know which work to wait for.
     pub fn set_drain(&self, drain: Arc<dyn Drain>) {
-        self.parts.lifecycle.set_drain(drain);
+        self.parts.api.lifecycle.set_drain(drain);
     }
 
     /// Blocks until a stop request (SIGTERM, SIGINT, `POST /mgmt/v1/lifecycle/shutdown`) or a failure has ended the
@@ -322,11 +318,12 @@ impl Handle {
     /// # Panics
     /// Panics if it is called inside an async context.
     pub fn run(&self, drain: Arc<dyn Drain>) -> ExitReason {
-        self.parts.lifecycle.set_drain(drain);
-        let _heartbeat = self.parts.health.watch_waiting_thread("main");
+        self.parts.api.lifecycle.set_drain(drain);
+        let _heartbeat = self.parts.api.health.watch_waiting_thread("main");
 
         let gone = |_| ExitReason::Failed("the management thread ended unexpectedly".to_owned());
         self.parts
+            .api
             .lifecycle
             .wait()
             .blocking_recv()
@@ -337,7 +334,7 @@ impl Handle {
 impl fmt::Debug for Handle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Handle")
-            .field("image", &self.parts.process.image.name)
+            .field("image", &self.parts.api.process.image.name)
             .finish_non_exhaustive()
     }
 }

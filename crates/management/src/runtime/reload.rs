@@ -53,7 +53,7 @@ impl Handle {
     /// `POST /mgmt/v1/reload`. `cause` appears in the log.
     ///
     /// # Errors
-    /// The reload failed, was refused, or could not be queued. The message says why.
+    /// The reload failed, was refused, or could not be queued. The message gives the reason.
     pub async fn reload(&self, cause: &str, force: bool) -> Result<Value, String> {
         self.parts.reloader.reload(cause, force).await
     }

@@ -7,7 +7,7 @@ use std::{io, net};
 
 use http_server::ManagementPort;
 use lifecycle::{Signal, driver, network_loss};
-use operator_tools::api;
+use operator_tools::api::{self, ApiParts};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::mpsc;
 
@@ -28,7 +28,7 @@ pub(super) struct ManagementThread {
     /// How often the files of the configuration are checked for changes. Zero turns the check off.
     pub(super) watch_interval: Duration,
     pub(super) exits_on_network_loss: bool,
-    /// Whether the process goes on after a shutdown, because several interfaces run in one test.
+    /// Whether the process continues after a shutdown, because several interfaces run in one test.
     pub(super) is_detached: bool,
 }
 
@@ -49,14 +49,13 @@ impl Sockets {
     }
 
     /// Serves each socket in a task of its own.
-    fn serve(self, parts: &Parts) {
+    fn serve(self, parts: &ApiParts) {
         let tasks = &parts.tasks;
-        let api_parts = parts.for_api();
-        let admin_api = api::admin(&api_parts);
+        let admin_api = api::admin(parts);
 
         let port = ManagementPort::probe();
         parts.lifecycle.add_own_listener(port.requests());
-        tasks.spawn(port.serve_tcp(self.probe, api::probe(&api_parts), tasks.clone()));
+        tasks.spawn(port.serve_tcp(self.probe, api::probe(parts), tasks.clone()));
 
         let port = ManagementPort::admin("admin");
         parts.lifecycle.add_own_listener(port.requests());
@@ -73,13 +72,13 @@ impl Sockets {
 // === impl ManagementThread ===
 
 impl ManagementThread {
-    /// Runs the management interface until the process ends.
+    /// Runs the management interface until the process exits.
     pub(super) async fn run(self, parts: &Parts) {
-        let tasks = &parts.tasks;
-        self.sockets.serve(parts);
+        let tasks = &parts.api.tasks;
+        self.sockets.serve(&parts.api);
         tasks.spawn(Arc::clone(&parts.watchdog).run());
         tasks.spawn(network_loss::watch(
-            Arc::clone(&parts.health),
+            Arc::clone(&parts.api.health),
             self.exits_on_network_loss,
         ));
         if !self.watch_interval.is_zero() {
@@ -91,11 +90,11 @@ impl ManagementThread {
             tasks.spawn(Arc::clone(&parts.signals).run(signals));
         }
 
-        let reason = driver::run(&parts.lifecycle, &parts.store, tasks).await;
+        let reason = driver::run(&parts.api.lifecycle, &parts.api.store, tasks).await;
         if self.is_detached {
             // Keep serving, so that a test can still read the probes after the shutdown.
             return std::future::pending().await;
         }
-        driver::exit_after_main(&parts.lifecycle, &reason).await;
+        driver::exit_after_main(&parts.api.lifecycle, &reason).await;
     }
 }

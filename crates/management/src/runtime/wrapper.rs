@@ -15,7 +15,7 @@ use crate::SharedArgs;
 
 impl Builder {
     /// Does the same as [`Builder::new`] for an image that runs another program. The image keeps all signals blocked
-    /// and passes on those that ask for a shutdown. If a default port is taken, the interface takes a free one,
+    /// and passes on those that request a shutdown. If a default port is taken, the interface takes a free one,
     /// because the program matters more.
     ///
     /// # Errors
@@ -49,36 +49,36 @@ impl Handle {
 
     /// Makes `/startupz` pass, although the process may not be ready yet.
     pub fn set_started(&self) {
-        self.parts.health.set_started();
+        self.parts.api.health.set_started();
     }
 
-    /// Lets `/readyz` say why the process is not ready, until [`Handle::set_ready`] says that it is.
+    /// Sets the reason that `/readyz` shows until [`Handle::set_ready`] declares the process ready.
     pub fn explain_not_ready(&self, reason: String) {
-        self.parts.health.explain_not_ready(reason);
+        self.parts.api.health.explain_not_ready(reason);
     }
 
     /// Sets the exit code for the case that `main` does not return in time after a shutdown.
     pub fn set_exit_code(&self, exit_code: u8) {
-        self.parts.lifecycle.set_exit_code(exit_code);
+        self.parts.api.lifecycle.set_exit_code(exit_code);
     }
 
-    /// Saves the state before the process ends. Returns whether that has succeeded; the log and the termination message
-    /// give the reason of a failure.
+    /// Saves the state before the process exits. Returns whether that has succeeded; the log and the termination
+    /// message give the reason of a failure.
     pub async fn save_state(&self) -> bool {
-        driver::save_before_exit(&self.parts.lifecycle, &self.parts.store).await
+        driver::save_before_exit(&self.parts.api.lifecycle, &self.parts.api.store).await
     }
 
     /// Whether a shutdown has begun.
     #[must_use]
     pub fn is_shutting_down(&self) -> bool {
-        self.parts.lifecycle.is_ending()
+        self.parts.api.lifecycle.is_ending()
     }
 
-    /// Shuts down because the program has ended: without a pre-drain and without a save. Only responses that are being
+    /// Shuts down because the program has exited: without a pre-drain and without a save. Only responses that are being
     /// sent are waited for.
     pub fn finish_now(&self) {
         // This request is allowed in every state.
-        let _ = self.parts.lifecycle.request(Request::WorkEnded);
+        let _ = self.parts.api.lifecycle.request(Request::WorkEnded);
     }
 
     /// The runtime of the management thread, for an image that has no runtime of its own. Its tasks must not block.

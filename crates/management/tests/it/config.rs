@@ -40,7 +40,7 @@ fn no_endpoint_shows_a_secret_and_every_value_has_its_source() {
     let yaml = format!("# settings\ntimeout: 2s\napi-key: {CANARY}\n");
     let argv = argv.map(OsString::from);
     let loaded = management::load::<Args>(&IMAGE, command, argv, &env, |path| {
-        yaml_settings(path, &yaml)
+        yaml_settings(path, &yaml, &[])
     });
     let Ok(Invocation::Program(loaded)) = loaded else {
         panic!("{loaded:?}")

@@ -90,7 +90,7 @@ fn a_drained_process_takes_a_state_and_stays_drained() {
 }
 
 #[test]
-fn forms_browsers_and_pprof_get_answers_that_they_can_use() {
+fn forms_browsers_and_pprof_get_responses_that_they_can_use() {
     let (_image, admin) = start();
     let get = |path: &str, header: (&str, &str)| {
         http::call(admin.parse().unwrap(), "GET", path, &[header], "").unwrap()
@@ -174,7 +174,7 @@ fn a_log_level_in_json_needs_no_content_type() {
 
 /// A save has no time limit of its own.
 #[test]
-fn a_save_gives_up_on_a_process_that_is_stopped() {
+fn a_save_times_out_on_a_process_that_is_stopped() {
     let (image, admin) = start();
     image.freeze();
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use management::{Critical, Traffic, TrafficKind, TrafficSource};
 use testing::wait::until;
 
-use crate::support::{ask, builder, get, shared, start};
+use crate::support::{builder, get, send, shared, start};
 
 const MOMENT: Duration = Duration::from_millis(10);
 
@@ -119,7 +119,7 @@ fn the_probe_listener_serves_probes_only() {
             "application/problem+json"
         );
     }
-    let response = ask(addr, "POST", "/livez", &[("X-Mgmt", "1")], "");
+    let response = send(addr, "POST", "/livez", &[("X-Mgmt", "1")], "");
     assert_eq!(response.status, 405);
     assert_eq!(response.header("allow").unwrap(), "GET,HEAD,OPTIONS");
 }
@@ -190,11 +190,11 @@ fn a_slow_metrics_page_does_not_delay_probes() {
         let _ = wait.lock().unwrap().recv();
     });
     let addr = handle.probe_addr();
-    let ask = |_| thread::spawn(move || get(addr, "/metrics").status);
-    let pages: Vec<_> = (0..3).map(ask).collect();
+    let send = |_| thread::spawn(move || get(addr, "/metrics").status);
+    let pages: Vec<_> = (0..3).map(send).collect();
     until("a page is being made", || begun.load(Ordering::SeqCst) > 0);
     for path in ["/livez", "/startupz"] {
-        assert_ne!(get(addr, path).status, 404, "{path} is answered");
+        assert_ne!(get(addr, path).status, 404, "{path} is served");
     }
     assert_eq!(begun.load(Ordering::SeqCst), 1, "one at a time");
     drop(go_on);

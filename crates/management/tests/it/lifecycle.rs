@@ -6,7 +6,7 @@ use std::time::Duration;
 use management::{ExitReason, Signal, State};
 use testing::wait::until;
 
-use crate::support::{Work, ask, builder, get, post, run_aside, shared, start};
+use crate::support::{Work, builder, get, post, run_aside, send, shared, start};
 
 #[test]
 fn a_drain_is_undone() {
@@ -132,8 +132,8 @@ fn quitquitquit_begins_a_shutdown_and_force_aborts_it() {
         post(admin, "/mgmt/v1/lifecycle/shutdown", "{\"forse\":true}").status,
         400
     );
-    assert_eq!(ask(admin, "GET", "/quitquitquit", &[], "").status, 405);
-    assert_eq!(ask(admin, "POST", "/quitquitquit", &[], "").status, 202);
+    assert_eq!(send(admin, "GET", "/quitquitquit", &[], "").status, 405);
+    assert_eq!(send(admin, "POST", "/quitquitquit", &[], "").status, 202);
     assert_eq!(handle.state(), State::Draining);
     assert_eq!(
         post(admin, "/mgmt/v1/lifecycle/shutdown", "{\"force\":true}").status,
@@ -164,7 +164,7 @@ fn a_drain_before_run_reaches_the_image() {
         get(admin, "/mgmt/v1/lifecycle").json()["accepting"] == false
     });
     let main = run_aside(&handle, &work);
-    until("told", || !work.accepting());
+    until("the drain has begun", || !work.accepting());
     handle.shutdown();
     assert_eq!(main.join().unwrap().code(), 0);
 }
@@ -207,7 +207,7 @@ fn a_watched_task_or_thread_that_ends_ends_the_process() {
 }
 
 #[test]
-fn a_task_may_end_once_the_process_is_asked_to_stop() {
+fn a_task_may_end_after_a_stop_request() {
     let (handle, _signals) = start(builder(&shared()));
     let work = Work::new(1);
     let main = run_aside(&handle, &work);

@@ -2,7 +2,7 @@
 
 use testing::wait::until;
 
-use crate::support::{Lines, ask, builder, get, shared, start};
+use crate::support::{Lines, builder, get, send, shared, start};
 
 const JSON: &[(&str, &str)] = &[("Content-Type", "application/json")];
 
@@ -129,7 +129,7 @@ fn the_level_is_set_for_a_time_and_reset() {
     };
     assert_eq!(level()["filter"], "info");
     assert!(!debugged());
-    let set = |body: &str| ask(addr, "PUT", "/mgmt/v1/log-level", JSON, body);
+    let set = |body: &str| send(addr, "PUT", "/mgmt/v1/log-level", JSON, body);
     let response = set(r#"{"filter":"debug","for":"10m"}"#);
     assert_eq!(response.status, 200, "{response:?}");
     assert_eq!(response.json()["filter"], "debug");
@@ -139,7 +139,7 @@ fn the_level_is_set_for_a_time_and_reset() {
     until("reverted", || {
         level()["filter"] == "info" && level()["expires_in"].is_null()
     });
-    let text = ask(
+    let text = send(
         addr,
         "PUT",
         "/mgmt/v1/log-level",
@@ -147,7 +147,7 @@ fn the_level_is_set_for_a_time_and_reset() {
         "warn,test=debug\n",
     );
     assert_eq!(text.json()["filter"], "warn,test=debug");
-    let reset = ask(addr, "DELETE", "/mgmt/v1/log-level", &[("X-Mgmt", "1")], "");
+    let reset = send(addr, "DELETE", "/mgmt/v1/log-level", &[("X-Mgmt", "1")], "");
     assert_eq!(reset.json()["filter"], "info");
     for bad in [
         r#"{"filter":"loud"}"#,
@@ -174,14 +174,14 @@ fn the_level_is_set_for_a_time_and_reset() {
 fn changes_are_audited() {
     let (handle, _signals) = start(builder(&shared()));
     let addr = handle.admin_addr();
-    ask(
+    send(
         addr,
         "PUT",
         "/mgmt/v1/log-level",
         JSON,
         r#"{"filter":"info,x=warn"}"#,
     );
-    ask(addr, "POST", "/mgmt/v1/lifecycle/undrain", &[], "");
+    send(addr, "POST", "/mgmt/v1/lifecycle/undrain", &[], "");
     until("audited", || {
         let page = get(addr, "/mgmt/v1/logs?filter=management::audit=info").text();
         let statuses: Vec<u64> = page

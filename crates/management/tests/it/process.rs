@@ -70,7 +70,7 @@ impl Running {
         until("ready", || get(self.probe, "/readyz").status == 200);
     }
 
-    /// Waits until the process ends, and returns its exit code and its log.
+    /// Waits until the process exits, and returns its exit code and its log.
     pub(crate) fn end(mut self) -> (Option<i32>, String) {
         let code = self.child.end().code();
         (code, self.child.log().join("\n"))
@@ -173,7 +173,11 @@ fn the_process_serves_passes_its_health_check_and_stops_on_request() {
     assert_eq!(code, Some(0), "{log}");
     assert!(log.contains("\"all work is finished\""), "{log}");
     let output = finished(&["healthcheck", "live", "--probe-addr", &addr], &[]);
-    assert_eq!(output.status.code(), Some(1), "nobody is there: {output:?}");
+    assert_eq!(
+        output.status.code(),
+        Some(1),
+        "no process is running: {output:?}"
+    );
 }
 
 #[test]

@@ -144,7 +144,7 @@ fn named_files_are_reloaded_and_a_missing_or_emptied_one_changes_nothing() {
     fs::write(&rules, "").unwrap();
     until_shown(&handle, Some("the last reload failed"));
     assert_eq!(*lock(&in_use), "2");
-    // A person who asks for the reload has emptied the file on purpose.
+    // A user who requests the reload has emptied the file on purpose.
     assert_eq!(post(handle.admin_addr(), "/mgmt/v1/reload", "").status, 200);
     assert_eq!(*lock(&in_use), "");
 
@@ -155,7 +155,7 @@ fn named_files_are_reloaded_and_a_missing_or_emptied_one_changes_nothing() {
 }
 
 #[test]
-fn a_process_that_cannot_reload_asks_for_a_restart() {
+fn a_process_that_cannot_reload_reports_that_it_needs_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("example.yml");
     fs::write(&file, "grace: 20s").unwrap();
@@ -193,11 +193,11 @@ fn a_hanging_reload_times_out_and_the_next_one_succeeds() {
     let _main = run_aside(&handle, &Work::new(0));
     let admin = handle.admin_addr();
 
-    let given_up = post(admin, "/mgmt/v1/reload", "");
-    assert_eq!(given_up.status, 422);
+    let timed_out = post(admin, "/mgmt/v1/reload", "");
+    assert_eq!(timed_out.status, 422);
     assert!(
-        given_up.text().contains("took longer than 200ms"),
-        "{given_up:?}"
+        timed_out.text().contains("took longer than 200ms"),
+        "{timed_out:?}"
     );
 
     assert_eq!(post(admin, "/mgmt/v1/reload", "").status, 200);

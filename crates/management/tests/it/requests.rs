@@ -51,7 +51,7 @@ impl Serving {
         let listener = Arc::new(listener);
 
         let poll = async |Extension(slot): Extension<Slot>| {
-            let _waiting = slot.wait_for_news();
+            let _waiting = slot.mark_long_poll();
             std::future::pending::<()>().await;
         };
         let events = async || ([(CONTENT_TYPE, "text/event-stream")], Body::new(Endless));
@@ -69,7 +69,7 @@ impl Serving {
     }
 
     /// Sends a request, and waits until the server has received it.
-    fn ask(&self, path: &str, version: &str) -> TcpStream {
+    fn send(&self, path: &str, version: &str) -> TcpStream {
         let received = self.listener.load().taken;
         let mut client = http::connect(self.listener.addr(), LONGEST).unwrap();
         write!(client, "GET {path} {version}\r\nHost: localhost\r\n\r\n").unwrap();
@@ -81,18 +81,18 @@ impl Serving {
 }
 
 #[test]
-fn a_shutdown_waits_until_an_answer_was_sent() {
+fn a_shutdown_waits_until_a_response_was_sent() {
     for version in ["HTTP/1.0", "HTTP/1.1"] {
         let serving = Serving::start();
-        let mut client = serving.ask("/large", version);
+        let mut client = serving.send("/large", version);
         let main = run_aside(&serving.handle, &Work::new(0));
         serving.handle.shutdown();
         until("it accepts nothing", || !is_accepting(&serving.handle));
         assert_eq!(serving.listener.load().in_flight, 1, "{version}");
         assert!(!main.is_finished(), "{version}");
 
-        let mut answer = vec![0; LARGE];
-        client.read_exact(&mut answer).unwrap();
+        let mut response = vec![0; LARGE];
+        client.read_exact(&mut response).unwrap();
 
         assert_eq!(main.join().unwrap(), ExitReason::Stopped { in_flight: 0 });
     }
@@ -101,7 +101,7 @@ fn a_shutdown_waits_until_an_answer_was_sent() {
 #[test]
 fn a_shutdown_does_not_wait_for_a_disconnected_client() {
     let serving = Serving::start();
-    let client = serving.ask("/large", "HTTP/1.1");
+    let client = serving.send("/large", "HTTP/1.1");
     drop(client);
     let main = run_aside(&serving.handle, &Work::new(0));
     serving.handle.shutdown();
@@ -111,15 +111,15 @@ fn a_shutdown_does_not_wait_for_a_disconnected_client() {
 #[test]
 fn a_shutdown_does_not_wait_for_long_polls() {
     let serving = Serving::start();
-    let _poll = serving.ask("/poll", "HTTP/1.1");
-    let _events = serving.ask("/events", "HTTP/1.1");
+    let _poll = serving.send("/poll", "HTTP/1.1");
+    let _events = serving.send("/events", "HTTP/1.1");
     let main = run_aside(&serving.handle, &Work::new(0));
     serving.handle.shutdown();
     assert_eq!(main.join().unwrap(), ExitReason::Stopped { in_flight: 0 });
 }
 
 #[test]
-fn answers_close_their_connections_while_the_process_drains() {
+fn responses_close_their_connections_while_the_process_drains() {
     let serving = Serving::start();
     let _main = run_aside(&serving.handle, &Work::new(0));
     let admin = serving.handle.admin_addr();

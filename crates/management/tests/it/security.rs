@@ -10,13 +10,13 @@ use management::{AdminCall, ConfigError, Scope, StartError};
 use testing::http::{exchange, request};
 use testing::wait::until;
 
-use crate::support::{ask, builder, get, post, shared, start};
+use crate::support::{builder, get, post, send, shared, start};
 
 #[test]
 fn browsers_and_foreign_hosts_are_refused() {
     let (handle, _signals) = start(builder(&shared()));
     let addr = handle.admin_addr();
-    let with = |header| ask(addr, "GET", "/mgmt/v1/info", &[header], "").status;
+    let with = |header| send(addr, "GET", "/mgmt/v1/info", &[header], "").status;
     assert_eq!(with(("Origin", "http://localhost")), 403);
     for host in [
         "localhost",
@@ -43,7 +43,7 @@ fn browsers_and_foreign_hosts_are_refused() {
 fn a_change_needs_a_header_that_web_forms_cannot_send() {
     let (handle, _signals) = start(builder(&shared()));
     let addr = handle.admin_addr();
-    let drain = |headers: &[_]| ask(addr, "POST", "/mgmt/v1/lifecycle/drain", headers, "");
+    let drain = |headers: &[_]| send(addr, "POST", "/mgmt/v1/lifecycle/drain", headers, "");
     assert_eq!(drain(&[]).status, 415);
     assert_eq!(drain(&[("Content-Type", "text/plain")]).status, 415);
     let form = ("Content-Type", "application/x-www-form-urlencoded");
@@ -54,7 +54,7 @@ fn a_change_needs_a_header_that_web_forms_cannot_send() {
         drain(&[("Content-Type", "application/json; charset=utf-8")]).status,
         202
     );
-    let response = ask(addr, "GET", "/mgmt/v1/lifecycle/drain", &[], "");
+    let response = send(addr, "GET", "/mgmt/v1/lifecycle/drain", &[], "");
     assert_eq!(response.status, 405);
     assert_eq!(response.header("allow").unwrap(), "POST");
     assert_eq!(
@@ -72,7 +72,7 @@ fn bodies_and_headers_are_bounded() {
     assert_eq!(post(addr, "/mgmt/v1/lifecycle/shutdown", &long).status, 413);
     let long = "x".repeat(20 * 1024);
     assert_eq!(
-        ask(addr, "GET", "/livez", &[("X-Long", &long)], "").status,
+        send(addr, "GET", "/livez", &[("X-Long", &long)], "").status,
         431
     );
     assert_eq!(handle.state().as_str(), "starting");
@@ -87,14 +87,14 @@ fn all_but_the_probes_need_the_token_whose_file_is_reread() {
     shared.admin_token_file = Some(file.clone());
     let (handle, _signals) = start(builder(&shared));
     let addr = handle.admin_addr();
-    let with = |header| ask(addr, "GET", "/mgmt/v1/info", &[header], "").status;
+    let with = |header| send(addr, "GET", "/mgmt/v1/info", &[header], "").status;
     let refused = get(addr, "/mgmt/v1/info");
     assert_eq!(refused.status, 401);
     assert_eq!(refused.header("www-authenticate").unwrap(), "Bearer");
     assert_eq!(get(addr, "/livez").status, 200);
     assert_eq!(get(addr, "/metrics").status, 200);
-    assert_eq!(ask(addr, "POST", "/quitquitquit", &[], "").status, 401);
-    let form = ask(
+    assert_eq!(send(addr, "POST", "/quitquitquit", &[], "").status, 401);
+    let form = send(
         addr,
         "GET",
         "/debug/threads",
@@ -135,7 +135,10 @@ fn quitquitquit_accepts_a_local_client_with_a_mapped_address() {
 
     let addr = SocketAddr::from(([127, 0, 0, 1], handle.admin_addr().port()));
     let headers = [("Authorization", "Bearer secret")];
-    assert_eq!(ask(addr, "POST", "/quitquitquit", &headers, "").status, 202);
+    assert_eq!(
+        send(addr, "POST", "/quitquitquit", &headers, "").status,
+        202
+    );
 }
 
 #[test]
@@ -172,7 +175,7 @@ fn an_open_admin_address_needs_a_token() {
         ("Host", "pod.example:9602"),
         ("Authorization", "Bearer secret"),
     ];
-    assert_eq!(ask(addr, "GET", "/mgmt/v1/info", &headers, "").status, 200);
+    assert_eq!(send(addr, "GET", "/mgmt/v1/info", &headers, "").status, 200);
     assert_eq!(get(addr, "/mgmt/v1/info").status, 401);
 }
 
@@ -230,7 +233,7 @@ fn an_images_endpoints_are_listed_and_under_the_same_rules() {
     handle.add_admin_calls(&[reload], ());
     let addr = handle.admin_addr();
     assert_eq!(post(addr, "/mgmt/v1/reload", "").text(), "done");
-    assert_eq!(ask(addr, "POST", "/mgmt/v1/reload", &[], "").status, 415);
+    assert_eq!(send(addr, "POST", "/mgmt/v1/reload", &[], "").status, 415);
     let list = get(addr, "/mgmt/v1").json();
     let endpoints = list["endpoints"].as_array().unwrap();
     assert!(
@@ -239,21 +242,21 @@ fn an_images_endpoints_are_listed_and_under_the_same_rules() {
     );
     for endpoint in endpoints {
         let path = endpoint["path"].as_str().unwrap();
-        let status = ask(addr, "TRACE", path, &[("X-Mgmt", "1")], "").status;
+        let status = send(addr, "TRACE", path, &[("X-Mgmt", "1")], "").status;
         assert_eq!(status, 405, "{path} is listed and served");
     }
     assert_eq!(get(handle.probe_addr(), "/mgmt/v1/reload").status, 404);
 }
 
 #[test]
-fn idle_connections_do_not_keep_probes_from_answering() {
+fn idle_connections_do_not_keep_probes_from_responding() {
     let (handle, _signals) = start(builder(&shared()));
     let idle: Vec<TcpStream> = (0..100)
         .map(|_| TcpStream::connect(handle.probe_addr()).unwrap())
         .collect();
     let mut half = TcpStream::connect(handle.probe_addr()).unwrap();
     half.write_all(b"GET /livez HT").unwrap();
-    until("answers", || {
+    until("the probe responds", || {
         get(handle.probe_addr(), "/livez").status == 200
     });
     half.write_all(b"TP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use management::{Builder, Drain, ExitReason, Handle, Image, Load, SharedArgs, Signal};
-use testing::http::{self, Answer};
+use testing::http::{self, Response};
 use testing::wait::LONGEST;
 use tokio::sync::mpsc;
 
@@ -98,22 +98,22 @@ pub(crate) fn run_aside(handle: &Handle, work: &Arc<Work>) -> std::thread::JoinH
     std::thread::spawn(move || handle.run(work))
 }
 
-pub(crate) fn get(addr: SocketAddr, path: &str) -> Answer {
+pub(crate) fn get(addr: SocketAddr, path: &str) -> Response {
     http::get(addr, path).unwrap()
 }
 
 /// Sends a `POST` with the JSON content type, which the admin interface accepts for changes.
-pub(crate) fn post(addr: SocketAddr, path: &str, body: &str) -> Answer {
+pub(crate) fn post(addr: SocketAddr, path: &str, body: &str) -> Response {
     http::post(addr, path, body).unwrap()
 }
 
-pub(crate) fn ask(
+pub(crate) fn send(
     addr: SocketAddr,
     method: &str,
     path: &str,
     headers: &[(&str, &str)],
     body: &str,
-) -> Answer {
+) -> Response {
     http::call(addr, method, path, headers, body).unwrap()
 }
 

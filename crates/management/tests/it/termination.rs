@@ -48,14 +48,14 @@ fn a_sidecar_has_saved_and_written_its_message_before_it_is_killed() {
     let running = pod.start(&["--stuck=1", "--grace=1h"]);
 
     running.child.signal(Signal::SIGTERM);
-    wait::until("the message tells of the first save", || {
-        pod.message().contains("saved its state when it was asked")
+    wait::until("the message reports the first save", || {
+        pod.message().contains("saved its state at the start")
     });
     assert!(pod.dir.path().join("example-image.state").exists());
 }
 
 #[test]
-fn an_orderly_stop_leaves_only_the_message_of_the_application() {
+fn a_graceful_shutdown_leaves_only_the_message_of_the_application() {
     let pod = Pod::new("words of the application\n");
     let running = pod.start(&["--pre-drain=0s"]);
 

@@ -79,7 +79,7 @@ fn all_keys_are_read() {
 }
 
 #[test]
-fn a_wrong_setting_says_what_to_do() {
+fn a_wrong_setting_is_reported_with_advice() {
     for (store, setting, advice) in [
         ("s3://b", "storage-class: GLACIER", "lifecycle rule"),
         ("az://b", "storage-class: archive", "lifecycle rule"),

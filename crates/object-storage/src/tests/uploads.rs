@@ -94,7 +94,7 @@ async fn each_part_of_a_large_object_has_its_checksum() {
     assert!(parts.contains("<PartNumber>2</PartNumber>"), "{parts}");
 }
 
-/// The store has completed the upload, but its response was lost. So it does not know the upload when it is asked
+/// The store has completed the upload, but its response was lost. So it does not know the upload when it is queried
 /// again.
 #[tokio::test]
 async fn an_upload_that_was_completed_before_is_complete() {

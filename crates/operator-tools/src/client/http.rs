@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
-use settings::secret::{check_token, redact_text};
+use settings::secret::redact_text;
 use settings::{Image, Secret};
 
 use super::Failure;
@@ -14,12 +14,12 @@ use super::options::Options;
 use super::output::print;
 use crate::published;
 
-/// Time limit for an ordinary request. The admin interface gives up after 30 seconds itself.
-pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(35);
-/// Time limit for a request for replicas, which the admin interface gives up after 2 minutes.
-const REPLICAS_WITHIN: Duration = Duration::from_secs(130);
+/// Time limit for an ordinary request. The admin interface itself times out after 30 seconds.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
+/// Time limit for a request for replicas, which times out in the admin interface after 2 minutes.
+const REPLICATE_TIMEOUT: Duration = Duration::from_secs(130);
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
-const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// A client of one admin interface.
 pub(crate) struct Client {
@@ -85,18 +85,18 @@ impl Client {
 
     /// Sends a request, and returns its response if that is a success.
     pub(crate) async fn send(&self, request: RequestBuilder) -> Result<Response, Failure> {
-        let answer = request
+        let response = request
             .send()
             .await
             .map_err(|error| self.unreachable(error))?;
-        let status = answer.status();
+        let status = response.status();
         if status.is_success() {
-            return Ok(answer);
+            return Ok(response);
         }
 
-        let problem = self.read_json(answer).await.unwrap_or_default();
+        let problem = self.read_json(response).await.unwrap_or_default();
         if self.prints_problems && !problem.is_null() {
-            // The exit code must tell of the refusal, even if the output is closed.
+            // The exit code must report the refusal, even if the output is closed.
             let _ = print(&problem.to_string());
         }
         let detail = problem["detail"].as_str();
@@ -129,9 +129,9 @@ impl Client {
         body: Option<Value>,
     ) -> Result<Value, Failure> {
         let limit = if path == "replicate" {
-            REPLICAS_WITHIN
+            REPLICATE_TIMEOUT
         } else {
-            ANSWER_WITHIN
+            REQUEST_TIMEOUT
         };
         let mut request = self.request(method, path).timeout(limit);
         if let Some(body) = body {
@@ -140,13 +140,13 @@ impl Client {
         self.read_json(self.send(request).await?).await
     }
 
-    pub(crate) async fn read(&self, answer: Response) -> Result<Vec<u8>, Failure> {
-        let body = http_client::body(answer, ANSWER_BYTES_MAX).await;
+    pub(crate) async fn read(&self, response: Response) -> Result<Vec<u8>, Failure> {
+        let body = http_client::body(response, RESPONSE_BYTES_MAX).await;
         body.map_err(|error| self.unreachable(error))
     }
 
-    pub(crate) async fn read_json(&self, answer: Response) -> Result<Value, Failure> {
-        let body = self.read(answer).await?;
+    pub(crate) async fn read_json(&self, response: Response) -> Result<Value, Failure> {
+        let body = self.read(response).await?;
         serde_json::from_slice(&body)
             .map_err(|_| self.unexpected_response("something other than JSON"))
     }
@@ -160,9 +160,9 @@ impl Client {
         ))
     }
 
-    pub(crate) fn unexpected_response(&self, answer: &str) -> Failure {
+    pub(crate) fn unexpected_response(&self, found: &str) -> Failure {
         Failure::Unreachable(format!(
-            "{} responded with {answer}, so it does not seem to be the admin interface; check --url",
+            "{} responded with {found}, so it does not seem to be the admin interface; check --url",
             self.place
         ))
     }
@@ -201,7 +201,7 @@ fn find(image: &Image, options: &Options) -> Result<(Target, Option<PathBuf>), F
     })
 }
 
-/// Chooses the process that the command means. `None` if only the configuration says where it is.
+/// Chooses the process that the command means. `None` if the configured address must be used.
 fn choose(
     processes: Vec<published::Process>,
     options: &Options,
@@ -218,10 +218,11 @@ fn choose(
     let addresses: Vec<String> = running.iter().map(|it| it.address.to_string()).collect();
     running.retain(|admin| options.configured_address.parse() == Ok(admin.address));
     if options.names_process {
-        // If that process has ended, the command must not act on another one.
+        // If that process has exited, the command must not act on another one.
         return Ok(running.pop());
     }
-    // The default port says which process came first. Among several containers, that does not make it the right one.
+    // The default port only shows which process started first. Among several containers, that does not make it the
+    // right one.
     match running.pop() {
         Some(admin) if is_this_container || !options.is_default_address => Ok(Some(admin)),
         _ => Err(Failure::Unreachable(format!(
@@ -231,7 +232,7 @@ fn choose(
     }
 }
 
-/// Reads an address as people write it: with or without `http://`, and with or without `/mgmt/v1`.
+/// Parses an address as users write it: with or without `http://`, and with or without `/mgmt/v1`.
 fn base_url(text: &str) -> Result<String, Failure> {
     let with_scheme = match text.parse::<SocketAddr>() {
         // A listener at every address is reached on this machine.
@@ -260,16 +261,10 @@ fn base_url(text: &str) -> Result<String, Failure> {
 }
 
 fn read_token(path: &Path) -> Result<Secret, Failure> {
-    let failed = |reason: String| {
-        Failure::Usage(format!(
-            "reading the token in {} failed: {reason}",
-            path.display()
-        ))
-    };
-    let file = Secret::read(path).map_err(|error| failed(error.to_string()))?;
-    let token = file.expose().trim();
-    check_token(token).map_err(failed)?;
-    Ok(token.to_owned().into())
+    Secret::read_token(path).map_err(|error| {
+        let path = path.display();
+        Failure::Usage(format!("reading the token in {path} failed: {error}"))
+    })
 }
 
 #[cfg(test)]

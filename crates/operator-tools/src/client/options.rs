@@ -1,4 +1,4 @@
-//! The flags that all commands of `ctl` have, and the settings that say where the process is.
+//! The flags that all commands of `ctl` have, and the settings that locate the process.
 
 use std::path::PathBuf;
 

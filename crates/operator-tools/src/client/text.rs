@@ -1,4 +1,4 @@
-//! Helps to write the responses of the admin interface as text for people.
+//! Helps to write the responses of the admin interface as human-readable text.
 
 use serde_json::Value;
 

@@ -15,7 +15,7 @@ const ABOUT: &str =
 const EXIT_CODES: &str = "Exit codes: 0 success; 1 request refused; 2 usage error; 69 process unreachable; \
                           77 token missing, invalid or without the required scope.";
 
-/// What `ctl` is asked to do, and how it may reach the process.
+/// The parsed command line of `ctl`: the subcommand, and how to reach the process.
 #[derive(Debug)]
 pub struct Request {
     pub(super) options: Options,

@@ -12,7 +12,7 @@ use serde_json::json;
 use settings::Image;
 use stacks::Profile;
 
-use super::answer::{self, ProfileStack};
+use super::report::ProfileReport;
 use super::{flame_graph, text};
 
 /// The only argument of the helper process that reads stacks.
@@ -57,7 +57,7 @@ pub fn main(image: &Image) -> Option<ExitCode> {
         Ok(output) => (output, SUCCESS),
         Err(error) => (error.to_string().into_bytes(), FAILURE),
     };
-    // A parent that does not read has given up the request.
+    // If the parent does not read, it has cancelled the request.
     let _ = io::stdout().write_all(&[&output, mark].concat());
     let _ = io::stdout().flush();
     Some(ExitCode::SUCCESS)
@@ -82,7 +82,7 @@ fn run(image: &Image) -> anyhow::Result<Vec<u8>> {
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;
     let job = serde_json::from_str(&line)?;
-    std::thread::Builder::new().spawn(end_with_the_request)?;
+    std::thread::Builder::new().spawn(exit_when_cancelled)?;
 
     match job {
         Job::Threads { pid } => Ok(serde_json::to_vec(&stacks::dump(pid, true)?)?),
@@ -98,32 +98,27 @@ fn run(image: &Image) -> anyhow::Result<Vec<u8>> {
                 Format::Pprof => profile.to_pprof(image.name),
                 Format::Flamegraph => flame_graph::page(image.name, &profile).into_bytes(),
                 Format::Folded => text::folded(&profile).into_bytes(),
-                Format::Json => json!(to_answer(profile)).to_string().into_bytes(),
+                Format::Json => json!(to_report(profile)).to_string().into_bytes(),
             })
         }
     }
 }
 
-/// Ends the helper when its parent has ended or the client has disconnected. The kernel then lets a stopped thread go on.
+/// Exits the helper when its parent has exited or the client has disconnected. The kernel then resumes any stopped
+/// thread.
 #[expect(
     clippy::exit,
     reason = "the other thread may wait for a thread that never stops"
 )]
-fn end_with_the_request() {
+fn exit_when_cancelled() {
     let _ = io::stdin().read_to_end(&mut Vec::new());
     std::process::exit(0);
 }
 
-fn to_answer(profile: Profile) -> answer::Profile {
-    let stacks = profile.stacks.into_iter().map(|stack| ProfileStack {
-        thread: stack.thread,
-        frames: stack.frames,
-        samples: stack.samples,
-        cpu_ns: stack.cpu_ns,
-    });
-    answer::Profile {
+fn to_report(profile: Profile) -> ProfileReport {
+    ProfileReport {
         started: telemetry::rfc3339(profile.started),
         duration_s: profile.duration.as_secs_f64(),
-        stacks: stacks.collect(),
+        stacks: profile.stacks,
     }
 }

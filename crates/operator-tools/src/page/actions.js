@@ -65,13 +65,13 @@ export function offerActions(status) {
   if (focused?.disabled && focused.id in OPPOSITES) byId(OPPOSITES[focused.id]).focus();
 
   if (status === null) return;
-  byId('rights').hidden = mayChange;
+  byId('read-only').hidden = mayChange;
   setText(byId('level-note'), describeLevel(level));
   describeEffects(status.lifecycle);
 }
 
 /**
- * A pause with an effect of its own also stops the work under way, so its button is red and asks first.
+ * A pause with an effect of its own also stops the work under way, so its button is red and requires a confirmation.
  * A drain with an effect of its own refuses no work, so its button is not red.
  */
 function describeEffects({ pause_effect: pauseEffect, drain_effect: drainEffect }) {

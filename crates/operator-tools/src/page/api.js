@@ -2,17 +2,17 @@
 
 /** The address of `/mgmt/v1/`. It follows from that of this script, so that the own pages of images can use it too. */
 const BASE = new URL('../', import.meta.url);
-/** A process that needs longer than this for a simple answer counts as not answering. */
+/** A process that needs longer than this for a simple response counts as unresponsive. */
 const TIMEOUT_MS = 8000;
 
-/** There was no answer. */
+/** There was no response. */
 export class Unreachable extends Error {
   constructor() {
     super('The process is not responding.');
   }
 }
 
-/** The answer has an error status. The message is the reason that the process gave. */
+/** The response has an error status. The message is the reason that the process gave. */
 export class Refused extends Error {
   constructor(status, detail) {
     super(detail ?? `the response has status ${status}`);
@@ -20,7 +20,7 @@ export class Refused extends Error {
   }
 }
 
-/** Set by the first answer with status 401. Only a reload can ask for a new token, so no more requests are sent. */
+/** Set by the first response with status 401. No more requests are sent, since a new token needs a reload. */
 let tokenRefusal = null;
 
 /** Sends a request to a path below `/mgmt/v1/`, and returns the response if its status is a success. */
@@ -48,7 +48,7 @@ export async function change(method, path, body) {
   await request(path, { method, headers, body: body && JSON.stringify(body) });
 }
 
-/** A sentence that says what has failed and why. */
+/** A sentence that describes what has failed and why. */
 export function explain(action, error) {
   if (error instanceof Unreachable) return `${action} failed because the process is not responding.`;
   if (error.status === 401) return `${action} failed, because your token is no longer valid.`;

@@ -1,22 +1,22 @@
-// Says whether the page shows present values, and why not.
+// Shows whether the values on the page are current, and why not.
 
 import { explain, Unreachable } from './api.js';
 import { button, byId, element, setText } from './elements.js';
 import { time } from './format.js';
 
-let lastAnswerAt = null;
+let lastResponseAt = null;
 
 export function showConnected() {
-  lastAnswerAt = Date.now();
+  lastResponseAt = Date.now();
   document.body.classList.remove('unreachable');
-  setText(byId('connection'), `Updated at ${time(lastAnswerAt)}`);
+  setText(byId('connection'), `Updated at ${time(lastResponseAt)}`);
   byId('trouble').replaceChildren();
   byId('content').hidden = false;
 }
 
 export function showDisconnected(error) {
   document.body.classList.add('unreachable');
-  setText(byId('connection'), lastAnswerAt ? `Last update at ${time(lastAnswerAt)}` : 'Not connected');
+  setText(byId('connection'), lastResponseAt ? `Last update at ${time(lastResponseAt)}` : 'Not connected');
 
   if (error.status === 401) {
     const reload = button('Reload', () => location.reload());

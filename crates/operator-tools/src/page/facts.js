@@ -1,4 +1,4 @@
-// Shows the facts that the image tells about its service: single values, and tables such as that of its servers.
+// Shows the facts that the image reports about its service: single values, and tables such as that of its servers.
 
 import { byId, element, setText, showList, showTable } from './elements.js';
 import { number } from './format.js';

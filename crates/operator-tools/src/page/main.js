@@ -14,7 +14,7 @@ const REFRESH_MS = 2000;
 /** A rate needs two readings, so the second one comes early. */
 const SECOND_READING_MS = 1000;
 
-/** Counts the requests for the status, so that a late answer does not replace a newer one. */
+/** Counts the requests for the status, so that a late response does not replace a newer one. */
 let statusRequests = 0;
 let hasLookedForOwnPage = false;
 

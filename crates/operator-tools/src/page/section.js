@@ -6,7 +6,7 @@ import { repeatWhileVisible } from './polling.js';
 
 const REFRESH_MS = 2000;
 
-/** Adds a section with the elements of `content`. While it is open, reads `path` and passes each answer to `show`. */
+/** Adds a section with the elements of `content`. While it is open, reads `path` and passes each response to `show`. */
 export function addSection({ id, title, content, path, show, pauseMs = REFRESH_MS }) {
   const summary = element('summary', {}, element('h2', {}, title));
   const failure = element('p', { className: 'failure' });

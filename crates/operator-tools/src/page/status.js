@@ -14,7 +14,7 @@ const STATES = {
   failed: { name: 'Failed', tone: 'bad', note: 'A part of the process has failed. The log says which one.' },
 };
 
-/** Tells the browser's tabs of several processes apart. */
+/** Distinguishes the browser tabs of several processes. */
 let tabName = 'Management';
 
 export function showStatus(status) {

@@ -1,8 +1,8 @@
-//! The flags that let an image ask for replicas.
+//! The flags that let an image change its number of replicas.
 
 use std::path::PathBuf;
 
-use clap::{Arg, ArgMatches, value_parser};
+use clap::{Args, value_parser};
 use replicas::{ApiServer, Kind, is_name};
 use settings::secret::redact_one;
 use settings::{ConfigError, Effective, Environment, Secret};
@@ -39,34 +39,23 @@ pub(super) enum Executor {
     },
 }
 
-/// The flags. `flag` makes one from its name, the name of its value and its help.
-pub fn arguments(flag: impl Fn(&'static str, &'static str, &'static str) -> Arg) -> [Arg; 4] {
-    [
-        flag(
-            "replicate",
-            "PLATFORM",
-            "Enable `ctl replicate` with this target: a webhook URL, docker:CONTAINER or kubernetes:deployment/NAME",
-        ),
-        flag(
-            "replicate-max",
-            "COUNT",
-            "Maximum number of replicas for `ctl replicate`",
-        )
-        .value_parser(value_parser!(u64).range(1..))
-        .default_value("10"),
-        flag(
-            "replicate-api",
-            "ADDRESS",
-            "Docker socket or Kubernetes API URL for --replicate. Default: /var/run/docker.sock, or the in-cluster \
-             API server",
-        ),
-        flag(
-            "replicate-secret-file",
-            "FILE",
-            "File with the secret that signs --replicate webhook requests",
-        )
-        .value_parser(value_parser!(PathBuf)),
-    ]
+/// The flags that configure `ctl replicate`.
+// The ID of each flag is its long name.
+#[derive(Args, Debug)]
+#[group(skip)]
+pub struct Flags {
+    /// Enable `ctl replicate` with this target: a webhook URL, docker:CONTAINER or kubernetes:deployment/NAME
+    #[arg(id = "replicate", long, value_name = "PLATFORM")]
+    platform: Option<String>,
+    /// Maximum number of replicas for `ctl replicate`
+    #[arg(id = "replicate-max", long, value_name = "COUNT", value_parser = value_parser!(u64).range(1..), default_value = "10")]
+    max: u64,
+    /// Docker socket or Kubernetes API URL for --replicate. Default: /var/run/docker.sock, or the in-cluster API server
+    #[arg(id = "replicate-api", long, value_name = "ADDRESS")]
+    api: Option<String>,
+    /// File with the secret that signs --replicate webhook requests
+    #[arg(id = "replicate-secret-file", long, value_name = "FILE")]
+    secret_file: Option<PathBuf>,
 }
 
 impl Settings {
@@ -74,33 +63,29 @@ impl Settings {
     pub fn is_secret(&self) -> bool {
         matches!(self.executor, Executor::Webhook { .. })
     }
+}
 
-    /// Reads the flags; `None` without `--replicate`.
+impl Flags {
+    /// Checks the flags. Returns `None` without `--replicate`.
     ///
     /// # Errors
     /// `--replicate` names no known platform, or the file with the secret cannot be read.
-    pub fn collect(
-        matches: &ArgMatches,
+    pub fn into_settings(
+        self,
         effective: &Effective,
         env: &dyn Environment,
-    ) -> Result<Option<Self>, ConfigError> {
-        let Some(text) = matches.get_one::<String>("replicate") else {
+    ) -> Result<Option<Settings>, ConfigError> {
+        let Some(text) = &self.platform else {
             return Ok(None);
         };
-        let api = matches
-            .get_one::<String>("replicate-api")
-            .map(String::as_str);
-        let secret_file = matches.get_one::<PathBuf>("replicate-secret-file");
-        if let Some(path) = secret_file
+        if let Some(path) = &self.secret_file
             && let Err(error) = Secret::read(path)
         {
-            let message = format!(
-                "reading {}: {error}",
-                redact_one(&path.display().to_string())
-            );
+            let path = redact_one(&path.display().to_string());
+            let location = effective.location("replicate-secret-file");
             return Err(ConfigError::message(
-                effective.location("replicate-secret-file"),
-                message,
+                location,
+                format!("reading {path}: {error}"),
             ));
         }
 
@@ -108,32 +93,30 @@ impl Settings {
         let executor = match scheme.to_ascii_lowercase().as_str() {
             "http" | "https" if reqwest::Url::parse(text).is_ok() => Some(Executor::Webhook {
                 url: text.clone().into(),
-                secret_file: secret_file.cloned(),
+                secret_file: self.secret_file,
             }),
             "docker" if is_name(target) => {
-                let socket = api.unwrap_or(DOCKER_SOCKET);
+                let socket = self.api.as_deref().unwrap_or(DOCKER_SOCKET);
                 Some(Executor::Docker {
                     container: target.to_owned(),
                     socket: socket.strip_prefix("unix://").unwrap_or(socket).into(),
                 })
             }
-            "kubernetes" => kubernetes(
-                target,
-                api.map_or_else(|| server_of_pod(env), str::to_owned),
-            ),
+            "kubernetes" => kubernetes(target, self.api.unwrap_or_else(|| server_of_pod(env))),
             _ => None,
         };
-        let wrong = || {
-            ConfigError::new(
-                effective.location("replicate"),
+        let Some(executor) = executor else {
+            let location = effective.location("replicate");
+            return Err(ConfigError::new(
+                location,
                 None,
                 &redact_one(text),
                 EXPECTED,
-            )
+            ));
         };
-        Ok(Some(Self {
-            executor: executor.ok_or_else(wrong)?,
-            max: matches.get_one("replicate-max").copied().unwrap_or(1),
+        Ok(Some(Settings {
+            executor,
+            max: self.max,
         }))
     }
 }

@@ -22,7 +22,7 @@ pub(crate) struct Replicate {
 pub(crate) struct Replicas {
     /// `webhook`, `kubernetes` or `docker`.
     pub(crate) executor: String,
-    /// The previous number of replicas, if the platform tells it.
+    /// The previous number of replicas, if the platform reports it.
     pub(crate) from: Option<u64>,
     pub(crate) to: u64,
     pub(crate) dry_run: bool,

@@ -1,6 +1,5 @@
 //! Shows each setting in use, and where it was set.
 
-use axum::body::Body;
 use axum::extract::{Extension, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
@@ -13,7 +12,7 @@ use settings::ConfigReport;
 use super::{Call, Tool};
 use crate::client::CtlCommand;
 use crate::client::text::{MISSING, or_dash, plain, row, table};
-use crate::config_page::ConfigPage;
+use crate::config_endpoint::ConfigEndpoint;
 use crate::parts::Part;
 
 pub(super) const TOOL: Tool = Tool {
@@ -36,11 +35,11 @@ pub(super) const TOOL: Tool = Tool {
 };
 
 async fn config(
-    State(config): Part<ConfigPage>,
+    State(config): Part<ConfigEndpoint>,
     Extension(slot): Extension<Slot>,
 ) -> Result<impl IntoResponse, Problem> {
-    let page = config.answer(slot).await?;
-    Ok(([(CONTENT_TYPE, "application/json")], Body::from(page)))
+    let body = config.respond(slot).await?;
+    Ok(([(CONTENT_TYPE, "application/json")], body))
 }
 
 fn config_text(config: &ConfigReport) -> String {

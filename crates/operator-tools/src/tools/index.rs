@@ -1,4 +1,4 @@
-//! Leads to all other tools: the list of endpoints for programs, and the web UI.
+//! Serves the entry points to all other tools: the list of endpoints, and the web UI.
 
 use axum::Json;
 use axum::extract::State;

@@ -1,4 +1,4 @@
-//! Changes the life of the process: drain, pause, preempt and shut down.
+//! Changes the lifecycle state of the process: drain, pause, preempt and shut down.
 
 use std::task::Poll;
 use std::time::Duration;
@@ -72,15 +72,15 @@ pub(super) const TOOL: Tool = Tool {
     ..Tool::EMPTY
 };
 
-/// How long a pause lasts if the request does not say it.
+/// How long a pause lasts if the request has no duration.
 const PAUSE_DEFAULT: Duration = Duration::from_mins(1);
-/// Longest pause. A pause that is forgotten must not stop the work for ever.
+/// Longest pause. A pause that is forgotten must not stop the work forever.
 pub(super) const PAUSE_MAX: Duration = Duration::from_mins(10);
 /// Longest deadline of a preemption, as for `--grace`.
 const DEADLINE_MAX: Duration = Duration::from_hours(1);
 /// Longest time for which a response waits until the image has carried out a request.
 const OUTCOME_WITHIN: Duration = Duration::from_secs(10);
-/// Time between two questions to the image meanwhile.
+/// Interval at which the image is polled meanwhile.
 const OUTCOME_EVERY: Duration = Duration::from_millis(10);
 
 /// The query or the body of `POST /mgmt/v1/lifecycle/pause`.
@@ -99,10 +99,10 @@ struct Preempt {
     deadline: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     deadline_ms: Option<u64>,
-    /// Why the process must end, for the log.
+    /// Why the process must exit, for the log.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
-    /// The program or person that asks, for the log.
+    /// The program or user that sends the request, for the log.
     #[serde(skip_serializing_if = "Option::is_none")]
     by: Option<String>,
 }
@@ -115,25 +115,25 @@ struct Shutdown {
     force: bool,
 }
 
-pub(super) type Answer = Result<(StatusCode, Json<Value>), Problem>;
+pub(super) type LifecycleResponse = Result<(StatusCode, Json<Value>), Problem>;
 
 async fn show(State(lifecycle): Part<Lifecycle>) -> Json<Value> {
     json_response(&lifecycle.report())
 }
 
-async fn drain(State(lifecycle): Part<Lifecycle>) -> Answer {
-    ask_and_wait(&lifecycle, Request::Drain).await
+async fn drain(State(lifecycle): Part<Lifecycle>) -> LifecycleResponse {
+    apply_and_wait(&lifecycle, Request::Drain).await
 }
 
-async fn undrain(State(lifecycle): Part<Lifecycle>) -> Answer {
-    ask_and_wait(&lifecycle, Request::Undrain).await
+async fn undrain(State(lifecycle): Part<Lifecycle>) -> LifecycleResponse {
+    apply_and_wait(&lifecycle, Request::Undrain).await
 }
 
 async fn pause(
     State(lifecycle): Part<Lifecycle>,
     Query(query): Query<Pause>,
     body: Bytes,
-) -> Answer {
+) -> LifecycleResponse {
     let body: Pause = json_body(&body, r#"{"for":"30s"}"#)?;
     let time = match body.time.or(query.time) {
         Some(text) => parse_duration("for", &text)?,
@@ -151,7 +151,7 @@ async fn pause(
     }
 
     let request = Request::Pause(time);
-    let response = ask(&lifecycle, request.clone())?;
+    let response = apply(&lifecycle, request.clone())?;
     let reason = match outcome(&lifecycle, &request).await {
         Poll::Ready(Ok(())) => return Ok(response),
         Poll::Ready(Err(reason)) => reason,
@@ -165,11 +165,11 @@ async fn pause(
     Err(refuse(&reason))
 }
 
-async fn resume(State(lifecycle): Part<Lifecycle>) -> Answer {
-    ask(&lifecycle, Request::Resume)
+async fn resume(State(lifecycle): Part<Lifecycle>) -> LifecycleResponse {
+    apply(&lifecycle, Request::Resume)
 }
 
-async fn preempt(State(lifecycle): Part<Lifecycle>, body: Bytes) -> Answer {
+async fn preempt(State(lifecycle): Part<Lifecycle>, body: Bytes) -> LifecycleResponse {
     let example = r#"{"deadline":"20s"}"#;
     let request: Preempt = json_body(&body, example)?;
     let deadline = match (&request.deadline, request.deadline_ms) {
@@ -192,14 +192,14 @@ async fn preempt(State(lifecycle): Part<Lifecycle>, body: Bytes) -> Answer {
         by = request.by,
         "preempted: saving state, finishing in-flight work and exiting before the deadline"
     );
-    ask(&lifecycle, Request::Preempt(deadline))
+    apply(&lifecycle, Request::Preempt(deadline))
 }
 
 fn parse_duration(name: &str, text: &str) -> Result<Duration, Problem> {
     duration::parse(text).map_err(|error| Problem::bad_request(format!("{name}: {error}")))
 }
 
-async fn shutdown(State(lifecycle): Part<Lifecycle>, body: Bytes) -> Answer {
+async fn shutdown(State(lifecycle): Part<Lifecycle>, body: Bytes) -> LifecycleResponse {
     let options: Shutdown = match body.trim_ascii() {
         b"" => Shutdown::default(),
         body => serde_json::from_slice(body).map_err(|error| {
@@ -212,12 +212,12 @@ async fn shutdown(State(lifecycle): Part<Lifecycle>, body: Bytes) -> Answer {
     } else {
         Request::Shutdown
     };
-    ask(&lifecycle, request)
+    apply(&lifecycle, request)
 }
 
 /// Applies a lifecycle request. The status is 202 if it changed something, 200 if it was already in effect, and 409 if
 /// the current state does not allow it.
-pub(super) fn ask(lifecycle: &Lifecycle, request: Request) -> Answer {
+pub(super) fn apply(lifecycle: &Lifecycle, request: Request) -> LifecycleResponse {
     let status = match lifecycle.request(request) {
         Ok(Applied::Now) => StatusCode::ACCEPTED,
         Ok(Applied::Already) => StatusCode::OK,
@@ -226,10 +226,10 @@ pub(super) fn ask(lifecycle: &Lifecycle, request: Request) -> Answer {
     Ok((status, json_response(&lifecycle.report())))
 }
 
-/// Does the same as [`ask`], and reports a failure of the image. A request that is still in flight after
-/// [`OUTCOME_WITHIN`] goes on, and counts as accepted.
-async fn ask_and_wait(lifecycle: &Lifecycle, request: Request) -> Answer {
-    let (status, _) = ask(lifecycle, request.clone())?;
+/// Does the same as [`apply`], and reports a failure of the image. A request that is still in flight after
+/// [`OUTCOME_WITHIN`] continues, and counts as accepted.
+async fn apply_and_wait(lifecycle: &Lifecycle, request: Request) -> LifecycleResponse {
+    let (status, _) = apply(lifecycle, request.clone())?;
     match outcome(lifecycle, &request).await {
         Poll::Ready(Err(reason)) => Err(Problem::conflict(reason)),
         Poll::Ready(Ok(())) | Poll::Pending => Ok((status, json_response(&lifecycle.report()))),

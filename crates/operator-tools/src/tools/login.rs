@@ -1,4 +1,4 @@
-//! Lets a person log in to the page with a token.
+//! Lets a user log in to the web UI with a token.
 
 use axum::routing::on;
 use http_server::Scope::Read;

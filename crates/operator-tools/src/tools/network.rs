@@ -1,18 +1,17 @@
 //! Shows the traffic of listeners and upstream servers, and what the kernel measures of their connections.
 
-use axum::body::Body;
 use axum::extract::{Extension, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::on;
 use http_server::Scope::Read;
 use http_server::{Problem, Slot};
-use telemetry::traffic::NetworkReport;
+use telemetry::traffic::{NetworkReport, TrafficReport};
 
 use super::{Call, Tool};
 use crate::client::CtlCommand;
 use crate::client::text::{count, milliseconds, row, table};
-use crate::network_page::NetworkPage;
+use crate::network_endpoint::NetworkEndpoint;
 use crate::parts::Part;
 
 pub(super) const TOOL: Tool = Tool {
@@ -35,11 +34,11 @@ pub(super) const TOOL: Tool = Tool {
 };
 
 async fn network_counters(
-    State(network): Part<NetworkPage>,
+    State(network): Part<NetworkEndpoint>,
     Extension(slot): Extension<Slot>,
 ) -> Result<impl IntoResponse, Problem> {
-    let page = network.answer(slot).await?;
-    Ok(([(CONTENT_TYPE, "application/json")], Body::from(page)))
+    let body = network.respond(slot).await?;
+    Ok(([(CONTENT_TYPE, "application/json")], body))
 }
 
 fn network_text(network: &NetworkReport) -> String {
@@ -55,9 +54,9 @@ fn network_text(network: &NetworkReport) -> String {
         "MESSAGES OUT",
         "ERRORS",
     ])];
-    for entry in &network.traffic {
+    for TrafficReport { traffic: entry, .. } in &network.traffic {
         traffic.push(vec![
-            entry.kind.clone(),
+            entry.kind.as_str().to_owned(),
             entry.name.clone(),
             entry.address.clone(),
             entry.open.to_string(),

@@ -20,12 +20,12 @@ use serde::Deserialize;
 
 use super::threads::PROCESSES_MAX;
 use super::{Call, Tool};
-use crate::client::http::ANSWER_WITHIN;
+use crate::client::http::REQUEST_TIMEOUT;
 use crate::client::output::Output;
 use crate::client::text::{row, table};
 use crate::client::{Ctl, CtlCommand, Failure, note};
-use crate::inspect::answer::Profile;
 use crate::inspect::helper::Format;
+use crate::inspect::report::ProfileReport;
 use crate::inspect::{FLAME_GRAPH_BEGINNING, Inspector};
 use crate::parts::Part;
 
@@ -111,7 +111,7 @@ async fn profile(
     }
 
     // A shutdown does not wait for the end of a profile, even if the process was drained before.
-    let _waiting = slot.wait_for_news();
+    let _waiting = slot.mark_long_poll();
     let duration = Duration::from_secs_f64(seconds);
     let mut pids = inspector.wrapped_processes().await;
     pids.truncate(PROCESSES_MAX);
@@ -123,12 +123,12 @@ async fn profile(
         is_ok && lifecycle.is_ending()
     };
     let file = tokio::select! {
-            file = inspector.profile(pids, duration, hz, format) => file?,
-            true = has_begun => {
-                let detail = "the profile was cancelled because the process is shutting down";
-    return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail));
-            }
-        };
+        file = inspector.profile(pids, duration, hz, format) => file?,
+        true = has_begun => {
+            let detail = "the profile was cancelled because the process is shutting down";
+            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail));
+        }
+    };
     Ok((headers(format), file).into_response())
 }
 
@@ -177,27 +177,23 @@ struct ProfileArgs {
 
 fn seconds(text: &str) -> Result<f64, String> {
     let seconds = text.strip_suffix('s').unwrap_or(text).parse().ok();
-    let seconds = seconds.filter(|seconds| (0.001..=60.0).contains(seconds));
+    let seconds = seconds.filter(|seconds| (0.001..=SECONDS_MAX).contains(seconds));
     seconds.ok_or_else(|| "expected a number of seconds, above 0 and at most 60".to_owned())
 }
 
 async fn run_profile(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
     let ProfileArgs { seconds, output } = ProfileArgs::from_arg_matches(matches)?;
     let path = output.as_deref();
-    if path
-        .and_then(Path::extension)
-        .is_some_and(|it| it.eq_ignore_ascii_case("svg"))
-    {
+    let extension = path.and_then(Path::extension).unwrap_or_default();
+    let extension = extension.to_ascii_lowercase();
+    if extension == "svg" {
         return Err(Failure::Usage(
             "a flame graph is a web page, not an SVG file; let the name end with .html".to_owned(),
         ));
     }
     let output = path.map(Output::create).transpose()?;
-    let is_page = path
-        .and_then(Path::extension)
-        .is_some_and(|it| it.eq_ignore_ascii_case("html") || it.eq_ignore_ascii_case("htm"));
     let format = match &output {
-        Some(_) if is_page => "flamegraph",
+        Some(_) if extension == "html" || extension == "htm" => "flamegraph",
         Some(_) if !ctl.json => "pprof",
         _ => "json",
     };
@@ -206,8 +202,8 @@ async fn run_profile(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure>
         Method::GET,
         &format!("profile?seconds={seconds}&format={format}"),
     );
-    let request = request.timeout(ANSWER_WITHIN + Duration::from_secs_f64(seconds));
-    let answer = ctl.client.send(request).await?;
+    let request = request.timeout(REQUEST_TIMEOUT + Duration::from_secs_f64(seconds));
+    let response = ctl.client.send(request).await?;
     match output {
         Some(output) => {
             let beginning: &[u8] = match format {
@@ -215,14 +211,14 @@ async fn run_profile(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure>
                 "json" => b"{",
                 _ => FLAME_GRAPH_BEGINNING.as_bytes(),
             };
-            ctl.download(answer, beginning, output).await
+            ctl.download(response, beginning, output).await
         }
-        None => ctl.print(ctl.client.read_json(answer).await?, profile_text),
+        None => ctl.print(ctl.client.read_json(response).await?, profile_text),
     }
 }
 
 /// The functions in which the most CPU time was spent.
-fn profile_text(profile: &Profile) -> String {
+fn profile_text(profile: &ProfileReport) -> String {
     // For each function: the time in the function itself, and the time including the functions that it calls.
     let mut functions: BTreeMap<&str, (f64, f64)> = BTreeMap::new();
     let mut total_ns = 0.0;

@@ -5,7 +5,7 @@ use axum::routing::on;
 use http_server::Scope::Operate;
 use lifecycle::{Lifecycle, Request};
 
-use super::lifecycle::{Answer, ask};
+use super::lifecycle::{LifecycleResponse, apply};
 use super::{Call, Tool};
 use crate::parts::Part;
 
@@ -19,6 +19,6 @@ pub(super) const TOOL: Tool = Tool {
     ..Tool::EMPTY
 };
 
-async fn quit(State(lifecycle): Part<Lifecycle>) -> Answer {
-    ask(&lifecycle, Request::Shutdown)
+async fn quit(State(lifecycle): Part<Lifecycle>) -> LifecycleResponse {
+    apply(&lifecycle, Request::Shutdown)
 }

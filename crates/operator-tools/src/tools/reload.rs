@@ -67,7 +67,7 @@ async fn run_reload(ctl: &Ctl<'_>) -> Result<(), Failure> {
     }
 }
 
-/// Whether the admin interface answers, and does not list this path.
+/// Whether the admin interface responds, and does not list this path.
 async fn lacks_endpoint(ctl: &Ctl<'_>, path: &str) -> bool {
     let list = ctl.get("/mgmt/v1").await.unwrap_or_default();
     let endpoints = list["endpoints"].as_array();

@@ -1,11 +1,11 @@
-//! Asks the platform for a number of replicas.
+//! Requests a number of replicas from the platform.
 
 use std::sync::Arc;
 
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;
-use axum::http::{Method, StatusCode};
+use axum::http::StatusCode;
 use axum::routing::on;
 use clap::{ArgMatches, Args, FromArgMatches};
 use http_server::Problem;
@@ -68,10 +68,7 @@ async fn run_replicate(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failur
         reason: None,
         dry_run
     });
-    let response = ctl
-        .client
-        .json(Method::POST, "replicate", Some(body))
-        .await?;
+    let response = ctl.post("replicate", body).await?;
     ctl.print(response, replicas_text)
 }
 

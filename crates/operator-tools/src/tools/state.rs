@@ -74,7 +74,7 @@ pub(super) const TOOL: Tool = Tool {
     ..Tool::EMPTY
 };
 
-/// An upload is given up if no bytes arrive for this time.
+/// An upload times out if no bytes arrive for this time.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 async fn show(State(store): Part<StateStore>) -> Result<Json<Value>, Problem> {
@@ -104,10 +104,8 @@ async fn download_unchanged(State(store): Part<StateStore>) -> Result<Response, 
 
 async fn download(State(store): Part<StateStore>) -> Result<Response, Problem> {
     let mut file = store.snapshot().await?;
-    let length = file
-        .stream_position()
-        .map_err(|error| file_failed(&error))?;
-    file.rewind().map_err(|error| file_failed(&error))?;
+    let length = file.stream_position().map_err(file_failed)?;
+    file.rewind().map_err(file_failed)?;
     let headers = [
         (CONTENT_TYPE, "application/octet-stream".to_owned()),
         (CONTENT_LENGTH, length.to_string()),
@@ -148,11 +146,9 @@ async fn restore(
             );
             return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail));
         }
-        file.write_all(&bytes)
-            .await
-            .map_err(|error| file_failed(&error))?;
+        file.write_all(&bytes).await.map_err(file_failed)?;
     }
-    file.flush().await.map_err(|error| file_failed(&error))?;
+    file.flush().await.map_err(file_failed)?;
 
     // The restore has a task of its own, so that its pause ends even if the client disconnects.
     let file = file.into_std().await;
@@ -172,7 +168,7 @@ async fn restore_file(
 ) -> Result<(), Problem> {
     let must_pause = may_pause && lifecycle.state() == lifecycle::State::Running;
     if must_pause && lifecycle.request(Request::Pause(PAUSE_MAX)).is_ok() {
-        // The driver of the lifecycle runs on this thread, and tells the image now.
+        // The driver of the lifecycle runs on this thread, and pauses the image now.
         tokio::task::yield_now().await;
     }
     ensure_idle(lifecycle)?;
@@ -208,7 +204,7 @@ fn ensure_idle(lifecycle: &Lifecycle) -> Result<(), Problem> {
     }
 }
 
-fn file_failed(error: &std::io::Error) -> Problem {
+fn file_failed(error: std::io::Error) -> Problem {
     Problem::internal(format!(
         "using the temporary file for the snapshot failed: {error}"
     ))
@@ -249,10 +245,8 @@ async fn run_save(ctl: &Ctl<'_>, path: Option<&Path>) -> Result<(), Failure> {
     ctl.get("state").await?;
 
     let Some(path) = path else {
-        let response = ctl
-            .client
-            .send(ctl.client.request(Method::POST, "state"))
-            .await?;
+        let request = ctl.client.request(Method::POST, "state");
+        let response = ctl.client.send(request).await?;
         return ctl.print(ctl.client.read_json(response).await?, state_text);
     };
     let output = Output::create(path)?;
@@ -268,11 +262,8 @@ async fn run_restore(ctl: &Ctl<'_>, path: &Path) -> Result<(), Failure> {
 
     let content = ReaderStream::new(tokio::fs::File::from_std(snapshot));
     let request = ctl.client.request(Method::PUT, "state/snapshot?pause=1");
-    match ctl
-        .client
-        .send(request.body(reqwest::Body::wrap_stream(content)))
-        .await
-    {
+    let request = request.body(reqwest::Body::wrap_stream(content));
+    match ctl.client.send(request).await {
         Ok(response) => ctl.print(ctl.client.read_json(response).await?, state_text),
         Err(Failure::Refused(reason)) => {
             Err(Failure::Refused(format!("{}: {reason}", path.display())))

@@ -1,4 +1,4 @@
-//! Tells what the process is, and how the service and the process are doing.
+//! Reports the identity of the process, and the status of the process and its service.
 
 use std::io::IsTerminal;
 use std::time::Duration;

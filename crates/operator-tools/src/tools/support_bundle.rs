@@ -1,7 +1,7 @@
 //! Collects what a bug report needs in one archive, for `ctl support-bundle`.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{ArgMatches, Args, FromArgMatches};
@@ -10,7 +10,7 @@ use flate2::write::GzEncoder;
 use reqwest::Method;
 
 use super::Tool;
-use crate::client::http::ANSWER_WITHIN;
+use crate::client::http::REQUEST_TIMEOUT;
 use crate::client::output::Output;
 use crate::client::{Ctl, CtlCommand, Failure, note};
 
@@ -46,13 +46,9 @@ struct SupportBundleArgs {
     output: Option<PathBuf>,
 }
 
+/// Writes the archive. Each part that cannot be fetched is listed in the file `errors.txt`.
 async fn run_support_bundle(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
-    let SupportBundleArgs { output } = SupportBundleArgs::from_arg_matches(matches)?;
-    write(ctl, output.as_deref()).await
-}
-
-/// Writes the archive. A part that cannot be had is named in the file `errors.txt`.
-async fn write(ctl: &Ctl<'_>, path: Option<&Path>) -> Result<(), Failure> {
+    let SupportBundleArgs { output: path } = SupportBundleArgs::from_arg_matches(matches)?;
     let now = SystemTime::now();
     let time: String = telemetry::rfc3339(now)
         .chars()
@@ -61,14 +57,14 @@ async fn write(ctl: &Ctl<'_>, path: Option<&Path>) -> Result<(), Failure> {
         .collect();
     let name = format!("{}-support-{time}", ctl.image.name);
     let default_path = PathBuf::from(format!("{name}.tar.gz"));
-    let mut output = Output::create(path.unwrap_or(&default_path))?;
+    let mut output = Output::create(&path.unwrap_or(default_path))?;
 
     let mut files = Vec::new();
     let mut errors = Vec::new();
     for (file, endpoint) in FILES {
         match fetch(ctl, endpoint).await {
             Ok(content) => files.push((file, content)),
-            // Without the first response, the process cannot be asked at all.
+            // If the first request fails, the process is unreachable.
             Err(failure) if files.is_empty() => return Err(failure),
             Err(failure) => {
                 let error = format!("{file} is missing: {failure}\n");
@@ -81,21 +77,20 @@ async fn write(ctl: &Ctl<'_>, path: Option<&Path>) -> Result<(), Failure> {
         files.push(("errors.txt", errors.concat().into_bytes()));
     }
 
-    let archive = pack(&name, now, &files);
-    output.write(
-        &archive
-            .map_err(|error| Failure::Refused(format!("packing the archive failed: {error}")))?,
-    )?;
+    let archive = pack(&name, now, &files)
+        .map_err(|error| Failure::Refused(format!("creating the archive failed: {error}")))?;
+    output.write(&archive)?;
     output.finish()
 }
 
 async fn fetch(ctl: &Ctl<'_>, endpoint: &str) -> Result<Vec<u8>, Failure> {
     let request = ctl.client.request(Method::GET, endpoint);
-    let response = ctl.client.send(request.timeout(ANSWER_WITHIN)).await?;
+    let response = ctl.client.send(request.timeout(REQUEST_TIMEOUT)).await?;
     ctl.client.read(response).await
 }
 
 fn pack(dir: &str, time: SystemTime, files: &[(&str, Vec<u8>)]) -> io::Result<Vec<u8>> {
+    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
     for (name, content) in files {
         let mut header = tar::Header::new_gnu();
@@ -103,11 +98,7 @@ fn pack(dir: &str, time: SystemTime, files: &[(&str, Vec<u8>)]) -> io::Result<Ve
         header.set_mode(0o644);
         header.set_uid(0);
         header.set_gid(0);
-        header.set_mtime(
-            time.duration_since(UNIX_EPOCH)
-                .unwrap_or_default()
-                .as_secs(),
-        );
+        header.set_mtime(since_epoch.as_secs());
         archive.append_data(&mut header, format!("{dir}/{name}"), &content[..])?;
     }
     archive.into_inner()?.finish()

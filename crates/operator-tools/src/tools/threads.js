@@ -5,7 +5,7 @@ import { button, byId, element, setText, showTable } from './elements.js';
 import { duration, time } from './format.js';
 import { addSection, tableFrame } from './section.js';
 
-/** The process limits this request to 30 seconds itself, and then says why it has failed. */
+/** The process limits this request to 30 seconds itself, and then reports why it has failed. */
 const STACKS_TIMEOUT_MS = 35_000;
 
 const COLUMNS = [
@@ -16,7 +16,7 @@ const COLUMNS = [
   { title: 'State', text: describeState },
 ];
 
-/** The time of the previous answer, and the CPU time that each thread had then. */
+/** The time of the previous response, and the CPU time that each thread had then. */
 let previous = { at: 0, cpuMs: new Map() };
 let isTakingStacks = false;
 

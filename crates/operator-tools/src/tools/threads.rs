@@ -62,7 +62,7 @@ async fn threads(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let as_text = match query.format.as_deref() {
-        // Browsers ask for `text/html` first.
+        // Browsers list `text/html` first.
         None => headers
             .get(ACCEPT)
             .is_some_and(|it| it.as_bytes().starts_with(b"text/")),
@@ -78,7 +78,7 @@ async fn threads(
 
     let mut threads = Vec::new();
     for (index, pid) in inspector.wrapped_processes().await.into_iter().enumerate() {
-        // A process of the program may end at any time.
+        // A process of the program may exit at any time.
         let dump = dump(&inspector, pid, is_native && index < PROCESSES_MAX).await;
         threads.extend(dump.unwrap_or_default());
     }

@@ -1,17 +1,17 @@
-//! Notices when a copy ends without being asked to, and keeps its exit code and its last lines.
+//! Notices when a copy exits unexpectedly, and keeps its exit code and its last lines.
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use reqwest::{RequestBuilder, Response};
 use serde_json::Value;
-use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
-use crate::ANSWER_BYTES_MAX;
+use crate::RESPONSE_BYTES_MAX;
 
-/// A copy that ends within this time has failed to start. Its output is read only for so long, because a reader that
-/// hangs would block the copy.
+/// A copy that exits within this time has failed to start. Its output is read only during this time, because a reader
+/// that hangs would block the copy.
 const START_TIME: Duration = Duration::from_secs(30);
 /// How long to wait for the engine to confirm a request, or to send the rest of the output.
 const ENGINE_WITHIN: Duration = Duration::from_secs(5);
@@ -24,9 +24,9 @@ const HEADER_BYTES: usize = 8;
 /// Watches a copy until this value is dropped.
 pub(super) struct Watch {
     started: Instant,
-    /// Set if the copy has ended during its start.
+    /// Set if the copy has exited during its start.
     failure: Arc<OnceLock<String>>,
-    task: JoinHandle<()>,
+    task: AbortOnDropHandle<()>,
 }
 
 /// The end of the output of a container.
@@ -55,7 +55,7 @@ impl Watch {
             .ok()
             .and_then(|response| response.ok()?.error_for_status().ok());
 
-        // Docker confirms this request at once. Other engines may respond only when the copy has ended.
+        // Docker confirms this request at once. Other engines may respond only when the copy has exited.
         let mut exit = Box::pin(exit.send());
         let confirmation = timeout(ENGINE_WITHIN, &mut exit).await;
 
@@ -87,10 +87,10 @@ impl Watch {
                     container = name,
                     code,
                     last_lines,
-                    "a copy of the container ended right after its start"
+                    "a copy of the container exited right after its start"
                 );
                 let _ = noted_failure.set(format!(
-                    "the copy {name} ended right after its start with exit code {code}; its last lines: {last_lines}"
+                    "the copy {name} exited right after its start with exit code {code}; its last lines: {last_lines}"
                 ));
             } else if code != 0 {
                 tracing::warn!(container = name, code, "a copy of the container has failed");
@@ -99,7 +99,7 @@ impl Watch {
         Self {
             started,
             failure,
-            task,
+            task: AbortOnDropHandle::new(task),
         }
     }
 
@@ -117,12 +117,6 @@ impl Watch {
 
     pub(super) fn failure(&self) -> Option<String> {
         self.failure.get().cloned()
-    }
-}
-
-impl Drop for Watch {
-    fn drop(&mut self) {
-        self.task.abort();
     }
 }
 
@@ -147,7 +141,7 @@ async fn read_until_exit(
 }
 
 async fn read_exit_code(response: Response) -> Option<i64> {
-    let body = http_client::body(response, ANSWER_BYTES_MAX).await.ok()?;
+    let body = http_client::body(response, RESPONSE_BYTES_MAX).await.ok()?;
     serde_json::from_slice::<Value>(&body).ok()?["StatusCode"].as_i64()
 }
 

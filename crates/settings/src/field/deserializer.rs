@@ -24,7 +24,7 @@ struct Reader<'a> {
     field: Field<'a>,
     /// If set, a struct gets only these keys of the mapping.
     only: Option<&'a [&'a str]>,
-    /// A required key that the file lacks, with a null value. Its type then says what it expects.
+    /// A required key that the file lacks, with a null value. Its type then reports the expected value.
     missing: Option<&'a Field<'a>>,
 }
 
@@ -67,7 +67,7 @@ pub(super) fn deserialize<T: DeserializeOwned>(
         return Err(problem.at(field));
     };
 
-    // serde only names a missing key. A second attempt, in which the key is null, tells which value is expected.
+    // serde only names a missing key. A second attempt, in which the key is null, reveals which value is expected.
     let null = Node::null(line);
     let missing = Field {
         file: field.file,
@@ -359,7 +359,7 @@ impl<'de> VariantAccess<'de> for Variant<'_, '_> {
     }
 }
 
-/// A deserializer without data. Its error has the keys of the struct that asks it.
+/// A deserializer without data. Its error lists the keys of the struct that is deserialized from it.
 struct KeyNames;
 
 impl<'de> Deserializer<'de> for KeyNames {
@@ -452,7 +452,7 @@ impl de::Error for Error {
     }
 }
 
-/// serde asks for this text. Users get the [`ConfigError`] that [`Problem::at`] makes.
+/// serde requires this text. Users get the [`ConfigError`] that [`Problem::at`] makes.
 impl Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("invalid value in a configuration file")

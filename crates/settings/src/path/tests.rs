@@ -37,7 +37,7 @@ fn data_in_a_directory_named_tilde_is_never_abandoned() {
 }
 
 #[test]
-fn variables_stay_as_written_and_the_advice_names_the_same_folder() {
+fn variables_stay_as_written_and_the_advice_names_the_same_directory() {
     for (text, advice) in [
         ("~ann/results", "./~ann/results"),
         ("$HOME/results", "./$HOME/results"),

@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use super::{REDACTED, redact_one, secret_name};
 
-/// Words that are followed by a secret although their name does not say so: a flag and a command of `redis-cli`, and
-/// the kinds of credentials in an `Authorization` header.
+/// Words that are followed by a secret although their name does not suggest one: a flag and a command of `redis-cli`,
+/// and the kinds of credentials in an `Authorization` header.
 const BEFORE_SECRET: [&str; 5] = ["-a", "auth", "bearer", "basic", "token"];
 const QUOTES: [char; 2] = ['\'', '"'];
 

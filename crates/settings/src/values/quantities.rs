@@ -110,7 +110,7 @@ impl Time {
     /// Reads a duration.
     ///
     /// # Errors
-    /// The text is not a duration. The error says what was expected, with advice for common mistakes.
+    /// The text is not a duration. The error describes the expected value, with advice for common mistakes.
     pub fn parse(text: &str) -> Result<Duration, String> {
         let text = text.trim();
         duration::parse(text).map_err(|_| {

@@ -33,8 +33,8 @@ impl<'de> Deserialize<'de> for FilePath {
     }
 }
 
-/// Converts a value with `parse`, whose error says what was expected. `parse` gets `None` for a list, a mapping or
-/// null.
+/// Converts a value with `parse`, whose error describes the expected value. `parse` gets `None` for a list, a mapping
+/// or null.
 ///
 /// # Errors
 /// `parse` refuses the value.

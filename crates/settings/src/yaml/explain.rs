@@ -1,4 +1,4 @@
-//! Says why a text is not valid YAML, in words that help people who have written or copied it.
+//! Explains why a text is not valid YAML, with hints about common mistakes in typed or pasted text.
 
 use crate::look_alike;
 
@@ -8,7 +8,7 @@ const SIGNS: [char; 4] = ['%', '@', '`', '*'];
 
 /// Explains an error that the parser has reported for `line`. Looks for common mistakes that are hard to see, and
 /// returns the parser's own message if there is none.
-pub(super) fn explain(text: &str, line: usize, parser_says: &str) -> String {
+pub(super) fn explain(text: &str, line: usize, parser_message: &str) -> String {
     // The parser may notice the mistake only in the next line.
     let first = line.saturating_sub(1).max(1);
     let lines: Vec<&str> = text
@@ -43,7 +43,7 @@ pub(super) fn explain(text: &str, line: usize, parser_says: &str) -> String {
             return format!("line {number} needs a space after the colon: write `{name}: {value}`");
         }
     }
-    parser_says.to_owned()
+    parser_message.to_owned()
 }
 
 /// Returns the name of the format if the text is RTF or HTML. Editors and browsers may save YAML in these formats.

@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use rustix::fs::OFlags;
@@ -122,11 +122,8 @@ impl Output {
     pub(super) fn flush(&self, timeout: Duration) {
         let end = self.ring.end();
         let behind = |progress: &mut Progress| progress.next < end;
-        drop(
-            self.changed
-                .wait_timeout_while(lock(&self.progress), timeout, behind)
-                .unwrap_or_else(PoisonError::into_inner),
-        );
+        let progress = lock(&self.progress);
+        drop(self.changed.wait_timeout_while(progress, timeout, behind));
     }
 }
 

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, PoisonError};
+use std::sync::{Arc, Condvar};
 
 use tokio::sync::Notify;
 use tracing::{Level, Metadata};
@@ -87,16 +87,6 @@ impl Ring {
         std::array::from_fn(|index| (names[index], self.events[index].load(Ordering::Relaxed)))
     }
 
-    pub(crate) fn writer(&self, meta: Option<&Metadata<'_>>) -> RingWriter<'_> {
-        let level = meta.map_or(Level::INFO, |meta| *meta.level());
-        let target = meta.map_or_else(Box::default, |meta| Box::from(meta.target()));
-        RingWriter {
-            ring: self,
-            level,
-            target,
-        }
-    }
-
     /// Returns a cursor that begins with the last `tail` lines that match the filter.
     pub fn tail(&self, tail: usize, filter: Option<Targets>) -> Cursor {
         let inner = self.inner.lock();
@@ -133,11 +123,7 @@ impl Ring {
     /// Blocks until the ring has a line that the cursor has not passed.
     pub(super) fn wait(&self, cursor: &Cursor) {
         let idle = |inner: &mut Inner| cursor.next >= inner.end();
-        drop(
-            self.arrived
-                .wait_while(self.inner.lock(), idle)
-                .unwrap_or_else(PoisonError::into_inner),
-        );
+        drop(self.arrived.wait_while(self.inner.lock(), idle));
     }
 
     /// The number of the oldest line in the ring.
@@ -220,16 +206,10 @@ pub(crate) struct RingWriter<'a> {
 
 // === impl RingWriter ===
 
-impl RingWriter<'_> {
-    pub(crate) fn push(&mut self, line: &[u8]) {
-        self.ring
-            .push(self.level, std::mem::take(&mut self.target), line);
-    }
-}
-
 impl Write for RingWriter<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.push(line);
+        let target = std::mem::take(&mut self.target);
+        self.ring.push(self.level, target, line);
         Ok(line.len())
     }
 
@@ -247,10 +227,18 @@ impl<'a> MakeWriter<'a> for RingSink {
     type Writer = RingWriter<'a>;
 
     fn make_writer(&'a self) -> RingWriter<'a> {
-        self.0.writer(None)
+        RingWriter {
+            ring: &self.0,
+            level: Level::INFO,
+            target: Box::default(),
+        }
     }
 
     fn make_writer_for(&'a self, meta: &Metadata<'_>) -> RingWriter<'a> {
-        self.0.writer(Some(meta))
+        RingWriter {
+            ring: &self.0,
+            level: *meta.level(),
+            target: meta.target().into(),
+        }
     }
 }

@@ -128,7 +128,7 @@ impl Families {
     }
 
     /// Adds a counter or a gauge that a [`Metric`] describes, with its samples. Samples with equal labels are added up,
-    /// because Prometheus keeps only the first value of a series that a page repeats.
+    /// because Prometheus keeps only the first value of a series that a scrape repeats.
     pub fn put<const N: usize>(
         &mut self,
         metric: Metric,
@@ -189,7 +189,7 @@ impl Number for f64 {
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "there are no other numbers")]
+#[expect(clippy::cast_precision_loss, reason = "Prometheus has only f64")]
 impl Number for u64 {
     fn number(self) -> f64 {
         self as f64

@@ -51,13 +51,13 @@ impl Format {
         }
     }
 
-    /// Converts a page from Prometheus' text format to this format.
+    /// Converts an exposition from Prometheus' text format to this format.
     ///
     /// Both formats have the same samples. In OpenMetrics, the name of a counter's family lacks the ending
     /// `_total` of its samples, help texts escape quotes, and the last line is `# EOF`.
     ///
     /// A counter whose family would get the name of another metric, as `x_total` beside a gauge `x`, keeps its full
-    /// name and gets the type `unknown`. Strict parsers refuse a page in which a name appears twice.
+    /// name and gets the type `unknown`. Strict parsers refuse an exposition in which a name appears twice.
     pub fn convert(self, text: String) -> String {
         if self == Self::Text {
             return text;
@@ -73,11 +73,11 @@ impl Format {
             }
         }
 
-        let mut page = String::with_capacity(text.len() + 16);
+        let mut exposition = String::with_capacity(text.len() + 16);
         for line in text.lines() {
             let Some(comment) = line.strip_prefix("# ") else {
-                page.push_str(line);
-                page.push('\n');
+                exposition.push_str(line);
+                exposition.push('\n');
                 continue;
             };
             let mut words = comment.splitn(3, ' ');
@@ -96,10 +96,10 @@ impl Format {
                 _ => rest.replace('"', "\\\""),
             };
             // Writing to a string cannot fail.
-            let _ = writeln!(page, "# {keyword} {family} {rest}");
+            let _ = writeln!(exposition, "# {keyword} {family} {rest}");
         }
-        page.push_str("# EOF\n");
-        page
+        exposition.push_str("# EOF\n");
+        exposition
     }
 }
 

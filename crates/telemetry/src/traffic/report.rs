@@ -1,4 +1,4 @@
-//! Combines the traffic counters of an image with what the kernel knows of its connections.
+//! Combines the traffic counters of an image with the kernel's statistics of its connections.
 
 use std::net::SocketAddr;
 
@@ -22,21 +22,13 @@ pub struct NetworkReport {
     pub host: HostCounters,
 }
 
-/// The counters of one listener or upstream server. [`Traffic`] describes each of them.
+/// The counters and the open connections of one listener or upstream server.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
-#[expect(missing_docs, reason = "the fields are those of `Traffic`")]
 pub struct TrafficReport {
-    pub kind: String,
-    pub name: String,
-    pub address: String,
-    pub open: u64,
-    pub connections: u64,
-    pub bytes_in: u64,
-    pub bytes_out: u64,
-    pub messages_in: u64,
-    pub messages_out: u64,
-    pub errors: u64,
+    /// The counters of the image.
+    #[serde(flatten)]
+    pub traffic: Traffic,
     /// The open connections that have this address.
     pub tcp: Option<TcpReport>,
 }
@@ -49,13 +41,13 @@ pub struct HostCounters {
     pub listen_overflows: Option<u64>,
     /// Connection attempts that listeners have dropped for any reason.
     pub listen_drops: Option<u64>,
-    /// Segments that were sent again during a handshake.
+    /// Segments that were retransmitted during a handshake.
     pub syn_retransmits: Option<u64>,
     /// How often the retransmission timer has expired.
     pub timeouts: Option<u64>,
     /// Segments that were sent.
     pub segments_sent: Option<u64>,
-    /// Segments that were sent again.
+    /// Segments that were retransmitted.
     pub retransmits: Option<u64>,
 }
 
@@ -81,43 +73,14 @@ pub fn report(source: Option<&dyn TrafficSource>, other_processes: &[u32]) -> Ne
                 .iter()
                 .find(|group| group.kind == traffic.kind.as_str() && group.address == address)
         });
-        TrafficReport::new(traffic, group.cloned())
+        let tcp = group.cloned();
+        TrafficReport { traffic, tcp }
     };
     NetworkReport {
         traffic: traffic.into_iter().map(with_tcp).collect(),
         tcp: groups,
         tcp_error,
         host: host_counters(),
-    }
-}
-
-impl TrafficReport {
-    fn new(traffic: Traffic, tcp: Option<TcpReport>) -> Self {
-        let Traffic {
-            kind,
-            name,
-            address,
-            open,
-            connections,
-            bytes_in,
-            bytes_out,
-            messages_in,
-            messages_out,
-            errors,
-        } = traffic;
-        Self {
-            kind: kind.as_str().to_owned(),
-            name,
-            address,
-            open,
-            connections,
-            bytes_in,
-            bytes_out,
-            messages_in,
-            messages_out,
-            errors,
-            tcp,
-        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Asks the kernel for the round-trip times and retransmissions of this process's TCP connections.
+//! Queries the kernel for the round-trip times and retransmissions of this process's TCP connections.
 //!
 //! The kernel measures both anyway, so the code that serves requests pays nothing for them. See sock_diag(7).
 
@@ -23,7 +23,8 @@ use serde::{Deserialize, Serialize};
 
 use super::TrafficKind;
 
-/// Positions of `tcpi_rtt` and `tcpi_total_retrans` in the kernel's `struct tcp_info`, which only ever grows at its end.
+/// Positions of `tcpi_rtt` and `tcpi_total_retrans` in the kernel's `struct tcp_info`, which only ever grows at its
+/// end.
 const RTT_OFFSET: usize = 68;
 const RETRANSMITS_OFFSET: usize = 100;
 
@@ -41,7 +42,7 @@ pub struct TcpReport {
     pub rtt_us_median: u64,
     /// The longest of these times.
     pub rtt_us_max: u64,
-    /// Segments that these connections have sent again.
+    /// Segments that these connections have retransmitted.
     pub retransmits: u64,
 }
 
@@ -58,7 +59,7 @@ struct Socket {
 pub(super) fn groups(other_processes: &[u32]) -> io::Result<Vec<TcpReport>> {
     let mut inodes = sockets_of("self")?;
     for pid in other_processes {
-        // A process may have ended, or belong to another user.
+        // A process may have exited, or belong to another user.
         inodes.extend(sockets_of(&pid.to_string()).unwrap_or_default());
     }
     let mut sockets = list(AF_INET, &inodes)?;

@@ -1,6 +1,6 @@
 //! A client of Redis or memcached, without a connection.
 
-mod ask;
+mod requests;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -75,7 +75,7 @@ impl Client {
             };
             match check(want, rest, &self.setting) {
                 Check::Good(length) => {
-                    self.tally.answers += 1;
+                    self.tally.replies += 1;
                     at += length;
                 }
                 Check::Failed(length) => {
@@ -96,7 +96,7 @@ impl Client {
 
     /// Whether a part of a reply has arrived, and the rest has not.
     #[must_use]
-    pub fn has_partial_answer(&self) -> bool {
+    pub fn has_partial_reply(&self) -> bool {
         !self.got.is_empty()
     }
 

@@ -46,7 +46,7 @@ impl Load {
             let client = Client::new(name, setting);
             std::thread::spawn(move || {
                 shared
-                    .ask_on(client, port, rng, pause)
+                    .run_connection(client, port, rng, pause)
                     .map_err(|it| format!("client {name}: {it}"))
             })
         });
@@ -111,7 +111,7 @@ impl Load {
 
 impl Shared {
     /// Runs a client on a connection until it is stopped or gets a wrong reply.
-    fn ask_on(
+    fn run_connection(
         &self,
         mut client: Client,
         port: u16,
@@ -120,10 +120,10 @@ impl Shared {
     ) -> Result<(), String> {
         let open = || connect(port).map_err(|error| format!("connect: {error}"));
         let mut stream = open()?;
-        let mut answers = 0;
+        let mut replies = 0;
         while !self.stop.load(Relaxed) {
             for _ in 0..=rng.below(BATCH_MAX) {
-                client.ask(&mut |end| rng.below(end));
+                client.add_request(&mut |end| rng.below(end));
             }
             let is_connected = if client.setting.fails && rng.one_in(HANG_UP_ONE_IN) {
                 // The server may have closed the connection. The client does not need it any more.
@@ -137,17 +137,17 @@ impl Shared {
                 stream = open()?;
             }
             let new = std::mem::take(&mut client.tally);
-            if answers == 0 && new.answers > 0 {
+            if replies == 0 && new.replies > 0 {
                 self.started.fetch_add(1, Relaxed);
             }
-            answers += new.answers;
+            replies += new.replies;
             self.tally.lock().unwrap().add(new);
             std::thread::park_timeout(pause);
         }
-        if answers > 0 {
+        if replies > 0 {
             Ok(())
         } else {
-            Err("there was no correct answer at all".to_owned())
+            Err("there was no correct reply at all".to_owned())
         }
     }
 }
@@ -174,7 +174,7 @@ fn exchange(client: &mut Client, stream: &mut TcpStream) -> Result<bool, String>
                 continue;
             }
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                return Err(format!("no answer; expected {:?}", client.wants.front()));
+                return Err(format!("no reply; expected {:?}", client.wants.front()));
             }
             Err(error) => error.to_string(),
         };
@@ -185,7 +185,7 @@ fn exchange(client: &mut Client, stream: &mut TcpStream) -> Result<bool, String>
             return Ok(false);
         }
         return Err(format!(
-            "{why} before an answer; expected {:?}",
+            "{why} before a reply; expected {:?}",
             client.wants.front()
         ));
     }

@@ -50,7 +50,7 @@ pub enum ExpectedReply {
     Text {
         /// The possible replies, each complete.
         texts: Vec<String>,
-        /// Whether the proxy answers itself. Otherwise an error reply from a server is possible too.
+        /// Whether the proxy replies itself. Otherwise an error reply from a server is possible too.
         local: bool,
     },
     /// Redis: the reply to `HELLO`, which begins with this text.
@@ -162,7 +162,7 @@ fn failure(got: &[u8]) -> Option<Check> {
     may_be_incomplete.then_some(Check::More)
 }
 
-/// Whether the bytes begin with these parts. Returns `None` if the bytes end too early to tell.
+/// Whether the bytes begin with these parts. Returns `None` if more bytes are needed to decide.
 fn begins_with(parts: [&str; 3], mut got: &[u8]) -> Option<bool> {
     for part in parts {
         if !agrees(part.as_bytes(), got) {
@@ -212,7 +212,7 @@ impl KeyState {
     }
 }
 
-/// The length of a correct reply; `None` if more bytes must arrive first. The error says what is wrong.
+/// The length of a correct reply; `None` if more bytes must arrive first. The error describes the mismatch.
 type Checked = Result<Option<usize>, String>;
 
 /// Reads a value of this length that begins at `from`. Returns the value and the position after it, or
@@ -328,6 +328,6 @@ fn meta(known: &KeyState, quiet: bool, got: &[u8], setting: &Setting) -> Checked
         ["EN"] if !quiet => known.allows(None, setting.forgets).map(|()| Some(next)),
         // A missing value has no reply. These bytes are the reply to the next request.
         _ if quiet => known.allows(None, setting.forgets).map(|()| Some(0)),
-        _ => Err("no meta answer of this request".to_owned()),
+        _ => Err("not the meta reply to this request".to_owned()),
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     /// Correct replies.
-    pub answers: u64,
+    pub replies: u64,
     /// Error replies by their text.
     pub failures: BTreeMap<String, u64>,
     /// Connections that were closed in the middle of a large reply.
@@ -18,7 +18,7 @@ pub struct Tally {
 impl Tally {
     /// Adds the numbers of one more batch.
     pub(super) fn add(&mut self, other: Self) {
-        self.answers += other.answers;
+        self.replies += other.replies;
         self.cut_off += other.cut_off;
         self.rounds += 1;
         for (failure, count) in other.failures {

@@ -1,10 +1,10 @@
-//! Tests that people can use the admin interface in a browser if other machines reach its port, as with
+//! Tests that users can use the admin interface in a browser if other machines reach its port, as with
 //! `docker run -p`.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
 use super::Subject;
-use crate::http::{self, Answer};
+use crate::http::{self, Response};
 use crate::{Child, wait};
 
 /// The host of the admin port as a browser names it.
@@ -16,21 +16,21 @@ const OWN: (&str, &str) = ("Origin", "http://pod.example:9602");
 const FORM: (&str, &str) = ("Content-Type", "application/x-www-form-urlencoded");
 const INTENT: (&str, &str) = ("X-Mgmt", "1");
 
-/// The page that the person wants to open. Every image has this address.
+/// The page that the user wants to open. Every image has this address.
 const PAGE: &str = "/mgmt/v1/info";
 const LOGIN: &str = "/mgmt/v1/login";
 
 /// The right token, and a page with characters that HTML and forms encode.
 const RIGHT: &str = "token=a+%26+b&page=%2Fmgmt%2Fv1%2Flogs%3Ftail%3D1%26filter%3Dinfo";
 
-/// If other machines reach the admin port, a browser gets a form that asks for the token, and then a cookie that
+/// If other machines reach the admin port, a browser gets a login form, and then a cookie that
 /// opens all pages. The form and the cookie are useless for other sites. Programs still get errors in JSON.
 ///
 /// # Panics
 /// The image does not behave like this.
 pub fn browser_on_another_machine(subject: &Subject) {
     let mut instance = subject.instance();
-    let file = instance.folder.path().join("token");
+    let file = instance.dir.path().join("token");
     std::fs::write(&file, "a & b\n").unwrap();
     instance.admin = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
     let flag = format!("--admin-token-file={}", file.display());
@@ -39,22 +39,22 @@ pub fn browser_on_another_machine(subject: &Subject) {
     let line = child.logged("the management interface is listening");
     let admin: SocketAddr = line["admin"].as_str().unwrap().parse().unwrap();
     let admin = SocketAddr::from((Ipv4Addr::LOCALHOST, admin.port()));
-    let ask = |method: &str, path: &str, headers: &[(&str, &str)], body: &str| -> Answer {
-        http::call(admin, method, path, headers, body).expect("the admin port answers")
+    let send = |method: &str, path: &str, headers: &[(&str, &str)], body: &str| -> Response {
+        http::call(admin, method, path, headers, body).expect("the admin port responds")
     };
 
-    let form = ask("GET", PAGE, &[HOST, ACCEPT], "");
+    let form = send("GET", PAGE, &[HOST, ACCEPT], "");
     assert_form(&form);
     assert!(form.text().contains(&format!("value=\"{PAGE}\"")));
-    let for_programs = ask("GET", PAGE, &[HOST], "");
+    let for_programs = send("GET", PAGE, &[HOST], "");
     assert_eq!(for_programs.status, 401);
     assert_eq!(for_programs.json()["status"], 401);
 
-    let wrong = ask("POST", LOGIN, &[HOST, OWN, FORM], "token=a&page=/mgmt/v1");
+    let wrong = send("POST", LOGIN, &[HOST, OWN, FORM], "token=a&page=/mgmt/v1");
     assert_form(&wrong);
     assert!(wrong.text().contains("This token is not valid"));
 
-    let right = ask("POST", LOGIN, &[HOST, OWN, FORM], RIGHT);
+    let right = send("POST", LOGIN, &[HOST, OWN, FORM], RIGHT);
     assert_eq!(right.status, 303, "{right:?}");
     let page = right.header("location").unwrap();
     assert_eq!(page, "/mgmt/v1/logs?tail=1&filter=info");
@@ -66,10 +66,10 @@ pub fn browser_on_another_machine(subject: &Subject) {
     assert_eq!(limits, "Path=/mgmt/v1; HttpOnly; SameSite=Strict");
     let cookie = ("Cookie", format!("theme=dark; {cookie}"));
     let cookie = (cookie.0, cookie.1.as_str());
-    assert_eq!(ask("GET", page, &[HOST, ACCEPT, cookie], "").status, 200);
+    assert_eq!(send("GET", page, &[HOST, ACCEPT, cookie], "").status, 200);
 
     let encrypted = ("Origin", "https://pod.example:9602");
-    let encrypted = ask("POST", LOGIN, &[HOST, encrypted, FORM], RIGHT);
+    let encrypted = send("POST", LOGIN, &[HOST, encrypted, FORM], RIGHT);
     assert!(
         encrypted
             .header("set-cookie")
@@ -80,16 +80,16 @@ pub fn browser_on_another_machine(subject: &Subject) {
     // A page of another site has neither the cookie nor the right origin.
     let foreign = ("Origin", "http://pod.example:8080");
     assert_eq!(
-        ask("POST", LOGIN, &[HOST, foreign, FORM], RIGHT).status,
+        send("POST", LOGIN, &[HOST, foreign, FORM], RIGHT).status,
         403
     );
     let elsewhere = RIGHT.replace("page=", "page=%2F%2Fsite.example");
-    let elsewhere = ask("POST", LOGIN, &[HOST, OWN, FORM], &elsewhere);
+    let elsewhere = send("POST", LOGIN, &[HOST, OWN, FORM], &elsewhere);
     assert_eq!(elsewhere.status, 400);
 
     let change = |headers: &[(&str, &str)]| {
         let headers = [&[HOST, cookie], headers].concat();
-        ask("PUT", "/mgmt/v1/log-level", &headers, "info").status
+        send("PUT", "/mgmt/v1/log-level", &headers, "info").status
     };
     assert_eq!(change(&[foreign, INTENT]), 403);
     assert_eq!(change(&[OWN]), 415);
@@ -98,16 +98,16 @@ pub fn browser_on_another_machine(subject: &Subject) {
     std::fs::write(&file, "another").unwrap();
     wait::until(
         "the cookie is not valid after a change of the token",
-        || ask("GET", PAGE, &[HOST, cookie], "").status == 401,
+        || send("GET", PAGE, &[HOST, cookie], "").status == 401,
     );
 }
 
-fn assert_form(answer: &Answer) {
-    assert_eq!(answer.status, 401, "{answer:?}");
-    let kind = answer.header("content-type");
+fn assert_form(response: &Response) {
+    assert_eq!(response.status, 401, "{response:?}");
+    let kind = response.header("content-type");
     assert_eq!(kind, Some("text/html; charset=utf-8"));
-    assert_eq!(answer.header("set-cookie"), None);
-    let text = answer.text();
+    assert_eq!(response.header("set-cookie"), None);
+    let text = response.text();
     let form = "<form method=\"post\" action=\"/mgmt/v1/login\">";
     assert!(text.contains(form), "{text}");
 }

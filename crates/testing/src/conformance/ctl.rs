@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{CANARY, Instance, Subject};
 use crate::{Child, child, free_address, http, wait};
 
-/// Every command of `ctl` prints text for people, and JSON with `--json`. The exit code tells what went wrong.
+/// Every command of `ctl` prints human-readable text, and JSON with `--json`. The exit code identifies the failure.
 ///
 /// # Panics
 /// A command fails, or prints something else.
@@ -52,7 +52,7 @@ pub fn ctl_commands_and_exit_codes(subject: &Subject) {
         ("pause --for 1h", 1, "use drain for a longer time"),
         ("level lou=d=", 2, "lou=d="),
         ("preempt", 2, "--deadline"),
-        ("profile -o /no/such/folder/cpu", 2, "/no/such/folder/cpu"),
+        ("profile -o /no/such/dir/cpu", 2, "/no/such/dir/cpu"),
         ("status --token-file /no/such/token", 2, "/no/such/token"),
     ] {
         assert_failure(&instance.ctl(words), code, text);
@@ -95,7 +95,7 @@ pub fn ctl_finds_the_process(subject: &Subject) {
 pub fn support_bundle(subject: &Subject) {
     let instance = subject.instance();
     let _child = instance.start();
-    let archive = instance.folder.path().join("bundle.tar.gz");
+    let archive = instance.dir.path().join("bundle.tar.gz");
     instance.ctl_text(&format!("support-bundle -o {}", archive.display()));
 
     let tar = |flags: &str| {
@@ -129,13 +129,13 @@ pub fn tokens_have_scopes(subject: &Subject) {
     let flags = SCOPES.map(|scope| instance.token_flag(scope));
     let _child = Child::start(instance.command_with(&flags.each_ref().map(String::as_str)));
     instance.until_ready();
-    let ask = |method: &str, path: &str, scope: &str| {
+    let send = |method: &str, path: &str, scope: &str| {
         let token = format!("Bearer token for {scope}");
         let headers = [("Authorization", token.as_str()), ("X-Mgmt", "1")];
         http::call(instance.admin, method, path, &headers, "").unwrap()
     };
 
-    let list = ask("GET", "/mgmt/v1", "read").json();
+    let list = send("GET", "/mgmt/v1", "read").json();
     for endpoint in list["endpoints"].as_array().unwrap() {
         let method = endpoint["method"].as_str().unwrap();
         let path = endpoint["path"].as_str().unwrap().replace(['{', '}'], "");
@@ -147,27 +147,27 @@ pub fn tokens_have_scopes(subject: &Subject) {
             method == "GET" || needed > 0,
             "{method} {path} needs only the scope read"
         );
-        assert_eq!(ask(method, &path, "nothing").status, 401, "{method} {path}");
+        assert_eq!(
+            send(method, &path, "nothing").status,
+            401,
+            "{method} {path}"
+        );
         for lower in &SCOPES[..needed] {
             assert_eq!(
-                ask(method, &path, lower).status,
+                send(method, &path, lower).status,
                 403,
                 "{method} {path} with {lower}"
             );
         }
-        let status = ask("GET", &format!("{path}?seconds=0.01"), SCOPES[needed]).status;
+        let status = send("GET", &format!("{path}?seconds=0.01"), SCOPES[needed]).status;
         assert!(![401, 403].contains(&status), "GET {path}: {status}");
     }
-    let status = ask("GET", "/mgmt/v1/status", "read").json();
+    let status = send("GET", "/mgmt/v1/status", "read").json();
     assert_eq!(status["lifecycle"]["state"], "running");
     assert_eq!(status["scope"], "read");
 
-    let token_file = |scope: &str| {
-        format!(
-            "--token-file {}",
-            instance.folder.path().join(scope).display()
-        )
-    };
+    let token_file =
+        |scope: &str| format!("--token-file {}", instance.dir.path().join(scope).display());
     assert_failure(&instance.ctl("status"), 77, "--token-file");
     assert_failure(
         &instance.ctl(&format!("pause {}", token_file("read"))),
@@ -201,7 +201,7 @@ impl Instance {
 
     /// Writes a token file for a scope as an editor on Windows does, and returns its flag.
     fn token_flag(&self, scope: &str) -> String {
-        let file = self.folder.path().join(scope);
+        let file = self.dir.path().join(scope);
         std::fs::write(&file, format!("\u{feff}token for {scope}\r\n")).unwrap();
         format!("--{scope}-token-file={}", file.display())
     }

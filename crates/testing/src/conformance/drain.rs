@@ -40,7 +40,7 @@ pub fn undrain_while_a_port_is_taken(subject: &Subject) {
         wait::until(
             &format!("the image is not ready because of port {}", port.name),
             || {
-                let ready = http::get(instance.probe, "/readyz").expect("/readyz is answered");
+                let ready = http::get(instance.probe, "/readyz").expect("/readyz responds");
                 ready.status == 503 && ready.text().contains(&port.at.to_string())
             },
         );

@@ -10,7 +10,7 @@ use crate::{Child, child, http, wait};
 /// the others and cannot check itself. If `log` is blocked, lines are lost, but everything else works.
 /// `tokio-rt-worker` is also the name of tokio's threads for blocking calls, which may wait for any time.
 const RESTING: [&str; 3] = ["management", "log", "tokio-rt-worker"];
-/// How long a thread may be blocked until `/livez` fails, as the manual says.
+/// How long a thread may be blocked until `/livez` fails, as documented in the manual.
 const DEFAULT_STALL: Duration = Duration::from_secs(10);
 /// The same for tests that shorten this time. Idle threads show activity every 2 seconds.
 const SHORT_STALL: Duration = Duration::from_secs(3);
@@ -36,18 +36,18 @@ pub fn health_check_finds_the_process(subject: &Subject) {
     assert!(output.status.success(), "{output:?}");
 }
 
-/// The short form of HAProxy's health check, `option httpchk /readyz`, sends OPTIONS. Each health check answers it
-/// as it answers GET.
+/// The short form of HAProxy's health check, `option httpchk /readyz`, sends OPTIONS. Each health check responds to it
+/// as to GET.
 ///
 /// # Panics
-/// An answer has another status.
+/// A response has another status.
 pub fn health_check_of_haproxy(subject: &Subject) {
     let instance = subject.instance();
     let _child = instance.start();
     let statuses = |method: &str| {
         ["/livez", "/healthz", "/readyz", "/startupz"].map(|path| {
-            let answer = http::call(instance.probe, method, path, &[], "");
-            answer.expect("the probe port answers").status
+            let response = http::call(instance.probe, method, path, &[], "");
+            response.expect("the probe port responds").status
         })
     };
     assert_eq!(statuses("OPTIONS"), [200; 4]);
@@ -100,7 +100,7 @@ pub fn default_time_until_a_blocked_thread_is_noticed(subject: &Subject) {
     let child = instance.start();
     let _frozen = Frozen::new(&finished_main_thread(&instance, &child));
 
-    // The interface samples the threads once a second. The time counts from an answer to the start of a request, so a
+    // The interface samples the threads once a second. The time counts from a response to the start of a request, so a
     // slow machine cannot make the test fail.
     instance.status("/livez");
     let deadline = Instant::now() + DEFAULT_STALL + Duration::from_secs(1);

@@ -56,13 +56,13 @@ pub fn profiles_under_load(subject: &Subject) {
     let instance = subject.instance();
     let mut child = instance.start();
     let profile = |query: &str| {
-        let answer = http::get(
+        let response = http::get(
             instance.admin,
             &format!("/debug/pprof/profile?hz=999&{query}"),
         )
         .unwrap();
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        answer
+        assert_eq!(response.status, 200, "{}", response.text());
+        response
     };
 
     let is_done = AtomicBool::new(false);
@@ -88,7 +88,7 @@ pub fn profiles_under_load(subject: &Subject) {
         wait::until("a flame graph shows it", || {
             shows_it(&profile("seconds=0.2&format=flamegraph").text())
         });
-        let file = instance.folder.path().join("cpu.gz");
+        let file = instance.dir.path().join("cpu.gz");
         wait::until("a file for pprof shows it", || {
             std::fs::write(&file, profile("seconds=0.2").body).unwrap();
             let unpacked = Command::new("gzip").arg("-dc").arg(&file).output().unwrap();
@@ -103,7 +103,7 @@ pub fn profiles_under_load(subject: &Subject) {
 ///
 /// # Panics
 /// The process behaves in another way.
-pub fn profile_that_is_given_up(subject: &Subject) {
+pub fn profile_that_is_cancelled(subject: &Subject) {
     let instance = subject.instance();
     let mut child = instance.start();
     let short = || {
@@ -135,12 +135,12 @@ pub fn profile_that_is_given_up(subject: &Subject) {
 
     let client = begin_long();
     child.signal(Signal::SIGTERM);
-    let answer = http::exchange(client, b"").unwrap();
+    let response = http::exchange(client, b"").unwrap();
     assert!(
-        answer
+        response
             .text()
             .contains("because the process is shutting down"),
-        "{answer:?}"
+        "{response:?}"
     );
     assert!(child.end().success());
     assert!(!child.log().concat().contains("grace period expired"));
@@ -149,18 +149,18 @@ pub fn profile_that_is_given_up(subject: &Subject) {
 /// Where `ptrace` is not possible, a profile gets status 501 with the reason, and waiting threads still have stacks.
 ///
 /// # Panics
-/// The answers are different.
+/// The responses are different.
 pub fn profile_beside_a_debugger(subject: &Subject) {
     let instance = subject.instance();
     let child = instance.start();
     let _debugger = Frozen::new(&main_thread(&child));
 
-    let answer = http::get(instance.admin, "/mgmt/v1/profile?seconds=0.01").unwrap();
-    assert_eq!(answer.status, 501);
+    let response = http::get(instance.admin, "/mgmt/v1/profile?seconds=0.01").unwrap();
+    assert_eq!(response.status, 501);
     assert!(
-        answer.text().contains("a debugger is attached"),
+        response.text().contains("a debugger is attached"),
         "{}",
-        answer.text()
+        response.text()
     );
     let main = &instance.threads()[0];
     assert_eq!(main["waits_for"], "a debugger");
@@ -201,10 +201,10 @@ pub fn network_has_round_trip_times(subject: &Subject) {
 impl Instance {
     /// All threads of the image itself, with their stacks.
     pub(super) fn threads(&self) -> Vec<Value> {
-        let answer = http::get(self.admin, "/mgmt/v1/threads").unwrap().json();
-        let mut threads = answer
+        let response = http::get(self.admin, "/mgmt/v1/threads").unwrap().json();
+        let mut threads = response
             .as_array()
-            .unwrap_or_else(|| panic!("{answer}"))
+            .unwrap_or_else(|| panic!("{response}"))
             .clone();
         // The threads of a wrapped program come first.
         let own_pid = threads.last().unwrap()["pid"].clone();

@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 use tempfile::TempDir;
 
 use super::{Port, Setup, Subject};
-use crate::http::{self, Answer};
+use crate::http::{self, Response};
 use crate::{Child, child, free_address, wait};
 
 /// A configuration with its own directory and ports. Several processes can be started with it, one after
@@ -17,7 +17,7 @@ use crate::{Child, child, free_address, wait};
 pub(super) struct Instance {
     pub(super) program: PathBuf,
     /// Directory with the configuration files.
-    pub(super) folder: TempDir,
+    pub(super) dir: TempDir,
     pub(super) setup: Setup,
     pub(super) probe: SocketAddr,
     pub(super) admin: SocketAddr,
@@ -26,7 +26,7 @@ pub(super) struct Instance {
 /// The result of a correct request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Visit {
-    /// The image has answered.
+    /// The image has responded.
     Served,
     /// The connection was refused, or closed without the right response.
     Refused,
@@ -44,11 +44,11 @@ impl Subject {
 
     /// Creates a new configuration that names this host for all servers on which the image depends.
     pub(super) fn instance_with(&self, host: &str) -> Instance {
-        let folder = tempfile::tempdir().unwrap();
-        let setup = (self.setup)(folder.path(), host);
+        let dir = tempfile::tempdir().unwrap();
+        let setup = (self.setup)(dir.path(), host);
         Instance {
             program: self.program.clone(),
-            folder,
+            dir,
             setup,
             probe: free_address(),
             admin: free_address(),
@@ -90,19 +90,19 @@ impl Instance {
 
     /// The status of a health check; `None` if there is no response.
     pub(super) fn status(&self, path: &str) -> Option<u16> {
-        self.probe(path).ok().map(|answer| answer.status)
+        self.probe(path).ok().map(|response| response.status)
     }
 
     /// Requests a path of the probe port.
-    fn probe(&self, path: &str) -> std::io::Result<Answer> {
+    fn probe(&self, path: &str) -> std::io::Result<Response> {
         let stream = http::connect(self.probe, wait::LONGEST)?;
         http::exchange(stream, &http::request("GET", path, &[], ""))
     }
 
     /// Sends a `POST` request to the admin interface.
-    pub(super) fn change(&self, path: &str, body: &str) -> Answer {
-        let answer = http::post(self.admin, path, body);
-        answer.unwrap_or_else(|error| panic!("POST {path} on the admin port: {error}"))
+    pub(super) fn change(&self, path: &str, body: &str) -> Response {
+        let response = http::post(self.admin, path, body);
+        response.unwrap_or_else(|error| panic!("POST {path} on the admin port: {error}"))
     }
 
     /// The value of a series, named as on the metrics page; `None` if the page does not have it.
@@ -128,8 +128,8 @@ impl Instance {
         let mut failures = Vec::new();
         for path in ["/livez", "/readyz", "/metrics"] {
             match self.probe(path) {
-                Ok(answer) if answer.status == 200 => {}
-                Ok(answer) => failures.push(format!("{path}: {}", answer.status)),
+                Ok(response) if response.status == 200 => {}
+                Ok(response) => failures.push(format!("{path}: {}", response.status)),
                 Err(error) => failures.push(format!("{path}: {error}")),
             }
         }
@@ -149,8 +149,8 @@ impl Instance {
             ports.push(Port {
                 name,
                 at,
-                ask: "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n",
-                answer: "HTTP/1.1 200",
+                request: "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n",
+                response: "HTTP/1.1 200",
                 closes: false,
             });
         }
@@ -176,20 +176,20 @@ impl Port {
     /// Sends the request, and returns whether the right response came.
     fn exchange(&self) -> std::io::Result<bool> {
         let mut stream = http::connect(self.at, wait::LONGEST)?;
-        stream.write_all(self.ask.as_bytes())?;
-        if self.answer.is_empty() {
+        stream.write_all(self.request.as_bytes())?;
+        if self.response.is_empty() {
             stream.shutdown(Shutdown::Write)?;
             return stream.read(&mut [0]).map(|length| length == 0);
         }
-        self.is_answered(&mut stream)
+        self.gets_response(&mut stream)
     }
 
     /// Reads the response to the request of this port, and returns whether it is the right one.
-    pub(super) fn is_answered(&self, stream: &mut impl Read) -> std::io::Result<bool> {
-        let mut answer = vec![0; self.answer.len()];
-        match stream.read_exact(&mut answer) {
+    pub(super) fn gets_response(&self, stream: &mut impl Read) -> std::io::Result<bool> {
+        let mut response = vec![0; self.response.len()];
+        match stream.read_exact(&mut response) {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(false),
-            done => done.map(|()| answer == self.answer.as_bytes()),
+            done => done.map(|()| response == self.response.as_bytes()),
         }
     }
 }

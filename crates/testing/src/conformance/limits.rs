@@ -14,10 +14,10 @@ const ENDING: [&str; 3] = ["/preempt", "/shutdown", "/quitquitquit"];
 /// No image needs this many threads or descriptors for its start.
 const ENOUGH: usize = 32;
 
-/// At its limit of processes, an image answers on every route and port, and stops as usual.
+/// At its limit of processes, an image responds on every route and port, and stops as usual.
 ///
 /// # Panics
-/// A request gets no answer, or the image ends in another way.
+/// A request gets no response, or the image exits in another way.
 pub fn every_route_at_the_limit_of_processes(subject: &Subject) {
     let Some(user) = OwnUser::new() else { return };
     let instance = subject.instance();
@@ -25,7 +25,7 @@ pub fn every_route_at_the_limit_of_processes(subject: &Subject) {
     let routes = routes(&instance);
 
     user.limit(&child, "--nproc=1:");
-    ask_all(&instance, &routes);
+    request_all(&instance, &routes);
     stop(child);
 }
 
@@ -33,7 +33,7 @@ pub fn every_route_at_the_limit_of_processes(subject: &Subject) {
 /// again when it gets descriptors.
 ///
 /// # Panics
-/// The image ends, or does not serve again.
+/// The image exits, or does not serve again.
 pub fn every_route_at_the_limit_of_descriptors(subject: &Subject) {
     let Some(user) = OwnUser::new() else { return };
     let instance = subject.instance();
@@ -44,31 +44,31 @@ pub fn every_route_at_the_limit_of_descriptors(subject: &Subject) {
     user.limit(&child, &format!("--nofile={}:", open.count() + 1));
     for (method, path) in &routes {
         // The image may close a connection for which it has no descriptor.
-        let _ = ask(&instance, method, path);
+        let _ = send(&instance, method, path);
     }
 
     user.limit(&child, "--nofile=1024:");
     instance.change("/mgmt/v1/lifecycle/resume", "");
     instance.change("/mgmt/v1/lifecycle/undrain", "");
-    ask_all(&instance, &[]);
+    request_all(&instance, &[]);
     stop(child);
 }
 
-/// Without the optional calls of Linux, an image starts, answers on every route and port, and stops as usual.
+/// Without the optional calls of Linux, an image starts, responds on every route and port, and stops as usual.
 ///
 /// # Panics
-/// A request gets no answer, or the image ends in another way.
+/// A request gets no response, or the image exits in another way.
 pub fn every_route_without_optional_calls(subject: &Subject) {
     let instance = subject.instance();
     let child = start(
         &instance,
         without_optional_calls(&saving_command(&instance)),
     );
-    ask_all(&instance, &routes(&instance));
+    request_all(&instance, &routes(&instance));
     stop(child);
 }
 
-/// If a limit is too low for its start, an image ends with an error, and never with a panic.
+/// If a limit is too low for its start, an image exits with an error, and never with a panic.
 ///
 /// # Panics
 /// The image panics, or is ended by a signal.
@@ -105,13 +105,13 @@ pub fn start_under_low_limits(subject: &Subject) {
 fn is_ready_at_once(instance: &Instance) -> bool {
     let request = http::request("GET", "/readyz", &[], "");
     let stream = http::connect(instance.probe, Duration::from_millis(200));
-    let answer = stream.and_then(|stream| http::exchange(stream, &request));
-    answer.is_ok_and(|answer| answer.status == 200)
+    let response = stream.and_then(|stream| http::exchange(stream, &request));
+    response.is_ok_and(|response| response.status == 200)
 }
 
 fn saving_command(instance: &Instance) -> Command {
-    let folder = instance.folder.path().join("saved");
-    instance.command_with(&["--save-dir", folder.to_str().unwrap()])
+    let dir = instance.dir.path().join("saved");
+    instance.command_with(&["--save-dir", dir.to_str().unwrap()])
 }
 
 fn start(instance: &Instance, command: Command) -> Child {
@@ -139,7 +139,7 @@ fn routes(instance: &Instance) -> Vec<(String, String)> {
     routes
 }
 
-fn ask(instance: &Instance, method: &str, path: &str) -> std::io::Result<http::Answer> {
+fn send(instance: &Instance, method: &str, path: &str) -> std::io::Result<http::Response> {
     let query = match path {
         _ if path.ends_with("/profile") => "?seconds=0.01&format=json",
         // Reading the symbols for stacks is slow, and once is enough.
@@ -150,15 +150,15 @@ fn ask(instance: &Instance, method: &str, path: &str) -> std::io::Result<http::A
     http::call(instance.admin, method, &target, &[("X-Mgmt", "1")], "")
 }
 
-/// Asserts that the ports of the image serve, and that these routes and the metrics page answer.
-fn ask_all(instance: &Instance, routes: &[(String, String)]) {
+/// Asserts that the ports of the image serve, and that these routes and `/metrics` respond.
+fn request_all(instance: &Instance, routes: &[(String, String)]) {
     for port in instance.ports() {
         wait::until(&format!("{} serves", port.name), || {
             port.visit() == Visit::Served
         });
     }
     for (method, path) in routes {
-        if let Err(error) = ask(instance, method, path) {
+        if let Err(error) = send(instance, method, path) {
             panic!("{method} {path}: {error}");
         }
     }

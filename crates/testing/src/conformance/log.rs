@@ -10,7 +10,7 @@ use crate::{Child, Signal, child, wait};
 ///
 /// # Panics
 /// The image does not behave like this.
-pub fn log_that_nobody_reads(subject: &Subject) {
+pub fn log_that_is_not_read(subject: &Subject) {
     let instance = subject.instance();
     let mut child = Child::start_unread(instance.command());
     instance.until_ready();
@@ -33,7 +33,7 @@ pub fn log_that_nobody_reads(subject: &Subject) {
     assert_eq!(child.end().code(), Some(0));
 }
 
-/// If the log is read again after a while, a line says how many lines were lost, and the last line of the
+/// If the log is read again after a while, a line reports how many lines were lost, and the last line of the
 /// process arrives.
 ///
 /// # Panics
@@ -44,7 +44,7 @@ pub fn log_that_is_read_again(subject: &Subject) {
     instance.until_ready();
     overflow_log(&instance);
     child.read_log();
-    wait::until("a line says how many were lost", || {
+    wait::until("a line reports how many were lost", || {
         child.log().iter().any(|line| reports_lost_lines(line))
     });
     child.signal(Signal::SIGTERM);
@@ -59,10 +59,10 @@ const LIMIT_BYTES: u64 = 1 << 30;
 /// counted, as on a full disk. The process lives on, although the kernel sends it SIGXFSZ.
 ///
 /// # Panics
-/// The process ends, or does not count the lines.
+/// The process exits, or does not count the lines.
 pub fn log_file_at_its_size_limit(subject: &Subject) {
     let instance = subject.instance();
-    let path = instance.folder.path().join("stderr.log");
+    let path = instance.dir.path().join("stderr.log");
     let file = std::fs::File::create(&path).unwrap();
     // The file needs no space on the disk. Other files of the image stay below the limit.
     file.set_len(LIMIT_BYTES).unwrap();
@@ -91,17 +91,17 @@ pub(super) fn overflow_log(instance: &Instance) {
     }
 
     let headers = [("X-Mgmt", "1")];
-    let answer = call(
+    let response = call(
         instance.admin,
         "PUT",
         "/mgmt/v1/log-level",
         &headers,
         "info",
     );
-    assert_eq!(answer.expect("the admin port answers").status, 200);
+    assert_eq!(response.expect("the admin port responds").status, 200);
 }
 
-/// Whether a line says that lines were lost, and how many.
+/// Whether a line reports that lines were lost, and how many.
 fn reports_lost_lines(line: &str) -> bool {
     let Ok(Value::Object(line)) = serde_json::from_str(line) else {
         return false;

@@ -72,14 +72,14 @@ pub fn names_are_found_without_modules_of_the_system(subject: &Subject) {
         return;
     };
     instance.until_ready();
-    let folder = instance.folder.path();
+    let dir = instance.dir.path();
     let hosts = format!("{} own-name\n", instance.admin.ip());
-    std::fs::write(folder.join("hosts"), hosts).unwrap();
-    std::fs::write(folder.join("nsswitch.conf"), "hosts: myhostname\n").unwrap();
+    std::fs::write(dir.join("hosts"), hosts).unwrap();
+    std::fs::write(dir.join("nsswitch.conf"), "hosts: myhostname\n").unwrap();
 
     let url = format!("http://own-name:{}", instance.admin.port());
     let status = child::command(&subject.program, &["ctl", "status", "--url", &url]);
-    let wrapper = ["sh", "-c", WITH_FILES, folder.to_str().unwrap()];
+    let wrapper = ["sh", "-c", WITH_FILES, dir.to_str().unwrap()];
     let output = child
         .beside(&child::through(&wrapper, &status))
         .output()

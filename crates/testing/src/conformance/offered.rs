@@ -23,7 +23,7 @@ const MARKERS: [&str; 8] = [
 /// The stored list of the command line and of the management interface.
 const LIST: &str = "interface.txt";
 
-/// Endings of the paths whose answers differ in each run, or take long.
+/// Endings of the paths whose responses differ in each run, or take long.
 const UNSTEADY: [&str; 3] = ["/logs", "/profile", "/snapshot"];
 
 /// Commands of `ctl` in an order in which they can run. The last one ends the process.
@@ -66,17 +66,14 @@ pub fn interface_offered_by_released_versions(subject: &Subject) {
     }
 
     let instance = subject.instance();
-    let save_dir = format!(
-        "--save-dir={}",
-        instance.folder.path().join("saved").display()
-    );
+    let save_dir = format!("--save-dir={}", instance.dir.path().join("saved").display());
     let _child = Child::start(instance.command_with(&[&save_dir]));
     instance.until_ready();
     let saved = instance.change("/mgmt/v1/state", "");
     offered.add(format!("status {} of POST /mgmt/v1/state", saved.status));
     // Some members appear only after a while, such as the results of health checks. `compare` names missing ones.
     let _ = wait::came(|| {
-        add_answers(&mut offered, &instance);
+        add_responses(&mut offered, &instance);
         offered.has_stored_json(LIST, "/")
     });
     add_ctl_results(&mut offered, &instance);
@@ -86,8 +83,8 @@ pub fn interface_offered_by_released_versions(subject: &Subject) {
 
 /// Adds the flags, variables, routes and metrics that the image lists itself.
 fn add_generated_list(offered: &mut Offered, subject: &Subject) {
-    let folder = tempfile::tempdir().unwrap();
-    let page = folder.path().join("page.md");
+    let dir = tempfile::tempdir().unwrap();
+    let page = dir.path().join("page.md");
     let empty: String = MARKERS
         .iter()
         .map(|name| format!("<!-- generated:{name} -->\n<!-- /generated:{name} -->\n"))
@@ -109,8 +106,8 @@ fn add_generated_list(offered: &mut Offered, subject: &Subject) {
     }
 }
 
-/// Adds the scope of each endpoint, and the members of all answers in JSON.
-fn add_answers(offered: &mut Offered, instance: &Instance) {
+/// Adds the scope of each endpoint, and the members of all responses in JSON.
+fn add_responses(offered: &mut Offered, instance: &Instance) {
     let list = http::get(instance.admin, "/mgmt/v1").unwrap().json();
     let mut paths = vec!["/livez?verbose"];
     for endpoint in list["endpoints"].as_array().unwrap() {
@@ -124,8 +121,8 @@ fn add_answers(offered: &mut Offered, instance: &Instance) {
     }
 
     for path in paths {
-        let answer = http::get(instance.admin, path).unwrap();
-        let Ok(mut document) = serde_json::from_slice::<Value>(&answer.body) else {
+        let response = http::get(instance.admin, path).unwrap();
+        let Ok(mut document) = serde_json::from_slice::<Value>(&response.body) else {
             continue;
         };
         if path.ends_with("/threads") {

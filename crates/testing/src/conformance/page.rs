@@ -1,4 +1,4 @@
-//! Tests the page for people on the admin port, with the clicks and keys of a real browser.
+//! Tests the web UI on the admin port, with the clicks and keys of a real browser.
 
 use serde_json::{Value, json};
 
@@ -10,7 +10,7 @@ use crate::{Child, http};
 const MARKUP: &str = "<img src=x>";
 
 /// The page shows the state, charts, the log, threads, locks, network and configuration. Its buttons pause and drain
-/// the process and change the log level. It fits a phone, follows the theme, and says when the process has ended or
+/// the process and change the log level. It fits a phone, follows the theme, and shows when the process has exited or
 /// the token is not valid.
 ///
 /// # Panics
@@ -38,7 +38,7 @@ pub fn page_in_a_browser(subject: &Subject) {
     until_text(&mut browser, "state", "Unknown");
     assert_eq!(browser.run(&format!("{}.disabled", by_id("pause"))), true);
 
-    let _child = asks_for_a_token(&mut browser, &instance);
+    let _child = requires_a_token(&mut browser, &instance);
     assert_eq!(browser.errors(), [""; 0]);
 }
 
@@ -79,15 +79,15 @@ fn pauses_by_keyboard(browser: &mut Browser, instance: &Instance) {
 }
 
 fn drains_after_a_question(browser: &mut Browser, instance: &Instance) {
-    let is_asking = format!("{}.open", by_id("question"));
+    let is_confirming = format!("{}.open", by_id("question"));
     browser.click(&by_id("drain"));
-    browser.until(&is_asking);
+    browser.until(&is_confirming);
     browser.press("Escape");
-    browser.until(&format!("!{is_asking}"));
+    browser.until(&format!("!{is_confirming}"));
     assert_eq!(status(instance)["lifecycle"]["state"], "running");
 
     browser.click(&by_id("drain"));
-    browser.until(&is_asking);
+    browser.until(&is_confirming);
     browser.click("document.querySelector('#question [value=yes]')");
     until_text(browser, "state", "Draining");
     assert_eq!(instance.status("/readyz"), Some(503));
@@ -151,9 +151,9 @@ fn follows_the_log(browser: &mut Browser, instance: &Instance) {
 }
 
 /// Starts a process that needs a token at the address of the open page, and logs in with one that may only read.
-fn asks_for_a_token(browser: &mut Browser, instance: &Instance) -> Child {
+fn requires_a_token(browser: &mut Browser, instance: &Instance) -> Child {
     let flags = ["admin", "read"].map(|scope| {
-        let file = instance.folder.path().join(format!("{scope}-token"));
+        let file = instance.dir.path().join(format!("{scope}-token"));
         std::fs::write(&file, format!("token-for-{scope}\n")).unwrap();
         format!("--{scope}-token-file={}", file.display())
     });
@@ -164,7 +164,7 @@ fn asks_for_a_token(browser: &mut Browser, instance: &Instance) -> Child {
     browser.until("document.activeElement?.id === 'token'");
     browser.write("token-for-read");
     browser.press("Enter");
-    until_text(browser, "rights:not([hidden])", "is read-only");
+    until_text(browser, "read-only:not([hidden])", "is read-only");
     let enabled = "document.querySelectorAll('.action :is(button, select):enabled').length";
     assert_eq!(browser.run(enabled), 0);
     child

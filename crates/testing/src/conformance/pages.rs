@@ -16,7 +16,7 @@ with open(sys.argv[1], encoding='utf-8', newline='') as page:
 ";
 
 /// The metrics page has each series once, and `promtool` has no complaints about it. The page is sent as `OpenMetrics`
-/// if the request asks for that format, and a strict parser accepts it.
+/// if the client requests that format, and a strict parser accepts it.
 ///
 /// # Panics
 /// There are complaints, or the format is another one.
@@ -91,6 +91,6 @@ pub fn readme_is_fresh(subject: &Subject) {
 pub fn invalid_log_filter(subject: &Subject) {
     let instance = subject.instance();
     let _child = instance.start();
-    let answer = http::get(instance.admin, "/mgmt/v1/logs?filter=%%").unwrap();
-    assert_eq!(answer.status, 400);
+    let response = http::get(instance.admin, "/mgmt/v1/logs?filter=%%").unwrap();
+    assert_eq!(response.status, 400);
 }

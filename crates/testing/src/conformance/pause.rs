@@ -38,10 +38,10 @@ pub fn pause_that_ends_by_itself(subject: &Subject) {
     assert!(child.end().success());
 }
 
-/// A preempted process ends with code 0 at its deadline, although its own settings would keep it for an hour.
+/// A preempted process exits with code 0 at its deadline, although its own settings would keep it for an hour.
 ///
 /// # Panics
-/// The process does not end, or ends with an error.
+/// The process does not exit, or ends with an error.
 pub fn preemption_shortens_the_grace(subject: &Subject) {
     let instance = subject.instance();
     let command = instance.command_with(&["--grace=1h", "--pre-drain=50m"]);

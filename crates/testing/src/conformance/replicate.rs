@@ -28,7 +28,7 @@ pub fn replicas_from_a_webhook(subject: &Subject) {
         (200, "thank you".to_owned())
     });
     let instance = subject.instance();
-    let secret = instance.folder.path().join("webhook-secret");
+    let secret = instance.dir.path().join("webhook-secret");
     std::fs::write(&secret, "signing secret\n").unwrap();
     let flags = [
         &format!("--replicate=http://{}/hooks/hidden-path", webhook.address),

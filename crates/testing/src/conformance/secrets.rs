@@ -32,8 +32,8 @@ pub fn secrets_in_force_are_not_shown(subject: &Subject) {
         // A profile would take 10 seconds by default.
         let path = &format!("{}?seconds=0.01", endpoint["path"].as_str().unwrap());
         for at in [instance.admin, instance.probe] {
-            let answer = http::get(at, path).unwrap();
-            let shown = String::from_utf8_lossy(&answer.body);
+            let response = http::get(at, path).unwrap();
+            let shown = String::from_utf8_lossy(&response.body);
             assert!(!shown.contains(MARK), "{path}: {shown}");
         }
     }

@@ -17,71 +17,76 @@ use super::{Port, Subject};
 use crate::http::{self, header};
 use crate::{Child, Signal, wait};
 
-/// Time within which a stopped process ends if it has no request to wait for.
+/// Time within which a stopped process exits if it has no request to wait for.
 const TIME_TO_END: Duration = Duration::from_millis(500);
 /// Number of other clients that are served before a response counts as stuck. By then, the server would also have
-/// answered the slow client if the buffers had room.
+/// responded to the slow client if the buffers had room.
 const OTHERS: usize = 3;
 /// Least time for which the buffers are watched before a response counts as stuck. The kernel may hold back the small
 /// segments of a request until an acknowledgement arrives, which it delays for up to 200 ms.
 const STUCK_AFTER: Duration = Duration::from_millis(500);
 /// Size of the client's segments, from which the kernel computes how much it buffers.
 const SEGMENT_BYTES: u32 = 88;
-/// Number of requests that a client sends together. The server reads them together, too. When it is asked
-/// to stop, it may answer only some of them.
+/// Number of requests that a client sends together. The server reads them together, too. After a stop request, it may
+/// respond to only some of them.
 const REQUESTS_AT_ONCE: u64 = 8;
 
 /// Size of the client's receive buffer when it begins to read.
 const RECEIVE_BYTES: usize = 64 * 1024;
 
-/// A client that reads none of its answers until it is told to.
+/// A client that reads none of its responses until the test lets it.
 struct SlowReader {
     stream: TcpStream,
-    /// Number of requests whose answers were not read.
+    /// Number of requests whose responses were not read.
     requests: u64,
 }
 
 /// Bytes that the kernel keeps for a connection.
 #[derive(Clone, Copy, Debug, Default)]
 struct Buffered {
-    /// Bytes of answers that the client has not read.
-    answers: u64,
+    /// Bytes of responses that the client has not read.
+    responses: u64,
     /// Bytes of requests that the server has not read.
     requests: u64,
 }
 
-/// An answer that is being sent when the process is asked to stop arrives completely, on every port with
+/// A response that is being sent at the time of a stop request arrives completely, on every port with
 /// HTTP. The process then ends with exit code 0.
 ///
 /// # Panics
-/// An answer is cut off, or the process ends in another way.
-pub fn stop_while_an_answer_is_sent(subject: &Subject) {
+/// A response is cut off, or the process exits in another way.
+pub fn stop_while_a_response_is_sent(subject: &Subject) {
     let instance = subject.instance();
     let ports = instance.ports();
-    for port in ports.iter().filter(|port| port.answer.starts_with("HTTP/")) {
+    for port in ports
+        .iter()
+        .filter(|port| port.response.starts_with("HTTP/"))
+    {
         let mut child = instance.start();
         let client = SlowReader::get_stuck(port, 100);
         stop(&child);
 
         let requests = client.requests;
-        let answers = complete_answers(&client.read_all());
+        let responses = complete_responses(&client.read_all());
         let expected = requests - REQUESTS_AT_ONCE + 1..=requests;
         let name = port.name;
         assert!(
-            answers.as_ref().is_ok_and(|count| expected.contains(count)),
-            "{answers:?} on port {name}, expected {expected:?}"
+            responses
+                .as_ref()
+                .is_ok_and(|count| expected.contains(count)),
+            "{responses:?} on port {name}, expected {expected:?}"
         );
         assert_eq!(child.end().code(), Some(0), "exit code after port {name}");
         child.logged("all work is finished");
     }
 }
 
-/// A client that never reads its answer delays the end of the process, but not longer than `--grace`. The
-/// log then says that an answer was cut off, and on which port.
+/// A client that never reads its response delays the exit of the process, but not longer than `--grace`. The
+/// log then reports that a response was cut off, and on which port.
 ///
 /// # Panics
 /// The image does not behave like this.
-pub fn stop_while_nobody_reads_an_answer(subject: &Subject) {
+pub fn stop_while_a_response_is_not_read(subject: &Subject) {
     let instance = subject.instance();
     let mut child = Child::start(instance.command_with(&["--grace", "2s"]));
     instance.until_ready();
@@ -96,10 +101,10 @@ pub fn stop_while_nobody_reads_an_answer(subject: &Subject) {
     assert_eq!(child.end().code(), Some(0));
 }
 
-/// A request whose body is being received when the process is asked to stop is answered.
+/// A request whose body is being received at the time of a stop request gets its response.
 ///
 /// # Panics
-/// There is no answer, or the process does not end with exit code 0.
+/// There is no response, or the process does not exit with exit code 0.
 pub fn stop_while_a_body_is_received(subject: &Subject) {
     let instance = subject.instance();
     let mut child = instance.start();
@@ -112,23 +117,23 @@ pub fn stop_while_a_body_is_received(subject: &Subject) {
     });
     stop(&child);
 
-    let answer = http::exchange(client, rest).unwrap();
+    let response = http::exchange(client, rest).unwrap();
 
-    assert_eq!(answer.status, 200, "{answer:?}");
+    assert_eq!(response.status, 200, "{response:?}");
     assert_eq!(child.end().code(), Some(0));
 }
 
-/// Requests that have arrived when the process is asked to stop, but that it has not read yet, are answered. One
+/// Requests that have arrived before a stop request, but that the process has not read yet, get their responses. One
 /// of the two clients of each port is connected already, the other one is still to be accepted.
 ///
 /// # Panics
-/// There is no answer, or the process does not end with exit code 0.
+/// There is no response, or the process does not exit with exit code 0.
 pub fn stop_while_requests_are_unread(subject: &Subject) {
     let instance = subject.instance();
     let ports = instance.ports();
     let ports: Vec<&Port> = ports
         .iter()
-        .filter(|port| !port.answer.is_empty())
+        .filter(|port| !port.response.is_empty())
         .collect();
     let connect = |port: &&Port| (**port, http::connect(port.at, wait::LONGEST).unwrap());
     let mut child = instance.start();
@@ -140,27 +145,27 @@ pub fn stop_while_requests_are_unread(subject: &Subject) {
     child.freeze();
     clients.extend(ports.iter().map(connect));
     for (port, client) in &mut clients {
-        client.write_all(port.ask.as_bytes()).unwrap();
+        client.write_all(port.request.as_bytes()).unwrap();
     }
     child.signal(Signal::SIGTERM);
     child.signal(Signal::SIGCONT);
 
     for (number, (port, client)) in clients.iter_mut().enumerate() {
-        let answered = port.is_answered(client);
+        let responded = port.gets_response(client);
         let name = port.name;
         assert!(
-            matches!(answered, Ok(true)),
-            "client {number}, port {name}: {answered:?}"
+            matches!(responded, Ok(true)),
+            "client {number}, port {name}: {responded:?}"
         );
     }
     drop(clients);
     assert_eq!(child.end().code(), Some(0));
 }
 
-/// A client that follows the log does not delay the end of the process, although its answer never ends.
+/// A client that follows the log does not delay the exit of the process, although its response never ends.
 ///
 /// # Panics
-/// The process does not end in time.
+/// The process does not exit in time.
 pub fn stop_while_the_log_is_followed(subject: &Subject) {
     let instance = subject.instance();
     for accept in ["application/x-ndjson", "text/event-stream"] {
@@ -177,7 +182,7 @@ pub fn stop_while_the_log_is_followed(subject: &Subject) {
     }
 }
 
-/// Asks the process to stop, and gives it the time to end if it waits for nothing.
+/// Sends a stop request, and gives the process the time to exit if it waits for nothing.
 fn stop(child: &Child) {
     child.signal(Signal::SIGTERM);
     let start = Instant::now();
@@ -186,11 +191,11 @@ fn stop(child: &Child) {
     });
 }
 
-/// Counts the answers in these bytes. Fails if one of them is incomplete.
-fn complete_answers(mut bytes: &[u8]) -> Result<u64, String> {
+/// Counts the responses in these bytes. Fails if one of them is incomplete.
+fn complete_responses(mut bytes: &[u8]) -> Result<u64, String> {
     let mut count = 0;
     while !bytes.is_empty() {
-        let cut = || format!("{} bytes are left after {count} answers", bytes.len());
+        let cut = || format!("{} bytes are left after {count} responses", bytes.len());
         let end = bytes.windows(4).position(|four| four == b"\r\n\r\n");
         let (head, rest) = bytes.split_at(end.ok_or_else(cut)? + 4);
         let head = String::from_utf8_lossy(head);
@@ -205,11 +210,11 @@ fn complete_answers(mut bytes: &[u8]) -> Result<u64, String> {
 // === impl SlowReader ===
 
 impl SlowReader {
-    /// Sends requests until their answers do not fit into the buffers of the kernel. On a slow machine, the server
+    /// Sends requests until their responses do not fit into the buffers of the kernel. On a slow machine, the server
     /// may have closed the connection by then, because its client does not read.
     ///
-    /// Later answers may be shorter, because their numbers have fewer digits. `percent` of the expected bytes in the
-    /// buffers are enough to show that no answer is stuck.
+    /// Later responses may be shorter, because their numbers have fewer digits. `percent` of the expected bytes in the
+    /// buffers are enough to show that no response is stuck.
     fn get_stuck(port: &Port, percent: u64) -> Self {
         wait::until_some("the buffers of a connection are full", || {
             let client = Self::fill_buffers(port, percent);
@@ -230,44 +235,44 @@ impl SlowReader {
         client.stream.set_read_timeout(timeout).unwrap();
 
         let old = "HTTP/1.0\r\n";
-        let ask = port.ask.replace(old, "HTTP/1.1\r\nHost: localhost\r\n");
-        let answer_bytes = client.measure(&ask);
+        let request = port.request.replace(old, "HTTP/1.1\r\nHost: localhost\r\n");
+        let response_bytes = client.measure(&request);
 
-        client.ask(&ask, REQUESTS_AT_ONCE);
+        client.send(&request, REQUESTS_AT_ONCE);
         loop {
-            let all_bytes = client.requests * answer_bytes - answer_bytes / 2;
+            let all_bytes = client.requests * response_bytes - response_bytes / 2;
             if !client.is_buffered(port, all_bytes * percent / 100) {
                 return client;
             }
-            client.ask(&ask, REQUESTS_AT_ONCE);
+            client.send(&request, REQUESTS_AT_ONCE);
         }
     }
 
-    /// Sends a request, reads the answer and returns its length.
+    /// Sends a request, reads the response and returns its length.
     fn measure(&mut self, request: &str) -> u64 {
         self.stream.write_all(request.as_bytes()).unwrap();
-        let mut answer = Vec::new();
-        while complete_answers(&answer) != Ok(1) {
+        let mut response = Vec::new();
+        while complete_responses(&response) != Ok(1) {
             let mut byte = [0];
             self.stream.read_exact(&mut byte).unwrap();
-            answer.extend(byte);
+            response.extend(byte);
         }
-        answer.len() as u64
+        response.len() as u64
     }
 
-    fn ask(&mut self, request: &str, count: u64) {
+    fn send(&mut self, request: &str, count: u64) {
         let requests = request.repeat(usize::try_from(count).unwrap());
         self.stream.write_all(requests.as_bytes()).unwrap();
         self.requests += count;
     }
 
-    /// Whether the kernel's buffers hold this many bytes of answers while the client does not read.
+    /// Whether the kernel's buffers hold this many bytes of responses while the client does not read.
     fn is_buffered(&self, port: &Port, bytes: u64) -> bool {
         let is_closed = || self.stream.peer_addr().is_err();
-        let has_bytes = || !is_closed() && Buffered::of(&self.stream).answers >= bytes;
+        let has_bytes = || !is_closed() && Buffered::of(&self.stream).responses >= bytes;
 
         let start = Instant::now();
-        wait::until("the answers are buffered, or their time is over", || {
+        wait::until("the responses are buffered, or their time is over", || {
             has_bytes() || is_closed() || start.elapsed() >= STUCK_AFTER
         });
         for _ in 0..OTHERS {
@@ -281,7 +286,7 @@ impl SlowReader {
 
     /// Reads until the server closes the connection.
     fn read_all(mut self) -> Vec<u8> {
-        // With the small buffer, the kernel would send the answers in tiny pieces.
+        // With the small buffer, the kernel would send the responses in tiny pieces.
         let socket = SockRef::from(&self.stream);
         socket.set_recv_buffer_size(RECEIVE_BYTES).unwrap();
 
@@ -302,7 +307,7 @@ impl Buffered {
         let (client_sends, client_has) = queues(client_end, server_end);
         let (server_sends, server_has) = queues(server_end, client_end);
         Self {
-            answers: server_sends + client_has,
+            responses: server_sends + client_has,
             requests: client_sends + server_has,
         }
     }
@@ -311,7 +316,7 @@ impl Buffered {
 /// Returns how many bytes a socket has sent without confirmation, and how many it has received that its
 /// process has not read.
 ///
-/// The kernel is asked for this one socket. `/proc/net/tcp` has the sockets of all tests, and reading it can take so
+/// The kernel is queried for this one socket. `/proc/net/tcp` has the sockets of all tests, and reading it can take so
 /// long that the server closes the connection before its buffers are full.
 fn queues(local: SocketAddr, remote: SocketAddr) -> (u64, u64) {
     let request = InetRequest {
@@ -339,14 +344,14 @@ fn queues(local: SocketAddr, remote: SocketAddr) -> (u64, u64) {
     let protocol = Some(NETLINK_SOCK_DIAG.into());
     let mut kernel = Socket::new(AF_NETLINK.into(), Type::DGRAM, protocol).unwrap();
     kernel.write_all(&bytes).unwrap();
-    let mut answer = [0; 4096];
-    let length = kernel.read(&mut answer).unwrap();
+    let mut response = [0; 4096];
+    let length = kernel.read(&mut response).unwrap();
 
-    match NetlinkMessage::deserialize(&answer[..length])
+    match NetlinkMessage::deserialize(&response[..length])
         .unwrap()
         .payload
     {
-        // If the connection has ended, the kernel answers with an error or with the listener.
+        // If the connection has ended, the kernel responds with an error or with the listener.
         NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(socket))
             if socket.header.state != TCP_LISTEN =>
         {

@@ -1,4 +1,4 @@
-//! Tests how an image ends when it is asked to.
+//! Tests the shutdown of an image.
 
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -7,28 +7,28 @@ use super::Subject;
 use super::instance::Visit;
 use crate::{Child, Signal, wait};
 
-/// A request for a forced shutdown is answered. The process then ends with exit code 1, even if clients
+/// A request for a forced shutdown gets a response. The process then exits with exit code 1, even if clients
 /// are connected.
 ///
 /// # Panics
-/// The process ends in another way, or does not end.
+/// The process exits in another way, or does not end.
 pub fn forced_shutdown(subject: &Subject) {
     let instance = subject.instance();
     let mut child = instance.start();
     let connect = |port: &super::Port| TcpStream::connect(port.at).unwrap();
     let _clients: Vec<_> = instance.setup.ports.iter().map(connect).collect();
     let start = Instant::now();
-    let answer = instance.change("/mgmt/v1/lifecycle/shutdown", r#"{"force":true}"#);
-    assert_eq!(answer.status, 202);
+    let response = instance.change("/mgmt/v1/lifecycle/shutdown", r#"{"force":true}"#);
+    assert_eq!(response.status, 202);
     assert_eq!(child.end().code(), Some(1));
     println!("a forced shutdown took {:?}", start.elapsed());
 }
 
-/// In Kubernetes, an idle process ends after `--pre-drain`, with exit code 0. It does not wait until the time of
+/// In Kubernetes, an idle process exits after `--pre-drain`, with exit code 0. It does not wait until the time of
 /// `--grace` is over.
 ///
 /// # Panics
-/// The process ends in another way, or does not end.
+/// The process exits in another way, or does not end.
 pub fn idle_shutdown_in_kubernetes(subject: &Subject) {
     let pre_drain = Duration::from_millis(200);
     assert!(stop_in_kubernetes(subject, &["--pre-drain=200ms"]) >= pre_drain);
@@ -37,7 +37,7 @@ pub fn idle_shutdown_in_kubernetes(subject: &Subject) {
 /// In Kubernetes, a process accepts work for 5 seconds after SIGTERM unless `--pre-drain` is set.
 ///
 /// # Panics
-/// The process ends earlier, or in another way.
+/// The process exits earlier, or in another way.
 pub fn default_pre_drain_in_kubernetes(subject: &Subject) {
     assert!(stop_in_kubernetes(subject, &[]) >= Duration::from_secs(5));
 }
@@ -61,7 +61,7 @@ fn stop_in_kubernetes(subject: &Subject, flags: &[&str]) -> Duration {
 /// ends this time.
 ///
 /// # Panics
-/// A port does not serve, or the process does not end with exit code 0.
+/// A port does not serve, or the process does not exit with exit code 0.
 pub fn late_client_before_the_drain(subject: &Subject) {
     /// An image that took silence for the end of its work would have closed its ports after this time.
     const SILENCE: Duration = Duration::from_secs(2);

@@ -19,7 +19,7 @@ const RANDOM_TIMES: u32 = 20;
 /// the log, and at random times. Afterwards the image can be started again with the same configuration.
 ///
 /// # Panics
-/// A process ends in another way, or does not end.
+/// A process exits in another way, or does not end.
 pub fn signal_at_any_stage_of_the_start(subject: &Subject) {
     let mut rng = Rng::from_environment();
     let instance = subject.instance();
@@ -65,7 +65,7 @@ pub fn signal_at_any_stage_of_the_start(subject: &Subject) {
     assert_eq!(child.end().code(), Some(0));
 }
 
-/// Whether a process has ended with exit code 0, or was killed by the signal before it could install a
+/// Whether a process has exited with exit code 0, or was killed by the signal before it could install a
 /// handler. In the second case it has not logged anything yet.
 fn has_stopped_correctly(status: ExitStatus, signal: Signal, child: &Child) -> bool {
     let was_killed = status.signal() == Some(signal as i32) && child.log().is_empty();
@@ -76,8 +76,8 @@ fn has_stopped_correctly(status: ExitStatus, signal: Signal, child: &Child) -> b
 /// such a process unless it has a handler.
 ///
 /// # Panics
-/// The process does not end with exit code 0.
-pub fn signal_to_process_1(subject: &Subject) {
+/// The process does not exit with exit code 0.
+pub fn signal_to_pid_1(subject: &Subject) {
     let instance = subject.instance();
     for signal in SIGNALS {
         let Some(mut child) = Child::start_contained(&instance.command()) else {
@@ -89,17 +89,17 @@ pub fn signal_to_process_1(subject: &Subject) {
     }
 }
 
-/// SIGTERM ends an image while it looks up a host name and the DNS server does not answer.
+/// SIGTERM stops an image while it resolves a host name and the DNS server does not respond.
 ///
 /// # Panics
-/// The process does not end with exit code 0.
+/// The process does not exit with exit code 0.
 pub fn signal_while_a_name_is_looked_up(subject: &Subject) {
     let instance = subject.instance_with("nobody.example");
     let Ok(dns_server) = UdpSocket::bind((instance.probe.ip(), 53)) else {
         return skip::because("only root can use port 53");
     };
     dns_server.set_nonblocking(true).unwrap();
-    let file = instance.folder.path().join("resolv.conf");
+    let file = instance.dir.path().join("resolv.conf");
     std::fs::write(&file, format!("nameserver {}\n", instance.probe.ip())).unwrap();
     let wrapper = ["sh", "-c", WITH_RESOLV_CONF, file.to_str().unwrap()];
     let command = child::through(&wrapper, &instance.command());

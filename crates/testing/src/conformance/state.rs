@@ -26,7 +26,7 @@ pub fn state_that_is_saved_and_restored(subject: &Subject) {
     assert!(position("the state is saved") < position("new work"));
 
     let _child = instance.start_saving();
-    let copy = instance.folder.path().join("snapshot");
+    let copy = instance.dir.path().join("snapshot");
     assert_eq!(instance.state()["error"], Value::Null);
     assert!(instance.state()["saved"]["sha256"].is_string());
     instance.ctl_text(&format!("state save {}", copy.display()));
@@ -107,7 +107,7 @@ pub fn state_after_a_kill_and_after_damage(subject: &Subject) {
 }
 
 impl Instance {
-    /// Starts the image with `--save-dir`; `None` if it has no state and says why.
+    /// Starts the image with `--save-dir`; `None` if it has no state and gives the reason.
     fn start_saving(&self) -> Option<Child> {
         let flag = format!(
             "--save-dir={}",
@@ -125,7 +125,7 @@ impl Instance {
 
     fn state_file(&self) -> PathBuf {
         let name = self.program.file_name().unwrap();
-        self.folder
+        self.dir
             .path()
             .join("saved")
             .join(name)

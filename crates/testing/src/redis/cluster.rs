@@ -37,7 +37,7 @@ impl Cluster {
     pub fn wait_until_whole(&self) {
         wait::until("all nodes have the same view", || {
             self.nodes.iter().all(|node| {
-                let info = node.ask(&["cluster", "info"]);
+                let info = node.query(&["cluster", "info"]);
                 info.contains("cluster_state:ok") && info.contains("cluster_known_nodes:6")
             })
         });
@@ -60,7 +60,7 @@ impl Cluster {
     /// Waits until a primary has this key, and returns its position.
     #[must_use]
     pub fn primary_of(&self, key: &str) -> usize {
-        let has_key = |node: &Redis| ["0", "1"].contains(&node.ask(&["exists", key]).as_str());
+        let has_key = |node: &Redis| ["0", "1"].contains(&node.query(&["exists", key]).as_str());
         wait::until_some("a node has the key", || self.nodes.iter().position(has_key))
     }
 
@@ -69,7 +69,7 @@ impl Cluster {
     pub fn replica_of(&self, primary: usize) -> usize {
         let line = format!("master_port:{}\r", self.nodes[primary].port);
         let follows =
-            |node: &Redis| node.ask(&["info", "replication"]).contains(&line) && node.follows();
+            |node: &Redis| node.query(&["info", "replication"]).contains(&line) && node.follows();
         wait::until_some("the primary has a replica", || {
             self.nodes.iter().position(follows)
         })
@@ -80,15 +80,15 @@ impl Cluster {
         let source = &self.nodes[self.primary_of(key)];
         let mut others = self.nodes.iter().filter(|node| node.port != source.port);
         let target = others.find(|node| node.is_primary()).unwrap();
-        let slot = source.ask(&["cluster", "keyslot", key]);
-        let source_id = source.ask(&["cluster", "myid"]);
-        let target_id = target.ask(&["cluster", "myid"]);
+        let slot = source.query(&["cluster", "keyslot", key]);
+        let source_id = source.query(&["cluster", "myid"]);
+        let target_id = target.query(&["cluster", "myid"]);
 
-        target.ask(&["cluster", "setslot", &slot, "importing", &source_id]);
-        source.ask(&["cluster", "setslot", &slot, "migrating", &target_id]);
+        target.query(&["cluster", "setslot", &slot, "importing", &source_id]);
+        source.query(&["cluster", "setslot", &slot, "migrating", &target_id]);
         let target_port = target.port.to_string();
         loop {
-            let keys = source.ask(&["cluster", "getkeysinslot", &slot, "16"]);
+            let keys = source.query(&["cluster", "getkeysinslot", &slot, "16"]);
             if keys.is_empty() {
                 break;
             }
@@ -102,10 +102,10 @@ impl Cluster {
                 "keys",
             ];
             migrate.extend(keys.lines());
-            assert_eq!(source.ask(&migrate), "OK");
+            assert_eq!(source.query(&migrate), "OK");
         }
         for node in [target, source] {
-            node.ask(&["cluster", "setslot", &slot, "node", &target_id]);
+            node.query(&["cluster", "setslot", &slot, "node", &target_id]);
         }
     }
 }

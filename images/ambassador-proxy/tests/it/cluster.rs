@@ -56,11 +56,11 @@ fn changes_cause_no_errors_and_no_loss(start: fn(&[&str]) -> Redis) {
     assert_eq!(blocked.resp().unwrap(), request(&["{b}jobs", "j"]));
 
     // The replica has to have all writes, because Redis loses the others.
-    let digest = |node: usize| cluster.nodes[node].redis.ask(&["debug", "digest"]);
+    let digest = |node: usize| cluster.nodes[node].redis.query(&["debug", "digest"]);
     wait_until("the replica has all writes", || digest(1) == digest(4));
     wait_until("all nodes know which slots have moved", || {
         let knows = |node: &Node| {
-            let slots = node.redis.ask(&["cluster", "slots"]);
+            let slots = node.redis.query(&["cluster", "slots"]);
             let moved = [TAGS[0], TAGS[2]].map(|tag| slot_of(tag.as_bytes()).to_string());
             moved
                 .iter()
@@ -78,12 +78,12 @@ fn changes_cause_no_errors_and_no_loss(start: fn(&[&str]) -> Redis) {
     let killed = cluster.nodes.remove(1);
     for node in &cluster.nodes {
         wait_until("the node knows of the failover", || {
-            !node.redis.ask(&["cluster", "slots"]).contains(&killed.id)
+            !node.redis.query(&["cluster", "slots"]).contains(&killed.id)
         });
     }
     for node in &cluster.nodes {
         // The reply is an error if another node has passed the order on already.
-        node.redis.ask(&["cluster", "forget", &killed.id]);
+        node.redis.query(&["cluster", "forget", &killed.id]);
     }
     wait_until("the proxy forgets it too", || {
         client.ask(&["DBSIZE"]).starts_with(':')
@@ -122,7 +122,7 @@ fn move_slot(cluster: &Cluster, tag: &str, from: usize, to: usize, writer: &Writ
     let port = target.port.to_string();
     let keys = source
         .redis
-        .ask(&["cluster", "getkeysinslot", &slot, "100"]);
+        .query(&["cluster", "getkeysinslot", &slot, "100"]);
     let (values, lists): (Vec<&str>, Vec<&str>) = keys.lines().partition(|key| key.contains('v'));
     let migrate = |key| source.order(&["migrate", "127.0.0.1", &port, key, "0", "60000"]);
     for list in lists {

@@ -59,7 +59,7 @@ fn servers_have_the_host_names_that_the_cluster_announces() {
     wait::until("the first node knows both host names", || {
         cluster.nodes[0]
             .redis
-            .ask(&["cluster", "slots"])
+            .query(&["cluster", "slots"])
             .matches("localhost")
             .count()
             == 2

@@ -13,7 +13,7 @@ fn start(names: &NameServer, config: &str, interval: &str) -> Proxy {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("nutcracker.yml");
     fs::write(&file, config).unwrap();
-    let command = names.asked_by(&Command::new(PROGRAM));
+    let command = names.used_by(&Command::new(PROGRAM));
     Proxy::start_as(command, dir, file, &["--dns-interval", interval])
 }
 

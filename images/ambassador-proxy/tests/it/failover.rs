@@ -79,7 +79,7 @@ impl Servers {
             Servers::Plain(servers) => {
                 let owner = servers
                     .iter_mut()
-                    .find(|it| it.ask(&["exists", KEY]) == "1");
+                    .find(|it| it.query(&["exists", KEY]) == "1");
                 restart(owner.unwrap(), event);
             }
             Servers::Sentinel(group) => {
@@ -99,7 +99,7 @@ impl Servers {
                     Event::Restart => restart(&mut cluster.nodes[primary], event),
                     Event::Crash => cluster.nodes[primary].kill(),
                     Event::PlannedFailover => {
-                        assert_eq!(cluster.nodes[replica].ask(&["cluster", "failover"]), "OK");
+                        assert_eq!(cluster.nodes[replica].query(&["cluster", "failover"]), "OK");
                     }
                 }
                 if event != Event::Restart {
@@ -112,7 +112,7 @@ impl Servers {
 
 fn restart(server: &mut Redis, event: Event) {
     if event == Event::Restart {
-        server.ask(&["shutdown", "save"]);
+        server.query(&["shutdown", "save"]);
     }
     server.kill();
     let stopped = Instant::now();

@@ -21,7 +21,7 @@ struct Setup {
 impl Setup {
     fn start(password_in_file: &str, keys: &str) -> Setup {
         let redis = Redis::start(&[]);
-        redis.ask(&["acl", "setuser", "app", "on", ">one", "~*", "&*", "+@all"]);
+        redis.query(&["acl", "setuser", "app", "on", ">one", "~*", "&*", "+@all"]);
         let secret = tempfile::tempdir().unwrap();
         config_map::mount(secret.path(), &[("password", password_in_file)]);
         let port = free_port();
@@ -48,14 +48,14 @@ impl Setup {
         let rule = format!(">{password}");
         assert_eq!(
             self.redis
-                .ask(&["acl", "setuser", "app", "resetpass", &rule]),
+                .query(&["acl", "setuser", "app", "resetpass", &rule]),
             "OK"
         );
     }
 
     /// Lets the server close its connections, so that the next request needs a new login.
     fn close_connections(&self) {
-        self.redis.ask(&["client", "kill", "user", "app"]);
+        self.redis.query(&["client", "kill", "user", "app"]);
         self.proxy.wait_for_no_connections();
     }
 }
@@ -66,12 +66,12 @@ fn no_request_fails_whether_the_file_or_the_server_changes_first() {
     let mut client = Client::connect(setup.port);
     assert_eq!(client.ask(&["AUTH", "anything"]), OK);
     assert_eq!(client.ask(&["SET", "key", "1"]), OK);
-    assert!(setup.redis.ask(&["client", "list"]).contains("user=app"));
+    assert!(setup.redis.query(&["client", "list"]).contains("user=app"));
 
     setup.write_file("two\n");
     assert_eq!(setup.proxy.post("/mgmt/v1/reload").status, 200);
     assert_eq!(client.ask(&["SET", "key", "2"]), OK);
-    assert!(setup.redis.ask(&["client", "list"]).contains("user=app"));
+    assert!(setup.redis.query(&["client", "list"]).contains("user=app"));
     setup.close_connections();
     assert_eq!(client.ask(&["SET", "key", "3"]), OK);
     setup
@@ -108,7 +108,7 @@ fn clients_and_servers_have_different_passwords() {
     // The server would accept this request from its default user.
     let reply = client.ask(&["SET", "key", "1"]);
     assert!(reply.contains("refused the password"), "{reply}");
-    assert_eq!(setup.redis.ask(&["exists", "key"]), "0");
+    assert_eq!(setup.redis.query(&["exists", "key"]), "0");
 
     setup.write_file("one");
     wait_until("the login works", || client.ask(&["SET", "key", "1"]) == OK);

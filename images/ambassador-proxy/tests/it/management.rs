@@ -38,11 +38,11 @@ fn setup(dir: &Path, host: &str) -> Setup {
          memcache: {{listen: \"{memcache}\", {servers}}}\n"
     );
     std::fs::write(&file, pools).unwrap();
-    let port = |name, at, ask, answer| Port {
+    let port = |name, at, request, response| Port {
         name,
         at,
-        ask,
-        answer,
+        request,
+        response,
         closes: name != "statistics",
     };
     Setup {

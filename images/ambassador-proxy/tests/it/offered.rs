@@ -25,7 +25,7 @@ fn answers_offered_by_released_versions() {
         "no process answers the health check",
         &["healthcheck", "--probe-addr", "127.0.0.1:1"],
     );
-    let sample = offered.folder().join("nutcracker.yml");
+    let sample = offered.dir().join("nutcracker.yml");
     let sample = sample.to_str().unwrap();
     offered.add_exit("-t finds a good file", &["-t", "-c", sample]);
     offered.add_exit("the version is asked for", &["-V"]);

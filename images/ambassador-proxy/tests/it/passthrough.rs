@@ -19,7 +19,7 @@ fn pool(listen: u16, server: u16, keys: &str) -> String {
 #[test]
 fn a_session_has_the_same_bytes_as_on_a_direct_connection() {
     let redis = Redis::start(&[]);
-    redis.ask(&["acl", "setuser", "reader", "on", ">word", "~*", "+get"]);
+    redis.query(&["acl", "setuser", "reader", "on", ">word", "~*", "+get"]);
     let port = free_port();
     let proxy = Proxy::start(&pool(port, redis.port, PASSTHROUGH), &[]);
 
@@ -69,7 +69,7 @@ fn tracking_reset_and_a_half_close_work_with_tls_and_a_password_file() {
     let tls_port = free_port();
     let options = ["--tls-port", &tls_port.to_string()];
     let redis = Redis::start(&[&options[..], &authority.redis_options(&certificate)].concat());
-    redis.ask(&["acl", "setuser", "app", "on", ">secret", "~*", "+@all"]);
+    redis.query(&["acl", "setuser", "app", "on", ">secret", "~*", "+@all"]);
     let password = tempfile::NamedTempFile::new().unwrap();
     fs::write(&password, "secret\n").unwrap();
     let keys = format!(
@@ -84,7 +84,7 @@ fn tracking_reset_and_a_half_close_work_with_tls_and_a_password_file() {
     assert!(client.ask(&["HELLO", "3"]).starts_with('%'));
     assert_eq!(client.ask(&["CLIENT", "TRACKING", "ON"]), OK);
     assert_eq!(client.ask(&["GET", "k"]), "_\r\n");
-    redis.ask(&["set", "k", "1"]);
+    redis.query(&["set", "k", "1"]);
     assert!(
         client
             .resp()
@@ -93,7 +93,7 @@ fn tracking_reset_and_a_half_close_work_with_tls_and_a_password_file() {
     );
 
     client.send(b"RESET\r\nACL WHOAMI\r\nBLPOP jobs 0\r\n");
-    let has_blocked_client = || redis.ask(&["info"]).contains("blocked_clients:1");
+    let has_blocked_client = || redis.query(&["info"]).contains("blocked_clients:1");
     wait_until("the client is blocked", has_blocked_client);
     client.half_close();
     assert_eq!(client.rest(), b"+RESET\r\n$3\r\napp\r\n");
@@ -105,7 +105,7 @@ fn a_shutdown_waits_for_a_slow_command_but_not_for_blocked_clients() {
     let redis = Redis::start(&[]);
     let port = free_port();
     let proxy = Proxy::start(&pool(port, redis.port, PASSTHROUGH), &["--grace", "1h"]);
-    redis.ask(&["client", "pause", "600000", "write"]);
+    redis.query(&["client", "pause", "600000", "write"]);
     let mut slow = Client::connect(port);
     slow.send(&request(&["INCR", "k"]));
     let [mut blocked, mut subscriber] = [(); 2].map(|()| Client::connect(port));
@@ -114,7 +114,7 @@ fn a_shutdown_waits_for_a_slow_command_but_not_for_blocked_clients() {
 
     proxy.child.signal(Signal::SIGTERM);
     assert!(blocked.is_closed() && subscriber.is_closed());
-    redis.ask(&["client", "unpause"]);
+    redis.query(&["client", "unpause"]);
     assert_eq!(slow.rest(), b":1\r\n");
     wait_until("the proxy has exited", || proxy.child.log_ended());
 }

@@ -147,7 +147,7 @@ fn reloads_under_load_fail_no_request() {
         wait_for_reload(&proxy, from, cause);
     }
     load.wait_for_rounds(CLIENTS as u64);
-    let answered = load.finish().answers;
+    let answered = load.finish().replies;
     let log = proxy.log();
     assert!(!log.contains("not reloaded"), "{log}");
     assert!(proxy.metric("mgmt_reloads_total{outcome=\"success\"}") >= reloads as f64);

@@ -96,7 +96,7 @@ fn a_client_that_waits_for_a_frozen_primary_is_disconnected_at_the_failover() {
 
     let mut client = Client::connect(port);
     assert_eq!(client.ask(&["SET", "second", "2"]), "+OK\r\n");
-    assert_eq!(group.replica.ask(&["get", "second"]), "2");
+    assert_eq!(group.replica.query(&["get", "second"]), "2");
     assert_eq!(proxy.metric("ambassador_proxy_proxy_reloads_total"), 1.0);
 }
 
@@ -127,7 +127,7 @@ fn a_promoted_replica_gets_the_writes_before_sentinel_names_it() {
 
     wait_until("writes reach the new primary", || {
         Client::ask_once(port, &["SET", "second", "2"]);
-        replica.ask(&["get", "second"]) == "2"
+        replica.query(&["get", "second"]) == "2"
     });
 }
 
@@ -167,7 +167,7 @@ fn sentinels_that_are_stale_or_lack_the_name_are_not_believed() {
     wait_until("the primary is found", || {
         client.ask(&["SET", "key", "1"]) == "+OK\r\n"
     });
-    assert_eq!(primary.ask(&["get", "key"]), "1");
+    assert_eq!(primary.query(&["get", "key"]), "1");
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn the_most_recent_failover_counts_if_two_servers_claim_to_be_the_primary() {
 
     wait_until("writes reach the present primary", || {
         Client::ask_once(port, &["SET", "key", "1"]);
-        present.ask(&["get", "key"]) == "1"
+        present.query(&["get", "key"]) == "1"
     });
 }
 
@@ -241,7 +241,7 @@ fn a_primary_that_has_become_a_replica_gets_no_requests() {
     let mut client = Client::connect(port);
     assert_first_request_works(&proxy, &mut client);
 
-    primary.ask(&["replicaof", "127.0.0.1", &free_port().to_string()]);
+    primary.query(&["replicaof", "127.0.0.1", &free_port().to_string()]);
     assert_eq!(Client::ask_once(port, &["SET", "first", "2"]), "");
     assert!(client.is_closed());
     assert_eq!(Client::ask_once(port, &["GET", "first"]), "");
@@ -249,7 +249,7 @@ fn a_primary_that_has_become_a_replica_gets_no_requests() {
         proxy.servers_error().contains("not a primary")
     });
 
-    primary.ask(&["replicaof", "no", "one"]);
+    primary.query(&["replicaof", "no", "one"]);
     wait_until("the server gets requests again", || {
         Client::ask_once(port, &["GET", "first"]) == "$1\r\n1\r\n"
     });

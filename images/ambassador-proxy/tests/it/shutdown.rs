@@ -50,7 +50,7 @@ fn sigterm_under_load_fails_no_request() {
     // The clients still send requests, and disconnect within the grace.
     load.wait_for_rounds(1000);
     assert!(setting.proxy.child.is_running());
-    let answered = load.finish().answers;
+    let answered = load.finish().replies;
     assert_eq!(setting.proxy.child.end().code(), Some(0));
     println!("{answered} requests answered");
 }

@@ -86,7 +86,7 @@ fn small_and_large_values_pass_through_tls_to_redis_and_memcached() {
     client.send(&request(&["SET", "large", &value]));
     assert_eq!(client.resp().unwrap(), OK.as_bytes());
     assert!(client.ask(&["GET", "large"]) == format!("$12000000\r\n{value}\r\n"));
-    assert_eq!(server.ask(&["-n", "1", "strlen", "large"]), "12000000");
+    assert_eq!(server.query(&["-n", "1", "strlen", "large"]), "12000000");
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn clients_and_the_log_learn_why_tls_fails() {
             proxy.wait_for_log(&["server is failing", &format!("case-{index}-"), expected]);
         }
     }
-    assert_eq!(good.ask(&["exists", "key"]), "0");
+    assert_eq!(good.query(&["exists", "key"]), "0");
 }
 
 #[test]
@@ -193,7 +193,7 @@ fn certificates_are_replaced_one_file_after_the_other_without_a_failed_request()
     let proxy = Proxy::start(&pool("db", port, server_port, &keys), &["--workers", "1"]);
     let mut client = Client::connect(port);
     let ask_on_new_connection = |client: &mut Client| {
-        server.ask(&["client", "kill", "type", "normal"]);
+        server.query(&["client", "kill", "type", "normal"]);
         proxy.wait_for_no_connections();
         client.ask(&["SET", "key", "1"])
     };
@@ -221,7 +221,7 @@ fn certificates_are_replaced_one_file_after_the_other_without_a_failed_request()
         .redis_options(&certificate)
         .map(|word| word.trim_start_matches("--"));
     assert_eq!(
-        server.ask(&[&["config", "set"][..], &options].concat()),
+        server.query(&[&["config", "set"][..], &options].concat()),
         "OK"
     );
     assert_eq!(client.ask(&["SET", "key", "3"]), OK);

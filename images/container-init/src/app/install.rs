@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use processes::own_program;
+use processes::own_binary;
 
 use crate::IMAGE;
 use crate::config::emulation;
@@ -13,7 +13,7 @@ use crate::config::emulation;
 /// Copies the binary into a directory, and adds links with the names of the replaced tools. A running copy is not
 /// disturbed, and a file that has the name of a link stays.
 pub(super) fn run(dir: &Path) -> Result<()> {
-    let binary = own_program::install(IMAGE.name, dir)?;
+    let binary = own_binary::install(IMAGE.name, dir)?;
 
     for name in emulation::NAMES {
         let link = dir.join(name);

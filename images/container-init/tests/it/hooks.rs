@@ -236,7 +236,7 @@ fn a_program_that_is_restarted_gets_its_state_again() {
 
     let mut second = start_script(dir, &flags, script);
     let crashed = read(dir, "pid");
-    second.child.tell("");
+    second.child.write_line("");
     wait::until("the program is restarted", || {
         ![crashed.as_str(), ""].contains(&read(dir, "pid").as_str())
     });
@@ -251,7 +251,7 @@ fn a_restore_by_url_is_repeated_after_a_restart() {
     let script = "echo $$ > pid; read line; exit 1";
     let mut wrapped = start_script(dir.path(), &["--restart=on-failure", &restore], script);
 
-    wrapped.child.tell("");
+    wrapped.child.write_line("");
     wait::until("the state is restored twice", || {
         *requests.lock().unwrap() == ["POST /restore"; 2]
     });
@@ -442,7 +442,7 @@ fn a_program_that_is_restarted_during_a_drain_is_drained_again() {
     wrapped.ctl("drain");
     wrapped.child.logged("the --drain hook succeeded");
 
-    wrapped.child.tell("");
+    wrapped.child.write_line("");
     wait::until("the hook has run again", || {
         read(dir, "events") == "drain\ndrain\n"
     });

@@ -188,7 +188,7 @@ fn a_restart_is_tried_again_while_no_process_can_be_started() {
     fs::remove_file(dir.join("pid")).unwrap();
 
     user.limit(&wrapped.child, "--nproc=1:");
-    wrapped.child.tell("");
+    wrapped.child.write_line("");
     wrapped.child.logged(
         "cannot start /bin/sh: the PID limit is reached; raise it, for example with --pids-limit",
     );

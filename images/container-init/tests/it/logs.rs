@@ -79,7 +79,7 @@ fn a_follower_sees_old_and_new_lines_of_both_streams() {
     };
 
     until_line("stdout", "first line");
-    wrapped.child.tell("één");
+    wrapped.child.write_line("één");
     until_line("stdout", "out één");
     until_line("stderr", "err één");
 }
@@ -101,12 +101,12 @@ fn output_that_cannot_be_written_is_reported_and_the_program_goes_on() {
     let mut wrapped = Wrapped::start_by(dir.path(), &args, onto_full_disk).unwrap();
 
     // The log begins with the interface, which may be after the first line of the program.
-    wrapped.child.tell("");
+    wrapped.child.write_line("");
     let line = wrapped
         .child
         .logged("output of the program cannot be written, and is lost");
     assert_eq!(line["stream"], "stdout");
-    wrapped.child.tell("");
+    wrapped.child.write_line("");
     assert_eq!(wrapped.child.end().code(), Some(5));
 }
 
@@ -134,7 +134,7 @@ fn a_follower_that_never_reads_does_not_block_the_program() {
                 .body
         };
         let previous = last_lines();
-        wrapped.child.tell("");
+        wrapped.child.write_line("");
         wait::until("the output is complete", || {
             fs::metadata(dir.path().join("output")).unwrap().len() == round * ROUND_BYTES
         });
@@ -167,7 +167,7 @@ fn a_slow_reader_gets_the_end_of_the_output() {
     let dir = tempdir().unwrap();
     let script = format!("read line; {LAST_OUTPUT}");
     let (mut wrapped, pipe) = start_unread(dir.path(), &[], &script);
-    wrapped.child.tell("");
+    wrapped.child.write_line("");
     wrapped.child.logged("the program exited with code 0");
 
     // During a stop, the output would be given up after 5 seconds.

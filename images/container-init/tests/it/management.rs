@@ -38,7 +38,7 @@ macro_rules! conformance_of {
                 preemption_shortens_the_grace
                 secrets_in_force_are_not_shown
                 signal_at_any_stage_of_the_start
-                signal_to_process_1
+                signal_to_pid_1
                 state_that_is_saved_and_restored
                 $($case)*
             );

@@ -40,7 +40,7 @@ fn a_pause_does_not_stop_what_docker_exec_has_started() {
     wrapped.until_status("/readyz", 200);
     let mut visitor = Child::start(wrapped.child.beside(&child::command("cat", &["-"])));
     let mut assert_echoes = |line: &str| {
-        visitor.tell(line);
+        visitor.write_line(line);
         wait::until("the visitor answers", || {
             visitor.log().iter().any(|it| it == line)
         });

@@ -264,7 +264,7 @@ impl Api {
         } else {
             wait
         };
-        let wait_guard = parts.extensions.get().map(Slot::wait_for_news);
+        let wait_guard = parts.extensions.get().map(Slot::mark_long_poll);
         let (election, seen) = watcher.poll(wait).await;
         drop(wait_guard);
         let held_lease = self.agent.held_lease(&election);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use management::{LoggedReasons, duration};
-use processes::{descendants, own_program};
+use processes::{descendants, own_binary};
 use raft_leases::Boottime;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait, waitpid};
 use tokio::io::Interest;
@@ -88,7 +88,7 @@ impl Term {
         let socket = UnixDatagram::from_std(socket.into())?;
 
         let other_children = descendants::children();
-        let supervisor = own_program::command(IMAGE.name)
+        let supervisor = own_binary::command(IMAGE.name)
             .arg(supervisor::NAME)
             .args(&config.command)
             .env(TOKEN_VARIABLE, lease.token.to_string())

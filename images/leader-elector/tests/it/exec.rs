@@ -95,7 +95,7 @@ fn the_installed_copy_runs_a_command_with_token_input_and_exit_code() {
     let http = format!("--http={address}");
     let arguments = ["exec", "--log-format=json", &http, "sh", "-c", script];
     let mut exec = Child::start(child::command(copy.trim(), &arguments));
-    exec.tell("input");
+    exec.write_line("input");
 
     assert_eq!(exec.end().code(), Some(7));
     let token = &exec.logged(LEADS)["token"];

@@ -30,11 +30,11 @@ fn setup(dir: &Path, host: &str) -> Setup {
     );
     std::fs::write(&file, inputs).unwrap();
     let healthy = "GET /-/healthy HTTP/1.1\r\nHost: localhost\r\n\r\n";
-    let port = |name, at, ask, answer| Port {
+    let port = |name, at, request, response| Port {
         name,
         at,
-        ask,
-        answer,
+        request,
+        response,
         closes: name == "page",
     };
     Setup {
@@ -56,8 +56,8 @@ fn each_chart_names_a_metric_that_exists() {
         Adapter::without_pushed_inputs(dir.path()),
     ] {
         let metrics = get(adapter.probe, "/metrics", &[]).text();
-        let answer = get(adapter.admin, "/mgmt/v1/charts", &[]).json();
-        let charts = answer["charts"].as_array().unwrap();
+        let response = get(adapter.admin, "/mgmt/v1/charts", &[]).json();
+        let charts = response["charts"].as_array().unwrap();
         assert_eq!(charts[0]["title"], "Scrapes");
         for chart in charts {
             let name = chart["metric"].as_str().unwrap();

@@ -19,7 +19,7 @@ fn keys_offered_by_released_versions() {
 #[test]
 fn exit_codes_offered_by_released_versions() {
     let mut offered = Offered::new(PROGRAM);
-    let mapping = offered.folder().join("mapping.yml");
+    let mapping = offered.dir().join("mapping.yml");
     let mapping = format!("--statsd.mapping-config={}", mapping.display());
     for (when, arguments) in [
         (

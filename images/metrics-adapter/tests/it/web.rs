@@ -5,7 +5,7 @@ use std::net::{TcpStream, UdpSocket};
 use std::sync::Arc;
 
 use flate2::read::GzDecoder;
-use testing::http::Answer;
+use testing::http::Response;
 use testing::wait::until;
 use testing::{Signal, promtool};
 
@@ -372,7 +372,7 @@ fn users_are_asked_for_their_password() {
     );
     std::fs::write(&own, text).unwrap();
     let adapter = Adapter::own(&own);
-    let ask = |authorization: &str| -> Answer {
+    let ask = |authorization: &str| -> Response {
         get(
             adapter.page,
             "/metrics",

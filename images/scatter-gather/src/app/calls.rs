@@ -30,13 +30,13 @@ pub(super) const CALLS: &[AdminCall<Arc<Root>>] = &[
         "/mgmt/v1/page",
         Scope::Read,
         "Web UI for `/mgmt/v1/shards`",
-        |method| on(method, async || PAGE.answer()),
+        |method| on(method, async || PAGE.response()),
     ),
     AdminCall::get(
         "/mgmt/v1/page.js",
         Scope::Read,
         "Script of the web UI",
-        |method| on(method, async || SCRIPT.answer()),
+        |method| on(method, async || SCRIPT.response()),
     ),
 ];
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::process::Command;
 
 use tempfile::TempDir;
-use testing::http::{self, Answer};
+use testing::http::{self, Response};
 use testing::server::Server;
 use testing::{Child, child, free_address, wait};
 
@@ -64,13 +64,13 @@ impl Root {
         root
     }
 
-    pub(crate) fn get(&self, path: &str) -> Answer {
+    pub(crate) fn get(&self, path: &str) -> Response {
         http::get(self.at, path).unwrap()
     }
 
     /// Sends a request for which `hanging` leaves never answer, with a timeout that all others meet. The timeout is
     /// short at first, and doubles as long as this machine is too slow for it. The route's own must be longer.
-    pub(crate) fn get_despite(&self, hanging: usize, path: &str) -> Answer {
+    pub(crate) fn get_despite(&self, hanging: usize, path: &str) -> Response {
         let mut timeout_ms = 250;
         wait::until_some("only the hanging leaves are too late", || {
             timeout_ms *= 2;

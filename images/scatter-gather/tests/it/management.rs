@@ -29,15 +29,15 @@ fn setup(dir: &Path, host: &str) -> Setup {
     let route = format!("{{path: /search, shards: 2, leaf: {leaf}, merge: raw}}");
     std::fs::write(&file, format!("routes: [{route}]\n")).unwrap();
     // Nobody serves that path, and the root says so.
-    let ask = "GET /none HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    let request = "GET /none HTTP/1.1\r\nHost: localhost\r\n\r\n";
     Setup {
         args: format!("--config {} --listen {requests}", file.display()),
         env: Vec::new(),
         ports: vec![Port {
             name: "requests",
             at: requests,
-            ask,
-            answer: "HTTP/1.1 404",
+            request,
+            response: "HTTP/1.1 404",
             closes: true,
         }],
     }
@@ -54,7 +54,7 @@ fn own_page_in_a_browser() {
     let args: Vec<&str> = args.split_whitespace().collect();
     let _child = Child::start(child::command(subject().program, &args));
     wait::until("the image is ready", || {
-        http::get(probe, "/readyz").is_ok_and(|answer| answer.status == 200)
+        http::get(probe, "/readyz").is_ok_and(|response| response.status == 200)
     });
     let Some(mut browser) = Browser::open(&format!("http://{admin}/")) else {
         return;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use testing::http::{self, Answer};
+use testing::http::{self, Response};
 use testing::server::{Server, respond};
 use testing::wait::LONGEST;
 
@@ -76,7 +76,12 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 }
 
 /// Sends requests at the same time, and checks the memory of the process afterwards.
-fn send_at_once(root: &Root, requests: usize, request: &[u8], growth_kib_max: u64) -> Vec<Answer> {
+fn send_at_once(
+    root: &Root,
+    requests: usize,
+    request: &[u8],
+    growth_kib_max: u64,
+) -> Vec<Response> {
     let idle_kib = root.peak_kib();
     let at = root.at;
     let exchange = || http::exchange(http::connect(at, LONGEST)?, request);
@@ -90,16 +95,16 @@ fn send_at_once(root: &Root, requests: usize, request: &[u8], growth_kib_max: u6
     answers
 }
 
-fn get_at_once(root: &Root, requests: usize) -> Vec<Answer> {
+fn get_at_once(root: &Root, requests: usize) -> Vec<Response> {
     let request = http::request("GET", "/", &[], "");
     send_at_once(root, requests, &request, GROWTH_KIB_MAX)
 }
 
-fn send(root: &Root, request: &[u8]) -> Answer {
+fn send(root: &Root, request: &[u8]) -> Response {
     send_at_once(root, 1, request, GROWTH_KIB_MAX).remove(0)
 }
 
-fn assert_refused(answer: &Answer, status: u16) {
+fn assert_refused(answer: &Response, status: u16) {
     assert_eq!(answer.status, status);
     assert!(answer.text().contains("--answers-max"), "{}", answer.text());
 }

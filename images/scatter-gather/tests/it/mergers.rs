@@ -6,7 +6,7 @@ use std::time::Duration;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::json;
-use testing::http::{self, Answer};
+use testing::http::{self, Response};
 use testing::server::{Request, Server, respond};
 
 use crate::harness::{JSON, Root};
@@ -27,7 +27,7 @@ fn root(leaf: &Server, shards: usize, query: &str, settings: &str) -> Root {
 }
 
 /// The answer of a route whose shards send these media types and bodies.
-fn merge_typed(settings: &str, answers: &[(&str, &[u8])]) -> Answer {
+fn merge_typed(settings: &str, answers: &[(&str, &[u8])]) -> Response {
     let mut replies = Vec::new();
     for (kind, body) in answers {
         let header = match *kind {
@@ -44,16 +44,16 @@ fn merge_typed(settings: &str, answers: &[(&str, &[u8])]) -> Answer {
 }
 
 /// The answer of a merger whose shards send these JSON documents.
-fn merge(merger: &str, bodies: &[&str]) -> Answer {
+fn merge(merger: &str, bodies: &[&str]) -> Response {
     let answers = bodies.iter().map(|it| ("application/json", it.as_bytes()));
     merge_typed(&format!("merge: {merger}"), &answers.collect::<Vec<_>>())
 }
 
-fn concat(answers: &[(&str, &[u8])]) -> Answer {
+fn concat(answers: &[(&str, &[u8])]) -> Response {
     merge_typed("merge: concat", answers)
 }
 
-fn post(root: &Root, kind: &str, body: &str) -> Answer {
+fn post(root: &Root, kind: &str, body: &str) -> Response {
     http::call(root.at, "POST", "/", &[("Content-Type", kind)], body).unwrap()
 }
 
@@ -63,7 +63,7 @@ fn gzip(text: &str) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-fn post_gzip(root: &Root, kind: &str, text: &str) -> Answer {
+fn post_gzip(root: &Root, kind: &str, text: &str) -> Response {
     let body = gzip(text);
     let head = format!(
         "POST / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Type: {kind}\r\n\
@@ -75,7 +75,7 @@ fn post_gzip(root: &Root, kind: &str, text: &str) -> Answer {
 }
 
 #[track_caller]
-fn assert_error(answer: &Answer, status: u16, expected: &str) {
+fn assert_error(answer: &Response, status: u16, expected: &str) {
     assert_eq!(answer.status, status, "{}", answer.text());
     let problem = answer.json();
     let detail = problem["detail"].as_str().unwrap();

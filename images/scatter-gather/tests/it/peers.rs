@@ -152,7 +152,7 @@ fn srv_records_are_looked_up_again_when_no_leaf_answers() {
     names.set_hosts(&[("old.test", free_port())]);
     let url = "http://_search._tcp.test/?part={shard}&of={shards}";
     let route = format!("path: /, shards: 2, leaf: {{url: '{url}'}}, merge: object");
-    let root = Root::start_as(&[&route], &[], |command| names.asked_by(&command));
+    let root = Root::start_as(&[&route], &[], |command| names.used_by(&command));
     wait::until("it is asked where it was", || {
         root.get("/").text().contains("refused")
     });

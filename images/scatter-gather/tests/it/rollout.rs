@@ -40,7 +40,7 @@ fn the_first_request_after_a_move_reaches_the_new_address() {
         format!("path: /stream, shards: 1, leaf: {{{fixed}}}, merge: {{{third}, format: ndjson}}"),
     ];
     let routes = routes.each_ref().map(String::as_str);
-    let root = Root::start_as(&routes, &[], |command| names.asked_by(&command));
+    let root = Root::start_as(&routes, &[], |command| names.used_by(&command));
     wait::until("all routes know the old addresses", || {
         let log = root.child.log().join("\n");
         log.matches(&format!("127.0.0.1:{silent_port}")).count() >= routes.len()
@@ -76,7 +76,7 @@ fn a_leaf_that_takes_the_address_of_another_shard_does_not_count_twice() {
     let route = format!(
         "path: /s, shards: 2, timeout: 5s, policy: best-effort, leaf: {{url: '{url}'}}, merge: raw"
     );
-    let root = Root::start_as(&[&route], &[], |command| names.asked_by(&command));
+    let root = Root::start_as(&[&route], &[], |command| names.used_by(&command));
     let working_shards = || root.get("/s").json()["coverage"]["ok"].as_u64();
     wait::until("shard 0 responds", || working_shards() == Some(1));
 

@@ -107,7 +107,7 @@ fn https_leaves_are_never_called_in_plain_text() {
     let route = |leaf: &str| format!("path: /, leaf: {leaf}, merge: first, timeout: 5s");
     let first = route(&format!("{{url: '{plain}', protocol: h2c}}"));
     let root = Root::start_as(&[&first], &[], |command| match &names {
-        Some(names) => names.asked_by(&command),
+        Some(names) => names.used_by(&command),
         None => command,
     });
     let ask = || {

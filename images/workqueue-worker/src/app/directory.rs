@@ -67,7 +67,7 @@ struct Driver {
 
 /// Says why nothing can be done.
 pub(super) fn misconfigured(error: &anyhow::Error) -> ExitCode {
-    management::logging::last_words(IMAGE.name, error);
+    management::logging::log_fatal_error(IMAGE.name, error);
     MISCONFIGURED.into()
 }
 

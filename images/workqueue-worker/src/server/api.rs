@@ -373,7 +373,7 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
                 .map(|(_, name)| name.to_owned())
                 .unwrap_or_default();
             // A worker may wait for a minute until there is an item.
-            let _waiting = (call.path == "/v1/claim").then(|| slot.wait_for_news());
+            let _waiting = (call.path == "/v1/claim").then(|| slot.mark_long_poll());
             api.call(call, &headers, &Received { name, query, body })
                 .await
         };
@@ -429,7 +429,7 @@ async fn outcome(
         return Err(Problem::new(StatusCode::NOT_FOUND, detail));
     };
 
-    let waiting = slot.wait_for_news();
+    let waiting = slot.mark_long_poll();
     let result = match outcome.wait_for(Option::is_some).await {
         Ok(result) => result.clone(),
         Err(_) => None,

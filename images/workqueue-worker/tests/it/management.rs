@@ -35,7 +35,7 @@ fn subject() -> Subject {
 fn setup(dir: &Path, host: &str) -> Setup {
     let (file, state, api) = (dir.join("pipeline.yml"), dir.join("state"), free_address());
     std::fs::write(&file, "stages: {copy: {run: [cp, \"{in}\", \"{out}\"]}}\n").unwrap();
-    let ask = "GET /v1/status HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    let request = "GET /v1/status HTTP/1.1\r\nHost: localhost\r\n\r\n";
     Setup {
         args: format!(
             "--config {} --state {} --listen {api}",
@@ -49,8 +49,8 @@ fn setup(dir: &Path, host: &str) -> Setup {
         ports: vec![Port {
             name: "api",
             at: api,
-            ask,
-            answer: "HTTP/1.1 200",
+            request,
+            response: "HTTP/1.1 200",
             closes: true,
         }],
     }

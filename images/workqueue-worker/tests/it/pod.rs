@@ -90,7 +90,7 @@ fn a_queue_saves_before_it_waits_for_its_commands_and_says_so() {
     first.signal(Signal::SIGTERM);
     wait::until("the message tells of the first save", || {
         let text = fs::read_to_string(&message).unwrap();
-        text.contains("saved its state when it was asked")
+        text.contains("saved its state at the start")
     });
     drop(first);
 

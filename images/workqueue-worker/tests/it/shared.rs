@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::process::{Command, Output};
 
 use serde_json::json;
-use testing::http::{self, Answer};
+use testing::http::{self, Response};
 use testing::{Child, Signal, free_address};
 
 use crate::harness::{Served, program, summary};
@@ -70,7 +70,7 @@ fn expected_results(count: u32) -> BTreeMap<String, String> {
 }
 
 /// Submits an item whose result is `ID.txt` with the content `content ID`.
-fn submit(queue: SocketAddr, id: u32) -> Answer {
+fn submit(queue: SocketAddr, id: u32) -> Response {
     let file = json!({"name": format!("{id}.txt"), "text": format!("content {id}")});
     let body = json!({"items": [{"id": id.to_string(), "files": [file]}]});
     http::post(queue, "/v1/items", &body.to_string()).unwrap()

@@ -8,7 +8,7 @@ use testing::{http, wait};
 
 use crate::harness::Served;
 
-fn ask(queue: &Served, token: &str, method: &str, path: &str, body: &str) -> http::Answer {
+fn ask(queue: &Served, token: &str, method: &str, path: &str, body: &str) -> http::Response {
     let bearer = format!("Bearer {token}");
     let headers = [
         ("Authorization", &*bearer),

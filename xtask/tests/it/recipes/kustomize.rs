@@ -57,7 +57,7 @@ pub(super) fn containers(pod: &Value) -> Vec<Value> {
 
 /// The kubectl that `cargo xtask setup` installs, or else that of the machine.
 fn kubectl() -> PathBuf {
-    let installed = testing::cache_folder().join("kubernetes/bin/kubectl");
+    let installed = testing::cache_dir().join("kubernetes/bin/kubectl");
     if installed.exists() {
         installed
     } else {

@@ -1,8 +1,7 @@
-//! The commands of `ctl` that change the life of the process.
+//! The commands of `ctl` that change the lifecycle state of the process.
 
 use std::time::Duration;
 
-use axum::http::Method;
 use clap::{ArgMatches, Args, FromArgMatches};
 use lifecycle::LifecycleReport;
 use serde_json::{Value, json};
@@ -91,7 +90,7 @@ async fn run_preempt(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure>
 
 async fn change(ctl: &Ctl<'_>, change: &str, body: Value) -> Result<(), Failure> {
     let path = format!("lifecycle/{change}");
-    let response = ctl.client.json(Method::POST, &path, Some(body)).await?;
+    let response = ctl.post(&path, body).await?;
     let report: LifecycleReport = serde_json::from_value(response.clone()).unwrap_or_default();
     if let Some(effect) = effect(&report).filter(|_| !ctl.json) {
         note(effect);

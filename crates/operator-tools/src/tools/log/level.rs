@@ -19,7 +19,7 @@ use crate::client::text::or_dash;
 use crate::client::{Ctl, CtlCommand, Failure};
 use crate::log_readers::LogReaders;
 use crate::parts::Part;
-use crate::tools::json_response;
+use crate::tools::{json_body, json_response};
 
 pub(super) const COMMAND: CtlCommand = CtlCommand {
     name: "level",
@@ -62,10 +62,7 @@ pub(super) async fn set_level(
 ) -> Result<Json<Value>, Problem> {
     // `curl -d` calls every body a form.
     let change = if is_json(&headers) || body.trim_ascii_start().starts_with(b"{") {
-        serde_json::from_slice(&body).map_err(|error| {
-            let expected = r#"{"filter":"debug","for":"10m"}"#;
-            Problem::bad_request(format!("expected a body such as {expected}: {error}"))
-        })?
+        json_body(&body, r#"{"filter":"debug","for":"10m"}"#)?
     } else {
         LevelChange {
             filter: String::from_utf8_lossy(&body).trim().to_owned(),

@@ -26,7 +26,7 @@ use tokio::sync::mpsc;
 use tokio_util::task::TaskTracker;
 use tracing_subscriber::filter::{ParseError, Targets};
 
-use crate::client::http::ANSWER_WITHIN;
+use crate::client::http::REQUEST_TIMEOUT;
 use crate::client::output::print;
 use crate::client::text::{plain, printable};
 use crate::client::{Ctl, CtlCommand, Failure, note};
@@ -40,7 +40,7 @@ pub(super) const COMMAND: CtlCommand = CtlCommand {
 };
 
 /// Size limit of a response without `follow`. It fits the ring buffer and lines that are written while it is read.
-const ANSWER_BYTES_MAX: usize = 2 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 2 * 1024 * 1024;
 const TAIL_DEFAULT: usize = 200;
 /// Lines are sent together up to this many bytes.
 const CHUNK_BYTES: usize = 16 * 1024;
@@ -105,18 +105,18 @@ pub(super) async fn logs(
         Body::new(Chunks {
             lines: receiver,
             _busy: slot.busy(),
-            _waiting: slot.wait_for_news(),
+            _waiting: slot.mark_long_poll(),
         })
     } else {
         let mut all = Vec::new();
         // Without a limit this loop might never end, because lines can be written faster than they are read.
-        while all.len() < ANSWER_BYTES_MAX {
+        while all.len() < RESPONSE_BYTES_MAX {
             let Some(chunk) = chunk(&ring, &mut cursor, framing) else {
                 break;
             };
             all.extend_from_slice(&chunk);
         }
-        Body::from(readers.pages.send(all, slot))
+        Body::from(readers.responses.send(all, slot))
     };
     let response_headers = [(CONTENT_TYPE, content_type), (CACHE_CONTROL, "no-store")];
     Ok((response_headers, body).into_response())
@@ -165,16 +165,13 @@ fn chunk(ring: &Ring, cursor: &mut Cursor, framing: Framing) -> Option<Bytes> {
 }
 
 fn frame(bytes: &mut Vec<u8>, framing: Framing, line: &str) {
-    if framing == Framing::Events {
-        bytes.extend_from_slice(b"data: ");
-    }
-    bytes.extend_from_slice(line.as_bytes());
-    let end: &[u8] = if framing == Framing::Events {
-        b"\n\n"
-    } else {
-        b"\n"
+    let (prefix, suffix) = match framing {
+        Framing::Lines => ("", "\n"),
+        Framing::Events => ("data: ", "\n\n"),
     };
-    bytes.extend_from_slice(end);
+    for part in [prefix, line, suffix] {
+        bytes.extend_from_slice(part.as_bytes());
+    }
 }
 
 /// A response body that streams log lines from a channel.
@@ -218,7 +215,7 @@ async fn run_logs(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
     let path = format!("logs?tail={tail}&follow={follow}");
     let mut request = ctl.client.request(Method::GET, &path);
     if !follow {
-        request = request.timeout(ANSWER_WITHIN);
+        request = request.timeout(REQUEST_TIMEOUT);
     }
     let mut response = ctl.client.send(request).await?;
 
@@ -227,7 +224,7 @@ async fn run_logs(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
         match response.chunk().await {
             Ok(Some(chunk)) => pending.extend_from_slice(&chunk),
             Ok(None) => return Ok(()),
-            // A followed log breaks off when its process ends, which is its normal end.
+            // A followed log is normally cut off when its process exits.
             Err(_) if follow => {
                 note("the log has ended, because the process has closed the connection");
                 return Ok(());

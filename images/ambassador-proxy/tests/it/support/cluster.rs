@@ -63,7 +63,7 @@ impl Cluster {
         wait_until("all replicas follow, and all nodes know that", || {
             let knows = |node: &Node| {
                 node.redis
-                    .ask(&["cluster", "nodes"])
+                    .query(&["cluster", "nodes"])
                     .matches("slave")
                     .count()
                     == replicas
@@ -121,7 +121,7 @@ impl Cluster {
         let redis = (self.start)(&options);
         Node {
             port: if tls.is_some() { tls_port } else { redis.port },
-            id: redis.ask(&["cluster", "myid"]),
+            id: redis.query(&["cluster", "myid"]),
             bus_port,
             redis,
         }
@@ -139,11 +139,11 @@ impl Cluster {
     fn wait_until_agreed(&self) {
         wait_until("all nodes know each other and accept commands", || {
             self.nodes.iter().all(|node| {
-                let known = node.redis.ask(&["cluster", "nodes"]);
+                let known = node.redis.query(&["cluster", "nodes"]);
                 self.nodes.iter().all(|other| known.contains(&other.id))
                     && node
                         .redis
-                        .ask(&["cluster", "info"])
+                        .query(&["cluster", "info"])
                         .contains("cluster_state:ok")
             })
         });
@@ -153,6 +153,6 @@ impl Cluster {
 impl Node {
     /// Sends a command that must be answered with `OK`.
     pub(crate) fn order(&self, command: &[&str]) {
-        assert_eq!(self.redis.ask(command), "OK", "{command:?}");
+        assert_eq!(self.redis.query(command), "OK", "{command:?}");
     }
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tempfile::TempDir;
-use testing::http::{self, Answer};
+use testing::http::{self, Response};
 use testing::{Child, free_address, free_port};
 
 use super::{WAIT_MAX, wait_until};
@@ -123,7 +123,7 @@ impl Proxy {
     }
 
     /// Asks the admin interface to do something.
-    pub(crate) fn post(&self, path: &str) -> Answer {
+    pub(crate) fn post(&self, path: &str) -> Response {
         http::post(self.admin, path, "").unwrap()
     }
 

@@ -230,8 +230,8 @@ impl Member {
 }
 
 /// Returns the status and the JSON body, or status 0 if there was no answer.
-pub(crate) fn answered(answer: io::Result<http::Answer>) -> Answer {
-    let whole = |it: http::Answer| {
+pub(crate) fn answered(answer: io::Result<http::Response>) -> Answer {
+    let whole = |it: http::Response| {
         (
             it.status,
             serde_json::from_slice(&it.body).unwrap_or_default(),

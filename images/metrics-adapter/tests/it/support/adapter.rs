@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use serde_json::Value;
-use testing::http::{self, Answer};
+use testing::http::{self, Response};
 use testing::wait::until;
 use testing::{Child, child};
 
@@ -115,7 +115,7 @@ impl Adapter {
         line.map_or(0.0, |value| value.parse().unwrap())
     }
 
-    pub(crate) fn get(&self, path: &str) -> Answer {
+    pub(crate) fn get(&self, path: &str) -> Response {
         get(self.page, path, &[])
     }
 
@@ -126,11 +126,16 @@ impl Adapter {
     }
 }
 
-pub(crate) fn get(addr: SocketAddr, path: &str, headers: &[(&str, &str)]) -> Answer {
+pub(crate) fn get(addr: SocketAddr, path: &str, headers: &[(&str, &str)]) -> Response {
     call(addr, "GET", path, headers)
 }
 
-pub(crate) fn call(addr: SocketAddr, method: &str, path: &str, headers: &[(&str, &str)]) -> Answer {
+pub(crate) fn call(
+    addr: SocketAddr,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+) -> Response {
     http::call(addr, method, path, headers, "").unwrap()
 }
 

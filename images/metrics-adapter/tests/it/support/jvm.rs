@@ -237,7 +237,7 @@ impl Jvm {
         let answer = format!("ok {line}");
         let answers = |child: &Child| child.log().iter().filter(|it| **it == answer).count();
         let before = answers(&self.child);
-        self.child.tell(line);
+        self.child.write_line(line);
         until("the application obeys", || answers(&self.child) > before);
     }
 

@@ -33,7 +33,7 @@ fn memory_and_redis_end_in_equal_states() {
     let primary = Redis::start(&[]);
     compare_on_redis(&primary.url(), Durability::Async);
     let _replica = primary.replica(&[]);
-    primary.ask(&["flushall"]);
+    primary.query(&["flushall"]);
     compare_on_redis(&primary.url(), Durability::Replicas(1));
 }
 

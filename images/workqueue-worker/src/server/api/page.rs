@@ -23,5 +23,5 @@ const FILES: [File; 11] = [
 
 /// The routes of all files. They need no token, because they tell nothing about the queue.
 pub(super) fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {
-    page::router("/page", &FILES).route("/", get(async || INDEX.answer()))
+    page::router("/page", &FILES).route("/", get(async || INDEX.response()))
 }

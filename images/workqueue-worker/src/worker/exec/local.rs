@@ -13,7 +13,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use management::lock;
-use processes::{descendants, oom_kills, own_program};
+use processes::{descendants, oom_kills, own_binary};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -179,7 +179,7 @@ impl SupervisorProcess {
     /// Starts a supervisor, which gets none of the variables that configure this program.
     fn start() -> io::Result<Self> {
         let (socket, supervisor_socket) = UnixStream::pair()?;
-        let mut command = own_program::command(IMAGE.name);
+        let mut command = own_binary::command(IMAGE.name);
         command.arg(supervisor::NAME);
         for name in own_variables() {
             command.env_remove(name);

@@ -58,13 +58,13 @@ fn kill_primary(cluster: &mut Cluster) {
 
     // A paused replica would still find the latest changes in its socket, so its connection is closed.
     cluster.nodes[replica].process().freeze();
-    cluster.nodes[primary].ask(&["client", "kill", "type", "replica"]);
-    let version = |cluster: &Cluster| cluster.nodes[primary].ask(&["hget", QUEUE_KEY, "version"]);
+    cluster.nodes[primary].query(&["client", "kill", "type", "replica"]);
+    let version = |cluster: &Cluster| cluster.nodes[primary].query(&["hget", QUEUE_KEY, "version"]);
     let replicated = version(cluster);
     wait::until("the primary is ahead of its replica", || {
         // With `wait:1`, the queue has stopped if its last transaction has already missed the replica.
         let is_waiting = cluster.nodes[primary]
-            .ask(&["client", "list"])
+            .query(&["client", "list"])
             .contains("flags=b");
         is_waiting || version(cluster) != replicated
     });
@@ -80,7 +80,7 @@ fn fail_over(cluster: &Cluster) {
     let replica = &cluster.nodes[cluster.replica_of(cluster.primary_of(QUEUE_KEY))];
     wait::until("the replica is the primary", || {
         // A failover that does not succeed within 5 seconds is abandoned.
-        replica.ask(&["cluster", "failover"]);
+        replica.query(&["cluster", "failover"]);
         (0..200).any(|_| replica.is_primary())
     });
 }
@@ -104,7 +104,7 @@ fn survives_all_faults(durability: &str) {
         client.wait_for_progress("the keys have moved");
 
         for node in &cluster.nodes {
-            assert_eq!(node.ask(&["script", "flush"]), "OK");
+            assert_eq!(node.query(&["script", "flush"]), "OK");
         }
         client.wait_for_progress("the scripts were removed");
 
@@ -112,11 +112,11 @@ fn survives_all_faults(durability: &str) {
         client.wait_for_progress("a planned failover");
 
         let primary = &cluster.nodes[cluster.primary_of(QUEUE_KEY)];
-        primary.ask(&["config", "set", "maxmemory", "1"]);
+        primary.query(&["config", "set", "maxmemory", "1"]);
         wait::until("the items finish while the memory is full", || {
             count(served.at, "ready") == Some(0)
         });
-        primary.ask(&["config", "set", "maxmemory", "0"]);
+        primary.query(&["config", "set", "maxmemory", "0"]);
         client.wait_for_progress("the memory was full");
 
         kill_primary(&mut cluster);
@@ -139,7 +139,7 @@ fn survives_all_faults(durability: &str) {
     });
     assert_whole(&served, confirmed);
     for node in &cluster.nodes {
-        assert!(!node.ask(&["info", "errorstats"]).contains("CROSSSLOT"));
+        assert!(!node.query(&["info", "errorstats"]).contains("CROSSSLOT"));
     }
 }
 

@@ -25,7 +25,7 @@ fn transactions_that_the_server_has_lost_are_written_again_after_a_long_outage()
     for id in 0..5 {
         assert_eq!(submit(served.at, id).status, 200);
         if id == 1 {
-            assert_eq!(redis.ask(&["save"]), "OK");
+            assert_eq!(redis.query(&["save"]), "OK");
         }
     }
 
@@ -59,7 +59,7 @@ fn a_full_server_refuses_new_items_and_lets_the_others_finish() {
         assert_eq!(submit(served.at, id).status, 200);
     }
 
-    redis.ask(&["config", "set", "maxmemory", "1"]);
+    redis.query(&["config", "set", "maxmemory", "1"]);
     let refusal = submit(served.at, 5);
     assert_eq!(refusal.status, 503);
     assert!(refusal.text().contains("maxmemory"), "{}", refusal.text());
@@ -69,7 +69,7 @@ fn a_full_server_refuses_new_items_and_lets_the_others_finish() {
     wait::until("all items are done", || count(served.at, "done") == Some(5));
     assert_eq!(served.dir.files("results"), expected_results(5));
 
-    redis.ask(&["config", "set", "maxmemory", "0"]);
+    redis.query(&["config", "set", "maxmemory", "0"]);
     assert_eq!(submit(served.at, 5).status, 200);
 }
 
@@ -84,16 +84,16 @@ fn fsck_restores_records_that_another_program_has_changed() {
     }
     let items = served.items();
 
-    let hashes = redis.ask(&["keys", "{workqueue}:records:*"]);
+    let hashes = redis.query(&["keys", "{workqueue}:records:*"]);
     let hashes: Vec<&str> = hashes.lines().collect();
-    let deleted: u64 = redis.ask(&["hlen", hashes[0]]).parse().unwrap();
-    redis.ask(&["del", hashes[0]]);
+    let deleted: u64 = redis.query(&["hlen", hashes[0]]).parse().unwrap();
+    redis.query(&["del", hashes[0]]);
     // The fields are binary, so a script chooses one.
     let overwrite = "redis.call('HSET', KEYS[1], redis.call('HKEYS', KEYS[1])[1], 'damaged')";
-    redis.ask(&["eval", overwrite, "1", hashes[1]]);
+    redis.query(&["eval", overwrite, "1", hashes[1]]);
     // Only one of the hashes is the right one for this record.
     let add = "for number = 0, 255 do redis.call('HSET', '{workqueue}:records:' .. number, 'istray', '{}') end";
-    redis.ask(&["eval", add, "0"]);
+    redis.query(&["eval", add, "0"]);
 
     let output = served.ask(&["fsck", "--json"]);
     let result: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -122,7 +122,7 @@ fn with_waitaof_a_crash_of_valkey_and_the_queue_loses_nothing() {
     }
     assert!(
         valkey
-            .ask(&["info", "commandstats"])
+            .query(&["info", "commandstats"])
             .contains("cmdstat_waitaof")
     );
 

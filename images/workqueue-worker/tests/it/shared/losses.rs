@@ -16,7 +16,7 @@ fn the_owner_restores_a_snapshot_from_before_its_takeover() {
     let first = served.start("serve", "first", &store);
     assert_eq!(submit(served.at, 0).status, 200);
     // Earlier versions write only some fields of the description.
-    redis.ask(&[
+    redis.query(&[
         "hdel",
         QUEUE_KEY,
         "described_by",
@@ -24,7 +24,7 @@ fn the_owner_restores_a_snapshot_from_before_its_takeover() {
         "latest",
         "settings",
     ]);
-    assert_eq!(redis.ask(&["save"]), "OK");
+    assert_eq!(redis.query(&["save"]), "OK");
     assert_eq!(submit(served.at, 1).status, 200);
     stop(first);
 
@@ -53,7 +53,7 @@ fn a_process_that_has_created_an_empty_queue_gives_way_and_finds_the_blobs() {
     assert_eq!(submit(address, 0).status, 200);
 
     owner.freeze();
-    redis.ask(&["flushall"]);
+    redis.query(&["flushall"]);
     let (newcomer, second_address) = add_process(&mut served, "serve", "newcomer", &store);
     assert_eq!(count(second_address, "ready"), Some(0));
     owner.signal(Signal::SIGCONT);
@@ -87,7 +87,7 @@ fn a_copy_is_kept_in_a_file_if_another_process_has_gone_on_without_it() {
     }
 
     owner.freeze();
-    redis.ask(&["flushall"]);
+    redis.query(&["flushall"]);
     let (_newcomer, second_address) = add_process(&mut served, "serve", "newcomer", &store);
     assert_eq!(submit(second_address, 3).status, 200);
     owner.signal(Signal::SIGCONT);
@@ -132,7 +132,7 @@ fn a_server_that_begins_to_evict_keys_is_not_used_and_the_copy_outlives_its_proc
         assert_eq!(submit(served.at, id).status, 200);
     }
 
-    redis.ask(&["config", "set", "maxmemory-policy", "allkeys-lru"]);
+    redis.query(&["config", "set", "maxmemory-policy", "allkeys-lru"]);
     wait::until("the process says why it is not ready", || {
         let (status, text) = readiness(&queue);
         status == 503 && text.contains("maxmemory-policy")
@@ -147,11 +147,11 @@ fn a_server_that_begins_to_evict_keys_is_not_used_and_the_copy_outlives_its_proc
 
     // The server evicts the records, and keeps the description.
     let evict = "for number = 0, 255 do redis.call('DEL', '{workqueue}:records:' .. number) end";
-    redis.ask(&["eval", evict, "0"]);
+    redis.query(&["eval", evict, "0"]);
     queue.kill();
     // The test need not wait for the end of the lease.
-    redis.ask(&["hset", QUEUE_KEY, "until_ms", "1"]);
-    redis.ask(&["config", "set", "maxmemory-policy", "volatile-lru"]);
+    redis.query(&["hset", QUEUE_KEY, "until_ms", "1"]);
+    redis.query(&["config", "set", "maxmemory-policy", "volatile-lru"]);
 
     // Another process comes first, and finds that records are missing.
     let (newcomer, address) = add_process(&mut served, "serve", "newcomer", &store);

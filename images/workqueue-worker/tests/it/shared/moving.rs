@@ -90,10 +90,10 @@ fn an_interrupted_import_is_not_served_and_can_be_repeated() {
     let items = export_seven_items(&served);
 
     // The server refuses the last step of the import, which removes its mark.
-    redis.ask(&["acl", "setuser", "default", "-hdel"]);
+    redis.query(&["acl", "setuser", "default", "-hdel"]);
     let output = transfer(&served, "import", "first", &redis.url());
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    redis.ask(&["acl", "setuser", "default", "+hdel"]);
+    redis.query(&["acl", "setuser", "default", "+hdel"]);
 
     let store = ["--store", &redis.url()];
     let refusal = try_to_serve(&served, &store);

@@ -179,7 +179,7 @@ fn a_process_takes_over_although_the_clock_of_the_server_was_set_back() {
     let (second, _) = add_process(&mut served, "serve", "second", &store);
     first.kill();
     // After such a change of the clock, the end of the lease is far in the future.
-    redis.ask(&["hset", super::QUEUE_KEY, "until_ms", "99999999999999"]);
+    redis.query(&["hset", super::QUEUE_KEY, "until_ms", "99999999999999"]);
     second.logged(SERVES);
 }
 
@@ -192,7 +192,7 @@ fn the_owner_restores_a_queue_that_the_server_has_lost() {
     let (second, _) = add_process(&mut served, "serve", "second", &store);
 
     assert_eq!(submit(address, 0).status, 200);
-    redis.ask(&["flushall"]);
+    redis.query(&["flushall"]);
     wait::until("the next item is accepted", || {
         submit(address, 1).status == 200
     });

@@ -28,7 +28,7 @@ fn user_of_manual(user: &str, password: &str) -> Vec<String> {
 fn add_user(redis: &Redis) {
     let command = user_of_manual("queue", "first");
     let command: Vec<&str> = command.iter().map(String::as_str).collect();
-    assert_eq!(redis.ask(&command), "OK");
+    assert_eq!(redis.query(&command), "OK");
 }
 
 /// Writes a new self-signed certificate for `localhost` to `NAME.crt` and `NAME.key`, and returns their paths.
@@ -81,8 +81,8 @@ fn a_user_with_few_permissions_goes_on_after_the_password_has_changed() {
     let queue = served.start("serve", "queue", &store);
     assert_eq!(submit(served.at, 0).status, 200);
 
-    redis.ask(&["acl", "setuser", "queue", "resetpass", ">second word"]);
-    redis.ask(&["client", "kill", "user", "queue"]);
+    redis.query(&["acl", "setuser", "queue", "resetpass", ">second word"]);
+    redis.query(&["client", "kill", "user", "queue"]);
     wait::until("the idle queue is not ready", || readiness(&queue).0 == 503);
 
     served.dir.write("password", "second word\n");
@@ -110,13 +110,13 @@ fn a_wrong_password_ends_the_start_and_is_not_shown() {
 fn the_permissions_of_the_manual_are_enough_to_repair_move_and_take_over_a_queue() {
     let valkey = Redis::valkey(&["--appendonly", "yes", "--appendfsync", "always"]);
     add_user(&valkey);
-    valkey.ask(&["acl", "setuser", "queue", "+waitaof"]);
+    valkey.query(&["acl", "setuser", "queue", "+waitaof"]);
     let served = Served::new(COPY);
     let url = valkey.url().replace("//", "//queue:first@");
     let store = ["--store", &url, "--redis-durability", "waitaof"];
     let queue = served.start("serve", "queue", &store);
     assert_eq!(submit(served.at, 0).status, 200);
-    valkey.ask(&["flushall"]);
+    valkey.query(&["flushall"]);
     wait::until("the queue is restored", || {
         submit(served.at, 1).status == 200
     });
@@ -127,12 +127,12 @@ fn the_permissions_of_the_manual_are_enough_to_repair_move_and_take_over_a_queue
         let output = program(&[&[command, &file, "--state", &state], &store[..]].concat()).output();
         assert_eq!(summary(&output.unwrap()), ("items=2".to_owned(), Some(0)));
         if command == "export" {
-            valkey.ask(&["flushall"]);
+            valkey.query(&["flushall"]);
         }
     }
     let _successor = served.start("serve", "successor", &store);
     assert_whole(&served, 2);
-    assert_eq!(valkey.ask(&["acl", "log"]), "");
+    assert_eq!(valkey.query(&["acl", "log"]), "");
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn the_permissions_of_the_manual_are_enough_while_a_cluster_moves_the_queue() {
     cluster.move_slot(QUEUE_KEY);
     wait::until("the item is stored", || submit(served.at, 1).status == 200);
     for node in &cluster.nodes {
-        assert_eq!(node.ask(&["acl", "log"]), "");
+        assert_eq!(node.query(&["acl", "log"]), "");
     }
 }
 

@@ -14,7 +14,7 @@ fn configure(served: &Served, pipeline: &str) {
     served.dir.write("pipeline.yaml", pipeline);
 }
 
-fn reload(process: &Child) -> http::Answer {
+fn reload(process: &Child) -> http::Response {
     let admin = process.address("admin");
     http::call(admin, "POST", "/mgmt/v1/reload", &[("X-Mgmt", "1")], "").unwrap()
 }
@@ -138,7 +138,7 @@ fn the_pipeline_of_an_owner_that_stores_no_settings_is_compared_too() {
     let store = ["--store", &redis.url()];
     let (_owner, owner_address) = add_process(&mut served, "serve", "owner", &store);
     // Earlier versions do not write this field.
-    redis.ask(&["hdel", QUEUE_KEY, "described_by"]);
+    redis.query(&["hdel", QUEUE_KEY, "described_by"]);
 
     configure(&served, &format!("pipeline: invoices\n{COPY}"));
     let (_second, address) = add_process(&mut served, "serve", "second", &store);

@@ -38,7 +38,7 @@ fn a_failed_claim_returns_its_item_and_no_record_is_read_again() {
     let store = ["--store", &redis.url(), "--redis-durability", "wait:1"];
     let _queue = served.start("serve", "queue", &store);
     wait::until("the item is stored", || submit(served.at, 0).status == 200);
-    redis.ask(&["config", "resetstat"]);
+    redis.query(&["config", "resetstat"]);
 
     replica.process().freeze();
     assert_eq!(claim(served.at), None);
@@ -46,7 +46,7 @@ fn a_failed_claim_returns_its_item_and_no_record_is_read_again() {
 
     let item = wait::until_some("the item is given out again", || claim(served.at));
     assert_eq!(item["crashes"], Value::Null);
-    assert!(!redis.ask(&["info", "commandstats"]).contains("hgetall"));
+    assert!(!redis.query(&["info", "commandstats"]).contains("hgetall"));
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn a_join_may_be_larger_than_a_value_of_the_server() {
     let redis = Redis::start(&SMALL_VALUES);
     let served = Served::new(JOIN);
     let store = ["--store", &redis.url()];
-    let format = || redis.ask(&["hget", QUEUE_KEY, "format"]);
+    let format = || redis.query(&["hget", QUEUE_KEY, "format"]);
     let queue = served.start("serve", "queue", &store);
     assert_eq!(submit(served.at, 0).status, 200);
     let page = claim(served.at).unwrap();

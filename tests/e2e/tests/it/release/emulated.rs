@@ -159,7 +159,7 @@ fn ambassador_proxy_spreads_keys_over_two_servers() -> Result<()> {
     BufReader::new(client).read_line(&mut reply)?;
     assert_eq!(reply, "+OK\r\n");
 
-    let mut counts = servers.each_ref().map(|server| server.ask(&["DBSIZE"]));
+    let mut counts = servers.each_ref().map(|server| server.query(&["DBSIZE"]));
     counts.sort();
     assert_eq!(counts, ["1", "2"]);
     stop(process)

@@ -528,7 +528,7 @@ impl World {
                 "client {index} never got its answers: {wants:?} {state}"
             );
             assert!(
-                !peer.client.has_partial_answer(),
+                !peer.client.has_partial_reply(),
                 "client {index} got half an answer"
             );
             assert_eq!(

@@ -112,11 +112,11 @@ impl Simulation {
     /// Lets the server go back to its last snapshot, or lose everything.
     fn lose_state(&mut self) {
         if self.model.rng.one_in(3) {
-            assert_eq!(self.redis.ask(&["flushall"]), "OK");
+            assert_eq!(self.redis.query(&["flushall"]), "OK");
         } else {
             self.redis.restart();
             wait::until("the snapshot is loaded", || {
-                self.redis.ask(&["ping"]) == "PONG"
+                self.redis.query(&["ping"]) == "PONG"
             });
         }
     }
@@ -124,7 +124,7 @@ impl Simulation {
     /// Starts another process, which opens the state of the server before the owner notices anything.
     fn start_newcomer(&mut self) -> (QueueStore, Queue) {
         let end_lease = "if redis.call('EXISTS', KEYS[1]) == 1 then redis.call('HSET', KEYS[1], 'until_ms', 1) end";
-        self.redis.ask(&["eval", end_lease, "1", "{queue}:meta"]);
+        self.redis.query(&["eval", end_lease, "1", "{queue}:meta"]);
         let state = self.new_dir();
         let mut store = open_store(&self.config, &state);
         let later = self.model.now + 100_000;
@@ -139,7 +139,7 @@ impl Simulation {
     fn disturb(&mut self, step: usize) {
         let last_item = format!("last-{step}");
         match self.model.rng.below(6) {
-            0 => assert_eq!(self.redis.ask(&["save"]), "OK"),
+            0 => assert_eq!(self.redis.query(&["save"]), "OK"),
             1 => {
                 let state = self.new_dir();
                 self.restart(state);
@@ -244,7 +244,7 @@ fn a_queue_that_needs_several_transactions_is_restored_whole() {
     }
     let mut simulation = Simulation::new(0);
     simulation.submit("early");
-    assert_eq!(simulation.redis.ask(&["save"]), "OK");
+    assert_eq!(simulation.redis.query(&["save"]), "OK");
     let state = simulation.new_dir();
     simulation.restart(state);
     for number in 0..5 {
@@ -267,7 +267,7 @@ fn the_owner_in_an_old_snapshot_leaves_the_queue_to_the_later_owner() {
     }
     let mut simulation = Simulation::new(0);
     let first_dir = simulation.state.clone();
-    assert_eq!(simulation.redis.ask(&["save"]), "OK");
+    assert_eq!(simulation.redis.query(&["save"]), "OK");
     let state = simulation.new_dir();
     simulation.restart(state);
     simulation.submit("late");

@@ -19,7 +19,7 @@ impl World {
                 return;
             };
             if !peer.half_closes {
-                peer.client.ask(&mut |limit| rng.below(limit));
+                peer.client.add_request(&mut |limit| rng.below(limit));
             }
         }
     }
@@ -175,9 +175,9 @@ impl World {
             taken.unwrap_or_else(|wrong| panic!("{wrong}"));
         }
         peer.client.settle();
-        self.summary.good += peer.client.tally.answers;
+        self.summary.good += peer.client.tally.replies;
         self.summary.failed += peer.client.tally.failures.values().sum::<u64>();
-        if peer.client.wants.is_empty() && !peer.client.has_partial_answer() {
+        if peer.client.wants.is_empty() && !peer.client.has_partial_reply() {
             let is_expected = peer.client.is_leaving || peer.eof || peer.pool_is_gone;
             assert!(
                 is_expected || peer.was_slow || peer.strict || self.take_counted_cut_off(),
@@ -188,7 +188,7 @@ impl World {
         self.summary.cut_off += 1;
         let is_allowed = peer.was_slow
             || peer.pool_is_gone
-            || (self.faults && (peer.strict || peer.client.has_partial_answer()))
+            || (self.faults && (peer.strict || peer.client.has_partial_reply()))
             || self.take_counted_cut_off();
         let wants = &peer.client.wants;
         assert!(

@@ -21,15 +21,15 @@ pub fn headers_of_the_admin_port(subject: &Subject) {
         (&[("Host", "localhost"), ("Host", "rebound.example")], 400),
     ];
     for (headers, status) in cases {
-        let answer = call(instance.admin, "GET", "/mgmt/v1", headers, "").unwrap();
-        assert_eq!(answer.status, status, "{headers:?}");
+        let response = call(instance.admin, "GET", "/mgmt/v1", headers, "").unwrap();
+        assert_eq!(response.status, status, "{headers:?}");
     }
 
     let json = [("Content-Type", "Application/JSON")];
     let body = r#"{"filter":"debug"}"#;
-    let answer = call(instance.admin, "PUT", "/mgmt/v1/log-level", &json, body).unwrap();
+    let response = call(instance.admin, "PUT", "/mgmt/v1/log-level", &json, body).unwrap();
     assert_eq!(
-        (answer.status, &answer.json()["filter"]),
+        (response.status, &response.json()["filter"]),
         (200, &"debug".into())
     );
 }
@@ -41,7 +41,7 @@ pub fn headers_of_the_admin_port(subject: &Subject) {
 /// A request is accepted, or the image blocks.
 pub fn token_file_that_becomes_a_pipe(subject: &Subject) {
     let instance = subject.instance();
-    let file = instance.folder.path().join("token");
+    let file = instance.dir.path().join("token");
     std::fs::write(&file, "secret").unwrap();
     let flag = format!("--admin-token-file={}", file.display());
     let mut child = Child::start(instance.command_with(&[&flag]));
@@ -75,7 +75,7 @@ pub fn token_file_that_becomes_a_pipe(subject: &Subject) {
 /// The file was changed, or the image has started.
 pub fn admin_socket_on_a_file(subject: &Subject) {
     let instance = subject.instance();
-    let file = instance.folder.path().join("notes");
+    let file = instance.dir.path().join("notes");
     std::fs::write(&file, "precious").unwrap();
     let flag = format!("--admin-socket={}", file.display());
     let mut child = Child::start(instance.command_with(&[&flag]));
@@ -93,6 +93,6 @@ pub fn admin_socket_on_a_file(subject: &Subject) {
 fn with_token(instance: &Instance) -> u16 {
     let token = [("Authorization", "Bearer secret")];
     call(instance.admin, "GET", "/mgmt/v1", &token, "")
-        .expect("the admin port answers")
+        .expect("the admin port responds")
         .status
 }

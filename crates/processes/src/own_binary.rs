@@ -1,4 +1,4 @@
-//! Starts and copies the program that this process runs, also after its file was replaced or removed.
+//! Starts and copies the binary that this process runs, also after its file was replaced or removed.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -8,10 +8,10 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// The kernel resolves this link to the running program, and not to the path from which the program was started.
+/// The kernel resolves this link to the running binary, and not to the path from which it was started.
 const LINK: &str = "/proc/self/exe";
 
-/// A command that starts this program again, under the same name. `image` is the name of the image.
+/// A command that starts this binary again, under the same name. `image` is the name of the image.
 #[must_use]
 pub fn command(image: &str) -> Command {
     let mut command = Command::new(path(image));
@@ -19,11 +19,11 @@ pub fn command(image: &str) -> Command {
     command
 }
 
-/// Copies this binary into a directory under the name `image`, and tries whether it can be started there. An earlier
+/// Copies this binary into a directory under the name `image`, and checks that it can be started there. An earlier
 /// copy is replaced in one step, even while it runs. Returns the path of the copy.
 ///
 /// # Errors
-/// The program cannot be copied or started.
+/// The binary cannot be copied or started.
 pub fn install(image: &str, directory: &Path) -> Result<PathBuf> {
     let target = directory.join(image);
     replace(&path(image), directory, &target).with_context(|| {
@@ -36,22 +36,22 @@ pub fn install(image: &str, directory: &Path) -> Result<PathBuf> {
     let trial = Command::new(&target).arg("--version").output();
     let trial = trial.with_context(|| {
         format!(
-            "the program was copied to {}, but cannot be started there; is the volume mounted with \
+            "the binary was copied to {}, but cannot be started there; is the volume mounted with \
              noexec?",
             target.display()
         )
     })?;
     ensure!(
         trial.status.success(),
-        "the program was copied to {}, but failed when it was tried there: {}",
+        "the binary was copied to {}, but failed when it was started there: {}",
         target.display(),
         trial.status
     );
     Ok(target)
 }
 
-/// Copies a program into a directory, and renames the complete copy to `target`.
-fn replace(program: &Path, directory: &Path, target: &Path) -> std::io::Result<()> {
+/// Copies a binary into a directory, and renames the complete copy to `target`.
+fn replace(binary: &Path, directory: &Path, target: &Path) -> std::io::Result<()> {
     fs::create_dir_all(directory)?;
     // Several containers may install into one volume at the same time, and all may be PID 1.
     let lock = fs::File::open(directory)?;
@@ -60,12 +60,12 @@ fn replace(program: &Path, directory: &Path, target: &Path) -> std::io::Result<(
     // An interrupted run may have left a copy that is not writable.
     let part = target.with_extension("part");
     let _ = fs::remove_file(&part);
-    fs::copy(program, &part)?;
+    fs::copy(binary, &part)?;
     fs::set_permissions(&part, fs::Permissions::from_mode(0o755))?;
     fs::rename(part, target)
 }
 
-/// A path from which this program can be started or copied. Without `/proc`, only its name is known.
+/// A path from which this binary can be started or copied. Without `/proc`, only its name is known.
 fn path(image: &str) -> PathBuf {
     if Path::new(LINK).exists() {
         return LINK.into();
@@ -86,17 +86,17 @@ mod tests {
     #[test]
     fn several_installs_with_the_same_pid_can_share_a_directory() {
         let root = tempfile::tempdir().unwrap();
-        let program = root.path().join("program");
-        fs::write(&program, vec![7; 1 << 20]).unwrap();
+        let binary = root.path().join("binary");
+        fs::write(&binary, vec![7; 1 << 20]).unwrap();
         let directory = root.path().join("tools");
         let target = directory.join("image");
 
         std::thread::scope(|scope| {
             for _ in 0..8 {
-                scope.spawn(|| replace(&program, &directory, &target).unwrap());
+                scope.spawn(|| replace(&binary, &directory, &target).unwrap());
             }
         });
-        assert!(fs::read(&target).unwrap() == fs::read(&program).unwrap());
+        assert!(fs::read(&target).unwrap() == fs::read(&binary).unwrap());
         assert_eq!(fs::read_dir(&directory).unwrap().count(), 1);
     }
 }

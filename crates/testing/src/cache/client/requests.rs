@@ -9,7 +9,7 @@ type RandomSource<'d> = &'d mut dyn FnMut(usize) -> usize;
 
 impl Client {
     /// Adds a random request to `outbox`, and the reply that it must get to `wants`.
-    pub fn ask(&mut self, dice: RandomSource<'_>) {
+    pub fn add_request(&mut self, random: RandomSource<'_>) {
         if self.is_leaving {
             return;
         }
@@ -18,18 +18,18 @@ impl Client {
             self.sent = 0;
         }
         if !self.setting.redis {
-            self.ask_memcached(dice);
-        } else if self.setting.simulated && dice(12) == 0 {
-            self.ask_redis_oddity(dice);
+            self.add_memcached_request(random);
+        } else if self.setting.simulated && random(12) == 0 {
+            self.add_rare_redis_request(random);
         } else {
-            self.ask_redis(dice);
+            self.add_redis_request(random);
         }
     }
 
     /// Returns one of the client's keys.
-    fn key(&mut self, dice: RandomSource<'_>) -> String {
+    fn key(&mut self, random: RandomSource<'_>) -> String {
         self.requests += 1;
-        let base = format!("{{c{}k{}}}", self.name, dice(6));
+        let base = format!("{{c{}k{}}}", self.name, random(6));
         if self.setting.simulated {
             format!("{base}{}", self.requests)
         } else {
@@ -38,9 +38,9 @@ impl Client {
     }
 
     /// Returns up to `most` + 1 keys.
-    fn some_keys(&mut self, dice: RandomSource<'_>, most: usize) -> Vec<String> {
+    fn some_keys(&mut self, random: RandomSource<'_>, most: usize) -> Vec<String> {
         let most = if self.setting.simulated { most } else { 3 };
-        (0..=dice(most)).map(|_| self.key(dice)).collect()
+        (0..=random(most)).map(|_| self.key(random)).collect()
     }
 
     /// The values that a reply for this key may contain.
@@ -61,7 +61,7 @@ impl Client {
     }
 
     /// Returns a new value for a key, and remembers its version.
-    fn value(&mut self, dice: RandomSource<'_>, key: &str) -> Vec<u8> {
+    fn value(&mut self, random: RandomSource<'_>, key: &str) -> Vec<u8> {
         self.version += 1;
         // Several such values in one reply of a real server must not make it a large reply.
         let medium = if self.setting.simulated {
@@ -69,11 +69,11 @@ impl Client {
         } else {
             10_000
         };
-        let (length, large) = match dice(20) {
-            0 if self.setting.large => (100_000 + dice(500_000), true),
-            0..3 => (10_000 + dice(medium), false),
-            3..10 => (dice(3_000), false),
-            _ => (dice(60), false),
+        let (length, large) = match random(20) {
+            0 if self.setting.large => (100_000 + random(500_000), true),
+            0..3 => (10_000 + random(medium), false),
+            3..10 => (random(3_000), false),
+            _ => (random(60), false),
         };
         let known = self.keys.entry(base(key).to_owned()).or_default();
         known.newest = self.version;
@@ -119,11 +119,11 @@ impl Client {
         self.outbox.extend(request(words));
     }
 
-    fn ask_redis(&mut self, dice: RandomSource<'_>) {
-        let key = self.key(dice);
-        match dice(if self.setting.simulated { 12 } else { 10 }) {
+    fn add_redis_request(&mut self, random: RandomSource<'_>) {
+        let key = self.key(random);
+        match random(if self.setting.simulated { 12 } else { 10 }) {
             0..4 => {
-                let value = self.value(dice, &key);
+                let value = self.value(random, &key);
                 self.redis(&[b"SET", key.as_bytes(), &value]);
                 self.expect_with("+OK", &key);
             }
@@ -132,23 +132,23 @@ impl Client {
                 self.wants.push_back(ExpectedReply::Value(self.known(&key)));
             }
             7 => {
-                let keys = self.some_keys(dice, 6);
+                let keys = self.some_keys(random, 6);
                 self.redis(&[&["mGet".to_owned()], &keys[..]].concat());
                 self.wants
                     .push_back(ExpectedReply::Array(self.all_known(&keys)));
             }
             8 => {
                 let mut words = vec![b"MSET".to_vec()];
-                for key in self.some_keys(dice, 5) {
-                    let value = self.value(dice, &key);
+                for key in self.some_keys(random, 5) {
+                    let value = self.value(random, &key);
                     words.extend([key.into_bytes(), value]);
                 }
                 self.redis(&words);
                 self.expect("+OK\r\n".to_owned());
             }
             9 => {
-                let keys = self.some_keys(dice, 4);
-                let name = ["DEL", "UNLINK", "TOUCH"][dice(3)];
+                let keys = self.some_keys(random, 4);
+                let name = ["DEL", "UNLINK", "TOUCH"][random(3)];
                 if name != "TOUCH" {
                     keys.iter().for_each(|key| self.delete(key));
                 }
@@ -183,11 +183,11 @@ impl Client {
         }
     }
 
-    /// Adds a request that the proxy answers itself or refuses, or that is rare.
-    fn ask_redis_oddity(&mut self, dice: RandomSource<'_>) {
-        let key = self.key(dice);
+    /// Adds a request that the proxy handles itself or refuses, or that is rare.
+    fn add_rare_redis_request(&mut self, random: RandomSource<'_>) {
+        let key = self.key(random);
         let number = self.requests.to_string();
-        match dice(if self.setting.strict { 4 } else { 12 }) {
+        match random(if self.setting.strict { 4 } else { 12 }) {
             0 => {
                 self.redis(&["PING"]);
                 self.expect_local("+PONG\r\n");
@@ -220,17 +220,17 @@ impl Client {
                 self.expect_local("-ERR wrong number of arguments for 'get' command\r\n");
             }
             9 if self.setting.resp3 => {
-                self.resp3 = dice(2) == 0;
+                self.resp3 = random(2) == 0;
                 self.redis(&["HELLO", if self.resp3 { "3" } else { "2" }]);
                 self.wants
                     .push_back(ExpectedReply::Hello(if self.resp3 { "%7" } else { "*14" }));
             }
-            10 if dice(4) == 0 => {
+            10 if random(4) == 0 => {
                 self.redis(&["QUIT"]);
                 self.expect_local("+OK\r\n");
                 self.is_leaving = true;
             }
-            11 if dice(4) == 0 => {
+            11 if random(4) == 0 => {
                 self.line("*1\r\n:oops");
                 self.expect_local("-ERR Protocol error: expected '$'\r\n");
                 self.is_leaving = true;
@@ -239,8 +239,8 @@ impl Client {
         }
     }
 
-    fn ask_memcached(&mut self, dice: RandomSource<'_>) {
-        let key = self.key(dice);
+    fn add_memcached_request(&mut self, random: RandomSource<'_>) {
+        let key = self.key(random);
         let Setting {
             simulated, strict, ..
         } = self.setting;
@@ -251,10 +251,10 @@ impl Client {
         } else {
             16
         };
-        match dice(kinds) {
+        match random(kinds) {
             0..3 => {
-                let silent = dice(4) == 0;
-                let value = self.value(dice, &key);
+                let silent = random(4) == 0;
+                let value = self.value(random, &key);
                 let tail = if silent { " noreply" } else { "" };
                 self.line(&format!("set {key} 0 0 {}{tail}", value.len()));
                 self.outbox.extend_from_slice(&value);
@@ -265,13 +265,13 @@ impl Client {
             }
             3 | 4 => self.get("get", &[key]),
             5 => {
-                let keys = self.some_keys(dice, 6);
+                let keys = self.some_keys(random, 6);
                 // Real servers add a version number to each value of `gets`, which the client cannot know.
                 self.get(if simulated { "gets" } else { "get" }, &keys);
             }
             6 => {
                 self.delete(&key);
-                let silent = dice(4) == 0;
+                let silent = random(4) == 0;
                 self.line(&format!(
                     "delete {key}{}",
                     if silent { " noreply" } else { "" }
@@ -291,35 +291,35 @@ impl Client {
                 self.expect_with("TOUCHED", &key);
             }
             8 => {
-                let keys = self.some_keys(dice, 4);
+                let keys = self.some_keys(random, 4);
                 self.get("gat 100", &keys);
             }
             9 | 10 => {
-                let quiet = dice(2) == 0;
+                let quiet = random(2) == 0;
                 let known = self.known(&key);
                 self.line(&format!("mg {key} v k{}", if quiet { " q" } else { "" }));
                 self.wants.push_back(ExpectedReply::Meta { known, quiet });
                 self.after_quiet(quiet);
             }
-            11 | 12 => self.meta_set(dice, &key),
+            11 | 12 => self.meta_set(random, &key),
             13 => {
                 self.line("mn");
                 self.expect_local("MN\r\n");
             }
-            _ => self.ask_memcached_oddity(dice),
+            _ => self.add_rare_memcached_request(random),
         }
     }
 
-    fn ask_memcached_oddity(&mut self, dice: RandomSource<'_>) {
-        let choice = dice(6);
-        let (line, answer) = match choice {
+    fn add_rare_memcached_request(&mut self, random: RandomSource<'_>) {
+        let choice = random(6);
+        let (line, reply) = match choice {
             1 => ("nonsense", "ERROR"),
             2 => (
                 "set {c0k0} 0 nonsense 3\r\nabc",
                 "CLIENT_ERROR bad command line format",
             ),
-            5 if dice(4) == 0 => ("set {c0k0} 0 0 3\r\nabcde", "CLIENT_ERROR bad data chunk"),
-            4 if dice(4) == 0 => {
+            5 if random(4) == 0 => ("set {c0k0} 0 0 3\r\nabcde", "CLIENT_ERROR bad data chunk"),
+            4 if random(4) == 0 => {
                 self.line("quit");
                 self.is_leaving = true;
                 return;
@@ -335,13 +335,13 @@ impl Client {
             _ => ("verbosity 1", "OK"),
         };
         self.line(line);
-        self.expect_local(&format!("{answer}\r\n"));
-        self.is_leaving = answer.ends_with("chunk");
+        self.expect_local(&format!("{reply}\r\n"));
+        self.is_leaving = reply.ends_with("chunk");
     }
 
-    fn meta_set(&mut self, dice: RandomSource<'_>, key: &str) {
-        let quiet = dice(2) == 0;
-        let value = self.value(dice, key);
+    fn meta_set(&mut self, random: RandomSource<'_>, key: &str) {
+        let quiet = random(2) == 0;
+        let value = self.value(random, key);
         self.line(&format!(
             "ms {key} {}{}",
             value.len(),

@@ -11,9 +11,9 @@ use super::instance::Visit;
 use super::{Instance, Subject};
 use crate::{Child, child, wait};
 
-/// Number of clients in a crowd. No port of the management interface accepts that many at once.
-const CROWD: usize = 200;
-/// Requests of the clients in a crowd, in turn: nothing, an incomplete request, an incomplete request that
+/// Number of clients in a flood. No port of the management interface accepts that many at once.
+const FLOOD_CLIENTS: usize = 200;
+/// Requests of the clients in a flood, in turn: nothing, an incomplete request, an incomplete request that
 /// goes on with a byte at a time, and many requests whose responses they do not read.
 const RUDE: [&str; 4] = [
     "",
@@ -29,42 +29,42 @@ const HEAD: &str = "GET /livez HTTP/1.1\r\nX-Slow: ";
 const PIPELINED: usize = 20;
 /// Time between two bytes of a slow client.
 const BYTE_EVERY: Duration = Duration::from_millis(20);
-/// How many lines an image may log about a crowd on one port.
+/// How many lines an image may log about a flood on one port.
 const LOG_LINES_MAX: usize = 10;
 
 /// Open connections to one port. They are closed when this value is dropped.
-struct Crowd {
+struct Flood {
     /// Dropping this sender ends the thread.
     stay: Option<Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
-/// While a port is full of clients, the health checks are still answered, and a further client is served
+/// While a port is full of clients, the health checks still respond, and a further client is served
 /// or refused at once. When the clients have gone, all ports serve again.
 ///
 /// # Panics
 /// The image does not behave like this, or logs too many lines.
-pub fn crowd_on_every_port(subject: &Subject) {
+pub fn connection_flood_on_every_port(subject: &Subject) {
     let instance = subject.instance();
     let child = start(&instance, instance.command());
-    withstand_crowds(&instance, &child, CROWD, &RUDE);
+    withstand_floods(&instance, &child, FLOOD_CLIENTS, &RUDE);
 }
 
-/// The same as [`crowd_on_every_port`] with more clients than the process may have open files. It starts
+/// The same as [`connection_flood_on_every_port`] with more clients than the process may have open files. It starts
 /// with a soft limit of 64 files, and must raise this to the hard limit of 1,024. Only container-init keeps
 /// its limit, and so starts with 1,024.
 ///
 /// # Panics
-/// See [`crowd_on_every_port`].
+/// See [`connection_flood_on_every_port`].
 pub fn more_than_1024_files(subject: &Subject) {
     let soft = if keeps_limit(subject) { 1024 } else { 64 };
     with_files(subject, soft, 1024, 1100);
 }
 
-/// The same as [`crowd_on_every_port`] with 100 clients and a hard limit of 64 open files.
+/// The same as [`connection_flood_on_every_port`] with 100 clients and a hard limit of 64 open files.
 ///
 /// # Panics
-/// See [`crowd_on_every_port`].
+/// See [`connection_flood_on_every_port`].
 pub fn more_connections_than_64_files(subject: &Subject) {
     with_files(subject, 64, 64, 100);
 }
@@ -96,21 +96,21 @@ fn with_files(subject: &Subject, soft: u32, hard: u32, count: usize) {
         Some(expected.into()),
         "the limit of open files, after a start with {limit}"
     );
-    withstand_crowds(&instance, &child, count, &SILENT);
+    withstand_floods(&instance, &child, count, &SILENT);
 }
 
 /// Connects `count` clients to one port after the other, and checks the image meanwhile.
-fn withstand_crowds(instance: &Instance, child: &Child, count: usize, requests: &[&str; 4]) {
+fn withstand_floods(instance: &Instance, child: &Child, count: usize, requests: &[&str; 4]) {
     let lines_before = child.log().len();
     let ports = instance.ports();
     let mut wrong = Vec::new();
     for port in &ports {
-        // Connections of the last crowd and of visits may still be open.
+        // Connections of the last flood and of visits may still be open.
         wait::until(
-            &format!("{} serves before there is a crowd", port.name),
+            &format!("{} serves before there is a flood", port.name),
             || port.visit() == Visit::Served,
         );
-        let crowd = Crowd::connect(port.at, count, requests);
+        let flood = Flood::connect(port.at, count, requests);
         let failed_probes = instance.failed_probes();
         let visit = port.visit();
         if !failed_probes.is_empty() || visit == Visit::LeftHanging {
@@ -119,7 +119,7 @@ fn withstand_crowds(instance: &Instance, child: &Child, count: usize, requests: 
                 port.name
             ));
         }
-        drop(crowd);
+        drop(flood);
 
         // All ports share the limit of open files, and the image closes the connections one by one.
         wait::until("all ports serve again", || {
@@ -134,9 +134,9 @@ fn withstand_crowds(instance: &Instance, child: &Child, count: usize, requests: 
     );
 }
 
-// === impl Crowd ===
+// === impl Flood ===
 
-impl Crowd {
+impl Flood {
     /// Connects `count` clients, which send `requests` in turn.
     fn connect(at: SocketAddr, count: usize, requests: &[&str; 4]) -> Self {
         let connect = |_| TcpStream::connect_timeout(&at, wait::LONGEST).unwrap();
@@ -164,7 +164,7 @@ impl Crowd {
     }
 }
 
-impl Drop for Crowd {
+impl Drop for Flood {
     fn drop(&mut self) {
         drop(self.stay.take());
         // The thread never panics.

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use axum::body::Bytes;
-use http_server::{Pages, Problem, Slot};
+use http_server::{LargeResponses, Problem, Slot};
 use lifecycle::Reloader;
 use serde_json::Value;
 use settings::{EffectiveValue, Source};
@@ -12,20 +12,20 @@ use telemetry::lock;
 type ReadEntry = Arc<dyn Fn() -> Value + Send + Sync>;
 
 /// The flags in use, and the other settings that the image shows beside them.
-pub struct ConfigPage {
+pub struct ConfigEndpoint {
     reloader: Arc<Reloader>,
     entries: Mutex<Vec<(&'static str, ReadEntry)>>,
-    pages: Pages,
+    responses: LargeResponses,
 }
 
-impl ConfigPage {
-    /// Creates a page with the flags that `reloader` keeps up to date.
+impl ConfigEndpoint {
+    /// Creates the endpoint with the flags that `reloader` keeps up to date.
     #[must_use]
     pub fn new(reloader: Arc<Reloader>) -> Self {
         Self {
             reloader,
             entries: Mutex::default(),
-            pages: Pages::default(),
+            responses: LargeResponses::default(),
         }
     }
 
@@ -35,10 +35,10 @@ impl ConfigPage {
     }
 
     /// The response of `/mgmt/v1/config`, for the connection of `slot`.
-    pub(crate) async fn answer(self: &Arc<Self>, slot: Slot) -> Result<Bytes, Problem> {
-        let page = Arc::clone(self);
-        let render = move || page.report().to_string().into_bytes();
-        self.pages.page(slot, render).await
+    pub(crate) async fn respond(self: &Arc<Self>, slot: Slot) -> Result<Bytes, Problem> {
+        let endpoint = Arc::clone(self);
+        let render = move || endpoint.report().to_string().into_bytes();
+        self.responses.render(slot, render).await
     }
 
     fn report(&self) -> Value {

@@ -3,27 +3,27 @@
 use std::sync::{Arc, Mutex};
 
 use axum::body::Bytes;
-use http_server::{Pages, Problem, Slot};
+use http_server::{LargeResponses, Problem, Slot};
 use serde_json::json;
 use telemetry::{Families, Traffic, TrafficSource, lock, traffic};
 
 use crate::wrapped::WrappedProgram;
 
 /// The traffic counters of the image, and the connections of its processes.
-pub struct NetworkPage {
+pub struct NetworkEndpoint {
     source: Mutex<Option<Arc<dyn TrafficSource>>>,
     wrapped: Arc<WrappedProgram>,
-    pages: Pages,
+    responses: LargeResponses,
 }
 
-impl NetworkPage {
-    /// Creates a page without counters of the image.
+impl NetworkEndpoint {
+    /// Creates the endpoint, without counters of the image.
     #[must_use]
     pub fn new(wrapped: Arc<WrappedProgram>) -> Self {
         Self {
             source: Mutex::default(),
             wrapped,
-            pages: Pages::default(),
+            responses: LargeResponses::default(),
         }
     }
 
@@ -33,14 +33,14 @@ impl NetworkPage {
     }
 
     /// The response of `/mgmt/v1/network`, for the connection of `slot`.
-    pub(crate) async fn answer(&self, slot: Slot) -> Result<Bytes, Problem> {
+    pub(crate) async fn respond(&self, slot: Slot) -> Result<Bytes, Problem> {
         let source = lock(&self.source).clone();
         let wrapped = Arc::clone(&self.wrapped);
         let render = move || {
             let report = traffic::report(source.as_deref(), &wrapped.processes());
             json!(report).to_string().into_bytes()
         };
-        self.pages.page(slot, render).await
+        self.responses.render(slot, render).await
     }
 
     pub(crate) fn add_metrics(&self, all: &mut Families) {

@@ -9,7 +9,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::*;
 
-/// Asks a store for an object, and explains the failure.
+/// Requests an object from a store, and explains the failure.
 async fn problem(config: &StoreConfig) -> Problem {
     let (store, _) = connect(config).unwrap();
     let error = store.get(&Path::from("a")).await.unwrap_err();
@@ -98,7 +98,7 @@ async fn a_permission_that_the_store_names_is_reported() {
     );
 }
 
-/// Amazon answers requests to another region with a redirect that leads nowhere.
+/// Amazon responds to requests for another region with a redirect that leads nowhere.
 #[tokio::test]
 async fn a_redirect_names_the_region() {
     let headers = "x-amz-bucket-region: eu-west-1\r\n";

@@ -5,25 +5,25 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::body::Bytes;
-use http_server::{Pages, Problem, Slot};
+use http_server::{LargeResponses, Problem, Slot};
 use lifecycle::{Health, Lifecycle, Reloader, StateStore};
 use processes::Stat;
 use telemetry::locks;
 use telemetry::logging::Logging;
 use telemetry::metrics::{Families, Format, ImageMetrics, Number};
 
-use crate::network_page::NetworkPage;
+use crate::network_endpoint::NetworkEndpoint;
 use crate::process_info::ProcessInfo;
 use crate::wrapped::WrappedProgram;
 
-/// The page `/metrics`.
-pub struct MetricsPage {
+/// The `/metrics` endpoint.
+pub struct MetricsEndpoint {
     sources: MetricSources,
     /// The image's own metrics.
     of_image: ImageMetrics,
     pub(crate) requests: RequestCounts,
     /// Renders and sends the responses, with one entry for each format.
-    pages: [Pages; 2],
+    responses: [LargeResponses; 2],
 }
 
 /// The parts of the process whose metrics every image has.
@@ -38,7 +38,7 @@ pub struct MetricSources {
     pub reloader: Arc<Reloader>,
     pub logs: Logging,
     pub store: Arc<StateStore>,
-    pub network: Arc<NetworkPage>,
+    pub network: Arc<NetworkEndpoint>,
     pub wrapped: Arc<WrappedProgram>,
 }
 
@@ -49,17 +49,17 @@ pub(crate) struct RequestCounts {
     pub(crate) admin: AtomicU64,
 }
 
-// === impl MetricsPage ===
+// === impl MetricsEndpoint ===
 
-impl MetricsPage {
-    /// Creates a page that has no metrics of the image yet.
+impl MetricsEndpoint {
+    /// Creates the endpoint, which has no metrics of the image yet.
     #[must_use]
     pub fn new(sources: MetricSources) -> Self {
         Self {
             sources,
             of_image: ImageMetrics::default(),
             requests: RequestCounts::default(),
-            pages: Default::default(),
+            responses: Default::default(),
         }
     }
 
@@ -83,25 +83,25 @@ impl MetricsPage {
     }
 
     /// The response of `/metrics`, for the connection of `slot`.
-    pub(crate) async fn answer(
+    pub(crate) async fn respond(
         self: &Arc<Self>,
         slot: Slot,
         format: Format,
     ) -> Result<Bytes, Problem> {
-        let page = Arc::clone(self);
-        let render = move || page.render(format).into_bytes();
-        self.pages[format as usize].page(slot, render).await
+        let endpoint = Arc::clone(self);
+        let render = move || endpoint.render(format).into_bytes();
+        self.responses[format as usize].render(slot, render).await
     }
 
     /// Renders the shared metrics, then those of the image.
     fn render(&self, format: Format) -> String {
         let mut text = self.shared_metrics().text();
         text.extend(self.of_image.text());
-        let mut page = String::from_utf8_lossy(&text).into_owned();
+        let mut exposition = String::from_utf8_lossy(&text).into_owned();
         if let Some(program) = self.sources.wrapped.get() {
-            page = program.merge_metrics(page);
+            exposition = program.merge_metrics(exposition);
         }
-        format.convert(page)
+        format.convert(exposition)
     }
 
     fn add_log_and_requests(&self, all: &mut Families) {
