@@ -48,7 +48,7 @@ services:
     tmpfs: ["/data:uid=65532,gid=65532,mode=0700,size=16m"]
     mem_limit: 96m
     cpus: 0.5
-    # Each port gets a free port of the host, on 127.0.0.1.
+    # Each port is published on a free host port, on 127.0.0.1.
     ports: ["127.0.0.1::9671"]
 
   web:

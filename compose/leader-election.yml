@@ -31,7 +31,7 @@ x-app: &app
 
 x-pod: &pod
   extends: {file: sidecars/pod.yml, service: pod}
-  # Each port gets a free port of the host, on 127.0.0.1.
+  # Each port is published on a free host port, on 127.0.0.1.
   ports: ["127.0.0.1::8000", "127.0.0.1::9611"]
 
 x-leader-elector: &leader-elector

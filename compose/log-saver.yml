@@ -12,7 +12,7 @@ x-hardened: &hardened
 services:
   pod:
     extends: {file: sidecars/pod.yml, service: pod}
-    # Each port gets a free port of the host, on 127.0.0.1.
+    # Each port is published on a free host port, on 127.0.0.1.
     ports: ["127.0.0.1::8080", "127.0.0.1::9641"]
 
   log-sidecar:

@@ -1,4 +1,4 @@
-# Prometheus reads the metrics of applications that do not know Prometheus.
+# Prometheus scrapes applications that have no Prometheus support.
 # metrics/README.md is a tour of this recipe.
 
 x-hardened: &hardened
@@ -11,7 +11,7 @@ x-hardened: &hardened
 
 x-pod: &pod
   extends: {file: sidecars/pod.yml, service: pod}
-  # Each port gets a free port of the host, on 127.0.0.1.
+  # Each port is published on a free host port, on 127.0.0.1.
   ports: ["127.0.0.1::8000", "127.0.0.1::9102", "127.0.0.1::9631"]
 
 x-metrics-adapter: &metrics-adapter
@@ -101,8 +101,8 @@ services:
   prometheus:
     <<: *hardened
     image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.14.0}
-    # Versions before 3.8 refuse the setting scrape_native_histograms, and have a flag instead. For such an
-    # image, the shell leaves the setting out of a copy of the file.
+    # Versions before 3.8 reject the setting scrape_native_histograms, and have a flag instead. For those versions, the
+    # shell removes the setting from a copy of the file.
     entrypoint: ["sh", "-c"]
     command:
       - |
@@ -114,7 +114,7 @@ services:
           set -- "$$@" --enable-feature=native-histograms
         fi
         exec prometheus --config.file=$$file "$$@"
-    # A new volume at /tmp can be written by every user.
+    # A new volume at /tmp is world-writable.
     volumes: ["./metrics:/etc/prometheus:ro", "prometheus:/tmp"]
     mem_limit: 512m
     cpus: 0.5

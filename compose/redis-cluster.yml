@@ -1,4 +1,4 @@
-# An application uses one plain Redis, which is a Redis Cluster of six nodes with TLS.
+# An application connects as if to a single Redis; behind the proxy is a six-node Redis Cluster with TLS.
 # redis-cluster/README.md is a tour of this recipe.
 
 x-hardened: &hardened
@@ -30,7 +30,7 @@ x-redis: &redis
 services:
   pod:
     extends: {file: sidecars/pod.yml, service: pod}
-    # Each port gets a free port of the host, on 127.0.0.1.
+    # Each port is published on a free host port, on 127.0.0.1.
     ports: ["127.0.0.1::8000", "127.0.0.1::9621"]
 
   ambassador-proxy:
@@ -56,8 +56,8 @@ services:
       timeout: 5s
       retries: 10
 
-  # Makes the certificates at the first start. The image of Python has openssl, and a new volume at /var/tmp can be
-  # written by every user.
+  # Generates the certificates on the first start. The Python image has openssl, and a new volume at /var/tmp is
+  # world-writable.
   certificates:
     <<: *hardened
     image: ${PYTHON_IMAGE:-python:3.12-slim}

@@ -1,4 +1,4 @@
-# One request is answered by several servers together.
+# Sends one request to several servers, and merges their responses.
 # scatter-gather/README.md is a tour of this recipe.
 
 x-hardened: &hardened
@@ -26,7 +26,7 @@ x-python: &python
 services:
   pod:
     extends: {file: sidecars/pod.yml, service: pod}
-    # Each port gets a free port of the host, on 127.0.0.1.
+    # Each port is published on a free host port, on 127.0.0.1.
     ports: ["127.0.0.1::8080", "127.0.0.1::9661"]
 
   scatter-gather:

@@ -1,4 +1,4 @@
-# An application uses one memcached and one Redis, and each is three servers.
+# An application connects as if to one memcached and one Redis; each is sharded over three servers.
 # sharded-cache/README.md is a tour of this recipe.
 
 x-hardened: &hardened
@@ -55,7 +55,7 @@ x-redis: &redis
 services:
   pod:
     extends: {file: sidecars/pod.yml, service: pod}
-    # Each port gets a free port of the host, on 127.0.0.1.
+    # Each port is published on a free host port, on 127.0.0.1.
     ports: ["127.0.0.1::8000", "127.0.0.1::9621", "127.0.0.1::22222"]
 
   ambassador-proxy:
@@ -83,7 +83,7 @@ services:
   memcached-1: *memcached
   memcached-2: *memcached
 
-  # A new volume at /var/tmp can be written by every user.
+  # A new volume at /var/tmp is world-writable.
   redis-0: {<<: *redis, volumes: ["redis-0:/var/tmp"]}
   redis-1: {<<: *redis, volumes: ["redis-1:/var/tmp"]}
   redis-2: {<<: *redis, volumes: ["redis-2:/var/tmp"]}

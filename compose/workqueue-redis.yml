@@ -89,7 +89,7 @@ services:
       - "./workqueue-redis:/etc/workqueue-worker:ro"
       - "./workqueue:/etc/workqueue:ro"
 
-  # A new volume at /var/tmp can be written by every user.
+  # A new volume at /var/tmp is world-writable.
   redis-0: {<<: *redis, volumes: ["redis-0:/var/tmp", "./workqueue-redis:/etc/redis-cluster:ro"]}
   redis-1: {<<: *redis, volumes: ["redis-1:/var/tmp", "./workqueue-redis:/etc/redis-cluster:ro"]}
   redis-2: {<<: *redis, volumes: ["redis-2:/var/tmp", "./workqueue-redis:/etc/redis-cluster:ro"]}

@@ -1,4 +1,4 @@
-# A program that turns one file into another becomes a stage of a queue.
+# Runs a program that turns one file into another as a stage of a work queue.
 # workqueue/README.md is a tour of this recipe.
 
 x-hardened: &hardened
@@ -47,7 +47,7 @@ services:
 
   pod:
     extends: {file: sidecars/pod.yml, service: pod}
-    # Each port gets a free port of the host, on 127.0.0.1.
+    # Each port is published on a free host port, on 127.0.0.1.
     ports: ["127.0.0.1::8650", "127.0.0.1::9651"]
 
   workqueue-worker:

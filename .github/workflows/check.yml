@@ -1,10 +1,10 @@
-# Runs the gate for each change. Everything is done by `cargo xtask`, which works the same on your machine.
+# Runs CI for each change. `cargo xtask` does all the work, so you can run the same checks locally.
 name: check
 on:
   push:
     branches: [main]
   pull_request:
-  # The workflow `release` runs the gate before it publishes anything.
+  # The `release` workflow calls this one before it publishes anything.
   workflow_call:
 
 permissions:

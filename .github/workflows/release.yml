@@ -1,5 +1,5 @@
-# Builds and publishes a release when a tag such as v0.1.0 is pushed. Nothing is pushed before the gate and a dry run
-# have passed, and the tag must match the version in Cargo.toml. Try it without publishing on your machine:
+# Builds and publishes a release when a tag such as v0.1.0 is pushed. Nothing is pushed before CI and a dry run have
+# passed, and the tag must match the version in Cargo.toml. To try it locally without publishing, run:
 # cargo xtask release --dry-run
 name: release
 on:
@@ -46,7 +46,7 @@ jobs:
           password: ${{ github.token }}
       - run: rustup toolchain install && rustup target add aarch64-unknown-linux-gnu
       - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross
-      # Names of images have no capital letters.
+      # Image names must be lower case.
       - run: >-
           cargo xtask release --tag "$GITHUB_REF_NAME" --registry "ghcr.io/${GITHUB_REPOSITORY,,}"
           --source "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"

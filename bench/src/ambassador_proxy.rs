@@ -29,9 +29,9 @@ pub(crate) const IMAGE: Image = Image {
     packages: &[cluster::ENVOY_PACKAGE],
     pinned: true,
     ordinary: "CPU time per request: GET without pipelining",
-    method: "Each proxy has one thread on a core of its own, in front of two servers unless the \
-             case says otherwise. The load comes from 50 clients on loopback, which check every reply. \
-             Debian's package of twemproxy is called nutcracker.",
+    method: "Each proxy has one thread on a dedicated core, in front of two servers unless stated \
+             otherwise. The load comes from 50 clients on loopback, which check every reply. \
+             Debian packages twemproxy as nutcracker.",
     size_goal: 8.0,
     groups: &[
         ("requests", requests::run),

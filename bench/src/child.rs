@@ -19,18 +19,18 @@ const LISTENING_WITHIN: Duration = Duration::from_secs(60);
 const LAST_LINES: usize = 4;
 
 /// Starts `program` on `cores` in the given directory. `arguments` are separated by single spaces.
-pub(crate) fn start(program: &Path, arguments: &str, cores: &[usize], folder: &Path) -> Child {
-    Child::start(command(program, arguments, cores, folder))
+pub(crate) fn start(program: &Path, arguments: &str, cores: &[usize], dir: &Path) -> Child {
+    Child::start(command(program, arguments, cores, dir))
 }
 
 /// Creates the command that [`start`] runs.
-pub(crate) fn command(program: &Path, arguments: &str, cores: &[usize], folder: &Path) -> Command {
+pub(crate) fn command(program: &Path, arguments: &str, cores: &[usize], dir: &Path) -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", "taskset", "-c", &list(cores)]);
     command
         .arg(program)
         .args(arguments.split(' '))
-        .current_dir(folder);
+        .current_dir(dir);
     command
 }
 
@@ -54,18 +54,18 @@ pub(crate) fn await_listening(child: &mut Child, port: u16) -> Result<()> {
     })
 }
 
-/// Fails if the program has ended, with the last lines of its log.
+/// Fails if the program has exited, with the last lines of its log.
 pub(crate) fn ensure_running(child: &mut Child) -> Result<()> {
     ensure!(
         child.is_running(),
-        "process {} has ended too early; its log ends: {}",
+        "process {} exited too early; its log ends: {}",
         child.pid(),
         log_tail(child)
     );
     Ok(())
 }
 
-/// Runs a command to its end, and returns its standard output. Fails if the command does.
+/// Runs a command to completion, and returns its standard output. Fails if the command does.
 pub(crate) fn run(command: &mut Command) -> Result<String> {
     let output = command
         .stdin(Stdio::null())
@@ -82,8 +82,8 @@ pub(crate) fn run(command: &mut Command) -> Result<String> {
 }
 
 /// Runs a shell script in a directory, and returns its standard output.
-pub(crate) fn run_script(folder: &Path, script: &str) -> Result<String> {
-    run(Command::new("sh").args(["-c", script]).current_dir(folder))
+pub(crate) fn run_script(dir: &Path, script: &str) -> Result<String> {
+    run(Command::new("sh").args(["-c", script]).current_dir(dir))
 }
 
 /// Installs Python packages on first use. Returns the directory with `python` and their programs.

@@ -1,4 +1,4 @@
-//! Says what was measured, and how the image did beside a peer.
+//! Describes what was measured, and how the image compares with a peer.
 
 use crate::figures::Rounds;
 

@@ -28,7 +28,7 @@ pub(crate) const IMAGE: Image = Image {
     programs: &[("tini", "--version")],
     packages: &[],
     pinned: false,
-    ordinary: "Time from the start to the program's first output",
+    ordinary: "Time from start to the program's first output",
     method: "The same program runs under each init, as an ordinary process. container-init also \
              serves health checks and metrics unless the case says `--interface off`; tini has \
              neither.",
@@ -97,9 +97,9 @@ fn start(bench: &Bench, report: &mut Report) -> Result<()> {
 
 fn memory(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(format!(
-        "While memory is read, the program sleeps. Before that, the interface has answered \
-         `/readyz` and `/metrics` {PROBES} times each. Resident memory includes the mapped parts \
-         of the binary and of libraries; anonymous memory leaves them out."
+        "While memory is read, the program sleeps. Before that, `/readyz` and `/metrics` are \
+         requested {PROBES} times each. Resident memory includes the mapped parts of the binary \
+         and of libraries; anonymous memory excludes them."
     ));
     for (mode, goal) in [(Mode::Default, 1.5), (Mode::InterfaceOff, 0.3)] {
         let rounds = bench.scaled(ROUNDS);
@@ -133,14 +133,14 @@ fn memory(bench: &Bench, report: &mut Report) -> Result<()> {
 
 fn output(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(
-        "For the output, `cat` prints 512 MiB of log lines into a pipe, as a container engine has \
-         one. With `--logs tee` they pass through container-init; tini never touches them.",
+        "For the output, `cat` prints 512 MiB of log lines into a pipe, as under a container \
+         runtime. With `--logs tee` they pass through container-init; tini never touches them.",
     );
     let line = "2026-01-01T00:00:00.000Z INFO request answered method=GET path=/index.html status=200 took_ms=3.5\n";
     let text = line.repeat(bench.scaled(OUTPUT_BYTES) / line.len());
-    let file = bench.folder().join("lines.txt");
+    let file = bench.dir().join("lines.txt");
     write_file(&file, &text)?;
-    child::run_script(bench.folder(), "sync lines.txt")?;
+    child::run_script(bench.dir(), "sync lines.txt")?;
     let file = file.display().to_string();
 
     let rounds = bench.scaled(ROUNDS);
@@ -181,7 +181,7 @@ fn read_output(mut command: Command, expected_bytes: usize) -> Result<OutputTime
     let status = process.wait()?;
     ensure!(
         status.success() && bytes == expected_bytes,
-        "{command:?} printed {bytes} of {expected_bytes} bytes and ended with {status}"
+        "{command:?} printed {bytes} of {expected_bytes} bytes and exited with {status}"
     );
     Ok(OutputTimes {
         first_after,

@@ -16,15 +16,15 @@ pub(crate) struct Documents {
 }
 
 impl Documents {
-    /// The pages below `folder`, at the paths that they have in the repository.
-    pub(crate) fn new(folder: PathBuf) -> Self {
+    /// The pages below `dir`, at the paths that they have in the repository.
+    pub(crate) fn new(dir: PathBuf) -> Self {
         Self {
-            short_page: folder.join("docs/benchmarks.md"),
-            full_page: folder.join("bench/results.md"),
+            short_page: dir.join("docs/benchmarks.md"),
+            full_page: dir.join("bench/results.md"),
         }
     }
 
-    /// Begins both pages anew, so that no older figure stands below the head of this run.
+    /// Resets both pages, so that no older figure appears below the header of this run.
     pub(crate) fn begin(&self, origin: &Origin) -> Result<()> {
         create(&self.short_page, &page::empty_short_page(origin))?;
         create(&self.full_page, &page::empty_full_page(origin))
@@ -59,9 +59,9 @@ impl Documents {
 
 /// Writes a file, and creates its directory if that is missing.
 fn create(path: &Path, text: &str) -> Result<()> {
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder)
-            .with_context(|| format!("cannot create the folder {}", folder.display()))?;
+    if let Some(dir) = path.parent() {
+        fs::create_dir_all(dir)
+            .with_context(|| format!("cannot create the directory {}", dir.display()))?;
     }
     write_file(path, text)
 }

@@ -30,7 +30,7 @@ pub(crate) struct Image {
     pub(crate) packages: &'static [&'static str],
     /// Whether the program under test has a core of its own.
     pub(crate) pinned: bool,
-    /// Label of the case that a usual user has. The page shows it first, beside the main peer.
+    /// Label of the typical case. The page shows it first, beside the main peer.
     pub(crate) ordinary: &'static str,
     /// One or two sentences on the method, for the short page.
     pub(crate) method: &'static str,
@@ -64,7 +64,7 @@ pub(crate) struct Bench {
     pub(crate) programs: [Program; 2],
     /// Directory for files and logs, removed at the end. It lies below `target/` and so on a disk, not
     /// in memory.
-    folder: TempDir,
+    dir: TempDir,
     pub(crate) open_files: u64,
 }
 
@@ -139,15 +139,15 @@ impl Image {
 
     fn bench(&self, options: &Options, layout: &Layout) -> Result<Bench> {
         let target = root().join("target");
-        let folder = std::fs::create_dir_all(&target)
+        let dir = std::fs::create_dir_all(&target)
             .and_then(|()| tempfile::tempdir_in(&target))
-            .with_context(|| format!("cannot create a folder in {}", target.display()))?;
+            .with_context(|| format!("cannot create a directory in {}", target.display()))?;
 
         Ok(Bench {
             is_quick: options.quick,
             layout: layout.clone(),
             programs: self.compared_programs(options)?,
-            folder,
+            dir,
             open_files: machine::raise_open_files(OPEN_FILES),
         })
     }
@@ -207,14 +207,14 @@ impl Subject for Program {
 // === impl Bench ===
 
 impl Bench {
-    pub(crate) fn folder(&self) -> &Path {
-        self.folder.path()
+    pub(crate) fn dir(&self) -> &Path {
+        self.dir.path()
     }
 
     /// Creates an empty directory that is removed when it is dropped.
-    pub(crate) fn new_folder(&self) -> Result<TempDir> {
-        tempfile::tempdir_in(self.folder())
-            .with_context(|| format!("cannot create a folder in {}", self.folder().display()))
+    pub(crate) fn new_dir(&self) -> Result<TempDir> {
+        tempfile::tempdir_in(self.dir())
+            .with_context(|| format!("cannot create a directory in {}", self.dir().display()))
     }
 
     /// Whether the image is compared with an older binary, and so with no other tool.

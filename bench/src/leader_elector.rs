@@ -20,12 +20,12 @@ pub(crate) const IMAGE: Image = Image {
     programs: &[("etcd", "--version")],
     packages: &[],
     pinned: false,
-    ordinary: "CPU time per renewal: one in each request, sent to the Raft leader",
-    method: "Each program runs three members on loopback, with their state on disk and their \
-             default timeouts for a Raft election: 450 ms for leader-elector and 1,000 ms for \
-             etcd. leader-elector replicates each renewal of a lease; etcd keeps it only in the \
-             memory of its leader. After a failure, an application also waits for the old lease \
-             to expire; the [full tables](../bench/results.md#leader-elector) have these times.",
+    ordinary: "CPU time per renewal: one per request, sent to the Raft leader",
+    method: "Each program runs three members on loopback, with state on disk and its default Raft \
+             election timeout: 450 ms for leader-elector and 1,000 ms for etcd. leader-elector \
+             replicates each lease renewal; etcd keeps it only in its leader's memory. After a \
+             failure, an application also waits for the old lease to expire; the [full \
+             tables](../bench/results.md#leader-elector) have these times.",
     size_goal: 8.0,
     groups: &[
         ("renewals", renewals::run),

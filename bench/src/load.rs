@@ -23,8 +23,8 @@ pub(crate) trait Batch {
     fn requests(&self) -> &[u8];
 
     /// Checks received bytes; `accepted` bytes of this batch's replies were accepted earlier. Returns
-    /// how many bytes are accepted in this call and, once all replies are complete, how many
-    /// requests they answered. Fails on a wrong reply.
+    /// how many bytes are accepted in this call and, once all replies are complete, the number of
+    /// completed requests. Fails on a wrong reply.
     fn check(&self, accepted: usize, bytes: &[u8]) -> Result<(usize, Option<u64>)>;
 }
 
@@ -127,12 +127,12 @@ impl Outcome {
         self.waited.as_secs_f64() * 1e3 / f64::from(self.batches)
     }
 
-    /// CPU time of the program under test for each answered request, in microseconds.
+    /// CPU time of the program under test per completed request, in microseconds.
     pub(crate) fn cpu_us(&self) -> f64 {
         self.cpu.as_secs_f64() * 1e6 / self.requests as f64
     }
 
-    /// Throughput: answered requests per second.
+    /// Throughput: completed requests per second.
     pub(crate) fn rate(&self) -> f64 {
         self.requests as f64 / self.elapsed.as_secs_f64()
     }
@@ -193,11 +193,11 @@ impl<'b, B: Batch> Connections<'b, B> {
         Ok(())
     }
 
-    /// Reads from all ready connections. Calls `answered` for each complete batch, with the time
+    /// Reads from all ready connections. Calls `on_complete` for each complete batch, with the time
     /// when the batch was sent and its number of requests.
     fn receive(
         &mut self,
-        mut answered: impl FnMut(&mut Connection<'b, B>, Instant, u64) -> Result<()>,
+        mut on_complete: impl FnMut(&mut Connection<'b, B>, Instant, u64) -> Result<()>,
     ) -> Result<()> {
         for &index in &self.ready {
             let connection = &mut self.all[index];
@@ -229,7 +229,7 @@ impl<'b, B: Batch> Connections<'b, B> {
                 if let Some(requests) = done {
                     connection.accepted = 0;
                     connection.pending = None;
-                    answered(connection, sent_at, requests)?;
+                    on_complete(connection, sent_at, requests)?;
                 } else if length == 0 {
                     connection.incomplete.extend_from_slice(bytes);
                     break;

@@ -19,7 +19,7 @@ pub(crate) const IMAGE: Image = Image {
     programs: &[("rsyslogd", "-v"), ("zstd", "-V"), ("openssl", "version")],
     packages: &[testing::seaweed::PACKAGE],
     pinned: true,
-    ordinary: "Logs compressed and saved per second of CPU time",
+    ordinary: "Logs compressed and saved per CPU second",
     method: "Each program saves a web server's log of 400 MB, on one core. The work differs: \
              log-sidecar compresses with zstd and uploads to an S3 store on loopback, and rsyslog \
              writes a local file with gzip at its fastest level.",

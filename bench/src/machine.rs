@@ -92,18 +92,18 @@ pub(crate) fn pause(duration: Duration) {
 /// Describes CPU, memory and kernel, for the head of the pages.
 pub(crate) fn describe() -> String {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-    let processor = read("/proc/cpuinfo");
+    let cpuinfo = read("/proc/cpuinfo");
     let field = |name: &str| {
-        let line = processor.lines().find(|line| line.starts_with(name));
+        let line = cpuinfo.lines().find(|line| line.starts_with(name));
         line.and_then(|line| line.split_once(": "))
             .map_or("unknown", |(_, value)| value)
     };
 
-    let cores = processor
+    let cores = cpuinfo
         .lines()
         .filter(|line| line.starts_with("processor"))
         .count();
-    let virtual_machine = processor.contains(" hypervisor ");
+    let virtual_machine = cpuinfo.contains(" hypervisor ");
     let kernel = read("/proc/sys/kernel/osrelease");
     let memory = read("/proc/meminfo");
     let kilobytes = memory
@@ -124,7 +124,7 @@ pub(crate) fn describe() -> String {
 /// Finds a program in the directories that Debian uses. `PATH` is not enough: `nutcracker` is in
 /// `/usr/sbin`, which only root has in its `PATH`.
 pub(crate) fn find(program: &str) -> Result<PathBuf> {
-    let folders = [
+    let dirs = [
         "/usr/local/bin",
         "/usr/bin",
         "/bin",
@@ -132,9 +132,8 @@ pub(crate) fn find(program: &str) -> Result<PathBuf> {
         "/usr/sbin",
         "/sbin",
     ];
-    folders
-        .iter()
-        .map(|folder| Path::new(folder).join(program))
+    dirs.iter()
+        .map(|dir| Path::new(dir).join(program))
         .find(|path| path.is_file())
         .with_context(|| format!("{program} is not installed; run: cargo xtask setup"))
 }

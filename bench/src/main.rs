@@ -11,11 +11,11 @@
 //!   ordinary, the best and the worst `comparison`. `page` and `plot` format these three, `table`
 //!   formats tables, `origin` says where the figures come from, and `documents` writes the files.
 //!
-//! Timings are reported, never asserted: a run fails only on wrong answers.
+//! Timings are reported, never asserted: a run fails only on wrong responses.
 
 #![expect(
     clippy::print_stdout,
-    reason = "a command-line tool tells what it does on stdout"
+    reason = "a command-line tool reports its progress on standard output"
 )]
 
 mod ambassador_proxy;
@@ -67,7 +67,7 @@ const IMAGES: [&Image; 7] = [
 /// Time between two checks of a condition. Short, because the waiting time is often the result.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
-/// Measure images beside the tools that they replace, and write docs/benchmarks.md and
+/// Benchmark images against the tools that they replace, and write docs/benchmarks.md and
 /// bench/results.md.
 #[derive(Parser, Clone, Default)]
 #[command(name = "cargo xtask bench")]
@@ -102,7 +102,7 @@ struct Options {
     )]
     soak: Option<u32>,
     /// Write the pages below this directory [default: the repository, but not after a short run].
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     output: Option<PathBuf>,
 }
 
@@ -117,7 +117,7 @@ fn main() -> Result<()> {
     }
 
     let origin = Origin::read(&images);
-    let documents = options.output_folder().map(Documents::new);
+    let documents = options.output_dir().map(Documents::new);
     if let Some(documents) = &documents
         && options.image.is_none()
     {
@@ -156,7 +156,7 @@ impl Options {
             for path in self.binary.iter().chain(&self.against) {
                 ensure!(
                     path.is_dir(),
-                    "{} must be a folder with the binaries of all images; for a single binary, \
+                    "{} must be a directory with the binaries of all images; for a single binary, \
                      name its image",
                     path.display()
                 );
@@ -173,7 +173,7 @@ impl Options {
 
     /// The directory below which the pages are written, if any. Short and partial runs never change
     /// the pages of the repository.
-    fn output_folder(&self) -> Option<PathBuf> {
+    fn output_dir(&self) -> Option<PathBuf> {
         if self.output.is_some() {
             return self.output.clone();
         }
@@ -214,7 +214,7 @@ mod tests {
             ("bench ambassador-proxy --soak 1", false),
         ] {
             let options = Options::parse_from(arguments.split(' '));
-            assert_eq!(options.output_folder().is_some(), writes, "{arguments}");
+            assert_eq!(options.output_dir().is_some(), writes, "{arguments}");
         }
     }
 }

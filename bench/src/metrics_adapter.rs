@@ -21,11 +21,11 @@ pub(crate) const IMAGE: Image = Image {
     programs: &[("collectd", "-h"), ("java", "-version"), ("javac", "")],
     packages: &[],
     pinned: true,
-    ordinary: "statsd lines per second of CPU time: counters, one in each datagram",
+    ordinary: "statsd lines per CPU second: counters, one per datagram",
     method: "The peers stand in for the two exporters: collectd reads statsd, and a small Java \
              program with the JDK's client reads 2,000 beans over JMX. Each program has one core. \
              The statsd lines arrive over UDP on loopback, and update 100 series in random order \
-             unless the case says otherwise.",
+             unless stated otherwise.",
     size_goal: 10.0,
     groups: &[
         ("statsd", statsd::run),

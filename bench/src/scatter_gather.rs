@@ -1,8 +1,8 @@
-//! Compares `scatter-gather` with two other ways to ask many servers for one request: nginx, whose
-//! njs module sends subrequests, and a program written with aiohttp.
+//! Compares `scatter-gather` with two other ways to fan a request out to many servers: nginx, whose njs
+//! module sends subrequests, and a program written with aiohttp.
 //!
-//! In reading order: `leaves` runs the server that is asked, `roots` starts the programs that ask
-//! it, and `fan_out` measures them.
+//! In reading order: `leaves` runs the leaf server, `roots` starts the programs that query it, and
+//! `fan_out` measures them.
 
 mod fan_out;
 mod leaves;
@@ -20,10 +20,11 @@ pub(crate) const IMAGE: Image = Image {
     programs: &[("nginx", "-v")],
     packages: &[AIOHTTP_PACKAGE],
     pinned: true,
-    ordinary: "CPU time per call to a leaf, with 16 leaves",
-    method: "For each request, the program calls all leaves (servers that respond after 20 ms) and \
-             joins their JSON arrays, on one core. The peers are a script for nginx and a Python \
-             program with aiohttp. CPU time and memory are measured with 512 calls open at once.",
+    ordinary: "CPU time per leaf request, with 16 leaves",
+    method: "For each request, the program queries all leaves (servers that respond after 20 ms) \
+             and joins their JSON arrays, on one core. The peers are an nginx script and a Python \
+             program with aiohttp. CPU time and memory are measured with 512 concurrent leaf \
+             requests.",
     size_goal: 8.0,
     groups: &[("fan-out", fan_out::run)],
     soak: None,

@@ -10,11 +10,11 @@ use processes::Stat;
 /// CPU time (user and system) of all threads that a process has at the moment. Read from
 /// `schedstat`, which counts nanoseconds; `stat` only counts hundredths of a second.
 pub(crate) fn cpu(pid: impl Display + Copy) -> Result<Duration> {
-    let folder = format!("/proc/{pid}/task");
+    let dir = format!("/proc/{pid}/task");
     let mut total = Duration::ZERO;
-    for thread in fs::read_dir(&folder).with_context(|| format!("cannot read {folder}"))? {
+    for thread in fs::read_dir(&dir).with_context(|| format!("cannot read {dir}"))? {
         let path = thread?.path().join("schedstat");
-        // A thread may end between the listing and the reading.
+        // A thread may exit between the listing and the reading.
         let Ok(text) = fs::read_to_string(&path) else {
             continue;
         };
@@ -24,7 +24,7 @@ pub(crate) fn cpu(pid: impl Display + Copy) -> Result<Duration> {
     Ok(total)
 }
 
-/// CPU time of all child processes that have ended, counted in ticks of 10 ms.
+/// CPU time of all child processes that have exited, counted in ticks of 10 ms.
 pub(crate) fn cpu_of_ended() -> Result<Duration> {
     let stat = Stat::read("/proc/self/stat").context("cannot read /proc/self/stat")?;
     Ok(Duration::from_millis(stat.reaped_ticks * 10))
@@ -59,7 +59,7 @@ fn field(pid: impl Display + Copy, file: &str, name: &str) -> Result<u64> {
     let kilobytes = line.and_then(|line| line.split_whitespace().next());
     let kilobytes: u64 = kilobytes
         .and_then(|number| number.parse().ok())
-        .with_context(|| format!("{path} lacks the line {name}; the process may have ended"))?;
+        .with_context(|| format!("{path} lacks the line {name}; the process may have exited"))?;
     Ok(kilobytes * 1024)
 }
 

@@ -19,14 +19,14 @@ public class Bank {
 
     public static void main(String[] arguments) throws IOException {
         HttpServer server = HttpServer.create(new InetSocketAddress(PORT), 0);
-        server.createContext("/health", exchange -> answer(exchange, 200, "ok"));
+        server.createContext("/health", exchange -> respond(exchange, 200, "ok"));
         server.createContext("/deadlock", Bank::deadlock);
         server.start();
     }
 
     private static void deadlock(HttpExchange exchange) throws IOException {
         if (!exchange.getRequestMethod().equals("POST")) {
-            answer(exchange, 405, "use POST");
+            respond(exchange, 405, "use POST");
             return;
         }
         Object checking = new Object();
@@ -34,7 +34,7 @@ public class Bank {
         Phaser bothLocked = new Phaser(2);
         new Thread(() -> transfer(checking, savings, bothLocked), "transfer-to-savings").start();
         new Thread(() -> transfer(savings, checking, bothLocked), "transfer-to-checking").start();
-        answer(exchange, 200, "two transfers have started");
+        respond(exchange, 200, "two transfers have started");
     }
 
     /** Locks two accounts. The mistake is that the order of the locks depends on the direction. */
@@ -47,7 +47,7 @@ public class Bank {
         }
     }
 
-    private static void answer(HttpExchange exchange, int status, String text) throws IOException {
+    private static void respond(HttpExchange exchange, int status, String text) throws IOException {
         byte[] body = (text + "\n").getBytes(StandardCharsets.UTF_8);
         exchange.sendResponseHeaders(status, body.length);
         exchange.getResponseBody().write(body);

@@ -5,8 +5,8 @@ The service knows nothing of container-init. Only the standard library is used.
 HTTP interface:
 
     GET  /          the number of visits
-    POST /visit     counts a visit, and answers with the new number
-    GET  /health    200 if Redis answers, otherwise 503
+    POST /visit     counts a visit, and returns the new number
+    GET  /health    200 if Redis replies, otherwise 503
     GET  /metrics   the service's own metric, for Prometheus
 """
 
@@ -32,7 +32,7 @@ def add_visits(count: int) -> int:
 
 
 class Handler(BaseHTTPRequestHandler):
-    """Answers one request."""
+    """Handles one request."""
 
     # Visits that this process has counted since its start.
     visits_counted = 0
@@ -40,29 +40,29 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         if self.path == "/metrics":
-            self.answer(200, f"# TYPE web_visits_total counter\nweb_visits_total {Handler.visits_counted}")
+            self.respond(200, f"# TYPE web_visits_total counter\nweb_visits_total {Handler.visits_counted}")
         elif self.path in ("/", "/health"):
             self.visit(0)
         else:
-            self.answer(404, "not found")
+            self.respond(404, "not found")
 
     def do_POST(self) -> None:
         if self.path == "/visit":
             self.visit(1)
         else:
-            self.answer(404, "not found")
+            self.respond(404, "not found")
 
     def visit(self, count: int) -> None:
         try:
             visits = add_visits(count)
         except OSError as error:
-            self.answer(503, f"asking Redis failed: {error}")
+            self.respond(503, f"Redis request failed: {error}")
             return
         with Handler.lock:
             Handler.visits_counted += count
-        self.answer(200, f"visits: {visits}")
+        self.respond(200, f"visits: {visits}")
 
-    def answer(self, status: int, text: str) -> None:
+    def respond(self, status: int, text: str) -> None:
         body = f"{text}\n".encode()
         self.send_response(status)
         self.send_header("Content-Type", "text/plain; charset=utf-8")

@@ -64,7 +64,7 @@ services:
     extends: {file: ../sidecars/log-sidecar.yml, service: log-sidecar}
     volumes: ["./config:/etc/log-sidecar:ro", "logs:/logs:ro", "archive:/var/lib/log-sidecar"]
 
-  # Every user can write to a new volume at /var/tmp.
+  # A new volume at /var/tmp is world-writable.
   shard-0: &shard
     <<: *program
     command: [python3, /app/shard.py, /var/tmp/index.db]

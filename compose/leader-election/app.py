@@ -1,6 +1,6 @@
 """Sample application of the recipe leader-election. It works only while it is the leader.
 
-The application asks leader-elector at localhost:4040 to become the leader. While it leads, it adds
+The application requests leadership from leader-elector at localhost:4040. While it leads, it adds
 items to the set in the store at store:8000: it reads the set, adds an item and writes the set back.
 Both requests carry the token of its lease. Only the standard library is used.
 
@@ -16,7 +16,7 @@ HTTP interface:
     GET  /help        these commands with the right address, to be copied
     GET  /leadership  what leader-elector knows about the election
     GET  /cluster     what leader-elector knows about the other leader-electors
-    POST /kill        ends the process without resigning; its container is started again
+    POST /kill        exits the process without resigning; its container is started again
     POST /pause       pauses between reading and writing, as a garbage collector might
     POST /resume      ends the pause
     GET  /healthz     200 while this process runs
@@ -66,8 +66,8 @@ def boottime_s():
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
-def ask(address, method, path, body=None, timeout_s=REQUEST_TIMEOUT_S):
-    """Sends one request with JSON. Returns the status and the decoded answer."""
+def call(address, method, path, body=None, timeout_s=REQUEST_TIMEOUT_S):
+    """Sends one request with JSON. Returns the status and the decoded response."""
     connection = http.client.HTTPConnection(*address, timeout=timeout_s)
     try:
         text = None if body is None else json.dumps(body)
@@ -90,7 +90,7 @@ class Lease:
 
     def extend(self, grant):
         """Takes over the new end of the lease after a renewal."""
-        # The deadline is a time on this machine's clock, so it does not matter how long the answer
+        # The deadline is a time on this machine's clock, so it does not matter how long the response
         # was on its way.
         self.deadline_s = grant["deadline_boottime_ns"] / 1e9
         self.renew_s = boottime_s() + grant["renew_after_ms"] / 1000
@@ -134,14 +134,14 @@ class Application:
 
     def lead_by_renewing(self):
         """Waits for a lease, then works and renews the lease until it is lost."""
-        # When an answer is lost, the request is sent again with the same id. If the lease was
-        # already granted to the first request, the answer is that lease.
+        # When a response is lost, the request is sent again with the same id. If the lease was
+        # already granted to the first request, the response is that lease.
         request = {"wait_ms": WAIT_MS, "request_id": str(uuid.uuid4())}
         status, grant = None, {}
         while status != 200:
             try:
                 timeout_s = WAIT_MS / 1000 + REQUEST_TIMEOUT_S
-                status, grant = ask(SIDECAR, "POST", f"{ELECTION}/acquire", request, timeout_s)
+                status, grant = call(SIDECAR, "POST", f"{ELECTION}/acquire", request, timeout_s)
             except (OSError, http.client.HTTPException, ValueError):
                 status, grant = 504, {}
             if status not in (200, 504):
@@ -162,7 +162,7 @@ class Application:
             return True
         body = {"session": lease.session, "token": lease.token}
         try:
-            status, grant = ask(SIDECAR, "POST", f"{ELECTION}/renew", body)
+            status, grant = call(SIDECAR, "POST", f"{ELECTION}/renew", body)
         except (OSError, http.client.HTTPException, ValueError):
             # Without a renewal, the lease is still valid until its deadline.
             return True
@@ -215,7 +215,7 @@ class Application:
         item = f"{lease.token}/{self.items}"
         try:
             path = f"/set?token={lease.token}"
-            status, found = ask(STORE, "GET", path, timeout_s=OPERATION_S / 2)
+            status, found = call(STORE, "GET", path, timeout_s=OPERATION_S / 2)
             if status != 200:
                 self.counts["refused"] += 1
                 return
@@ -229,7 +229,7 @@ class Application:
                 "token": lease.token,
                 "writer": lease.holder,
             }
-            status, _ = ask(STORE, "PUT", "/set", write, OPERATION_S / 2)
+            status, _ = call(STORE, "PUT", "/set", write, OPERATION_S / 2)
             self.counts["accepted" if status == 200 else "refused"] += 1
         except (OSError, http.client.HTTPException, ValueError, KeyError):
             self.counts["errors"] += 1
@@ -239,7 +239,7 @@ class Application:
         lease, self.lease = self.lease, None
         try:
             body = {"session": lease.session, "token": lease.token}
-            ask(SIDECAR, "POST", f"{ELECTION}/resign", body)
+            call(SIDECAR, "POST", f"{ELECTION}/resign", body)
         except (OSError, http.client.HTTPException, ValueError):
             # The lease ends by itself.
             pass
@@ -253,7 +253,7 @@ class Handler(BaseHTTPRequestHandler):
 
     timeout = REQUEST_TIMEOUT_S
 
-    def answer(self, status, body):
+    def respond(self, status, body):
         self.send(status, json.dumps(body) + "\n", "application/json")
 
     def send(self, status: int, text: str, content_type: str) -> None:
@@ -266,14 +266,14 @@ class Handler(BaseHTTPRequestHandler):
 
     def pass_on(self, address, path):
         try:
-            self.answer(*ask(address, "GET", path, timeout_s=1))
+            self.respond(*call(address, "GET", path, timeout_s=1))
         except (OSError, http.client.HTTPException, ValueError) as error:
-            self.answer(502, {"error": str(error)})
+            self.respond(502, {"error": str(error)})
 
     def do_GET(self):
         host = self.headers.get("Host", f"localhost:{PORT}")
         if self.path == "/":
-            self.answer(200, {**APPLICATION.status(), "help": f"curl http://{host}/help"})
+            self.respond(200, {**APPLICATION.status(), "help": f"curl http://{host}/help"})
         elif self.path == "/help":
             self.send(200, HELP.format(host=host), "text/plain; charset=utf-8")
         elif self.path == "/leadership":
@@ -281,22 +281,22 @@ class Handler(BaseHTTPRequestHandler):
         elif self.path == "/cluster":
             self.pass_on(ADMIN, "/mgmt/v1/cluster")
         elif self.path == "/healthz":
-            self.answer(200, {"ok": True})
+            self.respond(200, {"ok": True})
         else:
-            self.answer(404, {"error": "not_found"})
+            self.respond(404, {"error": "not_found"})
 
     def do_POST(self):
         if self.path == "/kill":
-            self.answer(200, {"killed": os.getpid()})
+            self.respond(200, {"killed": os.getpid()})
             os._exit(137)
         elif self.path in ("/pause", "/resume"):
             if self.path == "/pause":
                 APPLICATION.go.clear()
             else:
                 APPLICATION.go.set()
-            self.answer(200, APPLICATION.status())
+            self.respond(200, APPLICATION.status())
         else:
-            self.answer(404, {"error": "not_found"})
+            self.respond(404, {"error": "not_found"})
 
     def log_message(self, *_):
         """Logs nothing, because the health check alone would fill the log."""

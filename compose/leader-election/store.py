@@ -115,7 +115,7 @@ class Handler(BaseHTTPRequestHandler):
 
     timeout = TIMEOUT_S
 
-    def answer(self, status, body):
+    def respond(self, status, body):
         self.send(status, json.dumps(body) + "\n", "application/json")
 
     def send(self, status: int, text: str, content_type: str) -> None:
@@ -132,53 +132,53 @@ class Handler(BaseHTTPRequestHandler):
             token = urllib.parse.parse_qs(url.query).get("token", [""])[0]
             items = STORE.read(int(token)) if token.isdecimal() else None
             if not token.isdecimal():
-                self.answer(400, {"error": "bad_request"})
+                self.respond(400, {"error": "bad_request"})
             elif items is None:
-                self.answer(409, {"error": "stale", "highest": STORE.token_highest})
+                self.respond(409, {"error": "stale", "highest": STORE.token_highest})
             else:
-                self.answer(200, {"items": items})
+                self.respond(200, {"items": items})
         elif self.path == "/leaders":
             self.send(200, STORE.leaders(), "text/plain; charset=utf-8")
         elif self.path in ("/", "/report"):
-            self.answer(200, STORE.report())
+            self.respond(200, STORE.report())
         elif self.path == "/help":
             host = self.headers.get("Host", f"localhost:{PORT}")
             self.send(200, HELP.format(host=host), "text/plain; charset=utf-8")
         elif self.path == "/healthz":
-            self.answer(200, {"ok": True})
+            self.respond(200, {"ok": True})
         else:
-            self.answer(404, {"error": "not_found"})
+            self.respond(404, {"error": "not_found"})
 
     def do_PUT(self):
         size = self.headers.get("Content-Length", "")
         if self.path != "/set":
-            self.answer(404, {"error": "not_found"})
+            self.respond(404, {"error": "not_found"})
             return
         if not size.isdecimal() or int(size) > BODY_BYTES_MAX:
-            self.answer(413, {"error": "too_large"})
+            self.respond(413, {"error": "too_large"})
             return
         try:
             body = json.loads(self.rfile.read(int(size)))
             items = [str(item) for item in body["items"]]
             write = items, str(body["added"]), int(body["token"]), str(body["writer"])
         except (ValueError, KeyError, TypeError):
-            self.answer(400, {"error": "bad_request"})
+            self.respond(400, {"error": "bad_request"})
             return
         if len(items) > ITEMS_MAX:
-            self.answer(413, {"error": "too_large"})
+            self.respond(413, {"error": "too_large"})
         elif STORE.write(*write):
-            self.answer(200, {"accepted": True})
+            self.respond(200, {"accepted": True})
         else:
-            self.answer(409, {"error": "stale", "highest": STORE.token_highest})
+            self.respond(409, {"error": "stale", "highest": STORE.token_highest})
 
     def do_POST(self):
         url = urllib.parse.urlsplit(self.path)
         on = urllib.parse.parse_qs(url.query).get("on", [""])[0]
         if url.path != "/fencing" or on not in ("true", "false"):
-            self.answer(404, {"error": "not_found"})
+            self.respond(404, {"error": "not_found"})
             return
         STORE.fencing = on == "true"
-        self.answer(200, {"fencing": STORE.fencing})
+        self.respond(200, {"fencing": STORE.fencing})
 
     def log_message(self, *_):
         """Logs nothing, because the health check alone would fill the log."""

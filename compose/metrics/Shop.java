@@ -157,7 +157,7 @@ public class Shop {
         String query = exchange.getRequestURI().getQuery();
         switch (exchange.getRequestMethod() + " " + exchange.getRequestURI().getPath()) {
             case "GET /":
-                answer(exchange, 200, status(host));
+                respond(exchange, 200, status(host));
                 break;
             case "GET /help":
                 send(exchange, 200, "text/plain", "curl http://" + host + "/\n"
@@ -165,22 +165,22 @@ public class Shop {
                         + "curl -X POST http://" + host + "/crash\n");
                 break;
             case "GET /healthz":
-                answer(exchange, 200, "{}");
+                respond(exchange, 200, "{}");
                 break;
             case "POST /crash":
-                answer(exchange, 200, "{\"crashed\": true}");
+                respond(exchange, 200, "{\"crashed\": true}");
                 Runtime.getRuntime().halt(137);
                 break;
             case "POST /orders":
                 if (query == null || !query.matches("count=[0-9]{1,6}")) {
-                    answer(exchange, 400, "{\"error\": \"say ?count=N\"}");
+                    respond(exchange, 400, "{\"error\": \"say ?count=N\"}");
                     break;
                 }
                 order(Math.min(Integer.parseInt(query.substring(6)), COUNT_MAX));
-                answer(exchange, 200, status(host));
+                respond(exchange, 200, status(host));
                 break;
             default:
-                answer(exchange, 404, "{\"error\": \"no such page\"}");
+                respond(exchange, 404, "{\"error\": \"no such page\"}");
         }
     }
 
@@ -195,7 +195,7 @@ public class Shop {
         return text.append(", \"help\": \"curl http://" + host + "/help\"}").toString();
     }
 
-    private static void answer(HttpExchange exchange, int status, String json) throws IOException {
+    private static void respond(HttpExchange exchange, int status, String json) throws IOException {
         send(exchange, status, "application/json", json + "\n");
     }
 

@@ -50,7 +50,7 @@ class Mailer:
         self.counts = {"sent": 0, "lines": 0, "datagrams": 0, "burst": 0, "flood": 0}
 
     def say(self, lines):
-        """Sends one UDP packet. statsd has no answers, so a lost packet goes unnoticed."""
+        """Sends one UDP packet. statsd has no acknowledgements, so a lost packet goes unnoticed."""
         try:
             self.socket.sendto("\n".join(lines).encode(), STATSD)
         except OSError:
@@ -109,7 +109,7 @@ class Handler(BaseHTTPRequestHandler):
 
     timeout = TIMEOUT_S
 
-    def answer(self, status, body):
+    def respond(self, status, body):
         self.send(status, json.dumps(body) + "\n", "application/json")
 
     def send(self, status: int, text: str, content_type: str) -> None:
@@ -123,25 +123,25 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         host = self.headers.get("Host", f"localhost:{PORT}")
         if self.path == "/":
-            self.answer(200, {**MAILER.counts, "help": f"curl http://{host}/help"})
+            self.respond(200, {**MAILER.counts, "help": f"curl http://{host}/help"})
         elif self.path == "/help":
             self.send(200, HELP.format(host=host), "text/plain; charset=utf-8")
         elif self.path == "/healthz":
-            self.answer(200, {"ok": True})
+            self.respond(200, {"ok": True})
         else:
-            self.answer(404, {"error": "no such page"})
+            self.respond(404, {"error": "no such page"})
 
     def do_POST(self):
         url = urllib.parse.urlsplit(self.path)
         work = {"/burst": MAILER.burst, "/flood": MAILER.flood}.get(url.path)
         count = urllib.parse.parse_qs(url.query).get("count", [""])[0]
         if work is None:
-            self.answer(404, {"error": "no such page"})
+            self.respond(404, {"error": "no such page"})
         elif not count.isdecimal() or int(count) > COUNT_MAX:
-            self.answer(400, {"error": f"count is a number up to {COUNT_MAX}"})
+            self.respond(400, {"error": f"count is a number up to {COUNT_MAX}"})
         else:
             work(int(count))
-            self.answer(200, MAILER.counts)
+            self.respond(200, MAILER.counts)
 
     def log_message(self, *_):
         """Logs nothing, because the health check alone would fill the log."""

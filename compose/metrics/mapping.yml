@@ -4,13 +4,13 @@ defaults:
   observer_type: histogram
   histogram_options:
     buckets: [0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5]
-    # Native histograms are sent as well, if Prometheus asks for them. Each of their buckets is 1.1
-    # times as wide as the one before.
+    # Native histograms are also exported if Prometheus requests them. Each bucket is 1.1 times as wide
+    # as the previous one.
     native_histogram_bucket_factor: 1.1
     native_histogram_max_buckets: 100
 
 mappings:
-  # The part of the name at the place of the star becomes a label.
+  # The part of the name that the wildcard matches becomes a label.
   - match: mailer.smtp.*.delivery
     name: mailer_delivery_seconds
     help: Time until the other mail server accepted a mail, in seconds.

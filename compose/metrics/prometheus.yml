@@ -1,11 +1,11 @@
 global:
   scrape_interval: 2s
   scrape_timeout: 2s
-  # Prometheus then asks for the protobuf format, the only one that has native histograms.
+  # Makes Prometheus request the protobuf format, the only one that has native histograms.
   scrape_native_histograms: true
 
 scrape_configs:
-  # The metrics of the applications, as metrics-adapter offers them.
+  # The applications' metrics, exported by metrics-adapter.
   - job_name: shop
     static_configs:
       - targets: ["shop:9102"]

@@ -27,7 +27,7 @@ rules:
     help: Number of items in stock.
     labels: {good: "$1"}
 
-  # `State` is a text. A metric has only numbers, so the text becomes a label.
+  # `State` is a string. Metric values are numbers, so the string becomes a label.
   - pattern: "shop<type=Stock><>State: (.+)"
     name: shop_state
     type: GAUGE

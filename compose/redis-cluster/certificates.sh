@@ -1,7 +1,7 @@
-# Usage: certificates.sh FOLDER
+# Usage: certificates.sh DIR
 #
-# Makes an authority (ca.crt), and one certificate each for the Redis nodes and for the proxy. They are valid for ten
-# years. A directory that has them already stays as it is.
+# Generates a CA (ca.crt), one certificate for the Redis nodes and one for the proxy, all valid for ten years. Does
+# nothing if the directory already has them.
 set -e
 umask 077
 mkdir -p "$1"
@@ -23,6 +23,6 @@ for holder in redis proxy; do
         -addext basicConstraints=CA:FALSE -addext "subjectAltName=DNS:$holder"
 done
 
-# Without its key, the authority can sign nothing else. ca.crt comes last, so that an interrupted run is repeated.
+# Without its key, the CA can sign nothing else. ca.crt is written last, so that an interrupted run is repeated.
 rm authority.key
 mv authority.crt ca.crt

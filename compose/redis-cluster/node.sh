@@ -11,7 +11,7 @@ addresses() {
     done
 }
 
-# Makes three primaries and three replicas of the nodes, unless this node is in a cluster already.
+# Creates a cluster of three primaries and three replicas, unless this node is already in one.
 create_cluster() {
     while cli cluster info | grep -q cluster_slots_assigned:0; do
         nodes=$(addresses | sed 's/$/:6379/')

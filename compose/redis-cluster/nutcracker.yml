@@ -4,7 +4,7 @@ db:
   redis: true
   timeout: 2s
   cluster: true
-  # The proxy asks these nodes for all others.
+  # Seed nodes, from which the proxy discovers the rest of the cluster.
   servers:
     - redis-0:6379
     - redis-1:6379
@@ -13,5 +13,5 @@ db:
     ca: /etc/redis-tls/ca.crt
     cert: /etc/redis-tls/proxy.crt
     key: /etc/redis-tls/proxy.key
-    # The cluster names its nodes by IP address, and their certificate has this name.
+    # The cluster announces its nodes by IP address, so their certificate is verified against this name.
     server_name: redis

@@ -3,9 +3,9 @@
 The first argument says what to run:
 
 leaf     a server for one part of the files. GET /search?q=TEXT&part=N&of=M searches in part N of M.
-         GET /slow?ms=N delays all later answers.
-merge    a server that gets the answers of all leaves in a POST request and makes one of them
-health   checks whether the server in this container answers, and ends
+         GET /slow?ms=N delays all later responses.
+merge    a server that gets the responses of all leaves in a POST request and merges them
+health   checks whether the server in this container responds, and exits
 """
 
 import heapq
@@ -43,10 +43,10 @@ def search(query):
 
 
 def merge(gathered):
-    """Makes one answer of those leaves that have answered."""
-    answers = [result["body"] for result in gathered["results"] if result["status"] == "ok"]
-    hits = [hit for answer in answers for hit in answer["hits"]]
-    return {"total": sum(answer["total"] for answer in answers), "hits": best(hits)}
+    """Merges the responses of the leaves that succeeded."""
+    responses = [result["body"] for result in gathered["results"] if result["status"] == "ok"]
+    hits = [hit for response in responses for hit in response["hits"]]
+    return {"total": sum(response["total"] for response in responses), "hits": best(hits)}
 
 
 def best(hits: list[dict]) -> list[dict]:
@@ -62,17 +62,17 @@ class Server(BaseHTTPRequestHandler):
         query = {name: values[0] for name, values in parse_qs(url.query).items()}
         if url.path == "/slow":
             delay_s = float(query["ms"]) / 1000
-            return self.answer({})
+            return self.respond({})
         if url.path == "/health":
-            return self.answer({})
+            return self.respond({})
         time.sleep(delay_s)
-        self.answer(search(query))
+        self.respond(search(query))
 
     def do_POST(self):
         size = int(self.headers["Content-Length"])
-        self.answer(merge(json.loads(self.rfile.read(size))))
+        self.respond(merge(json.loads(self.rfile.read(size))))
 
-    def answer(self, value):
+    def respond(self, value):
         body = json.dumps(value).encode()
         self.send_response(200)
         self.send_header("Content-Type", "application/json")

@@ -32,7 +32,7 @@ COUNT_MAX = 10_000
 
 
 class StoreError(Exception):
-    """memcached or Redis answered with an error, or did not answer."""
+    """memcached or Redis replied with an error, or did not reply."""
 
 
 class Connection:
@@ -70,19 +70,19 @@ class Memcached:
     @staticmethod
     def set(connection, key, value):
         connection.socket.sendall(b"set %s 0 0 %d\r\n%s\r\n" % (key, len(value), value))
-        answer = connection.line()
-        if answer != b"STORED":
-            raise StoreError(answer.decode(errors="replace"))
+        reply = connection.line()
+        if reply != b"STORED":
+            raise StoreError(reply.decode(errors="replace"))
 
     @staticmethod
     def get(connection, key):
         connection.socket.sendall(b"get %s\r\n" % key)
-        answer = connection.line()
-        if answer == b"END":
+        reply = connection.line()
+        if reply == b"END":
             return None
-        if not answer.startswith(b"VALUE "):
-            raise StoreError(answer.decode(errors="replace"))
-        value = connection.block(int(answer.split()[3]))
+        if not reply.startswith(b"VALUE "):
+            raise StoreError(reply.decode(errors="replace"))
+        value = connection.block(int(reply.split()[3]))
         connection.line()
         return value
 
@@ -97,13 +97,13 @@ class Redis:
         parts = [b"*%d\r\n" % len(words)]
         parts += [b"$%d\r\n%s\r\n" % (len(word), word) for word in words]
         connection.socket.sendall(b"".join(parts))
-        answer = connection.line()
-        if answer.startswith(b"$"):
-            size = int(answer[1:])
+        reply = connection.line()
+        if reply.startswith(b"$"):
+            size = int(reply[1:])
             return None if size < 0 else connection.block(size)
-        if answer.startswith(b"-"):
-            raise StoreError(answer[1:].decode(errors="replace"))
-        return answer
+        if reply.startswith(b"-"):
+            raise StoreError(reply[1:].decode(errors="replace"))
+        return reply
 
     @classmethod
     def set(cls, connection, key, value):
@@ -186,7 +186,7 @@ class Handler(BaseHTTPRequestHandler):
 
     timeout = TIMEOUT_S
 
-    def answer(self, status, body, kind="text/plain; charset=utf-8"):
+    def respond(self, status, body, kind="text/plain; charset=utf-8"):
         body = body if isinstance(body, bytes) else body.encode()
         self.send_response(status)
         self.send_header("Content-Type", kind)
@@ -197,7 +197,7 @@ class Handler(BaseHTTPRequestHandler):
     def page(self):
         host = html.escape(self.headers.get("Host", f"localhost:{PORT}"))
         rows = "".join(f"<tr><td>{k}<td>{n}" for k, n in sorted(dict(SEEN).items()))
-        self.answer(200, PAGE.format(host=host, rows=rows), "text/html; charset=utf-8")
+        self.respond(200, PAGE.format(host=host, rows=rows), "text/html; charset=utf-8")
 
     def key(self, text):
         key = urllib.parse.unquote_to_bytes(text)
@@ -207,26 +207,26 @@ class Handler(BaseHTTPRequestHandler):
     def one(self, store, name, *value):
         key = self.key(name)
         if key is None:
-            self.answer(400, f"a key has 1 to {KEY_BYTES_MAX} bytes and no blanks\n")
+            self.respond(400, f"a key has 1 to {KEY_BYTES_MAX} bytes and no blanks\n")
             return
         try:
             found = attempt(store, "set" if value else "get", key, *value)
         except StoreError as error:
-            self.answer(502, f"{error}\n")
+            self.respond(502, f"{error}\n")
             return
         if value:
-            self.answer(204, b"")
+            self.respond(204, b"")
         elif found is None:
-            self.answer(404, "no such key\n")
+            self.respond(404, "no such key\n")
         else:
-            self.answer(200, found, "application/octet-stream")
+            self.respond(200, found, "application/octet-stream")
 
     def many(self, work, store, query):
         count = urllib.parse.parse_qs(query).get("count", ["300"])[0]
         if not count.isdecimal() or int(count) > COUNT_MAX:
-            self.answer(400, f"count is a number up to {COUNT_MAX}\n")
+            self.respond(400, f"count is a number up to {COUNT_MAX}\n")
             return
-        self.answer(200, json.dumps(work(store, int(count))) + "\n", "application/json")
+        self.respond(200, json.dumps(work(store, int(count))) + "\n", "application/json")
 
     def route(self):
         url = urllib.parse.urlsplit(self.path)
@@ -237,21 +237,21 @@ class Handler(BaseHTTPRequestHandler):
         if first == "" and second == "":
             self.page()
         elif first == "healthz":
-            self.answer(200, "ok\n")
+            self.respond(200, "ok\n")
         elif first in STORES:
             self.one(first, second)
         elif first == "read" and second in STORES:
             self.many(read, second, query)
         else:
-            self.answer(404, "no such page\n")
+            self.respond(404, "no such page\n")
 
     def do_PUT(self):
         (first, second, *_), _ = self.route()
         size = self.headers.get("Content-Length", "")
         if first not in STORES:
-            self.answer(404, "no such page\n")
+            self.respond(404, "no such page\n")
         elif not size.isdecimal() or int(size) > VALUE_BYTES_MAX:
-            self.answer(413, f"a value has a Content-Length up to {VALUE_BYTES_MAX}\n")
+            self.respond(413, f"a value has a Content-Length up to {VALUE_BYTES_MAX}\n")
         else:
             self.one(first, second, self.rfile.read(int(size)))
 
@@ -260,7 +260,7 @@ class Handler(BaseHTTPRequestHandler):
         if first == "fill" and second in STORES:
             self.many(fill, second, query)
         else:
-            self.answer(404, "no such page\n")
+            self.respond(404, "no such page\n")
 
     def log_message(self, *_):
         """Logs nothing, because the health check alone would fill the log."""

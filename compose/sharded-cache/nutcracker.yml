@@ -1,7 +1,7 @@
 # yaml-language-server: $schema=../../schemas/ambassador-proxy.schema.json
 # The servers behind memcached and Redis, in the format of nutcracker (twemproxy).
 
-# A cache may lose keys. So a dead server is no longer used, and the others get its keys.
+# A cache may lose keys, so a dead server is ejected and the others take over its keys.
 cache:
   listen: 127.0.0.1:11211
   # The default, fnv1a_64, puts nearly all keys that end with consecutive numbers on one server.
@@ -16,7 +16,7 @@ cache:
     - memcached-1:11211:1 memcached-1
     - memcached-2:11211:1 memcached-2
 
-# A database must not lose keys. So the keys of a dead server stay there and fail until it is back.
+# A database must not lose keys, so a dead server is not ejected: its keys fail until it is back.
 db:
   listen: 127.0.0.1:6379
   redis: true

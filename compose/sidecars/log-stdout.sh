@@ -12,10 +12,10 @@ shift
 max_bytes=${LOG_STDOUT_MAX_BYTES:-50000000}
 
 copy_and_rotate() {
-    # The output of the container goes on if the volume is full.
+    # Keep forwarding the container's output if the volume is full.
     set +e
     while :; do
-        # dd ends after 256 reads, which are at most 4 MiB, so that the size of the log is checked.
+        # dd exits after 256 reads (at most 4 MiB), so that the size of the log is checked regularly.
         dd bs=16384 count=256 2>/dev/null | tee -a "$log"
 
         # The log is rotated only at the end of a line.

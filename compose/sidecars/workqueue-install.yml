@@ -1,12 +1,12 @@
 # Copies workqueue-worker into a volume and exits, so that any image can be a worker.
-# images/workqueue-worker/README.md has the lines to copy, and docs/compose.md says more.
+# See images/workqueue-worker/README.md for an example, and docs/compose.md for details.
 services:
   workqueue-install:
     image: ${WORKQUEUE_WORKER_IMAGE:-workqueue-worker:0.1.0}
     command: ["install", "/tools"]
     network_mode: none
     restart: on-failure:3
-    # The exit code says whether the copy was made.
+    # The exit code reports whether the copy succeeded.
     healthcheck: {disable: true}
     mem_limit: 64m
     cpus: 0.5

@@ -14,7 +14,7 @@ if redis-cli -h redis-0 cluster info | grep -q 'cluster_slots_assigned:0'; then
         nodes="$nodes $address:6379"
     done
     redis-cli --cluster create $nodes --cluster-replicas 1 --cluster-yes
-    # A replica that has never received its first copy does not take over from a primary that fails.
+    # A replica that has not finished its initial sync does not take over from a failed primary.
     until [ "$(replicas_with_a_copy)" -eq 3 ]; do sleep 0.2; done
 fi
 until redis-cli -h redis-0 cluster info | grep -q cluster_state:ok; do sleep 0.2; done

@@ -1,7 +1,7 @@
 # yaml-language-server: $schema=../../schemas/workqueue-worker.schema.json
 # The stages of the queue. The placeholders in braces are explained in docs/workqueue-worker/reference.md.
 pipeline: words
-# Files above 32 KiB are here and not in Redis. All processes of the queue need them.
+# Files above 32 KiB are stored here instead of in Redis. All queue processes need access to this directory.
 blobs: {url: "file:///data/blobs"}
 stages:
   # Splits a text into three parts.

@@ -1,4 +1,4 @@
-# Gives the files of this directory to kubernetes/workqueue/. kustomize reads only files below a kustomization.
+# Exposes these files to kubernetes/workqueue/, because kustomize reads only files below a kustomization.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 generatorOptions: {disableNameSuffixHash: true}

@@ -1,13 +1,13 @@
 """Sample program of the recipe workqueue: counts words. It reads a file and writes a file.
 
 count IN OUT         writes the words of a text and how often each of them occurs
-add FOLDER OUT       adds up all counts in a folder
+add DIR OUT          adds up all counts in a directory
 
 These commands prepare and check the example:
 
-texts FOLDER COUNT   writes texts to a folder: modules of Python's standard library
-latin-1 FOLDER       writes a text that is not UTF-8, which `count` refuses
-compare FOLDER IN    checks that a file has the counts of all texts in a folder
+texts DIR COUNT      writes texts to a directory: modules of Python's standard library
+latin-1 DIR          writes a text that is not UTF-8, which `count` refuses
+compare DIR IN       checks that a file has the counts of all texts in a directory
 """
 
 import pathlib
@@ -44,20 +44,20 @@ def write(path: pathlib.Path, counts: Counter[str]) -> None:
     path.write_text("".join(f"{word} {number}\n" for word, number in counts.most_common()))
 
 
-def write_texts(folder: pathlib.Path, number: int) -> None:
-    folder.mkdir(parents=True, exist_ok=True)
+def write_texts(directory: pathlib.Path, number: int) -> None:
+    directory.mkdir(parents=True, exist_ok=True)
     library = pathlib.Path(re.__file__).parents[1]
     for module in sorted(library.glob("*.py"))[:number]:
-        (folder / f"{module.stem}.txt").write_bytes(module.read_bytes())
+        (directory / f"{module.stem}.txt").write_bytes(module.read_bytes())
 
 
-def write_latin_1(folder: pathlib.Path) -> None:
-    folder.mkdir(parents=True, exist_ok=True)
-    (folder / "old.txt").write_bytes("Ein Text aus früheren Jahren\n".encode("latin-1") * 9)
+def write_latin_1(directory: pathlib.Path) -> None:
+    directory.mkdir(parents=True, exist_ok=True)
+    (directory / "old.txt").write_bytes("Ein Text aus früheren Jahren\n".encode("latin-1") * 9)
 
 
-def compare(folder: pathlib.Path, path: pathlib.Path) -> str:
-    expected = sum((count(text) for text in folder.iterdir()), Counter())
+def compare(directory: pathlib.Path, path: pathlib.Path) -> str:
+    expected = sum((count(text) for text in directory.iterdir()), Counter())
     found = read(path)
     if found == expected:
         return "the same"

@@ -2,12 +2,12 @@
 #
 # compose/container-init/README.md explains the example. In their pods, an init container copies
 # container-init into a volume, and the main container starts its program with it. Prometheus shows
-# the other way, a sidecar. Type the commands below in the root directory of this repository.
+# the other way, a sidecar. Run the commands below in the root directory of this repository.
 #
 # 1. Start
 #
-# Build the image and load it into the cluster, here one that kind runs. docs/kubernetes.md says
-# what other clusters need. Leave these two commands out if this file comes from a release.
+# Build the image and load it into the cluster, here a kind cluster. See docs/kubernetes.md
+# for other clusters. Skip these two commands if this file comes from a release.
 #
 #     cargo xtask images container-init
 #     kind load docker-image container-init:0.1.0
@@ -30,7 +30,7 @@
 #
 # 3. Break
 #
-# Pause Redis. Its pod and that of the web service are not ready meanwhile:
+# Pause Redis. During the pause, neither its pod nor the web service's pod is ready:
 #
 #     kubectl exec redis-0 -- /init/container-init ctl pause --for 30s
 #     kubectl get pods

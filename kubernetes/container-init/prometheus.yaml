@@ -1,4 +1,4 @@
-# Prometheus, which reads the metrics of the three programs. Its data is lost with its pod.
+# Prometheus, which scrapes the three programs. Its data is lost with its pod.
 # Prometheus starts with its usual command. The label of the Deployment adds container-init as a sidecar.
 apiVersion: apps/v1
 kind: Deployment
@@ -21,7 +21,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
-        # The group that may write to the volume.
+        # The group with write access to the volume.
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
       containers:

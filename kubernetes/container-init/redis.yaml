@@ -22,7 +22,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
-        # The group that may write to the volumes.
+        # The group with write access to the volumes.
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
       initContainers:
@@ -49,8 +49,8 @@ spec:
             - --save-after-exit=exec:cat /data/dump.rdb
             - --restore=exec:cat > /data/dump.rdb
             - --
-          # With a rule for saving, Redis writes dump.rdb when it ends, with every write that it has confirmed.
-          # Without the last setting, Redis waits 5 seconds before it answers `redis-cli --rdb`.
+          # With a save rule, Redis writes dump.rdb on exit, including every acknowledged write.
+          # Without the last setting, Redis waits 5 seconds before it responds to `redis-cli --rdb`.
           args: ["redis-server", "--dir", "/data", "--save", "86400 1", "--protected-mode", "no", "--repl-diskless-sync-delay", "0"]
           ports:
             - {name: redis, containerPort: 6379}
@@ -91,7 +91,7 @@ metadata:
   name: redis
   labels: {app: redis}
 spec:
-  # A headless Service that also names pods that are not ready, so Prometheus reads them during a pause.
+  # A headless Service that also lists pods that are not ready, so Prometheus scrapes them during a pause.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {app: redis}

@@ -21,7 +21,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
-        # The group that may write to the volumes.
+        # The group with write access to the volumes.
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
       initContainers:
@@ -80,7 +80,7 @@ metadata:
   name: web
   labels: {app: web}
 spec:
-  # A headless Service that also names pods that are not ready, so Prometheus reads them during a pause.
+  # A headless Service that also lists pods that are not ready, so Prometheus scrapes them during a pause.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {app: web}

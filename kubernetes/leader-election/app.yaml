@@ -1,5 +1,5 @@
 # Three instances of the application. Their label adds leader-elector to each pod.
-# kustomization.yaml says how to start them.
+# See kustomization.yaml for how to start them.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -11,8 +11,8 @@ metadata:
 spec:
   serviceName: app
   replicas: 3
-  # All pods start together. The group begins only when all its members answer, so starting
-  # them in order would delay the first leader.
+  # All pods start together. The group bootstraps only when all members respond, so starting them in
+  # order would delay the first leader.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: app}
@@ -27,7 +27,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
-        # The group that may write to the volume.
+        # The group with write access to the volume.
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
       # A node or a zone that fails should take only one member with it.
@@ -91,7 +91,7 @@ spec:
   ports:
     - {name: peers, port: 4041}
 ---
-# This Service reaches only the pod that leads. Its sidecar keeps the second label there.
+# This Service routes only to the leader's pod, on which the sidecar sets the second label.
 apiVersion: v1
 kind: Service
 metadata:
@@ -102,7 +102,7 @@ spec:
   ports:
     - {name: http, port: 8000}
 ---
-# When nodes are drained, only one member is away at a time, so a majority stays.
+# When nodes are drained, only one member is down at a time, so the group keeps its quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

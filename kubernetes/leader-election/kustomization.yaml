@@ -2,13 +2,13 @@
 #
 # compose/leader-election/README.md explains the example, and what your own application has to do. Here
 # the sidecars form a Raft group. The directory lease/ uses a Lease object of Kubernetes instead, and
-# two-replicas/ is a Raft group for two instances. Type the commands below in the root directory of this
+# two-replicas/ is a Raft group for two instances. Run the commands below in the root directory of this
 # repository.
 #
 # 1. Start
 #
-# Build the image and load it into the cluster, here one that kind runs. docs/kubernetes.md says
-# what other clusters need. Leave these two commands out if this file comes from a release.
+# Build the image and load it into the cluster, here a kind cluster. See docs/kubernetes.md
+# for other clusters. Skip these two commands if this file comes from a release.
 #
 #     cargo xtask images leader-elector
 #     kind load docker-image leader-elector:0.1.0
@@ -51,6 +51,6 @@ generatorOptions: {disableNameSuffixHash: true}
 configMapGenerator:
   - {name: leader-elector, files: [leader-elector.yml]}
 secretGenerator:
-  # Everyone knows this secret. For real work, take one from `openssl rand -hex 32`.
+  # This secret is public. In production, generate one with `openssl rand -hex 32`.
   - name: leader-elector
     literals: [peer-secret=not-a-secret-but-an-example-of-one]

@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=../../schemas/leader-elector.schema.json
 ttl: 3s
-# Each member is named like its pod. The group begins with three, and then follows the pods.
+# Each member is named after its pod. The group bootstraps with three members, and then follows the pods.
 peers-template: app-{i}.app:4041
 expect: 3

@@ -1,12 +1,12 @@
-# LOG SAVER: the log files of a web server are saved in object storage, every line once
+# LOG SAVER: archives the log files of a web server to object storage, each line exactly once
 #
-# compose/log-saver/README.md explains the example, and what your own application has to do. Type the
+# compose/log-saver/README.md explains the example, and what your own application has to do. Run the
 # commands below in the root directory of this repository.
 #
 # 1. Start
 #
-# Build the image and load it into the cluster, here one that kind runs. docs/kubernetes.md says
-# what other clusters need. Leave these two commands out if this file comes from a release.
+# Build the image and load it into the cluster, here a kind cluster. See docs/kubernetes.md
+# for other clusters. Skip these two commands if this file comes from a release.
 #
 #     cargo xtask images log-sidecar
 #     kind load docker-image log-sidecar:0.1.0
@@ -18,13 +18,13 @@
 #
 # 2. Use
 #
-# See how much of the logs is not saved yet, and read the lines that are. Each pod saves its own
-# logs, and these commands ask one of the pods:
+# Show the backlog of unsaved logs, and read the saved lines. Each pod saves its own logs, and these
+# commands query one of the pods:
 #
 #     kubectl exec deployment/web -c log-sidecar -- /log-sidecar status
 #     kubectl exec deployment/web -c log-sidecar -- /log-sidecar cat --stream access
 #
-# 3. Break: delete the pods. Their last lines are saved before they end.
+# 3. Break: delete the pods. Their last lines are saved before they terminate.
 #
 #     kubectl delete pod -l app=web
 #

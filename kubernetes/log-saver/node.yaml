@@ -12,8 +12,8 @@
 #     kubectl label --overwrite namespace default pod-security.kubernetes.io/enforce=privileged
 #     kubectl apply -f kubernetes/log-saver/node.yaml
 #
-# 2. Use: see how much of the logs of a node is not saved yet, and read the saved lines of
-# some pods. Each agent can read the logs of all nodes, also those of deleted pods.
+# 2. Use: show a node's backlog of unsaved logs, and read the saved lines of some pods. Each agent can
+# read the logs of all nodes, including those of deleted pods.
 #
 #     kubectl exec daemonset/log-node -- /log-sidecar status
 #     kubectl exec daemonset/log-node -- /log-sidecar cat --pod 'store-*' --message
@@ -64,7 +64,7 @@ spec:
           livenessProbe:
             httpGet: {path: /livez, port: logs-probe}
             periodSeconds: 10
-          # The lowest weight: when others need the CPU too, they get it.
+          # The lowest CPU weight, so other containers take precedence.
           resources:
             requests: {cpu: 1m, memory: 64Mi}
             limits: {memory: 128Mi}

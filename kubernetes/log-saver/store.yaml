@@ -1,5 +1,5 @@
-# A store that speaks S3, for trying the recipe. Use your own store for logs that matter: the data
-# of this one is lost with its pod.
+# An S3-compatible store for trying the recipe. Use your own store in production: this one loses its
+# data with its pod.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -70,7 +70,7 @@ spec:
   ports:
     - {name: s3, port: 8333}
 ---
-# The credentials that the store accepts. The Secret log-sidecar has the same.
+# The credentials that the store accepts. They match the Secret log-sidecar.
 apiVersion: v1
 kind: ConfigMap
 metadata:

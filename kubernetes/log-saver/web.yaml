@@ -1,4 +1,4 @@
-# The web server. Its label adds log-sidecar, which ends after nginx and so saves the last line too.
+# The web server. Its label adds log-sidecar, which stops after nginx and so also saves the last line.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -21,7 +21,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
-        # The group that may write to the volumes. Both containers belong to it.
+        # The group with write access to the volumes. Both containers belong to it.
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
       containers:
@@ -65,11 +65,11 @@ data:
       - {stream: error, path: "/logs/error.log*"}
     # Rotated files are deleted as soon as they are saved, so the volume does not fill up.
     delete-after: 1s
-    # Saves soon, so that the result can be seen. The default of a minute needs fewer requests.
+    # Uploads quickly, for the demo. The default of a minute needs fewer requests.
     cut: {age: 1s}
     layout: lines
     date-from: lines
-    # The directory for each day is useful for lifecycle rules and for query engines.
+    # One directory per day is useful for lifecycle rules and query engines.
     store: {url: "s3://logs/{namespace}/{pod}/dt={date}", endpoint: "http://store:8333"}
 ---
 apiVersion: v1
@@ -79,7 +79,7 @@ metadata:
 data:
   run.sh: |
     # Runs nginx, and rotates each log that has reached 256 KiB: the file is renamed, and nginx is
-    # told to open a new one. log-sidecar deletes only rotated files.
+    # signalled to reopen its log. log-sidecar deletes only rotated files.
     nginx -e /tmp/start.log -c /etc/web/nginx.conf -g 'daemon off;' &
     server=$!
     trap 'kill -QUIT "$server"; wait "$server"; exit 0' TERM INT QUIT

@@ -1,12 +1,12 @@
-# METRICS: Prometheus reads the metrics of applications that do not know Prometheus
+# METRICS: Prometheus scrapes applications that have no Prometheus support
 #
-# compose/metrics/README.md explains the example, and what your own application has to do. Type the
+# compose/metrics/README.md explains the example, and what your own application has to do. Run the
 # commands below in the root directory of this repository.
 #
 # 1. Start
 #
-# Build the image and load it into the cluster, here one that kind runs. docs/kubernetes.md says
-# what other clusters need. Leave these two commands out if this file comes from a release.
+# Build the image and load it into the cluster, here a kind cluster. See docs/kubernetes.md
+# for other clusters. Skip these two commands if this file comes from a release.
 #
 #     cargo xtask images metrics-adapter
 #     kind load docker-image metrics-adapter:0.1.0
@@ -21,7 +21,7 @@
 #
 #     kubectl port-forward deployment/prometheus 9090
 #
-# See the metrics of the shop as Prometheus reads them. The first command keeps running, so use
+# See the metrics of the shop as Prometheus scrapes them. The first command keeps running, so use
 # another terminal for the second one:
 #
 #     kubectl port-forward deployment/shop 8000 9102

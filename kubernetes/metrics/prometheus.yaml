@@ -1,4 +1,4 @@
-# Prometheus, which reads the metrics of the two applications. Its data is lost with its pod.
+# Prometheus, which scrapes the two applications. Its data is lost with its pod.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -18,14 +18,14 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
-        # The group that may write to the volume.
+        # The group with write access to the volume.
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: prometheus
           image: prom/prometheus:v3.14.0
-          # Versions before 3.8 refuse the setting scrape_native_histograms, and have a flag instead. For such an
-          # image, the shell leaves the setting out of a copy of the file.
+          # Versions before 3.8 reject the setting scrape_native_histograms, and have a flag instead. For those
+          # versions, the shell removes the setting from a copy of the file.
           command: ["sh", "-c"]
           args:
             - |

@@ -11,7 +11,7 @@ data:
       redis: true
       timeout: 2s
       cluster: true
-      # The proxy asks these nodes for all others.
+      # Seed nodes, from which the proxy discovers the rest of the cluster.
       servers:
         - redis-0.redis:6379
         - redis-1.redis:6379
@@ -20,5 +20,5 @@ data:
         ca: /etc/ambassador-proxy/ca.crt
         cert: /etc/ambassador-proxy/proxy.crt
         key: /etc/ambassador-proxy/proxy.key
-        # The cluster names its nodes by IP address, and their certificate has this name.
+        # The cluster announces its nodes by IP address, so their certificate is verified against this name.
         server_name: redis

@@ -1,17 +1,17 @@
-# REDIS CLUSTER WITH TLS: an application uses one plain Redis, which is a cluster of six nodes
+# REDIS CLUSTER WITH TLS: an application uses a six-node cluster as if it were a single Redis
 #
-# compose/redis-cluster/README.md explains the example, and what your own application has to do. Type the
+# compose/redis-cluster/README.md explains the example, and what your own application has to do. Run the
 # commands below in the root directory of this repository.
 #
 # 1. Start
 #
-# Build the image and load it into the cluster, here one that kind runs. docs/kubernetes.md says
-# what other clusters need. Leave these two commands out if this file comes from a release.
+# Build the image and load it into the cluster, here a kind cluster. See docs/kubernetes.md
+# for other clusters. Skip these two commands if this file comes from a release.
 #
 #     cargo xtask images ambassador-proxy
 #     kind load docker-image ambassador-proxy:0.1.0
 #
-# Make the certificates, which needs OpenSSL 3, and start the containers:
+# Generate the certificates (needs OpenSSL 3), and start the containers:
 #
 #     sh kubernetes/redis-cluster/secrets.sh
 #     kubectl apply -k kubernetes/redis-cluster/

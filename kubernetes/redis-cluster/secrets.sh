@@ -1,12 +1,12 @@
 # Usage: secrets.sh [OPTIONS OF KUBECTL]
 #
-# Makes new certificates, and stores them in the Secrets `redis-tls` and `ambassador-proxy`. Fails if these exist.
+# Generates certificates, and stores them in the Secrets `redis-tls` and `ambassador-proxy`. Fails if these exist.
 set -e
-folder=$(mktemp -d)
-trap 'rm -r "$folder"' EXIT
-sh "$(dirname "$0")/../../compose/redis-cluster/certificates.sh" "$folder"
+directory=$(mktemp -d)
+trap 'rm -r "$directory"' EXIT
+sh "$(dirname "$0")/../../compose/redis-cluster/certificates.sh" "$directory"
 
 kubectl "$@" create secret generic redis-tls \
-    --from-file "$folder/ca.crt" --from-file "$folder/redis.crt" --from-file "$folder/redis.key"
+    --from-file "$directory/ca.crt" --from-file "$directory/redis.crt" --from-file "$directory/redis.key"
 kubectl "$@" create secret generic ambassador-proxy \
-    --from-file "$folder/ca.crt" --from-file "$folder/proxy.crt" --from-file "$folder/proxy.key"
+    --from-file "$directory/ca.crt" --from-file "$directory/proxy.crt" --from-file "$directory/proxy.key"

@@ -1,13 +1,13 @@
-# SCATTER/GATHER: one request is answered by several servers together
+# SCATTER/GATHER: sends one request to several servers, and merges their responses
 #
 # compose/scatter-gather/README.md explains the example, and what your own servers have to do. Each shard
-# has a headless Service, and the pods behind it are the copies of the shard. Type the commands
+# has a headless Service, and the pods behind it are the copies of the shard. Run the commands
 # below in the root directory of this repository.
 #
 # 1. Start
 #
-# Build the image and load it into the cluster, here one that kind runs. docs/kubernetes.md says
-# what other clusters need. Leave these two commands out if this file comes from a release.
+# Build the image and load it into the cluster, here a kind cluster. See docs/kubernetes.md
+# for other clusters. Skip these two commands if this file comes from a release.
 #
 #     cargo xtask images scatter-gather
 #     kind load docker-image scatter-gather:0.1.0
@@ -23,16 +23,16 @@
 #     kubectl port-forward service/scatter-gather 8080
 #     curl -i 'http://localhost:8080/search?q=import'
 #
-# Open http://localhost:9662/mgmt/v1/page in a browser while this command is running. The page shows
-# all shards and how fast they answer:
+# Open http://localhost:9662/mgmt/v1/page in a browser while this command is running. The web UI shows
+# all shards and their latency:
 #
 #     kubectl port-forward deployment/scatter-gather 9662
 #
-# Let scatter-gather ask Kubernetes for a third copy of itself:
+# Have scatter-gather scale its own Deployment to three replicas:
 #
 #     kubectl exec deployment/scatter-gather -- /scatter-gather ctl replicate 3
 #
-# 3. Break: remove all copies of a shard. /search fails, and /half answers with what is left.
+# 3. Break: remove all copies of a shard. /search fails, and /half returns a partial result.
 #
 #     kubectl scale statefulset/shard-1 --replicas=0
 #     curl -i 'http://localhost:8080/search?q=import'

@@ -1,8 +1,8 @@
 # The servers of the two shards, and the merge container.
 #
-# Headless Services show each pod to scatter-gather, so it can repeat a failed call at another one.
-# The DNS server of a cluster keeps an answer for 30 seconds. With minReadySeconds, a rolling update
-# stops the last old pod only when DNS names a new one.
+# Headless Services expose each pod to scatter-gather, so it can retry a failed request on another pod.
+# Cluster DNS caches records for 30 seconds. With minReadySeconds, a rolling update stops the last old
+# pod only after DNS lists a new one.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -1,12 +1,12 @@
-# SHARDED CACHE: an application uses one memcached and one Redis, and each is three servers
+# SHARDED CACHE: an application uses one memcached and one Redis, each sharded over three servers
 #
-# compose/sharded-cache/README.md explains the example, and what your own application has to do. Type the
+# compose/sharded-cache/README.md explains the example, and what your own application has to do. Run the
 # commands below in the root directory of this repository.
 #
 # 1. Start
 #
-# Build the image and load it into the cluster, here one that kind runs. docs/kubernetes.md says
-# what other clusters need. Leave these two commands out if this file comes from a release.
+# Build the image and load it into the cluster, here a kind cluster. See docs/kubernetes.md
+# for other clusters. Skip these two commands if this file comes from a release.
 #
 #     cargo xtask images ambassador-proxy
 #     kind load docker-image ambassador-proxy:0.1.0

@@ -1,12 +1,12 @@
-# WORK QUEUE: a program that turns one file into another becomes a stage of a queue
+# WORK QUEUE: runs a program that turns one file into another as a stage of a queue
 #
-# compose/workqueue/README.md explains the example, and what your own program has to do. Type the commands
+# compose/workqueue/README.md explains the example, and what your own program has to do. Run the commands
 # below in the root directory of this repository.
 #
 # 1. Start
 #
-# Build the image and load it into the cluster, here one that kind runs. docs/kubernetes.md says
-# what other clusters need. Leave these two commands out if this file comes from a release.
+# Build the image and load it into the cluster, here a kind cluster. See docs/kubernetes.md
+# for other clusters. Skip these two commands if this file comes from a release.
 #
 #     cargo xtask images workqueue-worker
 #     kind load docker-image workqueue-worker:0.1.0
@@ -25,8 +25,8 @@
 #     kubectl exec "$POD" -c workqueue-worker -- /workqueue-worker submit --wait --run all /shared/texts
 #     kubectl exec "$POD" -c workqueue-worker -- /workqueue-worker logs --json 'all>total'
 #
-# Open http://localhost:8650 in a browser while the second command is running. The page shows the
-# stages. It asks for the access token, which the first command prints after the word `admin`:
+# Open http://localhost:8650 in a browser while the second command is running. The web UI shows the
+# stages. It prompts for the access token, which the first command prints after the word `admin`:
 #
 #     kubectl get secret workqueue -o jsonpath='{.data.tokens}' | base64 -d
 #     kubectl port-forward statefulset/workqueue-worker 8650
@@ -49,6 +49,6 @@ resources:
   - ../../compose/workqueue
 generatorOptions: {disableNameSuffixHash: true}
 secretGenerator:
-  # Everyone knows this token. For real work, take one from `openssl rand -hex 16`.
+  # This token is public. In production, generate one with `openssl rand -hex 16`.
   - name: workqueue
     literals: [tokens=admin this-is-for-trying-only]

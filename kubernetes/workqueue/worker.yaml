@@ -1,7 +1,7 @@
-# The workers. In each pod, the sidecar workqueue-worker has the token and asks the queue for work.
-# The container `worker` runs the commands in the public Python image, and needs neither the token
-# nor a network. Kubernetes supports such sidecars (init containers that keep running) from version
-# 1.29.
+# The workers. In each pod, the sidecar workqueue-worker holds the token and fetches work from the
+# queue. The container `worker` runs the commands in the public Python image, and needs neither the
+# token nor a network. Native sidecars (init containers that keep running) need Kubernetes 1.29 or
+# later.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

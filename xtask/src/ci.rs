@@ -5,7 +5,7 @@ use anyhow::Result;
 use crate::process::{Selection, chosen_images};
 use crate::{end_to_end, kubernetes, lint, test};
 
-/// Runs each part also after a failure, so that one run shows everything that must be fixed.
+/// Runs every part even after a failure, so that one run shows everything that must be fixed.
 pub(crate) fn run(selection: &Selection) -> Result<bool> {
     chosen_images(&selection.images)?;
     let results = [

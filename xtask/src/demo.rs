@@ -133,8 +133,8 @@ pub(crate) fn prepare(
 ) -> Result<()> {
     setup::for_containers()?;
     ensure!(
-        docker::engine_answers(),
-        "no Docker engine answers: start it, and run this as root or as a member of the group docker"
+        docker::engine_is_reachable(),
+        "cannot reach the Docker daemon; start it, and run this command as root or as a member of the docker group"
     );
 
     let tag = tag(profile);
@@ -154,8 +154,8 @@ pub(crate) fn tag(profile: &str) -> String {
     }
 }
 
-/// Runs the steps of a demo on containers that are running. Afterwards the containers are removed,
-/// or kept if the user has asked for that. Then their addresses are printed.
+/// Runs the steps of a demo on running containers. Afterwards removes the containers or, with `--keep`,
+/// prints their addresses.
 fn show(
     compose: &Compose,
     keep: bool,
@@ -163,15 +163,15 @@ fn show(
     addresses: impl FnOnce() -> Result<Vec<(&'static str, String)>>,
 ) -> Result<()> {
     let command = compose.hint();
-    println!("To see the containers, run:        {command} ps");
-    println!("To remove them if you stop this:   {command} down --volumes");
+    println!("To list the containers:            {command} ps");
+    println!("To clean up after an interrupt:    {command} down --volumes");
 
     if let Err(error) = steps() {
         println!("{}", compose.logs());
         return Err(error);
     }
     if !keep {
-        step("Done. The containers are being removed; `--keep` leaves them running.");
+        step("Done. Removing the containers; `--keep` leaves them running.");
         return Ok(());
     }
 

@@ -30,7 +30,7 @@ use crate::release::target::Target;
 const COMMIT: &str = "BUILD_GIT_COMMIT";
 /// Profile of releases and measurements.
 pub(crate) const DIST: &str = "dist";
-/// Profile of the examples, and of this program.
+/// Profile of the examples, and of xtask itself.
 pub(crate) const DEV: &str = "dev";
 /// Profile of the tests. After a test run, its binaries exist already.
 pub(crate) const TEST: &str = "test";
@@ -58,8 +58,8 @@ pub(crate) fn build(images: &[String], profile: &str) -> Result<()> {
     Ok(())
 }
 
-/// The directory with the binaries for a kind of machine. Those directly in `dist/` always run on this machine.
-pub(crate) fn folder(target: &Target) -> PathBuf {
+/// The directory with the binaries for an architecture. Those directly in `dist/` always run on this machine.
+pub(crate) fn dir(target: &Target) -> PathBuf {
     let dist = e2e::root().join("dist");
     if target.is_this_machine() {
         dist
@@ -68,8 +68,8 @@ pub(crate) fn folder(target: &Target) -> PathBuf {
     }
 }
 
-/// Builds the binaries of these images for a kind of machine, and puts them and the other files of the images into
-/// [`folder`]. Returns the works whose licence texts were not found.
+/// Builds the binaries of these images for an architecture, and puts them and the other files of the images into
+/// [`dir`]. Returns the works whose licence texts were not found.
 pub(crate) fn build_for(
     images: &[String],
     profile: &str,
@@ -79,15 +79,15 @@ pub(crate) fn build_for(
 
     let build = Build::of(images, target)?;
     let libraries = Libraries::of(target)?;
-    let folder = folder(target);
-    fs::create_dir_all(&folder)
-        .with_context(|| format!("cannot create the folder {}", folder.display()))?;
+    let dir = dir(target);
+    fs::create_dir_all(&dir)
+        .with_context(|| format!("cannot create the directory {}", dir.display()))?;
 
     let mut missing = BTreeSet::new();
     for image in images {
         let built = built(profile, &target.triple()).join(image);
         let bytes = fs::read(&built)
-            .with_context(|| format!("cannot read the built program {}", built.display()))?;
+            .with_context(|| format!("cannot read the built binary {}", built.display()))?;
         ensure!(
             is_static(&bytes),
             "{} is not static: it needs a dynamic linker",
@@ -97,7 +97,7 @@ pub(crate) fn build_for(
         let has_code_of = |name: &str| profile != TEST && crates::has_symbol_of(&bytes, name);
         let crates = build.crates_of(image, has_code_of)?;
 
-        let shipped = folder.join(image);
+        let shipped = dir.join(image);
         ship(image, &built, &shipped, &crates, profile, target)?;
         let lacking = Contents::of(image, target).write(&shipped, &crates, &libraries);
         missing.extend(
@@ -113,7 +113,7 @@ pub(crate) fn build_for(
 
 fn compile(images: &[String], profile: &str, target: &Target) -> Result<()> {
     let mut command = match profile {
-        // Building the tests also builds the programs, with the same features as a test run.
+        // Building the tests also builds the binaries, with the same features as a test run.
         TEST => cargo(&["test", "--no-run", "--test", "it"]),
         _ => cargo(&["build", "--profile", profile]),
     };
@@ -136,7 +136,7 @@ fn compile(images: &[String], profile: &str, target: &Target) -> Result<()> {
     }
     if profile == DIST {
         command.args(["--config", &without_paths(&triple)]);
-        // C compilers write this time where a source asks for the time of the build, as that of mimalloc does.
+        // C compilers use this time wherever a source embeds the build time, as mimalloc does.
         // A Rust image may lack Git.
         let time = commit_time().unwrap_or_default();
         command.env("SOURCE_DATE_EPOCH", time.to_string());
@@ -145,7 +145,7 @@ fn compile(images: &[String], profile: &str, target: &Target) -> Result<()> {
         command.args(["--package", image]);
     }
     if profile == DEV {
-        // With the features that this program gives them, the crates that it shares with the images are built already.
+        // With xtask's features, the crates that it shares with the images are already built.
         command.args(["--package", "xtask"]);
         command.args(images.iter().map(|image| format!("--bin={image}")));
     }
@@ -181,7 +181,7 @@ fn ship(
         objcopy.arg(format!("--add-section={name}={}", file.display()));
     }
 
-    // The file is renamed, so that a program that is running, or starting just then, is never overwritten.
+    // The file is renamed into place, so that a running or starting binary is never overwritten.
     let part = shipped.with_extension("part");
     run_quietly(objcopy.arg(built).arg(&part))?;
     fs::rename(&part, shipped).with_context(|| format!("cannot write {}", shipped.display()))
@@ -189,9 +189,8 @@ fn ship(
 
 /// Keeps the directories of this machine out of the binaries, so that all machines build equal ones.
 fn without_paths(triple: &str) -> String {
-    let folders = [(e2e::root(), "/src"), (cargo_home(), "/cargo")];
-    let flags =
-        folders.map(|(folder, name)| format!("'--remap-path-prefix={}={name}'", folder.display()));
+    let dirs = [(e2e::root(), "/src"), (cargo_home(), "/cargo")];
+    let flags = dirs.map(|(dir, name)| format!("'--remap-path-prefix={}={name}'", dir.display()));
     format!("target.{triple}.rustflags=[{}]", flags.join(","))
 }
 
@@ -200,12 +199,12 @@ fn built(profile: &str, triple: &str) -> PathBuf {
     let root = e2e::root();
     let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
     // The directory of these profiles has another name.
-    let folder = if [DEV, TEST].contains(&profile) {
+    let dir = if [DEV, TEST].contains(&profile) {
         "debug"
     } else {
         profile
     };
-    root.join(target).join(triple).join(folder)
+    root.join(target).join(triple).join(dir)
 }
 
 /// Whether this is a 64-bit little-endian ELF file that needs no dynamic linker.
@@ -216,8 +215,8 @@ fn is_static(elf: &[u8]) -> bool {
     !kinds.is_empty() && !kinds.contains(&PT_INTERP)
 }
 
-/// The kinds of an ELF file's program headers (System V ABI, chapters 4 and 5); `None` if this is no
-/// 64-bit little-endian ELF file, or if it is cut off.
+/// The types of an ELF file's program headers (System V ABI, chapters 4 and 5); `None` if the file is
+/// truncated or is not a 64-bit little-endian ELF file.
 fn program_headers(elf: &[u8]) -> Option<Vec<usize>> {
     if !elf.starts_with(b"\x7fELF\x02\x01") {
         return None;

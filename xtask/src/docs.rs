@@ -4,7 +4,7 @@
 //! `<!-- generated:NAME -->` and `<!-- /generated:NAME -->`. A test of every image fails when that
 //! text is outdated. The example program of `management` writes the tables that hold for all images.
 //!
-//! Unit tests write the schemas and the tables of configuration keys, so that no program contains them: see the crate
+//! Unit tests write the schemas and the tables of configuration keys, so that no binary contains them: see the crate
 //! `config-docs`.
 
 use anyhow::Result;
@@ -39,7 +39,7 @@ fn of_configurations(images: &[String]) -> Result<()> {
     run_command(test.env("DOCS_WRITE", "1"))
 }
 
-/// Rewrites the OpenAPI document of leader-elector. A test makes it, so that the program needs no code for that.
+/// Rewrites the OpenAPI document of leader-elector. A test generates it, so that the binary needs no code for that.
 fn elector_openapi() -> Result<()> {
     let test = [
         "test",

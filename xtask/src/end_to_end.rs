@@ -48,8 +48,9 @@ pub(crate) fn nextest(further: Vec<String>) -> Nextest {
 pub(crate) fn prepare() -> Result<()> {
     setup::for_tests_in_containers()?;
     ensure!(
-        docker::engine_answers(),
-        "no Docker engine answers, so no test in containers has run; start it, for example with `service docker start`"
+        docker::engine_is_reachable(),
+        "cannot reach the Docker daemon, so no container test has run; start it, for example with \
+         `service docker start`"
     );
     stand_ins::provide(&e2e::main_containers::ALL)
 }

@@ -13,7 +13,7 @@ const PROJECT: &str = "first";
 pub(crate) fn run() -> Result<()> {
     println!("[1/2] Building two images. The first time, this takes about 6 minutes on two cores.");
     let images = ["container-init", "metrics-adapter"].map(String::from);
-    // Optimised programs would take several times as long to build.
+    // Optimised binaries would take several times as long to build.
     demo::prepare(&images, &[PYTHON], dist::DEV)?;
 
     println!("[2/2] Starting {FILE}");
@@ -29,7 +29,7 @@ pub(crate) fn run() -> Result<()> {
     println!("To stop the example: docker compose -f {FILE} down\n");
     let tag = demo::tag(dist::DEV);
     println!("The example runs unoptimised images with the tag {tag}.");
-    println!("To build the real images for your own application:\n");
+    println!("To build optimised images for your own application:\n");
     println!("    cargo xtask images {}", images.join(" "));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `images`: builds a Docker image for each program, and provides the third-party images that the
+//! `images`: builds a Docker image for each binary, and provides the third-party images that the
 //! recipes use.
 
 use std::process::Command;
@@ -15,7 +15,7 @@ use crate::{dist, stand_ins};
 pub(crate) struct Args {
     /// Images to build. Without a name, all are built.
     images: Vec<String>,
-    /// Build profile of the programs; see `cargo xtask dist --help`.
+    /// Cargo profile of the binaries; see `cargo xtask dist --help`.
     #[arg(long, default_value = "dist")]
     profile: String,
     /// Provide the third-party images of the recipes instead. They are pulled, or built from Debian
@@ -26,8 +26,8 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args) -> Result<()> {
     ensure!(
-        docker::engine_answers(),
-        "no Docker engine answers; start it, for example with `service docker start`"
+        docker::engine_is_reachable(),
+        "cannot reach the Docker daemon; start it, for example with `service docker start`"
     );
     if args.main_containers {
         stand_ins::provide(&e2e::main_containers::ALL)?;
@@ -39,12 +39,12 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     build(&chosen_images(&args.images)?, &args.profile)
 }
 
-/// Builds programs and their images, which are tagged with the version of the workspace.
+/// Builds binaries and their images, which are tagged with the version of the workspace.
 pub(crate) fn build(images: &[String], profile: &str) -> Result<()> {
     build_tagged(images, profile, env!("CARGO_PKG_VERSION"))
 }
 
-/// Builds programs and their images, with this tag.
+/// Builds binaries and their images, with this tag.
 pub(crate) fn build_tagged(images: &[String], profile: &str, tag: &str) -> Result<()> {
     dist::build(images, profile)?;
 
@@ -82,7 +82,7 @@ pub(crate) fn build_from_dist(
         build.arg(format!("--build-arg=SOURCE={source}"));
     }
     build.args(["--quiet", "--target=prebuilt"]);
-    run_quietly(build.arg(Contents::of(image, target).folder))
+    run_quietly(build.arg(Contents::of(image, target).dir))
 }
 
 /// The beginning of a `docker build` command for an image. The caller adds the context.

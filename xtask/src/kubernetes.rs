@@ -11,15 +11,15 @@ use crate::{dist, images, setup, stand_ins};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Run only the tests of the gate, with the images that `cargo xtask e2e` has built.
+    /// Run only the tests that CI runs, with the images that `cargo xtask e2e` has built.
     #[arg(long, conflicts_with = "filters")]
     short: bool,
-    /// Run only the tests whose names contain one of these texts.
+    /// Run only the tests whose names contain one of these strings.
     filters: Vec<String>,
 }
 
 impl Args {
-    /// The part that is in the gate.
+    /// The subset that CI runs.
     pub(crate) const SHORT: Self = Self {
         short: true,
         filters: Vec::new(),
@@ -33,7 +33,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         return Ok(steps.finish());
     }
 
-    // Without a node, the tests run all the same, and each counts itself as skipped.
+    // Without a node, the tests still run, and each reports itself as skipped.
     let node = steps.run("node", || Ok(start_node(args)));
     let node = node.expect("this step cannot fail");
     if node.is_ok() {
@@ -57,10 +57,10 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
 
 fn start_node(args: &Args) -> Result<Started> {
     ensure!(
-        docker::engine_answers(),
-        "no Docker engine answers, and the node gets its images from Docker"
+        docker::engine_is_reachable(),
+        "cannot reach the Docker daemon, from which the node gets its images"
     );
-    // The cache can delay the start of a Raft group by its whole time.
+    // The DNS cache can delay the bootstrap of a Raft group by its full TTL.
     Node::start(if args.short { 0 } else { USUAL_DNS_CACHE })
 }
 
@@ -86,7 +86,7 @@ fn nextest(args: &Args, node: Option<&Started>) -> Nextest {
         .map(String::from)
         .to_vec();
     arguments.extend(args.filters.clone());
-    let folder = node.map(|node| (Node::VARIABLE, node.folder().display().to_string()));
+    let dir = node.map(|node| (Node::VARIABLE, node.dir().display().to_string()));
 
     Nextest {
         profile: if args.short {
@@ -95,6 +95,6 @@ fn nextest(args: &Args, node: Option<&Started>) -> Nextest {
             "kubernetes"
         },
         arguments,
-        variables: folder.into_iter().collect(),
+        variables: dir.into_iter().collect(),
     }
 }

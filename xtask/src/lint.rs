@@ -8,7 +8,7 @@ use crate::process::{Selection, cargo, chosen_images, run as run_command};
 use crate::steps::Steps;
 use crate::{setup, site};
 
-/// Runs every check, also after a failure. Returns whether all passed.
+/// Runs every check, even after a failure. Returns whether all passed.
 pub(crate) fn run(selection: &Selection) -> Result<bool> {
     chosen_images(&selection.images)?;
     let mut clippy = cargo(&["clippy", "--quiet", "--keep-going", "--all-targets"]);

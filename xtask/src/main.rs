@@ -38,7 +38,10 @@ use clap::{Parser, Subcommand};
 use crate::process::Selection;
 
 #[derive(Parser)]
-#[command(name = "cargo xtask", about = "Build, show and test the images")]
+#[command(
+    name = "Build, demonstrate and test the images",
+    about = "Build, show and test the images"
+)]
 struct Args {
     #[command(subcommand)]
     command: Task,
@@ -46,7 +49,7 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Install everything that the other commands need. Ends at once if nothing is missing.
+    /// Install missing tools and packages that the other commands need.
     Setup,
     /// Build static binaries into the directory dist/.
     Dist(dist::Args),
@@ -54,11 +57,11 @@ enum Task {
     Images(images::Args),
     /// Build all files of a release, and publish them.
     Release(release::Args),
-    /// Build and start the first example of the README: an application with a sidecar.
+    /// Build and start the README's first example: an application with a sidecar.
     Try,
     /// Start an example, break it, and show how it recovers.
     Demo(demo::Args),
-    /// Run all tests that need no containers: of units, and of built programs.
+    /// Run the unit and integration tests, which need no containers.
     Test {
         #[command(flatten)]
         selection: Selection,
@@ -66,17 +69,17 @@ enum Task {
         #[arg(long, hide = true)]
         no_e2e: bool,
     },
-    /// Build the images, and run the tests that start them in containers.
+    /// Build the images, and run the end-to-end tests in containers.
     E2e(Selection),
-    /// Start a Kubernetes node on this machine, and run the tests of the recipes and components on it.
+    /// Start a local Kubernetes node, and test the recipes and components on it.
     Kubernetes(kubernetes::Args),
-    /// Check formatting, licences, Rust, Python, the links of the manual and the documentation of the crates.
+    /// Check formatting, licences, Rust and Python lints, links in the manual, and rustdoc.
     Lint(Selection),
-    /// Run all checks that must pass before a merge: test, lint and e2e.
+    /// Run all pre-merge checks: test, lint, e2e and kubernetes --short.
     Ci(Selection),
-    /// Run the tests that take too long for `ci`, with many seeds and with load.
+    /// Run the long tests that `ci` leaves out, with many seeds and under load.
     Soak(soak::Args),
-    /// Measure an image beside the tool that it replaces, and write docs/benchmarks.md.
+    /// Benchmark an image against the tool that it replaces, and write docs/benchmarks.md.
     #[command(disable_help_flag = true)]
     Bench {
         /// See `cargo xtask bench --help`.
@@ -85,9 +88,9 @@ enum Task {
     },
     /// Create a new image, with its Dockerfile, README, examples and tests.
     NewImage(new_image::Args),
-    /// Rewrite the generated tables of the manual.
+    /// Regenerate the tables of the manual and the JSON schemas.
     Docs,
-    /// Build the manual into a site with search, in target/site/, and check its links.
+    /// Build the manual as a searchable site in target/site/, and check its links.
     Site,
     /// Take the screenshots of the manual.
     Pictures(Selection),

@@ -177,8 +177,8 @@ fn read(path: &str) -> Result<String> {
 /// Writes a file of the workspace, and prints its path.
 fn write(path: &str, text: &str) -> Result<()> {
     let file = e2e::root().join(path);
-    if let Some(folder) = file.parent() {
-        fs::create_dir_all(folder).with_context(|| format!("create the folder of {path}"))?;
+    if let Some(dir) = file.parent() {
+        fs::create_dir_all(dir).with_context(|| format!("create the directory of {path}"))?;
     }
     fs::write(&file, text).with_context(|| format!("write {path}"))?;
     println!("{path}");

@@ -15,7 +15,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     add_to_lists(&chosen_images(&args.images)?)
 }
 
-/// Runs the tests that compare the lists in `images/*/tests/offered/`, and asks them to add lines.
+/// Runs the tests that check the lists in `images/*/tests/offered/`, in the mode that adds missing lines.
 pub(crate) fn add_to_lists(images: &[String]) -> Result<()> {
     let mut test = cargo(&["test", "--no-fail-fast", "--test", "it"]);
     for image in images {

@@ -1,7 +1,7 @@
 //! `pictures`: takes the screenshots of the manual.
 //!
-//! Each image has a scene in `pictures/`: a shell script that starts the program and gives it work. The script gets two
-//! free ports as `$PORT` and `$OTHER_PORT`, and the address of the page to show as `$PAGE`.
+//! Each image has a scene in `pictures/`: a shell script that starts the binary and gives it work. The script gets two
+//! free ports as `$PORT` and `$OTHER_PORT`, and the address of the web UI as `$PAGE`.
 
 use std::fs;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use testing::{Child, child, free_address, free_port, http, wait};
 use crate::process::{Selection, chosen_images};
 use crate::{dist, setup};
 
-/// The charts of a page begin when it is opened, and need this long to show something.
+/// The charts of a web UI start empty, and need this long to show something.
 const CHARTS_FILLED_AFTER: Duration = Duration::from_secs(40);
 
 /// Rewrites `docs/pictures/IMAGE.png` for the chosen images.
@@ -28,7 +28,7 @@ pub(crate) fn run(selection: &Selection) -> Result<()> {
 
 fn take_screenshot(image: &str) -> Result<()> {
     let root = e2e::root();
-    let folder = tempfile::tempdir().context("cannot create a temporary folder for the scene")?;
+    let dir = tempfile::tempdir().context("cannot create a temporary directory for the scene")?;
     let scene = root.join(format!("xtask/src/pictures/{image}.sh"));
     let page = free_address();
     let prefix = image.replace('-', "_").to_uppercase();
@@ -39,7 +39,7 @@ fn take_screenshot(image: &str) -> Result<()> {
     let mut command = child::command("unshare", &["-r", "--uts", "sh", "-c", name_host]);
     command
         .arg(scene)
-        .current_dir(folder.path())
+        .current_dir(dir.path())
         .env(
             "PATH",
             format!("{}:{}", root.join("dist").display(), path.display()),
@@ -50,7 +50,7 @@ fn take_screenshot(image: &str) -> Result<()> {
         .env(format!("{prefix}_PROBE_ADDR"), free_address().to_string())
         .env(format!("{prefix}_ADMIN_ADDR"), page.to_string());
     let _scene = Child::start(command);
-    wait::until("the page answers", || http::get(page, "/").is_ok());
+    wait::until("the web UI responds", || http::get(page, "/").is_ok());
 
     let mut browser = Browser::open(&format!("http://{page}/"))
         .context("chromium is not installed; run `cargo xtask setup`")?;

@@ -40,11 +40,11 @@ pub(crate) fn command(program: &str, arguments: &[&str]) -> Command {
     command
 }
 
-/// A command of the same cargo that runs this program.
+/// A command for the cargo that is running xtask.
 pub(crate) fn cargo(arguments: &[&str]) -> Command {
     let mut cargo = command(env!("CARGO"), arguments);
-    // `cargo run` has set these for this program. Build scripts that watch them would run again whenever a person
-    // changes between `cargo xtask` and plain `cargo`.
+    // `cargo run` has set these for xtask. Build scripts that watch them would run again on every switch between `cargo
+    // xtask` and plain `cargo`.
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("CARGO_PKG_")
@@ -149,10 +149,10 @@ pub(crate) fn commit_time() -> Result<u64> {
 
 /// The names of all images, sorted. Each is a directory in `images/`.
 pub(crate) fn all_images() -> Result<Vec<String>> {
-    let folder = e2e::root().join("images");
+    let dir = e2e::root().join("images");
     let mut names = Vec::new();
-    for entry in std::fs::read_dir(&folder)
-        .with_context(|| format!("cannot list the images in {}", folder.display()))?
+    for entry in std::fs::read_dir(&dir)
+        .with_context(|| format!("cannot list the images in {}", dir.display()))?
     {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
@@ -186,18 +186,18 @@ pub(crate) fn recipes_of(image: &str) -> Result<Vec<String>> {
 }
 
 /// The images that were named on the command line, or all images if none was named.
-pub(crate) fn chosen_images(asked: &[String]) -> Result<Vec<String>> {
+pub(crate) fn chosen_images(requested: &[String]) -> Result<Vec<String>> {
     let all = all_images()?;
-    for name in asked {
+    for name in requested {
         ensure!(
             all.contains(name),
             "there is no image {name}; choose from: {}",
             all.join(", ")
         );
     }
-    Ok(if asked.is_empty() {
+    Ok(if requested.is_empty() {
         all
     } else {
-        asked.to_vec()
+        requested.to_vec()
     })
 }

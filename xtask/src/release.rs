@@ -41,37 +41,37 @@ const NOTES: &str = "NOTES.md";
 pub(crate) struct Args {
     /// Images to release. Without a name, all are released.
     images: Vec<String>,
-    /// Build everything and publish nothing. Needs no account. Without names of images, also tests the release: with a
-    /// registry on this machine, under QEMU, with `docker build` and with `cargo install`.
+    /// Build everything and publish nothing; needs no account. If no image is named, also test the release: with a
+    /// local registry, under QEMU, with `docker build` and with `cargo install`.
     #[arg(long)]
     dry_run: bool,
     /// Where to push the images, such as `registry.example.com/team`. The image `log-sidecar` becomes
     /// `registry.example.com/team/log-sidecar`.
     #[arg(long, value_name = "PREFIX", required_unless_present = "dry_run")]
     registry: Option<String>,
-    /// The Git tag of the release, such as `v0.1.0`. The command stops at once unless the tag names the version in
-    /// Cargo.toml and the current commit.
+    /// Git tag of the release, such as `v0.1.0`. It must match the version in Cargo.toml and point to the current
+    /// commit.
     #[arg(long, required_unless_present_any = ["dry_run", "only_push"])]
     tag: Option<String>,
-    /// Address of the repository, for the labels `source` and `url` of the images.
+    /// URL of the repository, for the image labels `source` and `url`.
     #[arg(long, value_name = "URL", required_unless_present_any = ["dry_run", "only_push"])]
     source: Option<String>,
     /// Only push the images: sign nothing, and create no release on GitHub.
     #[arg(long)]
     only_push: bool,
-    /// Build profile of the programs; see `cargo xtask dist --help`. Others than `dist` are for trying this command.
+    /// Cargo profile of the binaries; see `cargo xtask dist --help`. Profiles other than `dist` are only for testing.
     #[arg(long, default_value = "dist")]
     profile: String,
 }
 
 /// The directory and settings that all files of a release share.
 struct Release {
-    folder: PathBuf,
+    dir: PathBuf,
     /// Time of the commit, in seconds since the epoch. All files in archives have it.
     committed: u64,
     /// Where the images are published. Without it, the files name local images.
     registry: Option<String>,
-    /// Address of the repository.
+    /// URL of the repository.
     source: Option<String>,
     compression: Compression,
 }
@@ -101,7 +101,7 @@ fn run_steps(
 ) -> Option<()> {
     for target in targets {
         steps.run(target.arch, || {
-            build_programs(images, &args.profile, target)
+            build_binaries(images, &args.profile, target)
         })?;
     }
     // The tests replace the files with ones that name their registry, so they come first.
@@ -136,7 +136,7 @@ fn buildable_targets() -> Result<Vec<Target>> {
     for target in target::ALL {
         match target.missing() {
             None => targets.push(target),
-            Some(reason) => println!("leaving out {}: {reason}", target.arch),
+            Some(reason) => println!("skipping {}: {reason}", target.arch),
         }
     }
     ensure!(
@@ -146,7 +146,7 @@ fn buildable_targets() -> Result<Vec<Target>> {
     Ok(targets)
 }
 
-fn build_programs(images: &[String], profile: &str, target: &Target) -> Result<()> {
+fn build_binaries(images: &[String], profile: &str, target: &Target) -> Result<()> {
     let missing = Vec::from_iter(dist::build_for(images, profile, target)?);
     ensure!(
         missing.is_empty(),
@@ -162,16 +162,15 @@ fn build_programs(images: &[String], profile: &str, target: &Target) -> Result<(
 impl Release {
     /// Empties the directory for the files.
     fn begin(args: &Args) -> Result<Self> {
-        let folder = e2e::root().join("dist/release");
-        if folder.exists() {
-            fs::remove_dir_all(&folder).with_context(|| {
-                format!("cannot remove the last release in {}", folder.display())
-            })?;
+        let dir = e2e::root().join("dist/release");
+        if dir.exists() {
+            fs::remove_dir_all(&dir)
+                .with_context(|| format!("cannot remove the last release in {}", dir.display()))?;
         }
-        fs::create_dir_all(&folder)
-            .with_context(|| format!("cannot create the folder {}", folder.display()))?;
+        fs::create_dir_all(&dir)
+            .with_context(|| format!("cannot create the directory {}", dir.display()))?;
         Ok(Self {
-            folder,
+            dir,
             committed: commit_time()?,
             registry: args.registry.clone(),
             source: args.source.clone(),
@@ -184,7 +183,7 @@ impl Release {
     }
 
     fn add_all(&self, images: &[String], targets: &[Target], notes: &str) -> Result<()> {
-        fs::write(self.folder.join(NOTES), notes)?;
+        fs::write(self.dir.join(NOTES), notes)?;
         self.add_recipes()?;
         for target in targets {
             for image in images {
@@ -201,7 +200,7 @@ impl Release {
     /// The files in the directory of the release, sorted.
     fn files(&self) -> Result<Vec<PathBuf>> {
         let mut files = Vec::new();
-        for entry in fs::read_dir(&self.folder)? {
+        for entry in fs::read_dir(&self.dir)? {
             files.push(entry?.path());
         }
         files.sort();
@@ -210,7 +209,7 @@ impl Release {
 
     /// Path of a file about an image, such as `log-sidecar-0.1.0-linux-x86_64.tar.gz`.
     fn path(&self, image: &str, ending: &str) -> PathBuf {
-        self.folder.join(format!("{image}-{VERSION}-{ending}"))
+        self.dir.join(format!("{image}-{VERSION}-{ending}"))
     }
 
     fn binary_archive(&self, image: &str, target: &Target) -> PathBuf {
@@ -224,7 +223,7 @@ impl Release {
     /// Writes the archive with the compose files and the Kubernetes manifests.
     fn add_recipes(&self) -> Result<()> {
         let archive = recipes::archive(self.registry.as_deref(), self.committed)?;
-        let path = self.folder.join(format!("recipes-{VERSION}.tar.gz"));
+        let path = self.dir.join(format!("recipes-{VERSION}.tar.gz"));
         self.compress(&archive, &path)
     }
 
@@ -295,7 +294,7 @@ impl Release {
             println!("{:>7.2} MB  {name}", content.len() as f64 / 1e6);
             lines.push_str(&format!("{}  {name}\n", sha256(&content)));
         }
-        fs::write(self.folder.join(CHECKSUMS), lines)?;
+        fs::write(self.dir.join(CHECKSUMS), lines)?;
         Ok(())
     }
 }

@@ -1,5 +1,5 @@
-//! `setup`: installs missing Debian packages and tools. A second run finds everything
-//! installed, ends at once and needs no network.
+//! `setup`: installs missing Debian packages and tools. If nothing is missing, it returns at once and
+//! needs no network.
 
 mod cargo_tools;
 mod compose;
@@ -24,7 +24,7 @@ pub(crate) const MYPY: &str = "mypy==2.5.0";
 const VALKEY: &str = "valkey-server";
 /// File with the source of these backports.
 const BACKPORTS_FILE: &str = "/etc/apt/sources.list.d/bookworm-backports.list";
-/// How long Docker may take from its start to its first answer.
+/// Time limit for the Docker daemon to respond after its start.
 const ENGINE_WITHIN: Duration = Duration::from_secs(30);
 
 /// A Debian package that the automation needs.
@@ -49,7 +49,7 @@ const CONTAINERS: [Need; 1] = [Need {
 
 const STAND_INS: [Need; 1] = [Need {
     package: "mmdebstrap",
-    purpose: "stand-ins for images that no registry gives",
+    purpose: "builds stand-ins for images that cannot be pulled",
     is_installed: || on_path("mmdebstrap"),
 }];
 
@@ -74,22 +74,22 @@ const PEERS: [Need; 19] = [
     },
     Need {
         package: "redis-server",
-        purpose: "a real Redis behind the images",
+        purpose: "a real Redis server for tests",
         is_installed: || on_path("redis-server"),
     },
     Need {
         package: "memcached",
-        purpose: "a real memcached behind the images",
+        purpose: "a real memcached server for tests",
         is_installed: || on_path("memcached"),
     },
     Need {
         package: "nutcracker",
-        purpose: "the peer of ambassador-proxy",
+        purpose: "twemproxy, to compare with ambassador-proxy",
         is_installed: || on_path("nutcracker"),
     },
     Need {
         package: "etcd-server",
-        purpose: "a backend of leader-elector, and its peer",
+        purpose: "a backend of leader-elector, also used for comparison",
         is_installed: || on_path("etcd"),
     },
     Need {
@@ -99,22 +99,22 @@ const PEERS: [Need; 19] = [
     },
     Need {
         package: "openjdk-17-jdk-headless",
-        purpose: "a JVM with beans, and a compiler for them",
+        purpose: "a JVM and compiler for JMX tests",
         is_installed: || on_path("java") && on_path("javac"),
     },
     Need {
         package: "logrotate",
-        purpose: "what renames and packs logs",
+        purpose: "rotates and compresses logs in tests",
         is_installed: || on_path("logrotate"),
     },
     Need {
         package: "parallel",
-        purpose: "a peer of workqueue-worker",
+        purpose: "to compare with workqueue-worker",
         is_installed: || on_path("parallel"),
     },
     Need {
         package: "zstd",
-        purpose: "zstdcat, a reader of what log-sidecar saves",
+        purpose: "zstdcat, which reads what log-sidecar saves",
         is_installed: || on_path("zstdcat"),
     },
     Need {
@@ -124,12 +124,12 @@ const PEERS: [Need; 19] = [
     },
     Need {
         package: "curl",
-        purpose: "requests to programs that open state of released versions",
+        purpose: "sends requests in upgrade tests",
         is_installed: || on_path("curl"),
     },
     Need {
         package: "jq",
-        purpose: "a reader of the answers to these requests",
+        purpose: "parses responses in upgrade tests",
         is_installed: || on_path("jq"),
     },
     Need {
@@ -184,7 +184,7 @@ const PROGRAMS: [Need; 9] = [
     },
     Need {
         package: "collectd-core",
-        purpose: "the peer of metrics-adapter for statsd",
+        purpose: "to compare with metrics-adapter for statsd",
         is_installed: || on_path("collectd"),
     },
     Need {
@@ -194,7 +194,7 @@ const PROGRAMS: [Need; 9] = [
     },
     Need {
         package: "rsyslog",
-        purpose: "the peer of log-sidecar",
+        purpose: "to compare with log-sidecar",
         is_installed: || on_path("rsyslogd"),
     },
     Need {
@@ -204,23 +204,23 @@ const PROGRAMS: [Need; 9] = [
     },
     Need {
         package: "haproxy",
-        purpose: "a peer of ambassador-proxy",
+        purpose: "to compare with ambassador-proxy",
         is_installed: || on_path("haproxy"),
     },
     Need {
         package: "libnginx-mod-http-js",
-        purpose: "nginx, a peer of scatter-gather",
+        purpose: "nginx, to compare with scatter-gather",
         is_installed: || {
             on_path("nginx") && Path::new("/usr/lib/nginx/modules/ngx_http_js_module.so").exists()
         },
     },
 ];
 
-/// A browser for the tests of web pages. The packages that it recommends would start services.
+/// A browser for the tests of web UIs. The packages that it recommends would start services.
 const BROWSER: [Need; 2] = [
     Need {
         package: "chromium",
-        purpose: "a browser, for the tests of web pages",
+        purpose: "a browser, to test the web UIs",
         is_installed: || on_path("chromium"),
     },
     Need {
@@ -230,8 +230,8 @@ const BROWSER: [Need; 2] = [
     },
 ];
 
-/// Programs and libraries that write, rotate and pack logs in the tests of log-sidecar. The packages
-/// that they recommend would start services.
+/// Programs and libraries that write, rotate and compress logs in the tests of log-sidecar. The
+/// packages that they recommend would start services.
 const LOG_WRITERS: [Need; 8] = [
     Need {
         package: "apache2-utils",
@@ -240,7 +240,7 @@ const LOG_WRITERS: [Need; 8] = [
     },
     Need {
         package: "bzip2",
-        purpose: "a program that packs rotated logs",
+        purpose: "compresses rotated logs in tests",
         is_installed: || on_path("bzip2"),
     },
     Need {
@@ -270,12 +270,12 @@ const LOG_WRITERS: [Need; 8] = [
     },
     Need {
         package: "xz-utils",
-        purpose: "a program that packs rotated logs",
+        purpose: "compresses rotated logs in tests",
         is_installed: || on_path("xz"),
     },
 ];
 
-/// Installs everything that the commands of this program need.
+/// Installs everything that the xtask commands need.
 pub(crate) fn run() -> Result<()> {
     for_tests()?;
     for_lints()?;
@@ -448,7 +448,7 @@ fn install_with(needs: &[&[Need]], options: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Runs `apt-get` so that it never waits for an answer.
+/// Runs `apt-get` non-interactively.
 fn run_apt(arguments: &[&str]) -> Result<()> {
     let mut command = command("apt-get", arguments);
     command
@@ -457,13 +457,13 @@ fn run_apt(arguments: &[&str]) -> Result<()> {
     run_command(&mut command)
 }
 
-/// Starts Docker if it does not run, as on a machine without systemd. Callers that need Docker must
-/// check whether it answers.
+/// Starts Docker if it is not running, as on a machine without systemd. Callers that need Docker must
+/// check that it is reachable.
 fn start_engine() {
-    if docker::engine_answers() || !is_root() || !on_path("docker") {
+    if docker::engine_is_reachable() || !is_root() || !on_path("docker") {
         return;
     }
-    println!("setup: Docker does not answer; starting it");
+    println!("setup: the Docker daemon is not reachable; starting it");
     if let Err(error) = try_start_engine() {
         println!("setup: the Docker engine could not be started: {error:#}");
     }
@@ -472,7 +472,7 @@ fn start_engine() {
 fn try_start_engine() -> Result<()> {
     run_command(&mut command("service", &["docker", "start"]))?;
     wait::until("the Docker engine", ENGINE_WITHIN, || {
-        Ok(docker::engine_answers().then_some(()))
+        Ok(docker::engine_is_reachable().then_some(()))
     })
 }
 
@@ -490,5 +490,5 @@ fn on_path(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path)
         .chain([PathBuf::from("/usr/sbin")])
-        .any(|folder| folder.join(program).is_file())
+        .any(|dir| dir.join(program).is_file())
 }

@@ -47,7 +47,10 @@ pub(crate) fn run() -> Result<()> {
         broken_links.join("\n")
     );
 
-    println!("The site begins at {}", site.join("index.html").display());
+    println!(
+        "The site's start page is {}",
+        site.join("index.html").display()
+    );
     Ok(())
 }
 
@@ -71,14 +74,14 @@ fn unlisted_pages(summary: &str) -> Result<Vec<String>> {
     let listed: Vec<PathBuf> = pages(summary).map(|page| root.join(page)).collect();
 
     let mut unlisted = Vec::new();
-    let mut folders = vec![root.join("docs")];
-    while let Some(folder) = folders.pop() {
+    let mut dirs = vec![root.join("docs")];
+    while let Some(dir) = dirs.pop() {
         let entries =
-            fs::read_dir(&folder).with_context(|| format!("cannot list {}", folder.display()))?;
+            fs::read_dir(&dir).with_context(|| format!("cannot list {}", dir.display()))?;
         for entry in entries {
             let path = entry?.path();
             if path.is_dir() {
-                folders.push(path);
+                dirs.push(path);
             } else if path.extension().is_some_and(|it| it == "md") && !listed.contains(&path) {
                 unlisted.push(format!("{CONTENTS} has no link to {}", path.display()));
             }
@@ -93,8 +96,8 @@ fn read(path: &Path) -> Result<String> {
 
 /// Copies a file, and creates the directory of the copy.
 fn copy(from: &Path, to: &Path) -> Result<()> {
-    let folder = to.parent().unwrap_or(to);
-    fs::create_dir_all(folder)
+    let dir = to.parent().unwrap_or(to);
+    fs::create_dir_all(dir)
         .and_then(|()| fs::copy(from, to))
         .with_context(|| format!("cannot copy {} to {}", from.display(), to.display()))?;
     Ok(())

@@ -12,7 +12,7 @@ struct Run {
     image: &'static str,
     /// Each repetition has another random seed.
     repetitions: u32,
-    /// Variable that says how much a test does, and its value.
+    /// Variable that sets the size of a test, and its value.
     amount: (&'static str, &'static str),
     /// Arguments of cargo, separated by spaces.
     cargo: &'static str,
@@ -185,11 +185,11 @@ const RUNS: [Run; 25] = [
 const SEEDS: (&str, &str) = ("TEST_SEEDS", "100000");
 /// The same for simulations in which a seed takes seconds.
 const FEW_SEEDS: (&str, &str) = ("TEST_SEEDS", "100");
-/// With any value, tests that ask `testing::rng::amount` have their full size.
+/// If set, tests that call `testing::rng::amount` run at their full size.
 const THOROUGH: (&str, &str) = ("TEST_SEEDS", "1");
 /// Number of times that a process is killed.
 const KILLS: (&str, &str) = ("TEST_SEEDS", "100");
-/// Seconds for which a store does not answer.
+/// Seconds for which a store does not respond.
 const SECONDS: (&str, &str) = ("TEST_SEEDS", "600");
 /// Seconds for which containers of the document search fail.
 const CHAOS: (&str, &str) = ("CHAOS_SECONDS", "600");
@@ -204,7 +204,7 @@ pub(crate) struct Args {
     images: Vec<String>,
 }
 
-/// Runs the tests of the chosen images, also after a failure. An image takes half an hour to two hours.
+/// Runs the tests of the chosen images, even after a failure. An image takes half an hour to two hours.
 pub(crate) fn run(args: &Args) -> Result<bool> {
     let images = chosen_images(&args.images)?;
     let runs: Vec<&Run> = RUNS

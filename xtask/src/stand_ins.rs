@@ -17,7 +17,7 @@ use e2e::main_containers::{MainContainer, SUITE};
 use crate::process::{command, shown};
 use crate::setup;
 
-/// How long to wait for the first answer of a registry. The download may take longer.
+/// How long to wait for the first response of a registry. The download may take longer.
 const REGISTRY_WITHIN: Duration = Duration::from_secs(8);
 
 /// Makes sure that these third-party images exist on this machine.
@@ -38,7 +38,7 @@ pub(crate) fn provide(containers: &[MainContainer]) -> Result<()> {
     build(containers)
 }
 
-/// Pulls an image. Returns false if the registry refuses, cannot be reached or does not answer in time.
+/// Pulls an image. Returns false if the registry refuses, cannot be reached or does not respond in time.
 fn pull(image: &str) -> Result<bool> {
     println!("$ docker pull {image}");
     let mut child = command("docker", &["pull", image])
@@ -54,9 +54,9 @@ fn pull(image: &str) -> Result<bool> {
             let _ = first_line.send(());
         }
     });
-    // Without a line, the command has ended at once, or waits for a network that drops its packets.
-    let answers = has_begun.recv_timeout(REGISTRY_WITHIN).is_ok();
-    if !answers {
+    // Without a line, the command has exited at once, or is waiting on a network that drops its packets.
+    let has_responded = has_begun.recv_timeout(REGISTRY_WITHIN).is_ok();
+    if !has_responded {
         stop(&mut child);
     }
     let status = child
@@ -66,11 +66,11 @@ fn pull(image: &str) -> Result<bool> {
         reader.join().is_ok(),
         "the thread that reads the output of `docker pull {image}` panicked"
     );
-    Ok(answers && status.success())
+    Ok(has_responded && status.success())
 }
 
 fn stop(child: &mut Child) {
-    // An error means that the process has already ended.
+    // An error means that the process has already exited.
     let _ = child.kill();
 }
 

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use anyhow::Result;
 
-/// Runs two jobs at the same time, such as a download and a build. Waits for both, also if one fails.
+/// Runs two jobs at the same time, such as a download and a build. Waits for both, even if one fails.
 pub(crate) fn concurrently(
     first: impl FnOnce() -> Result<()> + Send,
     second: impl FnOnce() -> Result<()>,

@@ -24,14 +24,14 @@ const MAKE_CERTIFICATE: &str = "openssl req -x509 -newkey rsa:2048 -nodes -subj 
 
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(format!(
-        "A cluster has {NODES} primaries. Envoy has one worker, and writes the requests of each \
-         turn of its event loop together (`max_buffer_size_before_flush`)."
+        "A cluster has {NODES} primaries. Envoy has one worker, and batches the requests of each \
+         event loop iteration (`max_buffer_size_before_flush`)."
     ));
     measure(bench, report, false)
 }
 
 pub(super) fn run_with_tls(bench: &Bench, report: &mut Report) -> Result<()> {
-    child::run_script(bench.folder(), MAKE_CERTIFICATE)?;
+    child::run_script(bench.dir(), MAKE_CERTIFICATE)?;
     measure(bench, report, true)
 }
 
@@ -71,16 +71,16 @@ fn start_cluster(bench: &Bench, has_tls: bool) -> Result<Servers> {
     for &port in &ports {
         let arguments = node_arguments(port, has_tls);
         let program = Path::new("redis-server");
-        let mut node = child::start(program, &arguments, &bench.layout.rest, bench.folder());
+        let mut node = child::start(program, &arguments, &bench.layout.rest, bench.dir());
         child::await_listening(&mut node, port)?;
         running.push(node);
         write!(create, " 127.0.0.1:{port}")?;
     }
-    child::run_script(bench.folder(), &create)?;
+    child::run_script(bench.dir(), &create)?;
 
     for port in &ports {
         until("the cluster to accept commands", READY_WITHIN, || {
-            let info = child::run_script(bench.folder(), &format!("{cli} -p {port} cluster info"))?;
+            let info = child::run_script(bench.dir(), &format!("{cli} -p {port} cluster info"))?;
             Ok(info.contains("cluster_state:ok").then_some(()))
         })?;
     }
@@ -149,7 +149,7 @@ fn start_envoy(bench: &Bench, first_node: u16, has_tls: bool) -> Result<Proxy> {
     }
     let listener = json!({"address": address(port), "filter_chains": [{"filters": [filter]}]});
     let config = json!({"static_resources": {"listeners": [listener], "clusters": [cluster]}});
-    write_file(&bench.folder().join("envoy.json"), config.to_string())?;
+    write_file(&bench.dir().join("envoy.json"), config.to_string())?;
 
     let envoy = Program {
         name: "Envoy",

@@ -75,7 +75,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
             IDLE_CLIENTS_MAX,
         ),
         (
-            "answered",
+            "served",
             format!("{clients} after one request each"),
             IDLE_CLIENTS_MAX,
         ),
@@ -120,7 +120,7 @@ fn measure_idle(proxy: &Proxy, count: u64, figures: &mut Figures) -> Result<()> 
     for client in &mut clients {
         expect(client, b"$-1\r\n")?;
     }
-    figures.add("answered", resident()?);
+    figures.add("served", resident()?);
     Ok(())
 }
 
@@ -176,7 +176,7 @@ fn stall_servers(servers: &Servers) -> Result<()> {
     std::thread::spawn(move || {
         pause(STALL);
         for pid in pids {
-            // The signal can only fail if the server has ended, which the caller notices.
+            // The signal can only fail if the server has exited, which the caller notices.
             let _ = kill_process(pid, Signal::CONT);
         }
     });

@@ -44,7 +44,7 @@ listen redis
   server redis {server}
 "
     );
-    write_file(&bench.folder().join("haproxy.cfg"), &config)?;
+    write_file(&bench.dir().join("haproxy.cfg"), &config)?;
     let haproxy = Program::peer("HAProxy", "haproxy")?;
     Proxy::peer(bench, &haproxy, "-db -f haproxy.cfg", port)
 }

@@ -31,7 +31,7 @@ const CASES: [(Workload, usize, Option<f64>); 7] = [
 /// Measures every case with both proxies in turn.
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(format!(
-        "Each proxy has one thread on a core of its own. The servers and {CLIENTS} clients share \
+        "Each proxy has one thread on a dedicated core. The servers and {CLIENTS} clients share \
          the other cores, which can limit the throughput of both proxies. CPU time is user and \
          system time. Requests go to Redis unless the case names memcached."
     ));

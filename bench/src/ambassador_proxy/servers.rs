@@ -50,7 +50,7 @@ pub(super) fn start_server(bench: &Bench, redis: bool, port: u16) -> Result<Chil
         ("memcached", arguments)
     };
     let cores = &bench.layout.rest;
-    let mut child = child::start(Path::new(program), &arguments, cores, bench.folder());
+    let mut child = child::start(Path::new(program), &arguments, cores, bench.dir());
     child::await_listening(&mut child, port)?;
     Ok(child)
 }
@@ -87,12 +87,7 @@ impl Proxy {
         arguments: &str,
         port: u16,
     ) -> Result<Self> {
-        let mut child = child::start(
-            &program.path,
-            arguments,
-            &bench.layout.tested,
-            bench.folder(),
-        );
+        let mut child = child::start(&program.path, arguments, &bench.layout.tested, bench.dir());
         child::await_listening(&mut child, port)?;
         Ok(Self {
             name: program.name,
@@ -126,7 +121,7 @@ pub(super) fn start_proxy(
     ports: &[u16],
 ) -> Result<Child> {
     let stats = free_port();
-    let file = bench.folder().join(format!("{stats}.yml"));
+    let file = bench.dir().join(format!("{stats}.yml"));
     write_file(&file, pools)?;
     let file = file.display();
     let program_arguments = if program.is_image {
@@ -135,12 +130,7 @@ pub(super) fn start_proxy(
         format!("-o {file}.log -p {file}.pid -v 4")
     };
     let arguments = format!("-c {file} -s {stats} -a 127.0.0.1 {program_arguments}");
-    let mut child = child::start(
-        &program.path,
-        &arguments,
-        &bench.layout.tested,
-        bench.folder(),
-    );
+    let mut child = child::start(&program.path, &arguments, &bench.layout.tested, bench.dir());
     ports
         .iter()
         .try_for_each(|port| child::await_listening(&mut child, *port))?;

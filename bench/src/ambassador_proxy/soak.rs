@@ -1,7 +1,7 @@
 //! The soak test: full load while servers are killed, paused and restarted at random.
 //!
-//! The test passes if every client got an answer to every request, no client got an answer that
-//! belongs to another request or a closed connection, and the memory of the proxy stopped growing.
+//! The test passes if every request got its own reply, no connection was closed, and the memory of the
+//! proxy stopped growing.
 //! At the end, the proxy also records a thousand CPU profiles under the same load.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -52,7 +52,7 @@ struct Sample {
     tally: Tally,
 }
 
-/// Runs the soak test. Fails if a client got a wrong answer or if memory grows.
+/// Runs the soak test. Fails if a client got a wrong reply or if memory grows.
 pub(super) fn run(bench: &Bench, duration: Duration, report: &mut Report) -> Result<()> {
     let seed = Rng::from_environment().draw();
 
@@ -74,7 +74,7 @@ pub(super) fn run(bench: &Bench, duration: Duration, report: &mut Report) -> Res
         &[redis_port, memcached_port],
     )?;
 
-    // Killed servers fail requests and lose their values. Clients accept both, but no wrong answer.
+    // Killed servers fail requests and lose their values. Clients accept both, but no wrong reply.
     let memcached = Setting {
         fails: true,
         forgets: true,
@@ -96,7 +96,7 @@ pub(super) fn run(bench: &Bench, duration: Duration, report: &mut Report) -> Res
         (samples, disturber.join())
     });
 
-    // If the proxy has ended, report that first: it is the cause of all failed requests.
+    // If the proxy has exited, report that first: it is the cause of all failed requests.
     child::ensure_running(&mut proxy)?;
     let disturbances =
         disturbances.map_err(|_| anyhow!("the thread that disturbs the servers panicked"))??;
@@ -108,10 +108,10 @@ pub(super) fn run(bench: &Bench, duration: Duration, report: &mut Report) -> Res
         "There are {CLIENTS} clients, and {SERVERS} servers for each protocol. Servers were killed \
          or paused {disturbances} times."
     ));
-    report.add_table("Answers", answers_table(&tally));
+    report.add_table("Replies", replies_table(&tally));
     report.add_table("Memory over time", memory_table(&samples));
     report.at_most(
-        "Clients with a wrong answer, no answer or a closed connection",
+        "Clients with a wrong reply, no reply or a closed connection",
         0.0,
         client_errors.len() as f64,
     );
@@ -119,7 +119,7 @@ pub(super) fn run(bench: &Bench, duration: Duration, report: &mut Report) -> Res
 
     ensure!(
         client_errors.is_empty(),
-        "clients got wrong answers, no answers or closed connections: {client_errors:#?}"
+        "clients got wrong replies, no replies or closed connections: {client_errors:#?}"
     );
     growth
 }
@@ -144,7 +144,7 @@ fn ports(servers: &[Server], redis: bool) -> Vec<u16> {
     servers.map(|server| server.port).collect()
 }
 
-/// Reads memory and answers at regular intervals during the test. If the disturber ends early
+/// Samples memory and reply counts at regular intervals. If the disturber stops early
 /// because of an error, the remaining samples are taken at once.
 fn take_samples(
     proxy: &Child,
@@ -161,12 +161,12 @@ fn take_samples(
 
         let sample = Sample {
             elapsed: start.elapsed(),
-            // Reading fails if the proxy has ended. The caller reports that.
+            // Reading fails if the proxy has exited. The caller reports that.
             memory: usage::resident(proxy.pid()).map_or(0.0, megabytes),
             tally: load.tally(),
         };
         println!(
-            "soak: {} s, {:.1} MB, {} answers, {} failures",
+            "soak: {} s, {:.1} MB, {} replies, {} failures",
             sample.elapsed.as_secs(),
             sample.memory,
             sample.tally.answers,
@@ -221,21 +221,21 @@ fn record_profiles(proxy: &Child, count: usize) -> Result<()> {
     })?;
 
     for number in 1..=count {
-        let answer = http::get(admin, "/mgmt/v1/profile?seconds=0.01&hz=999")
+        let response = http::get(admin, "/mgmt/v1/profile?seconds=0.01&hz=999")
             .with_context(|| format!("the proxy at {admin} has not sent profile {number}"))?;
         ensure!(
-            answer.status == 200,
+            response.status == 200,
             "the proxy at {admin} has refused profile {number}: {}",
-            answer.text()
+            response.text()
         );
     }
     Ok(())
 }
 
-/// Creates the table of right answers and of failures by their text.
-fn answers_table(tally: &Tally) -> Table {
-    let mut table = Table::new(&["answer", "count"]);
-    table.row(["right".to_owned(), thousands(tally.answers as f64)]);
+/// Creates the table of correct replies and of failures by their text.
+fn replies_table(tally: &Tally) -> Table {
+    let mut table = Table::new(&["reply", "count"]);
+    table.row(["correct".to_owned(), thousands(tally.answers as f64)]);
     for (failure, count) in &tally.failures {
         table.row([format!("`{failure}`"), thousands(*count as f64)]);
     }
@@ -244,7 +244,7 @@ fn answers_table(tally: &Tally) -> Table {
 
 /// Creates the table of all samples.
 fn memory_table(samples: &[Sample]) -> Table {
-    let mut table = Table::new(&["after s", "MB", "answers", "failures"]);
+    let mut table = Table::new(&["after s", "MB", "replies", "failures"]);
     for sample in samples {
         table.row([
             sample.elapsed.as_secs().to_string(),

@@ -198,10 +198,10 @@ mod tests {
 
     #[test]
     fn requests_have_their_replies() {
-        let (asked, reply) = read(true, &[key("key", 7), key("key", 8)]);
+        let (sent, reply) = read(true, &[key("key", 7), key("key", 8)]);
         let [seven, eight] = [7, 8].map(|number| value(&key("key", number), SMALL));
         assert_eq!(
-            asked,
+            sent,
             request(&["MGET", "key:000000000007", "key:000000000008"])
         );
         assert_eq!(

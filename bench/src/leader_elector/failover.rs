@@ -41,7 +41,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(
         "A member is frozen with SIGSTOP. The group has a new Raft leader when the first request \
          succeeds at another member: leader-elector acquires a free election, and etcd writes a \
-         key. Their default timeouts for a Raft election differ: 450 ms and 1,000 ms.",
+         key. Their default Raft election timeouts differ: 450 ms and 1,000 ms.",
     );
     report.note(
         "An election has a new holder when a candidate at another member gets it. The lease lasts \
@@ -118,7 +118,7 @@ fn first_success(port: u16, attempt: &[u8]) -> Result<Duration> {
     })
 }
 
-/// Whether a member answers a request with status 200.
+/// Whether a member responds to a request with status 200.
 fn succeeds(port: u16, request: &[u8]) -> bool {
     let Ok(mut client) = Client::connect(port, ATTEMPT_WITHIN) else {
         return false;

@@ -24,8 +24,8 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 /// Measures both programs.
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(
-        "Memory is that of the member that uses most. Under load, 16 connections renew leases at \
-         the Raft leader. For a restart, a follower is killed and started with its state.",
+        "Memory is the maximum over the members. Under load, 16 connections renew leases at the \
+         Raft leader. For a restart, a follower is killed and restarted with its state.",
     );
     let rounds = bench.scaled(ROUNDS);
     let results = measure_in_turn(rounds, &mut bench.both(), |program, _, figures| {

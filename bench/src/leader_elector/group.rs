@@ -28,7 +28,7 @@ pub(super) struct Group {
     program: PathBuf,
     cores: Vec<usize>,
     /// Directory for state and logs, removed with the group.
-    folder: TempDir,
+    dir: TempDir,
 }
 
 /// A member, and its arguments for starting it again.
@@ -52,8 +52,8 @@ pub(super) struct ElectionLease {
 impl Group {
     /// Starts a group and waits until it works.
     pub(super) fn start(bench: &Bench, program: &Program) -> Result<Self> {
-        let folder = bench.new_folder()?;
-        let secret = folder.path().join("peer-secret");
+        let dir = bench.new_dir()?;
+        let secret = dir.path().join("peer-secret");
         write_file(&secret, "a secret of one run of a benchmark, 32 bytes+")?;
 
         let mut members: Vec<Member> = (0..MEMBERS)
@@ -79,7 +79,7 @@ impl Group {
             members,
             program: program.path.clone(),
             cores: bench.layout.all.clone(),
-            folder,
+            dir,
         };
         for index in 0..MEMBERS {
             group.restart(index);
@@ -100,12 +100,12 @@ impl Group {
     pub(super) fn restart(&mut self, index: usize) {
         let member = &mut self.members[index];
         member.child = None;
-        let folder = self.folder.path();
+        let dir = self.dir.path();
         member.child = Some(child::start(
             &self.program,
             &member.arguments,
             &self.cores,
-            folder,
+            dir,
         ));
     }
 
@@ -139,12 +139,12 @@ impl Group {
     /// Whether a member reports that it is ready.
     pub(super) fn ready(&self, index: usize) -> bool {
         let [api, _, probe, _] = self.members[index].ports;
-        let answer = if self.is_image {
+        let response = if self.is_image {
             get(probe, "/readyz")
         } else {
             get(api, "/health")
         };
-        answer.is_ok_and(|(status, _)| status == 200)
+        response.is_ok_and(|(status, _)| status == 200)
     }
 
     /// The index of the member that leads the group; `None` while no member says that it does.
@@ -216,7 +216,7 @@ impl Subject for Group {
 // === impl Member ===
 
 impl Member {
-    /// Whether the member says that it leads its group; `None` if it does not answer.
+    /// Whether the member says that it leads its group; `None` if it does not respond.
     fn leads(&self, is_image: bool) -> Option<bool> {
         let [api, _, _, admin] = self.ports;
         if is_image {
@@ -274,10 +274,10 @@ impl ElectionLease {
 
     pub(super) fn resign(&self, port: u16) -> Result<()> {
         let path = format!("/v1/elections/{}/resign", self.election);
-        let (status, answer) = call(port, &path, &self.body)?;
+        let (status, response) = call(port, &path, &self.body)?;
         ensure!(
             status == 200,
-            "the member at port {port} answered POST {path} with status {status}: {answer}"
+            "POST {path} to the member at port {port} returned status {status}: {response}"
         );
         Ok(())
     }

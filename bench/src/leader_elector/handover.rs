@@ -13,8 +13,8 @@ use crate::figures::measure_in_turn;
 use crate::machine::pause;
 use crate::{Bench, Report, child, until, write_file};
 
-/// An application that holds an election for as long as its connection is open. The connection
-/// closes when the process ends.
+/// An application that holds an election for as long as its connection is open. The connection closes
+/// when the process exits.
 const APPLICATION: &str = r#"exec 3<>"/dev/tcp/127.0.0.1/$1"
 printf 'POST /v1/elections/%s/acquire HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n' "$2" >&3
 printf 'Content-Type: application/json\r\nContent-Length: 2\r\n\r\n{}' >&3
@@ -28,7 +28,7 @@ const HELD_WITHIN: Duration = Duration::from_secs(10);
 const TTL: Duration = Duration::from_secs(60);
 
 /// One round: an election is held through one member while a candidate waits at another. The holder
-/// gives it up; returns how long the candidate then waited.
+/// releases it; returns how long the candidate then waited.
 type Round = fn(&Bench, &Group, usize) -> Result<Duration>;
 
 /// Number of rounds for each event.
@@ -45,7 +45,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         "A handover is the time until a candidate that waits at another member gets the election. \
          For a killed application it counts from the signal; the kernel then closes the connection.",
     );
-    write_file(&bench.folder().join("leads.sh"), APPLICATION)?;
+    write_file(&bench.dir().join("leads.sh"), APPLICATION)?;
     let mut groups = Group::start_each(bench, &bench.images())?;
 
     for (event, goal, hand_over) in CASES {
@@ -77,7 +77,7 @@ fn crash(bench: &Bench, group: &Group, round: usize) -> Result<Duration> {
     let election = format!("crashed-{round}");
     let arguments = format!("leads.sh {here} {election}");
     let all = &bench.layout.all;
-    let application = child::start(Path::new("bash"), &arguments, all, bench.folder());
+    let application = child::start(Path::new("bash"), &arguments, all, bench.dir());
     until("the application to hold its election", HELD_WITHIN, || {
         let (_, state) = get(here, &format!("/v1/elections/{election}"))?;
         Ok((state["is_leader"] == true).then_some(()))
@@ -109,7 +109,7 @@ fn await_turn(
         pause(QUEUED_WITHIN);
         ensure!(
             !waiting.is_finished(),
-            "the election {election} was free before its holder gave it up"
+            "the election {election} was free before its holder released it"
         );
         let start = Instant::now();
         end_lease()?;

@@ -21,7 +21,7 @@ const DRAINED_WITHIN: Duration = Duration::from_mins(10);
 pub(super) struct Saver<'b> {
     bench: &'b Bench,
     program: &'b Program,
-    folder: TempDir,
+    dir: TempDir,
     /// Port of the probes and `/metrics` of the running program.
     probe: u16,
 }
@@ -38,9 +38,8 @@ pub(super) struct Cost {
 pub(super) fn start_store(bench: &Bench) -> Result<(Child, u16)> {
     // This reports the reason if the installation fails.
     child::python_programs(seaweed::PACKAGE)?;
-    let folder = bench.new_folder()?.keep();
-    seaweed::start(&folder)
-        .with_context(|| format!("cannot start SeaweedFS in {}", folder.display()))
+    let dir = bench.new_dir()?.keep();
+    seaweed::start(&dir).with_context(|| format!("cannot start SeaweedFS in {}", dir.display()))
 }
 
 /// Writes at least `bytes` bytes of a web server's log, and returns the exact number.
@@ -93,14 +92,14 @@ pub(super) fn write_log(path: &Path, bytes: usize) -> Result<u64> {
 impl<'b> Saver<'b> {
     /// Saves to the S3 store at this port.
     pub(super) fn to_s3(bench: &'b Bench, program: &'b Program, port: u16) -> Result<Self> {
-        let folder = bench.new_folder()?;
+        let dir = bench.new_dir()?;
         // Each directory has its own prefix in the store. Otherwise logs that another round has saved
         // would not be saved again.
-        let prefix = folder.path().file_name().unwrap_or_default().display();
+        let prefix = dir.path().file_name().unwrap_or_default().display();
         let store = format!(
             "store: {{url: \"s3://bucket/{prefix}\", endpoint: \"http://127.0.0.1:{port}\"}}"
         );
-        Self::new(bench, program, folder, &store)
+        Self::new(bench, program, dir, &store)
     }
 
     /// Keeps logs and store in memory, so that thousands of small objects are written quickly.
@@ -110,37 +109,32 @@ impl<'b> Saver<'b> {
         program: &'b Program,
         settings: &str,
     ) -> Result<Self> {
-        let folder =
-            tempfile::tempdir_in("/dev/shm").context("cannot create a folder in /dev/shm")?;
-        let home = folder.path().display();
+        let dir =
+            tempfile::tempdir_in("/dev/shm").context("cannot create a directory in /dev/shm")?;
+        let home = dir.path().display();
         let settings = format!("store: {{url: \"file://{home}/store\"}}\n{settings}");
-        Self::new(bench, program, folder, &settings)
+        Self::new(bench, program, dir, &settings)
     }
 
-    fn new(
-        bench: &'b Bench,
-        program: &'b Program,
-        folder: TempDir,
-        settings: &str,
-    ) -> Result<Self> {
-        let home = folder.path().display();
+    fn new(bench: &'b Bench, program: &'b Program, dir: TempDir, settings: &str) -> Result<Self> {
+        let home = dir.path().display();
         let configuration = format!(
             "logs: [{{stream: web, path: \"{home}/logs/*.log\"}}]\nstate: {home}/state\n{settings}\n"
         );
-        write_file(&folder.path().join("log-sidecar.yml"), configuration)?;
-        fs::create_dir(folder.path().join("logs"))
-            .with_context(|| format!("cannot create the folder {home}/logs"))?;
+        write_file(&dir.path().join("log-sidecar.yml"), configuration)?;
+        fs::create_dir(dir.path().join("logs"))
+            .with_context(|| format!("cannot create the directory {home}/logs"))?;
 
         Ok(Self {
             bench,
             program,
-            folder,
+            dir,
             probe: free_port(),
         })
     }
 
     pub(super) fn logs(&self) -> PathBuf {
-        self.folder.path().join("logs")
+        self.dir.path().join("logs")
     }
 
     /// Appends text to the log with this number, and creates the log if it is missing.
@@ -159,8 +153,8 @@ impl<'b> Saver<'b> {
         let mut child = Child::start(self.command(&words));
 
         let mut peak_memory = 0;
-        until("`log-sidecar drain` to end", DRAINED_WITHIN, || {
-            // The kernel forgets the peak when the process ends, so the last reading counts.
+        until("`log-sidecar drain` to exit", DRAINED_WITHIN, || {
+            // The kernel discards the peak when the process exits, so the last reading counts.
             peak_memory = usage::resident_peak(child.pid()).unwrap_or(peak_memory);
             Ok((!child.is_running()).then_some(()))
         })?;
@@ -185,7 +179,7 @@ impl<'b> Saver<'b> {
         let summary = output.lines().last().unwrap_or_default();
         ensure!(
             summary.contains(&format!("bytes={bytes} holes=0 gaps=0 bad=0")),
-            "the store must have {bytes} bytes of logs, but `log-sidecar verify` says: {summary}"
+            "the store must have {bytes} bytes of logs, but `log-sidecar verify` reports: {summary}"
         );
         Ok(())
     }
@@ -203,7 +197,7 @@ impl<'b> Saver<'b> {
     }
 
     fn command(&self, words: &str) -> Command {
-        let home = self.folder.path();
+        let home = self.dir.path();
         let arguments = format!("{words} --config {}/log-sidecar.yml", home.display());
         let cores = &self.bench.layout.tested;
         let mut command = child::command(&self.program.path, &arguments, cores, home);
@@ -214,7 +208,7 @@ impl<'b> Saver<'b> {
         command
     }
 
-    /// Reads a metric of the running program; `None` if the program does not answer or has no such
+    /// Reads a metric of the running program; `None` if the program does not respond or has no such
     /// metric.
     pub(super) fn metric(&self, name: &str) -> Option<f64> {
         let page = http::get((Ipv4Addr::LOCALHOST, self.probe).into(), "/metrics").ok()?;

@@ -33,7 +33,7 @@ const PEAK_MEMORY_MAX: f64 = 48.0;
 
 /// Measures both programs with the same log.
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
-    let log = bench.folder().join("access.log");
+    let log = bench.dir().join("access.log");
     let bytes = write_log(&log, bench.scaled(LOG))
         .with_context(|| format!("cannot write the log {}", log.display()))?;
     let (_store, port) = start_store(bench)?;
@@ -71,7 +71,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     let memory = Case::cost("Peak resident memory while saving", "MB");
     report.record(memory.goal(PEAK_MEMORY_MAX), &results, "memory");
 
-    let label = "Lower bound: logs through `zstd -1` and `openssl sha256` per second of CPU time";
+    let label = "Lower bound: logs through `zstd -1` and `openssl sha256` per CPU second";
     report.record(Case::rate(label, "MB"), &results[..1], "lower bound");
     report.at_most(
         "CPU time for saving, ratio to `zstd -1` plus `openssl sha256`",
@@ -89,7 +89,7 @@ fn compress_and_hash(bench: &Bench, log: &Path) -> Result<Duration> {
         ("zstd", "-1 --single-thread --stdout"),
         ("openssl", "sha256"),
     ] {
-        let mut command = child::command(Path::new(program), arguments, cores, bench.folder());
+        let mut command = child::command(Path::new(program), arguments, cores, bench.dir());
         child::run(command.arg(log).stdout(Stdio::null()))?;
     }
     Ok(usage::cpu_of_ended()? - cpu_before)
@@ -116,8 +116,8 @@ fn save_with_log_sidecar(
 
 /// Saves a log with rsyslog in a compressed file, and checks that the file has all bytes.
 fn save_with_rsyslog(bench: &Bench, program: &Program, log: &Path, bytes: u64) -> Result<Cost> {
-    let folder = bench.new_folder()?;
-    let home = folder.path().display();
+    let dir = bench.new_dir()?;
+    let home = dir.path().display();
     let log = log.display();
     let configuration = format!(
         "global(workDirectory=\"{home}\" maxMessageSize=\"64k\")\n\
@@ -127,12 +127,12 @@ fn save_with_rsyslog(bench: &Bench, program: &Program, log: &Path, bytes: u64) -
          zipLevel=\"1\" ioBufferSize=\"64k\" flushOnTXEnd=\"off\") }}\n\
          input(type=\"imfile\" file=\"{log}\" tag=\"web\" ruleset=\"save\")\n"
     );
-    write_file(&folder.path().join("rsyslog.conf"), configuration)?;
+    write_file(&dir.path().join("rsyslog.conf"), configuration)?;
 
     let arguments = format!("-n -f {home}/rsyslog.conf -i {home}/pid");
-    let cost = run_until_idle(bench, program, &arguments, folder.path())?;
+    let cost = run_until_idle(bench, program, &arguments, dir.path())?;
 
-    let saved = child::run_script(folder.path(), "zcat saved.gz | wc -c")?;
+    let saved = child::run_script(dir.path(), "zcat saved.gz | wc -c")?;
     let saved = saved.trim();
     ensure!(
         saved == bytes.to_string(),
@@ -142,15 +142,10 @@ fn save_with_rsyslog(bench: &Bench, program: &Program, log: &Path, bytes: u64) -
 }
 
 /// Runs a program that does not report when it is done, and stops it when it is idle.
-fn run_until_idle(
-    bench: &Bench,
-    program: &Program,
-    arguments: &str,
-    folder: &Path,
-) -> Result<Cost> {
+fn run_until_idle(bench: &Bench, program: &Program, arguments: &str, dir: &Path) -> Result<Cost> {
     let start = Instant::now();
     let cpu_before = usage::cpu_of_ended()?;
-    let mut child = child::start(&program.path, arguments, &bench.layout.tested, folder);
+    let mut child = child::start(&program.path, arguments, &bench.layout.tested, dir);
 
     let mut previous_cpu = Duration::ZERO;
     let mut last_busy = Instant::now();

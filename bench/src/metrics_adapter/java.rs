@@ -28,14 +28,14 @@ pub(super) struct Beans {
 impl Beans {
     /// Compiles the sources, starts a JVM and waits until all beans are registered.
     pub(super) fn start(bench: &Bench, count: usize) -> Result<Self> {
-        let classes = bench.folder().join("classes");
+        let classes = bench.dir().join("classes");
         let sources = root().join("images/metrics-adapter/tests/java");
         let mut javac = Command::new(find("javac")?);
         javac.arg("-nowarn").arg("-d").arg(&classes);
         child::run(javac.args(["Beans.java", "Client.java"].map(|name| sources.join(name))))?;
         let arguments = format!("-cp {} Beans --port 0 --beans {count}", classes.display());
         let rest = &bench.layout.rest;
-        let mut child = child::start(&find("java")?, &arguments, rest, bench.folder());
+        let mut child = child::start(&find("java")?, &arguments, rest, bench.dir());
         let port = until("the JVM to register its beans", READY_WITHIN, || {
             child::ensure_running(&mut child)?;
             let log = child.log();
@@ -53,7 +53,7 @@ impl Beans {
 
     /// Runs the JDK's client for some rounds, on the cores of the program under test. Returns an
     /// object for each round, with `ms`, `since_start_ms`, `cpu_ms`, `rss_kib` and `attributes`.
-    /// The client asks for the list of a bean's attributes only once, as metrics-adapter does.
+    /// The client requests the list of a bean's attributes only once, as metrics-adapter does.
     pub(super) fn client(&self, bench: &Bench, rounds: usize) -> Result<Vec<Value>> {
         let mut client = Command::new("setpriv");
         client

@@ -1,5 +1,5 @@
-//! Measures how fast the beans of a JVM are read, in the first scrape and in later ones, and
-//! compares it with the JDK's own client. metrics-adapter also has to create a page and send it.
+//! Measures how fast the beans of a JVM are read, in the first scrape and in later ones, and compares
+//! it with the JDK's own client. metrics-adapter also has to render and send the response.
 
 use std::time::{Duration, Instant};
 
@@ -23,9 +23,9 @@ const ROUNDS: usize = 3;
 const WARM: usize = 15;
 /// Number of scrapes that are measured in each round.
 const SCRAPES: usize = 10;
-/// Time between two attempts to get the first page.
+/// Time between two attempts at the first scrape.
 const ATTEMPT_EVERY: Duration = Duration::from_micros(500);
-/// Time limit from the start to the first page.
+/// Time limit from the start to the first complete scrape.
 const FIRST_WITHIN: Duration = Duration::from_secs(60);
 const JDK_CLIENT: &str = "the JDK's client";
 
@@ -34,15 +34,15 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     let beans = bench.scaled(BEANS);
     let attributes = beans * ATTRIBUTES;
     report.note(format!(
-        "Over JMX, both programs read {beans} beans with {ATTRIBUTES} attributes each from the same \
-         JVM. The time of metrics-adapter includes sending the page; the time of the JDK's client \
-         is for reading only. A scrape is warm after {WARM} others. The client runs with the JDK's \
-         default settings; with less memory it would be smaller and slower."
+        "Over JMX, both programs read {beans} beans with {ATTRIBUTES} attributes each from the \
+         same JVM. The time of metrics-adapter includes sending the response; the time of the \
+         JDK's client is for reading only. A scrape is warm after {WARM} others. The client runs \
+         with the JDK's default settings; with less memory it would be smaller and slower."
     ));
 
     let mut jvm = Beans::start(bench, beans)?;
     let rules = format!("hostPort: 127.0.0.1:{}\n", jvm.port);
-    write_file(&bench.folder().join("rules.yml"), rules)?;
+    write_file(&bench.dir().join("rules.yml"), rules)?;
     // The JVM that is read must be warm too, or the program that comes first would pay for that.
     jvm.client(bench, WARM)?;
 
@@ -63,7 +63,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         },
     )?;
 
-    let first = Case::cost("JMX: time from the start to the first scrape", "ms");
+    let first = Case::cost("JMX: time from start to the first scrape", "ms");
     report.record(first.ratio_goal(JDK_CLIENT, 0.2), &results, "first");
     let warm = Case::cost("JMX: time of a warm scrape", "ms");
     report.record(warm.ratio_goal(JDK_CLIENT, 0.33), &results, "ms");
@@ -74,22 +74,22 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Starts metrics-adapter and asks until the page has all attributes. Returns the milliseconds from
-/// the start.
+/// Starts metrics-adapter and scrapes it until `/metrics` has all attributes. Returns the milliseconds
+/// from the start.
 fn first_page(bench: &Bench, program: &Program, attributes_min: usize) -> Result<(f64, Adapter)> {
     let start = Instant::now();
     let adapter = Adapter::start_jmx_exporter(bench, program);
     loop {
-        let answer = adapter.text();
+        let response = adapter.text();
         let elapsed = start.elapsed();
-        let found = answer.as_ref().map_or(0, |text| count(text, "load_"));
+        let found = response.as_ref().map_or(0, |text| count(text, "load_"));
         if found >= attributes_min {
             return Ok((elapsed.as_secs_f64() * 1e3, adapter));
         }
         ensure!(
             elapsed < FIRST_WITHIN,
-            "after {FIRST_WITHIN:?} the metrics page has {found} of {attributes_min} attributes: {}",
-            answer
+            "after {FIRST_WITHIN:?} /metrics has {found} of {attributes_min} attributes: {}",
+            response
                 .err()
                 .map(|error| format!("{error:#}"))
                 .unwrap_or_default()
@@ -123,7 +123,7 @@ fn measure_adapter(
         let found = count(&page, "load_");
         ensure!(
             found == attributes,
-            "the metrics page has {found} of the JVM's {attributes} attributes"
+            "/metrics has {found} of the JVM's {attributes} attributes"
         );
     }
 

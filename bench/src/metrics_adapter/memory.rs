@@ -59,7 +59,7 @@ fn resident(bench: &Bench, program: &Program, value: &str) -> Result<f64> {
             let found = count(&adapter.text()?, "bench_memory_");
             ensure!(
                 found >= SERIES,
-                "the metrics page has {found} of the {SERIES} series that were sent"
+                "/metrics has {found} of the {SERIES} series that were sent"
             );
         }
     }

@@ -22,7 +22,7 @@ pub(super) struct Adapter {
     /// Port of `/metrics`; 0 for collectd, which writes its counters to files.
     page: u16,
     is_image: bool,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 // === impl Adapter ===
@@ -84,14 +84,14 @@ impl Adapter {
         page: u16,
     ) -> Self {
         let arguments = format!("--probe-addr 127.0.0.1:0 --admin-addr 127.0.0.1:0 {arguments}");
-        let folder = bench.folder().to_owned();
-        let child = child::start(&program.path, &arguments, &bench.layout.tested, &folder);
+        let dir = bench.dir().to_owned();
+        let child = child::start(&program.path, &arguments, &bench.layout.tested, &dir);
         Self {
             child,
             statsd,
             page,
             is_image: true,
-            folder,
+            dir,
         }
     }
 
@@ -102,8 +102,8 @@ impl Adapter {
         statsd: u16,
         writes_counters: bool,
     ) -> Result<Self> {
-        let folder = bench.new_folder()?.keep();
-        let home = folder.display();
+        let dir = bench.new_dir()?.keep();
+        let home = dir.display();
         let configuration = format!(
             "Hostname \"bench\"\nFQDNLookup false\nInterval 1\nBaseDir \"{home}\"\n\
              PIDFile \"{home}/pid\"\nPluginDir \"/usr/lib/collectd\"\n\
@@ -116,15 +116,15 @@ impl Adapter {
         let csv =
             "LoadPlugin csv\n<Plugin csv>\n  DataDir \"data\"\n  StoreRates false\n</Plugin>\n";
         let configuration = configuration + if writes_counters { csv } else { "" };
-        write_file(&folder.join("collectd.conf"), configuration)?;
+        write_file(&dir.join("collectd.conf"), configuration)?;
         let arguments = "-f -C collectd.conf";
-        let child = child::start(&program.path, arguments, &bench.layout.tested, &folder);
+        let child = child::start(&program.path, arguments, &bench.layout.tested, &dir);
         Ok(Self {
             child,
             statsd,
             page: 0,
             is_image: false,
-            folder,
+            dir,
         })
     }
 
@@ -136,17 +136,18 @@ impl Adapter {
     pub(super) fn text(&self) -> Result<String> {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, self.page));
         let headers = [("Accept", "text/plain;version=0.0.4")];
-        let answer = http::call(address, "GET", "/metrics", &headers, "").with_context(|| {
+        let response = http::call(address, "GET", "/metrics", &headers, "").with_context(|| {
             let log = child::log_tail(&self.child);
             format!("GET /metrics at {address} failed; the log of metrics-adapter ends: {log}")
         })?;
         ensure!(
-            answer.status == 200,
-            "GET /metrics at {address} was answered with: {}",
-            answer.head
+            response.status == 200,
+            "GET /metrics at {address} returned: {}",
+            response.head
         );
-        String::from_utf8(answer.body)
-            .with_context(|| format!("the metrics page at {address} is not valid UTF-8"))
+        String::from_utf8(response.body).with_context(|| {
+            format!("the response to GET /metrics at {address} is not valid UTF-8")
+        })
     }
 
     /// Adds up all series whose name begins with `prefix`. For collectd, adds up all counters that
@@ -158,13 +159,13 @@ impl Adapter {
             for line in page.lines().filter(|line| line.starts_with(prefix)) {
                 let (_, value) = line
                     .rsplit_once(' ')
-                    .with_context(|| format!("a line of the metrics page has no value: {line}"))?;
+                    .with_context(|| format!("a line of /metrics has no value: {line}"))?;
                 sum += value.parse::<f64>()?;
             }
             return Ok(sum);
         }
 
-        let Ok(files) = std::fs::read_dir(self.folder.join("data/bench/statsd")) else {
+        let Ok(files) = std::fs::read_dir(self.dir.join("data/bench/statsd")) else {
             return Ok(0.0);
         };
         let mut sum = 0.0;
@@ -188,7 +189,7 @@ impl Adapter {
     }
 }
 
-/// Counts the series of a page whose name begins with `prefix`.
+/// Counts the series of a scrape whose name begins with `prefix`.
 pub(super) fn count(page: &str, prefix: &str) -> usize {
     page.lines().filter(|line| line.starts_with(prefix)).count()
 }

@@ -40,7 +40,7 @@ struct Load {
 
 /// The load of an ordinary application, from which all others are derived.
 const COUNTERS: Load = Load {
-    name: "counters, one in each datagram",
+    name: "counters, one per datagram",
     lines_per_datagram: 1,
     line: |number| counter(shuffled(number)),
     series_prefix: "bench_requests_handler",
@@ -51,20 +51,20 @@ const COUNTERS: Load = Load {
 const LOADS: [Load; 4] = [
     COUNTERS,
     Load {
-        name: "counters, 20 in each datagram",
+        name: "counters, 20 per datagram",
         lines_per_datagram: 20,
         goal: None,
         ..COUNTERS
     },
     Load {
-        name: "counters in a repeating order, 20 in each datagram",
+        name: "counters in a repeating order, 20 per datagram",
         lines_per_datagram: 20,
         line: counter,
         goal: Some(5.0),
         ..COUNTERS
     },
     Load {
-        name: "timers, 20 in each datagram",
+        name: "timers, 20 per datagram",
         lines_per_datagram: 20,
         line: timer,
         series_prefix: "",
@@ -108,7 +108,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
                 .with_context(|| format!("the burst of {} failed", load.name))
         })?;
 
-        let label = format!("statsd lines per second of CPU time: {}", load.name);
+        let label = format!("statsd lines per CPU second: {}", load.name);
         report.record(
             Case::rate(label, "million").goal(load.goal),
             &results,

@@ -12,21 +12,21 @@ use crate::http::{Work, request};
 use crate::usage::megabytes;
 use crate::{Bench, Report, load, usage};
 
-/// Time in which each leaf answers.
+/// Response time of each leaf.
 const LEAF_DELAY: Duration = Duration::from_millis(20);
 /// Numbers of leaves that a root calls for each request.
 const COUNTS: [usize; 3] = [16, 64, 256];
 /// Number of rounds for each root and number of leaves.
 const ROUNDS: usize = 5;
-/// How many calls to leaves are open at once while CPU time is measured.
+/// Number of concurrent leaf requests while CPU time is measured.
 const OPEN_CALLS: usize = 512;
 
 /// Measures each root with 16, 64 and 256 leaves.
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(format!(
-        "A leaf responds 20 ms after each request. The response time includes these 20 ms, and \
-         is the mean with one request at a time. CPU time and memory are measured with \
-         {OPEN_CALLS} calls open at once."
+        "A leaf responds 20 ms after each request. The response time includes these 20 ms, and is \
+         the mean with one request at a time. CPU time and memory are measured with {OPEN_CALLS} \
+         concurrent leaf requests."
     ));
     let leaf_port = leaves::start(LEAF_DELAY)?;
     let mut roots = Root::all(bench)?;
@@ -38,11 +38,11 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         })?;
 
         let label = |figure: &str| format!("{figure}, with {count} leaves");
-        let cpu = Case::cost(label("CPU time per call to a leaf"), "µs")
+        let cpu = Case::cost(label("CPU time per leaf request"), "µs")
             .ratio_goal(NGINX, 1.0)
             .ratio_goal(AIOHTTP, 0.1);
         report.record(cpu, &results, "cpu");
-        let latency = Case::cost(label("Time for an answer"), "ms");
+        let latency = Case::cost(label("Response time"), "ms");
         report.record(latency, &results, "latency");
         let memory = Case::cost(label("Peak resident memory"), "MB").goal(100.0);
         report.record(memory, &results, "memory");
@@ -52,7 +52,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
 
 /// Measures one round with a root that calls `count` leaves.
 fn measure(bench: &Bench, root: &Running, count: usize, figures: &mut Figures) -> Result<()> {
-    // Each leaf adds one `1` to the answer, so the load counts calls to leaves, not requests.
+    // Each leaf adds one `1` to the response, so the load counts leaf requests, not client requests.
     let work = [Work {
         request: request("GET", "/", ""),
         marker: "1",

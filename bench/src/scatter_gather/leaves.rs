@@ -1,5 +1,5 @@
-//! Runs an HTTP server that stands for all leaves. It answers each call after the same delay, and
-//! uses little CPU.
+//! Runs an HTTP server that stands in for all leaves. It responds to each request after the same delay,
+//! and uses little CPU.
 
 use std::collections::{HashMap, VecDeque};
 use std::io::{ErrorKind, Read, Write};
@@ -11,8 +11,8 @@ use anyhow::{Context, Result};
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 
-/// The reply to every call.
-const ANSWER: &[u8] =
+/// The response to every request.
+const RESPONSE: &[u8] =
     b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 3\r\n\r\n[1]";
 /// Id of the listener in epoll. Connections have higher ids.
 const LISTENER: u64 = 0;
@@ -29,7 +29,7 @@ struct Server {
     listener: TcpListener,
     connections: HashMap<u64, Connection>,
     last_id: u64,
-    /// When each call is answered, with the id of its connection. The earliest is first.
+    /// When each response is due, with the id of its connection. The earliest is first.
     calls: VecDeque<(Instant, u64)>,
 }
 
@@ -76,13 +76,13 @@ impl Server {
                 if let Some(connection) = self.connections.get_mut(&id) {
                     // The write fails if the root has closed the connection. The next read
                     // notices that.
-                    let _ = connection.stream.write_all(ANSWER);
+                    let _ = connection.stream.write_all(RESPONSE);
                 }
             }
         }
     }
 
-    /// Waits until a socket is readable or the next answer is due.
+    /// Waits until a socket is readable or the next response is due.
     fn wait(&self) -> Result<Vec<Event>> {
         let next_call = self.calls.front();
         let time_left = next_call.map(|(due, _)| due.saturating_duration_since(Instant::now()));

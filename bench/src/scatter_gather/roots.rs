@@ -16,16 +16,16 @@ pub(super) struct Root(Program);
 pub(super) struct Running {
     pub(super) child: Child,
     pub(super) port: u16,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
 /// The root for nginx, in njs. `COUNT` is replaced by the number of calls.
 const NJS_ROOT: &str = "
 async function fan(request) {
     const calls = new Array(COUNT).fill(0).map(() => request.subrequest('/leaf'));
-    const answers = await Promise.all(calls);
+    const responses = await Promise.all(calls);
     request.headersOut['Content-Type'] = 'application/json';
-    request.return(200, JSON.stringify(answers.map((it) => JSON.parse(it.responseText)[0])));
+    request.return(200, JSON.stringify(responses.map((it) => JSON.parse(it.responseText)[0])));
 }
 export default {fan};
 ";
@@ -37,14 +37,14 @@ import aiohttp
 from aiohttp import web
 port, leaf, count = (int(word) for word in sys.argv[1:])
 
-async def ask(session):
-    async with session.get(f'http://127.0.0.1:{leaf}/') as answer:
-        return await answer.json()
+async def query(session):
+    async with session.get(f'http://127.0.0.1:{leaf}/') as response:
+        return await response.json()
 
 async def fan(request):
     session = request.app['session']
-    answers = await asyncio.gather(*(ask(session) for _ in range(count)))
-    return web.json_response([entry for answer in answers for entry in answer])
+    responses = await asyncio.gather(*(query(session) for _ in range(count)))
+    return web.json_response([entry for response in responses for entry in response])
 
 async def start(app):
     app['session'] = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0))
@@ -72,8 +72,8 @@ impl Root {
     /// Starts the root. It calls the leaf at port `leaf` `count` times for each request.
     pub(super) fn start(&self, bench: &Bench, leaf: u16, count: usize) -> Result<Running> {
         let Self(program) = self;
-        let folder = bench.new_folder()?;
-        let home = folder.path();
+        let dir = bench.new_dir()?;
+        let home = dir.path();
         let port = free_port();
 
         let arguments = if program.is_image {
@@ -101,7 +101,7 @@ impl Root {
         Ok(Running {
             child,
             port,
-            _folder: folder,
+            _dir: dir,
         })
     }
 }
@@ -113,19 +113,19 @@ impl Subject for Root {
 }
 
 /// Returns the configuration of nginx with the njs root.
-fn nginx_configuration(port: u16, leaf: u16, folder: &Path) -> String {
+fn nginx_configuration(port: u16, leaf: u16, dir: &Path) -> String {
     let modules = ["/usr/lib/nginx/modules", "/usr/share/nginx/modules"];
     let module = modules
         .iter()
         .find(|it| Path::new(it).join("ngx_http_js_module.so").exists());
     format!(
         "load_module {}/ngx_http_js_module.so;
-daemon off; master_process off; pid {folder}/pid; error_log stderr error;
+daemon off; master_process off; pid {dir}/pid; error_log stderr error;
 events {{ worker_connections 8192; }}
 http {{
     access_log off; keepalive_requests 1000000000;
-    client_body_temp_path {folder}/body; proxy_temp_path {folder}/proxy;
-    js_path {folder}; js_import fan from fan.js;
+    client_body_temp_path {dir}/body; proxy_temp_path {dir}/proxy;
+    js_path {dir}; js_import fan from fan.js;
     upstream leaves {{ server 127.0.0.1:{leaf}; keepalive 4096; keepalive_requests 1000000000; }}
     server {{
         listen 127.0.0.1:{port};
@@ -137,6 +137,6 @@ http {{
 }}
 ",
         module.unwrap_or(&modules[0]),
-        folder = folder.display()
+        dir = dir.display()
     )
 }

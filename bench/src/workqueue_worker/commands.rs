@@ -55,19 +55,19 @@ fn measure(bench: &Bench, job: Job) -> Result<Vec<Figures>> {
         &mut programs,
         |program, _, figures| {
             // The directory stays until the end, because deleting files would slow down the next round.
-            let folder = bench.new_folder()?.keep();
-            create_files(&folder, files)
-                .with_context(|| format!("cannot create {files} files in {}", folder.display()))?;
+            let dir = bench.new_dir()?.keep();
+            create_files(&dir, files)
+                .with_context(|| format!("cannot create {files} files in {}", dir.display()))?;
             // No program may wait for the disk because of files that were written before its start.
-            child::run_script(&folder, "sync -f .")?;
+            child::run_script(&dir, "sync -f .")?;
 
             let start = Instant::now();
-            run_for_each(program, job, &folder)?;
+            run_for_each(program, job, &dir)?;
             figures.add("s", start.elapsed().as_secs_f64());
 
             if job == Job::Copy {
                 for number in 0..files {
-                    let copy = folder.join("out").join(file_name(number));
+                    let copy = dir.join("out").join(file_name(number));
                     ensure!(copy.exists(), "the copy {} is missing", copy.display());
                 }
             }
@@ -81,13 +81,13 @@ fn file_name(number: usize) -> String {
 }
 
 /// Creates the directory `in` with this many small files, and the empty directory `out`.
-fn create_files(folder: &Path, count: usize) -> io::Result<()> {
-    fs::create_dir(folder.join("in"))?;
-    fs::create_dir(folder.join("out"))?;
+fn create_files(dir: &Path, count: usize) -> io::Result<()> {
+    fs::create_dir(dir.join("in"))?;
+    fs::create_dir(dir.join("out"))?;
     // workqueue-worker waits for files that have changed within the last second.
     let modified = SystemTime::now() - Duration::from_mins(1);
     for number in 0..count {
-        let mut file = fs::File::create(folder.join("in").join(file_name(number)))?;
+        let mut file = fs::File::create(dir.join("in").join(file_name(number)))?;
         writeln!(file, "{number}")?;
         file.set_modified(modified)?;
     }
@@ -95,7 +95,7 @@ fn create_files(folder: &Path, count: usize) -> io::Result<()> {
 }
 
 /// Runs the job for each file of the directory `in`.
-fn run_for_each(program: &Program, job: Job, folder: &Path) -> Result<()> {
+fn run_for_each(program: &Program, job: Job, dir: &Path) -> Result<()> {
     if program.is_image {
         let words: &[&str] = match job {
             Job::Copy => &["cp", "{in}", "{out}"],
@@ -106,7 +106,7 @@ fn run_for_each(program: &Program, job: Job, folder: &Path) -> Result<()> {
             .args(["--probe-addr", "127.0.0.1:0", "--admin-addr", "127.0.0.1:0"])
             .args(["-j", "2", "run", "--each", "in", "out", "--"])
             .args(words)
-            .current_dir(folder);
+            .current_dir(dir);
         return child::run(&mut command).map(drop);
     }
 
@@ -120,5 +120,5 @@ fn run_for_each(program: &Program, job: Job, folder: &Path) -> Result<()> {
         Job::Nothing => "true {}",
     };
     let script = format!("ls in | {} {flags} {words}", program.path.display());
-    child::run_script(folder, &script).map(drop)
+    child::run_script(dir, &script).map(drop)
 }

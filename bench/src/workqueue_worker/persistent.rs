@@ -136,15 +136,15 @@ fn measure_celery(
     redis: &Redis,
     count: usize,
 ) -> Result<f64> {
-    let folder = bench.new_folder()?;
+    let dir = bench.new_dir()?;
     let task = CELERY_TASK.replace("PORT", &redis.port.to_string());
-    write_file(&folder.path().join("celery_task.py"), task)?;
+    write_file(&dir.path().join("celery_task.py"), task)?;
     let arguments = "-A celery_task worker --concurrency 2 --loglevel ERROR";
-    let worker = child::start(&celery.path, arguments, &bench.layout.all, folder.path());
+    let worker = child::start(&celery.path, arguments, &bench.layout.all, dir.path());
 
     let mut client = Command::new(python);
     client.args(["celery_task.py", &count.to_string()]);
-    let output = child::run(client.current_dir(folder.path()))
+    let output = child::run(client.current_dir(dir.path()))
         .with_context(|| format!("the log of Celery ends: {}", child::log_tail(&worker)))?;
     output
         .trim()

@@ -11,7 +11,7 @@ use crate::http::{Client, request};
 use crate::{Bench, Program, child, machine, write_file};
 
 /// Timeout of a request. A new owner of a queue first reads all its items.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(120);
+const RESPONSE_WITHIN: Duration = Duration::from_secs(120);
 /// Number of items that are submitted in one request.
 const CHUNK: usize = 1_000;
 
@@ -40,22 +40,22 @@ impl Server {
         words: &str,
         stage: &str,
     ) -> Result<Self> {
-        let folder = bench.new_folder()?.keep();
+        let dir = bench.new_dir()?.keep();
         let pipeline = format!("stages:\n  {stage}\n");
-        write_file(&folder.join("pipeline.yml"), pipeline)?;
+        write_file(&dir.join("pipeline.yml"), pipeline)?;
 
         let port = free_port();
         let arguments = format!(
             "{words} --config pipeline.yml --state state --log warn --listen 127.0.0.1:{port} \
              --probe-addr 127.0.0.1:0 --admin-addr 127.0.0.1:0"
         );
-        let mut child = child::start(&program.path, &arguments, &bench.layout.all, &folder);
+        let mut child = child::start(&program.path, &arguments, &bench.layout.all, &dir);
         child::await_listening(&mut child, port)?;
         Ok(Self { port, child })
     }
 
     pub(super) fn client(&self) -> Result<QueueClient> {
-        Client::connect(self.port, ANSWERED_WITHIN).map(QueueClient)
+        Client::connect(self.port, RESPONSE_WITHIN).map(QueueClient)
     }
 }
 
@@ -85,12 +85,12 @@ impl QueueClient {
     }
 
     fn call(&mut self, method: &str, path: &str, body: &str) -> Result<Value> {
-        let (status, answer) = self.0.call(&request(method, path, body))?;
+        let (status, response) = self.0.call(&request(method, path, body))?;
         ensure!(
             status == 200,
-            "workqueue-worker answered {method} {path} with status {status}: {answer}"
+            "{method} {path} to workqueue-worker returned status {status}: {response}"
         );
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -98,11 +98,11 @@ impl QueueClient {
 
 impl Redis {
     pub(super) fn start(bench: &Bench) -> Result<Self> {
-        let folder = bench.new_folder()?.keep();
+        let dir = bench.new_dir()?.keep();
         let port = free_port();
         let arguments = format!("--port {port} --bind 127.0.0.1 --save  --appendonly yes");
         let program = machine::find("redis-server")?;
-        let mut child = child::start(&program, &arguments, &bench.layout.all, &folder);
+        let mut child = child::start(&program, &arguments, &bench.layout.all, &dir);
         child::await_listening(&mut child, port)?;
         Ok(Self {
             port,

@@ -23,7 +23,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(
         "For the takeover, the owner of a queue is killed. When its lease has expired, a new \
          process starts with an empty state directory. The time counts from that start to its first \
-         answer, and is measured once.",
+         response, and is measured once.",
     );
 
     let count = bench.scaled(ITEMS);

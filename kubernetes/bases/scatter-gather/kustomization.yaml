@@ -1,4 +1,4 @@
-# Two copies of scatter-gather behind the Service scatter-gather:8080. docs/kubernetes.md says more.
+# Two copies of scatter-gather behind the Service scatter-gather:8080. See docs/kubernetes.md for details.
 #
 #   resources: [patterns/kubernetes/bases/scatter-gather]
 #   configMapGenerator:

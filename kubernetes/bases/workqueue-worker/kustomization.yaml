@@ -1,4 +1,4 @@
-# The queue with a volume, behind the Service workqueue-worker:8650. docs/kubernetes.md says more.
+# The queue with a volume, behind the Service workqueue-worker:8650. See docs/kubernetes.md for details.
 #
 #   resources: [patterns/kubernetes/bases/workqueue-worker]
 #   generatorOptions: {disableNameSuffixHash: true}

@@ -1,5 +1,5 @@
 # Adds ambassador-proxy to each workload with the label `container-patterns/ambassador-proxy: enabled`.
-# docs/kubernetes.md says more.
+# See docs/kubernetes.md for details.
 #
 #   components: [patterns/kubernetes/components/ambassador-proxy]
 #   configMapGenerator:

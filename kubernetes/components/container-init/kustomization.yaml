@@ -1,5 +1,5 @@
 # Adds container-init to each workload with the label `container-patterns/container-init: enabled`.
-# docs/kubernetes.md says more.
+# See docs/kubernetes.md for details.
 #
 #   components: [patterns/kubernetes/components/container-init]
 #

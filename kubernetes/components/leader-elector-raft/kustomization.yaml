@@ -1,5 +1,5 @@
 # Adds leader-elector with the Raft backend, in place of the component leader-elector and with the same label.
-# docs/kubernetes.md says more.
+# See docs/kubernetes.md for details.
 #
 #   components: [patterns/kubernetes/components/leader-elector-raft]
 #

@@ -9,7 +9,7 @@ spec:
       initContainers:
         - name: leader-elector
           env:
-            # Kubernetes expands only variables that stand earlier in the list.
+            # Kubernetes expands only variables that are defined earlier in the list.
             - name: LEADER_ELECTOR_ELECTION
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}

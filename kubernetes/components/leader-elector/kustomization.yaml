@@ -1,9 +1,9 @@
 # Adds leader-elector to each workload with the label `container-patterns/leader-elector: enabled`.
-# docs/kubernetes.md says more.
+# See docs/kubernetes.md for details.
 #
 #   components: [patterns/kubernetes/components/leader-elector]
 #
-# The application asks localhost:4040, and the leases are Lease objects of Kubernetes.
+# The application sends its requests to localhost:4040. Leases are stored as Kubernetes Lease objects.
 # For further settings, put the file leader-elector.yml into a ConfigMap named leader-elector.
 # The component leader-exec runs a program such as cron only in the pod that leads.
 apiVersion: kustomize.config.k8s.io/v1alpha1
@@ -17,7 +17,7 @@ patches:
     target:
       kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/leader-elector in (enabled,explicit)
-  # The election is named like the workload, so that two workloads do not compete for one lease.
+  # The election is named after the workload, so that two workloads do not compete for one lease.
   - patch: |
       - op: copy
         from: /metadata/name

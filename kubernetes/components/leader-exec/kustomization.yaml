@@ -1,5 +1,5 @@
 # Copies leader-elector into the volume `leader-exec`, so that a container can run its program only while it leads.
-# docs/leader-elector/exec.md has the lines.
+# See docs/leader-elector/exec.md for an example.
 #
 #   components:
 #     - patterns/kubernetes/components/leader-elector

@@ -1,5 +1,5 @@
 # Keeps the label `container-patterns/leader: "true"` on the pod that leads, so that a Service can
-# select it. Name this component after leader-elector or leader-elector-raft. docs/kubernetes.md says more.
+# select it. Name this component after leader-elector or leader-elector-raft. See docs/kubernetes.md for details.
 #
 #   components:
 #     - patterns/kubernetes/components/leader-elector

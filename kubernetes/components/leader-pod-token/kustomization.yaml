@@ -13,7 +13,7 @@ patches:
     target:
       kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/leader-elector in (enabled,explicit)
-  # The build fails here if this component stands before leader-elector.
+  # The build fails here if this component is listed before leader-elector.
   - patch: |
       $patch: delete
       apiVersion: v1

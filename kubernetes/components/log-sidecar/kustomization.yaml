@@ -1,5 +1,5 @@
 # Adds log-sidecar to each workload with the label `container-patterns/log-sidecar: enabled`.
-# docs/kubernetes.md says more.
+# See docs/kubernetes.md for details.
 #
 #   components: [patterns/kubernetes/components/log-sidecar]
 #   configMapGenerator:

@@ -28,7 +28,7 @@ spec:
           ports:
             - {name: logs-probe, containerPort: 9641}
           # /readyz fails when logs wait for too long. A store that is down must neither keep the
-          # application from starting nor take it out of its Service, so all probes ask /livez.
+          # application from starting nor take it out of its Service, so all probes use /livez.
           startupProbe:
             httpGet: {path: /livez, port: logs-probe}
             periodSeconds: 1
@@ -40,7 +40,7 @@ spec:
             httpGet: {path: /livez, port: logs-probe}
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
-            # The lowest weight: when both need the CPU, the application gets it.
+            # The lowest CPU weight: when both need the CPU, the application gets it.
             requests: {cpu: 1m, memory: 32Mi}
             limits: {memory: 256Mi}
           securityContext:

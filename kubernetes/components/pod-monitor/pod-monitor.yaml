@@ -3,15 +3,15 @@ kind: PodMonitor
 metadata:
   name: container-patterns
 spec:
-  # A selector cannot ask for any one of several labels, so the ports choose the containers.
+  # A selector cannot match any one of several labels, so containers are selected by their ports.
   selector: {}
   podMetricsEndpoints:
     - relabelings:
-        # The probe port of each image, and the application's page of metrics-adapter.
+        # The probe port of each image, and the port on which metrics-adapter exports the application's metrics.
         - action: keep
           sourceLabels: [__meta_kubernetes_pod_container_port_name, __meta_kubernetes_pod_container_port_number]
           regex: (.+-)?probe;96[1-7]1|adapter-metrics;.+
-        # The alerts tell groups apart by `job`. A pod gets the last of these four names that it has.
+        # The alerts distinguish groups by `job`. Of the following four sources, the last one that a pod has wins.
         - sourceLabels: [__meta_kubernetes_pod_name]
           targetLabel: job
         - sourceLabels: [__meta_kubernetes_pod_controller_name]

@@ -53,7 +53,7 @@ spec:
         - name: app
           configMap: {name: app}
 ---
-# This Service reaches only the pod that leads. Its sidecar keeps the second label there.
+# This Service routes only to the leader's pod, on which the sidecar sets the second label.
 apiVersion: v1
 kind: Service
 metadata:

@@ -4,7 +4,7 @@
 #
 # 1. Start
 #
-# Build the image and load it into the cluster, as ../kustomization.yaml describes. Then type this
+# Build the image and load it into the cluster, as ../kustomization.yaml describes. Then run this
 # command in the root directory of this repository:
 #
 #     kubectl apply -k kubernetes/leader-election/lease/

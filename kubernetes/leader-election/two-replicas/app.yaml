@@ -10,8 +10,8 @@ metadata:
 spec:
   serviceName: app
   replicas: 2
-  # Both pods start together. The group begins only when all its members answer, so starting
-  # them in order would delay the first leader.
+  # Both pods start together. The group bootstraps only when all members respond, so starting them in
+  # order would delay the first leader.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: app}
@@ -26,7 +26,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
-        # The group that may write to the volume.
+        # The group with write access to the volume.
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
       # A node or a zone that fails should take only one member with it.
@@ -90,7 +90,7 @@ spec:
   ports:
     - {name: peers, port: 4041}
 ---
-# When nodes are drained, only one member is away at a time, so a majority stays.
+# When nodes are drained, only one member is down at a time, so the group keeps its quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

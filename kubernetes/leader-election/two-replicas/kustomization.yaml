@@ -6,7 +6,7 @@
 #
 # 1. Start
 #
-# Build the image and load it into the cluster, as ../kustomization.yaml describes. Then type this
+# Build the image and load it into the cluster, as ../kustomization.yaml describes. Then run this
 # command in the root directory of this repository:
 #
 #     kubectl apply -k kubernetes/leader-election/two-replicas/
@@ -25,6 +25,6 @@ generatorOptions: {disableNameSuffixHash: true}
 configMapGenerator:
   - {name: leader-elector, files: [leader-elector.yml]}
 secretGenerator:
-  # Everyone knows this secret. For real work, take one from `openssl rand -hex 32`.
+  # This secret is public. In production, generate one with `openssl rand -hex 32`.
   - name: leader-elector
     literals: [peer-secret=not-a-secret-but-an-example-of-one]

@@ -1,4 +1,4 @@
 # yaml-language-server: $schema=../../../schemas/leader-elector.schema.json
 ttl: 3s
-# Each member is named like its pod.
+# Each member is named after its pod.
 peers: app-0=app-0.app:4041,app-1=app-1.app:4041,witness-0=witness-0.witness:4041

@@ -21,7 +21,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
-        # The group that may write to the volume.
+        # The group with write access to the volume.
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
       # A node or a zone that fails should take only one member with it.
@@ -37,7 +37,7 @@ spec:
       containers:
         - name: leader-elector
           image: leader-elector:0.1.0
-          # The member is named like its pod, by the variable POD_NAME.
+          # The member is named after its pod, by the variable POD_NAME.
           args:
             - --witness
             - --follow-pods

@@ -1,5 +1,4 @@
-# Starts and stops workers by the number of items that wait and run. This needs KEDA (https://keda.sh) in
-# the cluster.
+# Scales the workers by the number of waiting and running items. This needs KEDA (https://keda.sh) in the cluster.
 #
 # Start the recipe in the directory above first, and enter its namespace and its token below. Then:
 #

@@ -1,4 +1,4 @@
-# Lets KEDA ask the queue how many workers it needs. kustomization.yaml says how to start it.
+# Lets KEDA poll the queue for the number of workers it needs. See kustomization.yaml for how to start it.
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject
 metadata:
@@ -13,7 +13,7 @@ spec:
       metadata:
         # With `--jobs N` in worker.yaml, add `?slots=N`. For workers of a single stage, add its name:
         # /scale/count
-        # KEDA asks from its own namespace, so the URL names that of the queue. kustomization.yaml sets it.
+        # KEDA polls from its own namespace, so the URL includes the queue's namespace, which kustomization.yaml sets.
         url: http://workqueue-worker.default.svc:8650/scale
         valueLocation: desired
         targetValue: "1"

@@ -1,4 +1,4 @@
-# Starts and stops workers by the number of items that wait and run, with `workqueue-worker scale`.
+# Scales the workers by the number of waiting and running items, with `workqueue-worker scale`.
 #
 # Start the recipe in the directory above first. Then:
 #

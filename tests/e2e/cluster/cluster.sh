@@ -3,7 +3,7 @@
 #
 #   cluster.sh up DIR              starts the cluster, and keeps all its files in DIR
 #   cluster.sh load DIR IMAGE...   copies images from Docker into the cluster; NAME=IMAGE renames one
-#   cluster.sh down DIR            ends all processes of the cluster, and removes its files
+#   cluster.sh down DIR            kills all processes of the cluster, and removes its files
 #   cluster.sh hold DIR            runs `up`, and then `down` when standard input ends or `up` fails
 #
 # After `up`, DIR/bin/kubectl talks to the cluster, and `DIR/bin/inside COMMAND` runs a command in
@@ -50,7 +50,7 @@ wait_for() {
     done
 }
 
-# Succeeds if DIR/pid names the first process of this cluster, and not a later owner of that number.
+# Succeeds if DIR/pid names the first process of this cluster, and the PID has not been reused.
 is_running() {
     [ -s "$DIR/pid" ] && tr '\0' ' ' 2>/dev/null <"/proc/$(cat "$DIR/pid")/cmdline" | grep -qF " node $DIR "
 }
@@ -92,7 +92,7 @@ up() {
     start_cluster
 }
 
-# A pipe is closed however its writer ends, so the cluster does not outlive a caller that is killed.
+# A pipe closes however its writer exits, so the cluster does not outlive a caller that is killed.
 hold() {
     check_before_start
     trap down EXIT
@@ -113,7 +113,7 @@ down() {
     if is_running; then
         kill -KILL "$(cat "$DIR/pid")"
     fi
-    # A cgroup can be removed only when its last process has ended.
+    # A cgroup can be removed only after its last process has exited.
     local deadline=$((SECONDS + 60))
     until remove_cgroups 2>/dev/null; do
         ((SECONDS < deadline)) || fail "timed out waiting for the processes of the cluster in $DIR to end"

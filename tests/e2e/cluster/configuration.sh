@@ -76,7 +76,7 @@ END
     local cache="cache ${CLUSTER_DNS_CACHE:-30}"
     [ "${CLUSTER_DNS_CACHE:-30}" != 0 ] || cache=
     cat >"$etc/Corefile" <<END
-# There is no other DNS server to ask, so names outside the cluster do not exist.
+# There is no upstream DNS server, so names outside the cluster do not resolve.
 .:53 {
     bind $DNS_IP
     template ANY ANY {

@@ -24,8 +24,8 @@ build_tools_image() {
     pack_image tools "$TOOLS_IMAGE" '{"Env":["PATH=/bin"]}'
 }
 
-# pack_image FOLDER NAME SETTINGS
-# Turns DIR/images/FOLDER/root into DIR/images/FOLDER.tar, in the format of `docker save`.
+# pack_image SUBDIR NAME SETTINGS
+# Turns DIR/images/SUBDIR/root into DIR/images/SUBDIR.tar, in the format of `docker save`.
 pack_image() {
     local work=$DIR/images/$1
     tar -C "$work/root" --mode=a+rX -cf "$work/layer.tar" .

@@ -4,34 +4,34 @@
 # Writes one line for each to DIR/cgroups: the type, the mount options, the mount point, the directory.
 create_cgroups() {
     local name=cluster-$(printf %s "$DIR" | sha256sum | cut -c 1-10)
-    local type options point own folder
+    local type options point own directory
     findmnt -rn -t cgroup,cgroup2 -o FSTYPE,FS-OPTIONS,TARGET | while read -r type options point; do
         options=${options#rw}
         options=${options#,}
         [ "$type" = cgroup ] || options=
         own=$(awk -F : -v want="$options" '$2 == want { print $3 }' /proc/self/cgroup)
-        folder=$point${own%/}/$name
-        mkdir -p "$folder"
+        directory=$point${own%/}/$name
+        mkdir -p "$directory"
         if [ "$options" = cpuset ]; then
-            cat "$folder/../cpuset.cpus" >"$folder/cpuset.cpus"
-            cat "$folder/../cpuset.mems" >"$folder/cpuset.mems"
+            cat "$directory/../cpuset.cpus" >"$directory/cpuset.cpus"
+            cat "$directory/../cpuset.mems" >"$directory/cpuset.mems"
         fi
-        echo "$type ${options:-rw} $point $folder"
+        echo "$type ${options:-rw} $point $directory"
     done >"$DIR/cgroups"
 }
 
 remove_cgroups() {
-    local folder
-    while read -r _ _ _ folder; do
-        [ ! -d "$folder" ] || find "$folder" -depth -type d -exec rmdir {} + || return 1
+    local directory
+    while read -r _ _ _ directory; do
+        [ ! -d "$directory" ] || find "$directory" -depth -type d -exec rmdir {} + || return 1
     done <"$DIR/cgroups"
 }
 
 # Enters the cgroups and the new namespaces, and becomes the parent of the node's first process.
 enter() {
-    local folder
-    while read -r _ _ _ folder; do
-        echo $$ >"$folder/cgroup.procs"
+    local directory
+    while read -r _ _ _ directory; do
+        echo $$ >"$directory/cgroup.procs"
     done <"$DIR/cgroups"
     exec unshare --net --mount --pid --ipc --uts --cgroup --fork --kill-child --propagation private "$SELF" node "$DIR"
 }
@@ -43,10 +43,10 @@ start() {
     { "$@" >"$DIR/logs/$name.log" 2>&1 || echo "$name" >>"$DIR/ended"; } &
 }
 
-# The first process of the node. When it ends, the kernel ends all others and removes their mounts.
+# PID 1 of the node. When it exits, the kernel kills all other processes and removes their mounts.
 node() {
     [ $$ = 1 ] || fail "the command \`node\` is only for use by \`up\`"
-    # /proc is still the machine's here, so it tells the process id as the machine sees it.
+    # /proc is still the host's here, so it shows the PID as the host sees it.
     local pid type options point
     read -r pid _ </proc/self/stat
     echo "$pid" >"$DIR/pid"
@@ -112,7 +112,7 @@ node() {
     # The size of the conntrack table belongs to the whole machine, so kube-proxy must leave it.
     start proxy kube-proxy "$config" --cluster-cidr=$POD_RANGE --conntrack-max-per-core=0 --oom-score-adj=0
     start coredns coredns -conf "$etc/Corefile"
-    # Tests ask the API server through this proxy, because each run of kubectl costs much CPU time.
+    # Tests query the API server through this proxy, because each run of kubectl costs a lot of CPU time.
     start api-proxy kubectl "$config" proxy --port=8001
 
     # As the first process, the shell also reaps the orphans of the node.

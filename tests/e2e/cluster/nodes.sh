@@ -3,7 +3,7 @@
 #
 #   nodes.sh start DIR N           starts the node "nodeN" (N is 2 to 9), also again after `kill`
 #   nodes.sh load DIR N IMAGE...   copies images from Docker to that node
-#   nodes.sh kill DIR N            ends all processes of the node at once, as a power failure does
+#   nodes.sh kill DIR N            kills all processes of the node at once, as a power failure does
 #   nodes.sh cut DIR N             disconnects the node; its pods keep running
 #   nodes.sh heal DIR N            connects the node again
 #

@@ -102,8 +102,8 @@ impl Compose {
     ///
     /// # Errors
     /// See [`Compose::start`].
-    pub fn start_in(folder: &Path, recipe: &str) -> Result<Self> {
-        Self::of_folder(folder, recipe)?.started()
+    pub fn start_in(dir: &Path, recipe: &str) -> Result<Self> {
+        Self::of_dir(dir, recipe)?.started()
     }
 
     /// Starts the containers, and waits until all are healthy.
@@ -127,14 +127,11 @@ impl Compose {
     /// # Errors
     /// There is no recipe of this name.
     pub fn not_started(recipe: &str) -> Result<Self> {
-        Self::of_folder(&root(), recipe)
+        Self::of_dir(&root(), recipe)
     }
 
-    fn of_folder(folder: &Path, recipe: &str) -> Result<Self> {
-        Self::of_file(
-            &folder.join("compose").join(format!("{recipe}.yml")),
-            recipe,
-        )
+    fn of_dir(dir: &Path, recipe: &str) -> Result<Self> {
+        Self::of_file(&dir.join("compose").join(format!("{recipe}.yml")), recipe)
     }
 
     /// A project without containers, for any compose file. The name of the project begins with `name`.
@@ -246,8 +243,7 @@ impl Compose {
     /// Waits until every container of the project is healthy.
     ///
     /// # Errors
-    /// A container ended, or the wait took too long. The message lists all containers with their
-    /// states.
+    /// A container exited, or the wait timed out. The message lists all containers with their states.
     pub fn wait_healthy(&self) -> Result<()> {
         let mut states = String::new();
         wait::until_every(
@@ -257,7 +253,7 @@ impl Compose {
             || {
                 states = self.states()?;
                 if let Some(ended) = states.lines().find(|line| line.contains(" exited ")) {
-                    bail!("a container ended before all were healthy: {ended}");
+                    bail!("a container exited before all were healthy: {ended}");
                 }
                 let all_healthy = states.lines().all(|line| line.ends_with(" healthy"));
                 Ok(all_healthy.then_some(()))

@@ -7,9 +7,9 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 use testing::http;
 
-use crate::answer::{json, text};
 use crate::compose::Compose;
 use crate::docker::docker;
+use crate::response::{json, text};
 use crate::wait;
 
 /// The services whose programs container-init starts. Their jobs in Prometheus have the same names.
@@ -48,7 +48,7 @@ impl ContainerInit {
         docker(&[&["exec", &container, "/init/container-init", "ctl"], words].concat())
     }
 
-    /// Waits until `/readyz` of a service answers with this status, and returns the answer.
+    /// Waits until `/readyz` of a service returns this status, and returns the response.
     ///
     /// # Errors
     /// The wait took too long.
@@ -56,36 +56,36 @@ impl ContainerInit {
         let address = self.compose.address(service, PROBE_PORT)?;
         let what = format!("status {status} from /readyz of {service}");
         wait::until(&what, SEEN_WITHIN, || {
-            let answer = http::get(address, "/readyz").ok();
-            let answer = answer.filter(|answer| answer.status == status);
-            Ok(answer.map(|answer| answer.text().trim_end().to_owned()))
+            let response = http::get(address, "/readyz").ok();
+            let response = response.filter(|response| response.status == status);
+            Ok(response.map(|response| response.text().trim_end().to_owned()))
         })
     }
 
     /// Visits the web service, and returns the number of visits that Redis has then.
     ///
     /// # Errors
-    /// The web service or Redis does not answer.
+    /// The web service or Redis does not respond.
     pub fn visit(&self) -> Result<u64> {
         let address = self.compose.address("web", HTTP_PORT)?;
-        let answer = text(&http::post(address, "/visit", "")?)?;
-        let count = answer.trim_start_matches("visits:").trim().parse();
+        let response = text(&http::post(address, "/visit", "")?)?;
+        let count = response.trim_start_matches("visits:").trim().parse();
         count.with_context(|| {
-            format!("the answer of {address} to POST /visit has no count: {answer:?}")
+            format!("the response from {address} to POST /visit has no count: {response:?}")
         })
     }
 
     /// Waits until Prometheus has a metric above 0 from `count` jobs, and returns its value for each job.
     ///
     /// # Errors
-    /// Prometheus does not answer, or the wait took too long.
+    /// Prometheus does not respond, or the wait took too long.
     pub fn wait_for_metric(&self, name: &str, count: usize) -> Result<BTreeMap<String, f64>> {
         let address = self.compose.address("prometheus", 9090)?;
         let path = format!("/api/v1/query?query={name}%3E0");
         wait::until(&format!("{name} of {count} jobs"), SEEN_WITHIN, || {
-            let answer: Value = json(&http::get(address, &path)?)?;
+            let response: Value = json(&http::get(address, &path)?)?;
             let mut values = BTreeMap::new();
-            for series in answer["data"]["result"].as_array().into_iter().flatten() {
+            for series in response["data"]["result"].as_array().into_iter().flatten() {
                 let job = series["metric"]["job"]
                     .as_str()
                     .context("a series from Prometheus has no label `job`")?;
@@ -98,11 +98,11 @@ impl ContainerInit {
         })
     }
 
-    /// Makes two threads of the bank wait for each other, and returns the JVM's report about them from
-    /// `ctl threads --dump`.
+    /// Deadlocks two threads of the bank, and returns the JVM's deadlock report from `ctl threads
+    /// --dump`.
     ///
     /// # Errors
-    /// The bank does not answer, or no dump has the deadlock.
+    /// The bank does not respond, or no dump has the deadlock.
     pub fn find_deadlock(&self) -> Result<String> {
         let address = self.compose.address("bank", HTTP_PORT)?;
         text(&http::post(address, "/deadlock", "")?)?;

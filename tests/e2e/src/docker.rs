@@ -20,7 +20,7 @@ pub struct Engine {
 
 /// Whether a Docker engine is running and this user may use it.
 #[must_use]
-pub fn engine_answers() -> bool {
+pub fn engine_is_reachable() -> bool {
     docker(&["version", "--format", "{{.Server.Version}}"]).is_ok()
 }
 

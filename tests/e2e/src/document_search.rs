@@ -11,7 +11,7 @@ use testing::http::{self, Answer};
 
 use crate::compose::Compose;
 use crate::docker::docker;
-use crate::{answer, root, wait};
+use crate::{response, root, wait};
 
 /// Longest wait until the effect of a request can be seen.
 const SEEN_WITHIN: Duration = Duration::from_secs(180);
@@ -82,10 +82,14 @@ impl DocumentSearch {
     /// The web server has not accepted the document.
     pub fn upload(&self, title: &str, text: &str) -> Result<String> {
         let document = json!({"title": title, "text": text});
-        let answer = self.request("POST", "/documents", &document.to_string())?;
-        ensure!(answer.status == 202, "upload refused: {}", answer.text());
+        let response = self.request("POST", "/documents", &document.to_string())?;
+        ensure!(
+            response.status == 202,
+            "upload refused: {}",
+            response.text()
+        );
 
-        let accepted: serde_json::Value = serde_json::from_slice(&answer.body)?;
+        let accepted: serde_json::Value = serde_json::from_slice(&response.body)?;
         let id = accepted["id"].as_str().context("the upload has no id")?;
         Ok(id.to_owned())
     }
@@ -95,7 +99,7 @@ impl DocumentSearch {
     /// # Errors
     /// The search is unavailable.
     pub fn search(&self, words: &str) -> Result<Results> {
-        answer::json(&self.request("GET", &format!("/search?q={words}"), "")?)
+        response::json(&self.request("GET", &format!("/search?q={words}"), "")?)
     }
 
     /// Waits until a complete search finds each of these documents once, and no other.
@@ -115,7 +119,7 @@ impl DocumentSearch {
     /// # Errors
     /// The status is not 200.
     pub fn page(&self, path: &str) -> Result<String> {
-        answer::text(&self.request("GET", path, "")?)
+        response::text(&self.request("GET", path, "")?)
     }
 
     /// The metrics of the web server, as Prometheus reads them.
@@ -123,7 +127,7 @@ impl DocumentSearch {
     /// # Errors
     /// metrics-adapter does not respond.
     pub fn metrics(&self) -> Result<String> {
-        answer::text(&http::get(self.compose.address("pod", 9102)?, "/metrics")?)
+        response::text(&http::get(self.compose.address("pod", 9102)?, "/metrics")?)
     }
 
     /// The log file of a stream, `web` or `report`.
@@ -160,10 +164,10 @@ impl DocumentSearch {
         };
 
         let request = http::request(method, path, &[], body);
-        let answer = http::connect(address, RESPONSE_WITHIN)
+        let response = http::connect(address, RESPONSE_WITHIN)
             .and_then(|stream| http::exchange(stream, &request));
-        *known() = answer.is_ok().then_some(address);
-        answer.with_context(|| format!("{method} {path} at {address}"))
+        *known() = response.is_ok().then_some(address);
+        response.with_context(|| format!("{method} {path} at {address}"))
     }
 }
 

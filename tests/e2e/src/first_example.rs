@@ -10,13 +10,13 @@ use crate::wait;
 
 const COUNTED_WITHIN: Duration = Duration::from_secs(60);
 
-/// Waits until the application has sent an order, and returns the line of the metrics page that counts the orders.
+/// Waits until the application has sent an order, and returns the line of `/metrics` that counts the orders.
 ///
 /// # Errors
-/// The page has no such line in time.
+/// The line does not appear in time.
 pub fn orders(compose: &Compose) -> Result<String> {
     let page = compose.address("pod", 9102)?;
-    wait::until("an order on the page", COUNTED_WITHIN, || {
+    wait::until("an order in /metrics", COUNTED_WITHIN, || {
         let text = http::get(page, "/metrics")?.text();
         let line = text.lines().find(|line| line.starts_with("orders "));
         Ok(line.map(str::to_owned))

@@ -94,14 +94,14 @@ impl Fleet {
     /// Stops a sidecar with SIGTERM, starts it again, and waits until it knows the leader.
     ///
     /// # Errors
-    /// The sidecar does not end with exit code 0, or finds no leader in time.
+    /// The sidecar does not exit with code 0, or finds no leader in time.
     pub fn restart(&self, member: usize) -> Result<()> {
         let container = self.containers.container(member);
         docker(&["stop", &container])?;
         let exit_code = inspect(&container, "{{.State.ExitCode}}")?;
         // After ten seconds the Docker engine kills the process, and the exit code is 137.
         if exit_code != "0" {
-            bail!("{container} ended with exit code {exit_code} when it was stopped");
+            bail!("{container} exited with code {exit_code} when it was stopped");
         }
         self.start_again(member)
     }
@@ -170,7 +170,7 @@ impl Containers {
         let what = format!("{container} to know the leader");
         wait::until(&what, READY_WITHIN, || {
             if inspect(&container, "{{.State.Status}}")? == "exited" {
-                bail!("the container {container} ended before it knew the leader");
+                bail!("the container {container} exited before it knew the leader");
             }
             let knows_leader = self
                 .election(member)
@@ -193,7 +193,7 @@ impl Containers {
             &[("Authorization", &authorization)],
             "",
         );
-        serde_json::from_slice(&self.api.ask(member, &request)?.body).ok()
+        serde_json::from_slice(&self.api.send(member, &request)?.body).ok()
     }
 }
 

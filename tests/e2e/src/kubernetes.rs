@@ -55,7 +55,7 @@ pub fn test_with_workers(body: impl FnOnce(&Namespace, &Workers) -> Result<()>) 
         return Ok(());
     }
     let cluster = Node::start(USUAL_DNS_CACHE)?;
-    let workers = Workers::start(cluster.folder())?;
+    let workers = Workers::start(cluster.dir())?;
     run_on(cluster.node(), |namespace| body(namespace, &workers))
 }
 

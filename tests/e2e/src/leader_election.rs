@@ -10,12 +10,12 @@ use serde::Deserialize;
 use serde_json::Value;
 use testing::http::{self, Answer};
 
-use crate::answer::json;
 use crate::compose::Compose;
 use crate::docker::{docker, inspect};
 use crate::fleet::leading_token;
 use crate::observer::{LeaderQuery, Observer, Term};
 use crate::published::Published;
+use crate::response::json;
 use crate::wait;
 
 /// Number of instances of the application. Each has a sidecar.
@@ -24,7 +24,7 @@ pub const INSTANCES: usize = 3;
 /// report the time, and do not check it.
 pub const NEXT_LEADER_WITHIN: Duration = Duration::from_secs(60);
 /// Time limit of a request to the application or the store.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
+const RESPONSE_WITHIN: Duration = Duration::from_secs(5);
 
 /// How the application keeps its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ pub struct Instance {
     pub leading: bool,
     /// The fencing token of the lease.
     pub token: Option<u64>,
-    /// Time until the lease ends, in milliseconds.
+    /// Time until the lease expires, in milliseconds.
     pub valid_for_ms: u64,
     /// Whether the instance is paused between reading and writing.
     pub paused: bool,
@@ -183,29 +183,29 @@ impl LeaderElection {
     /// The status of an instance of the application.
     ///
     /// # Errors
-    /// The instance does not answer.
+    /// The instance does not respond.
     pub fn instance(&self, instance: usize) -> Result<Instance> {
-        json(&ask(self.app(instance)?, "GET", "/")?)
+        json(&send(self.app(instance)?, "GET", "/")?)
     }
 
     /// The counts of the store.
     ///
     /// # Errors
-    /// The store does not answer.
+    /// The store does not respond.
     pub fn report(&self) -> Result<Report> {
-        json(&ask(self.store, "GET", "/report")?)
+        json(&send(self.store, "GET", "/report")?)
     }
 
     /// Switches the store's check of tokens on or off.
     ///
     /// # Errors
-    /// The store does not answer.
+    /// The store does not respond.
     pub fn fencing(&self, on: bool) -> Result<()> {
-        let answer = ask(self.store, "POST", &format!("/fencing?on={on}"))?;
+        let response = send(self.store, "POST", &format!("/fencing?on={on}"))?;
         ensure!(
-            answer.status == 200,
-            "the recipe's store answered POST /fencing with the status {}",
-            answer.status
+            response.status == 200,
+            "POST /fencing to the recipe's store returned status {}",
+            response.status
         );
         Ok(())
     }
@@ -213,9 +213,9 @@ impl LeaderElection {
     /// The group as the sidecar of an instance knows it.
     ///
     /// # Errors
-    /// The instance or its sidecar does not answer.
+    /// The instance or its sidecar does not respond.
     pub fn cluster(&self, instance: usize) -> Result<Cluster> {
-        json(&ask(self.app(instance)?, "GET", "/cluster")?)
+        json(&send(self.app(instance)?, "GET", "/cluster")?)
     }
 
     /// Number of the sidecar that leads the group. Its application need not be the leader.
@@ -231,24 +231,24 @@ impl LeaderElection {
         })
     }
 
-    /// Whether a sidecar says that it leads. The question is asked inside the container, so it
+    /// Whether a sidecar reports that it leads. The request is sent from inside the container, so it
     /// works without a network.
     ///
     /// # Errors
-    /// The application or its sidecar does not answer.
+    /// The application or its sidecar does not respond.
     pub fn leads_within(&self, instance: usize) -> Result<bool> {
-        const ASK: &str = "import urllib.request as r; \
+        const SCRIPT: &str = "import urllib.request as r; \
             print(r.urlopen('http://127.0.0.1:8000/leadership', timeout=5).read().decode())";
         let container = self.id(&app(instance))?;
         // On a busy machine, the application's request to its sidecar can time out.
         let text = wait::until("a response to GET /leadership", NEXT_LEADER_WITHIN, || {
-            Ok(docker(&["exec", &container, "python3", "-c", ASK]).ok())
+            Ok(docker(&["exec", &container, "python3", "-c", SCRIPT]).ok())
         })?;
         let election: Value = serde_json::from_str(&text)
-            .with_context(|| format!("the answer to GET /leadership is not JSON: {text:?}"))?;
+            .with_context(|| format!("the response to GET /leadership is not JSON: {text:?}"))?;
         election["is_leader"]
             .as_bool()
-            .with_context(|| format!("the answer to GET /leadership has no `is_leader`: {text}"))
+            .with_context(|| format!("the response to GET /leadership has no `is_leader`: {text}"))
     }
 
     /// The current leader.
@@ -267,7 +267,7 @@ impl LeaderElection {
         })
     }
 
-    /// Lets the current leader fail in the way that `fault` says, and waits for the next leader.
+    /// Makes the current leader fail by calling `fault`, and waits for the next leader.
     ///
     /// # Errors
     /// `fault` fails, or there is no next leader in time.
@@ -333,23 +333,23 @@ impl LeaderElection {
         Ok(())
     }
 
-    /// Lets an application crash. Docker starts its container again.
+    /// Crashes an application. Docker restarts its container.
     ///
     /// # Errors
     /// The container is not running.
     pub fn kill_application(&self, instance: usize) -> Result<()> {
         let address = self.app(instance)?;
-        // The process may die before its answer has been sent.
-        let _ = ask(address, "POST", "/kill");
+        // The process may die before its response has been sent.
+        let _ = send(address, "POST", "/kill");
         Ok(())
     }
 
     /// Pauses an instance between reading and writing, and waits until it has come to that point.
     ///
     /// # Errors
-    /// The instance does not answer, or does not reach that point in time.
+    /// The instance does not respond, or does not reach that point in time.
     pub fn pause(&self, instance: usize) -> Result<()> {
-        ask(self.app(instance)?, "POST", "/pause")?;
+        send(self.app(instance)?, "POST", "/pause")?;
         wait::until(
             "a pause between a read and a write",
             NEXT_LEADER_WITHIN,
@@ -360,9 +360,9 @@ impl LeaderElection {
     /// Ends the pause of an instance.
     ///
     /// # Errors
-    /// The instance does not answer.
+    /// The instance does not respond.
     pub fn resume(&self, instance: usize) -> Result<()> {
-        ask(self.app(instance)?, "POST", "/resume").map(drop)
+        send(self.app(instance)?, "POST", "/resume").map(drop)
     }
 
     /// Disconnects an instance and its sidecar from the network.
@@ -417,20 +417,20 @@ impl LeaderElection {
     }
 }
 
-/// Asks the sidecars through their applications, because their own API is not published.
+/// Queries the sidecars through their applications, because their own API is not published.
 fn leader_query(compose: &Arc<Compose>) -> LeaderQuery {
     let compose = Arc::clone(compose);
     let published = Published::new(move |instance| compose.address(&pod(instance), 8000));
     let request = http::request("GET", "/leadership", &[], "");
     Arc::new(move |instance| {
-        let answer = published.ask(instance, &request)?;
-        let election: Value = serde_json::from_slice(&answer.body).ok()?;
+        let response = published.send(instance, &request)?;
+        let election: Value = serde_json::from_slice(&response.body).ok()?;
         leading_token(&election)
     })
 }
 
-fn ask(address: SocketAddr, method: &str, path: &str) -> Result<Answer> {
-    let stream = http::connect(address, ANSWERED_WITHIN)?;
+fn send(address: SocketAddr, method: &str, path: &str) -> Result<Answer> {
+    let stream = http::connect(address, RESPONSE_WITHIN)?;
     let request = http::request(method, path, &[], "");
     Ok(http::exchange(stream, &request)?)
 }

@@ -3,7 +3,6 @@
 //! The end-to-end tests in `tests/` and `cargo xtask demo` are both built on this library. It
 //! does not build images: `cargo xtask images` does, and `cargo xtask e2e` runs that first.
 
-mod answer;
 pub mod compose;
 pub mod container_init;
 pub mod docker;
@@ -18,6 +17,7 @@ pub mod main_containers;
 pub mod metrics;
 pub mod observer;
 mod published;
+mod response;
 pub mod scatter_gather;
 pub mod sharded_cache;
 pub mod wait;
@@ -32,6 +32,6 @@ pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .ancestors()
         .nth(2)
-        .expect("the crate is two folders below the root")
+        .expect("the crate is two directories below the root")
         .to_path_buf()
 }

@@ -53,11 +53,11 @@ impl LogSaver {
     /// A request fails.
     pub fn request_pages(&self, count: u32) -> Result<()> {
         for number in 0..count {
-            let answer = http::get(self.web, &format!("/page/{number}"))?;
+            let response = http::get(self.web, &format!("/page/{number}"))?;
             ensure!(
-                answer.status == 200,
-                "the web server answered GET /page/{number} with the status {}",
-                answer.status
+                response.status == 200,
+                "GET /page/{number} to the web server returned status {}",
+                response.status
             );
         }
         Ok(())
@@ -110,10 +110,10 @@ impl LogSaver {
     /// # Errors
     /// The log cannot be restored.
     pub fn restored(&self) -> Result<String> {
-        let folder = format!("/logs/.restored-{}", self.written()?.len());
-        self.command(&["restore", "--stream", "access", &folder])?;
-        let read = format!("cat {folder}/access/*");
+        let dir = format!("/logs/.restored-{}", self.written()?.len());
+        self.command(&["restore", "--stream", "access", &dir])?;
+        let read = format!("cat {dir}/access/*");
         docker(&["exec", &self.compose.container("web")?, "sh", "-c", &read])
-            .with_context(|| format!("cannot read the logs that were restored to {folder}"))
+            .with_context(|| format!("cannot read the logs that were restored to {dir}"))
     }
 }

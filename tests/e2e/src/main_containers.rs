@@ -85,7 +85,7 @@ pub const ALL: [MainContainer; 7] = [
 /// Variables that are already set in the environment are left out.
 #[must_use]
 pub fn variables() -> Vec<(&'static str, String)> {
-    // Each answer costs two `docker` processes for each image.
+    // Each lookup costs two `docker` processes per image.
     static VARIABLES: OnceLock<Vec<(&str, String)>> = OnceLock::new();
     VARIABLES.get_or_init(ask_for_variables).clone()
 }

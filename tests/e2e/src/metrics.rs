@@ -9,9 +9,9 @@ use serde::Deserialize;
 use serde_json::Value;
 use testing::http;
 
-use crate::answer::{json, text};
 use crate::compose::Compose;
 use crate::docker::{docker, inspect};
+use crate::response::{json, text};
 use crate::wait;
 
 /// Longest wait until Prometheus has a change of a metric, also after a fault.
@@ -129,7 +129,7 @@ impl Metrics {
         self.compose.address(side.app(), 8000)
     }
 
-    /// Address on the host of the page with an application's metrics.
+    /// Address on the host of the `/metrics` endpoint with an application's metrics.
     ///
     /// # Errors
     /// The container of the application is not running.
@@ -153,27 +153,27 @@ impl Metrics {
         self.compose.address("prometheus", 9090)
     }
 
-    /// The page with an application's metrics, as text.
+    /// An application's metrics, as text.
     ///
     /// # Errors
-    /// The adapter does not answer.
+    /// The adapter does not respond.
     pub fn page(&self, side: Side) -> Result<String> {
         text(&http::get(self.page_address(side)?, "/metrics")?)
     }
 
-    /// The value of a series on an adapter's page. The name and the labels must be written as on
-    /// the page.
+    /// The value of a series that an adapter exports. The name and the labels must be written exactly
+    /// as in `/metrics`.
     ///
     /// # Errors
-    /// The adapter does not answer.
+    /// The adapter does not respond.
     pub fn on_page(&self, side: Side, series: &str) -> Result<Option<f64>> {
         Ok(value_of(&self.page(side)?, series))
     }
 
-    /// The page with an adapter's own metrics, as text.
+    /// An adapter's own metrics, as text.
     ///
     /// # Errors
-    /// The adapter does not answer.
+    /// The adapter does not respond.
     pub fn own_metrics(&self, side: Side) -> Result<String> {
         text(&http::get(self.probe(side)?, "/metrics")?)
     }
@@ -181,13 +181,13 @@ impl Metrics {
     /// The current result of a PromQL query.
     ///
     /// # Errors
-    /// Prometheus does not answer, or refuses the query.
+    /// Prometheus does not respond, or refuses the query.
     pub fn query(&self, query: &str) -> Result<Vec<Sample>> {
         let path = format!("/api/v1/query?query={}", encoded(query));
-        let answer: Value = json(&http::get(self.prometheus()?, &path)?)?;
-        let series = answer["data"]["result"]
+        let response: Value = json(&http::get(self.prometheus()?, &path)?)?;
+        let series = response["data"]["result"]
             .as_array()
-            .with_context(|| format!("the answer of Prometheus to {query} has no result"))?;
+            .with_context(|| format!("the response from Prometheus to {query} has no result"))?;
         series
             .iter()
             .map(|series| {
@@ -229,7 +229,7 @@ impl Metrics {
     /// The mailer's own counts.
     ///
     /// # Errors
-    /// The mailer does not answer.
+    /// The mailer does not respond.
     pub fn sent(&self) -> Result<Sent> {
         json(&http::get(self.app(Side::Mailer)?, "/")?)
     }
@@ -239,10 +239,10 @@ impl Metrics {
     /// listened.
     ///
     /// # Errors
-    /// The mailer or its adapter does not answer.
+    /// The mailer or its adapter does not respond.
     pub fn unaccounted(&self) -> Result<i64> {
-        // Both have to be asked between two mails, a tenth of a second apart. So their addresses
-        // are looked up before.
+        // Both must be queried between two mails, which are a tenth of a second apart, so their
+        // addresses are looked up first.
         let mailer = self.app(Side::Mailer)?;
         let adapter = self.page_address(Side::Mailer)?;
 
@@ -266,7 +266,7 @@ impl Metrics {
     /// Lets the mailer send many lines for one counter.
     ///
     /// # Errors
-    /// The mailer does not answer.
+    /// The mailer does not respond.
     pub fn burst(&self, lines: u64) -> Result<Sent> {
         self.mailer(&format!("/burst?count={lines}"))
     }
@@ -274,7 +274,7 @@ impl Metrics {
     /// Lets the mailer send many lines, each for a different metric.
     ///
     /// # Errors
-    /// The mailer does not answer.
+    /// The mailer does not respond.
     pub fn flood(&self, lines: u64) -> Result<Sent> {
         self.mailer(&format!("/flood?count={lines}"))
     }
@@ -282,7 +282,7 @@ impl Metrics {
     /// Lets the shop place this many orders in each region.
     ///
     /// # Errors
-    /// The shop does not answer.
+    /// The shop does not respond.
     pub fn order(&self, orders: u64) -> Result<()> {
         let path = format!("/orders?count={orders}");
         text(&http::post(self.app(Side::Shop)?, &path, "")?).map(drop)
@@ -294,7 +294,7 @@ impl Metrics {
     /// The container is not running.
     pub fn crash_jvm(&self) -> Result<()> {
         let address = self.app(Side::Shop)?;
-        // The JVM may end before its answer has been sent.
+        // The JVM may exit before its response has been sent.
         let _ = http::post(address, "/crash", "");
         Ok(())
     }
@@ -329,7 +329,7 @@ impl Metrics {
     }
 }
 
-/// The value of a series on a page in Prometheus' text format.
+/// The value of a series in Prometheus' text format.
 #[must_use]
 pub fn value_of(page: &str, series: &str) -> Option<f64> {
     page.lines().find_map(|line| {
@@ -339,7 +339,7 @@ pub fn value_of(page: &str, series: &str) -> Option<f64> {
 }
 
 fn required_value(page: &str, series: &str) -> Result<f64> {
-    value_of(page, series).with_context(|| format!("the metrics page has no series {series}"))
+    value_of(page, series).with_context(|| format!("/metrics has no series {series}"))
 }
 
 fn sample(series: &Value) -> Option<Sample> {

@@ -1,9 +1,8 @@
-//! Asks all sidecars of a group again and again whether they lead, and remembers who did.
+//! Polls all sidecars of a group for leadership, and records who led.
 //!
-//! The observer checks two rules that need no clock. After a sidecar has answered that it leads
-//! with some token, no sidecar may answer a later question with a smaller token. And no two
-//! sidecars may lead with the same token. A violation that is shorter than the pause between two
-//! questions can be missed.
+//! The observer checks two rules that need no clock. After a sidecar has reported that it leads with
+//! some token, no sidecar may report a smaller token in a later poll. And no two sidecars may lead with
+//! the same token. A violation that is shorter than the polling interval can be missed.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +14,7 @@ use anyhow::{Result, bail, ensure};
 
 use crate::wait::{self, pause};
 
-/// Pause between two questions to the same sidecar.
+/// Pause between two polls of the same sidecar.
 const ASK_EVERY: Duration = Duration::from_millis(15);
 
 /// One term of leadership of an application.
@@ -29,8 +28,8 @@ pub struct Term {
     pub seen: Instant,
 }
 
-/// Asks the sidecar with this number whether it leads. Returns its fencing token if it does, and
-/// nothing if it does not lead or does not answer.
+/// Polls the sidecar with this number. Returns its fencing token if it leads, and nothing if it does
+/// not lead or does not respond.
 pub type LeaderQuery = Arc<dyn Fn(usize) -> Option<u64> + Send + Sync>;
 
 /// Watches a group of sidecars, with one thread for each of them.
@@ -48,7 +47,7 @@ struct History {
 #[derive(Default)]
 struct Observed {
     terms: BTreeMap<u64, Term>,
-    answers: u64,
+    responses: u64,
     violation: Option<String>,
 }
 
@@ -104,13 +103,16 @@ impl Observer {
     /// Checks that the rules were never broken.
     ///
     /// # Errors
-    /// Two sidecars led at the same time, or no sidecar ever answered.
+    /// Two sidecars led at the same time, or no sidecar ever led.
     pub fn verdict(&self) -> Result<()> {
         self.history.with(|observed| {
             if let Some(violation) = &observed.violation {
                 bail!("{violation}");
             }
-            ensure!(observed.answers > 0, "no sidecar ever answered as leader");
+            ensure!(
+                observed.responses > 0,
+                "no sidecar ever reported that it leads"
+            );
             Ok(())
         })
     }
@@ -133,7 +135,7 @@ impl History {
         read(&mut self.observed.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Asks one sidecar once, and checks its answer against all answers before the question.
+    /// Polls one sidecar once, and checks its response against all that arrived before the request.
     fn observe(&self, member: usize, query: &LeaderQuery) {
         let highest_before =
             self.with(|observed| observed.terms.keys().next_back().copied().unwrap_or(0));
@@ -143,7 +145,7 @@ impl History {
         let seen = Instant::now();
 
         self.with(|observed| {
-            observed.answers += 1;
+            observed.responses += 1;
             let term = *observed.terms.entry(token).or_insert(Term {
                 token,
                 member,

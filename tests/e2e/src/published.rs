@@ -11,7 +11,7 @@ use testing::http::{self, Answer};
 use crate::wait::pause;
 
 /// Time limit of a request. The container may be paused.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
+const RESPONSE_WITHIN: Duration = Duration::from_secs(1);
 /// Pause after a failed request, before the address is looked up again. Each lookup starts a
 /// `docker` process, and ten threads without a pause would leave the containers no CPU time.
 const LOOKUP_PAUSE: Duration = Duration::from_millis(200);
@@ -40,26 +40,26 @@ impl Published {
     }
 
     /// Sends a request to a container. Returns nothing when the container is gone or paused.
-    pub(crate) fn ask(&self, number: usize, request: &[u8]) -> Option<Answer> {
-        let answer = self.try_ask(number, request);
-        if answer.is_none() {
+    pub(crate) fn send(&self, number: usize, request: &[u8]) -> Option<Answer> {
+        let response = self.try_send(number, request);
+        if response.is_none() {
             self.addresses().remove(&number);
             pause(LOOKUP_PAUSE);
         }
-        answer
+        response
     }
 
-    fn try_ask(&self, number: usize, request: &[u8]) -> Option<Answer> {
+    fn try_send(&self, number: usize, request: &[u8]) -> Option<Answer> {
         let known = self.addresses().get(&number).copied();
         let address = match known {
             Some(address) => address,
             None => (self.lookup)(number).ok()?,
         };
 
-        let stream = http::connect(address, ANSWERED_WITHIN).ok()?;
-        let answer = http::exchange(stream, request).ok()?;
+        let stream = http::connect(address, RESPONSE_WITHIN).ok()?;
+        let response = http::exchange(stream, request).ok()?;
         self.addresses().insert(number, address);
-        Some(answer)
+        Some(response)
     }
 
     fn addresses(&self) -> MutexGuard<'_, BTreeMap<usize, SocketAddr>> {

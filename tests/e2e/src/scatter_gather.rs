@@ -9,7 +9,7 @@ use crate::compose::Compose;
 use crate::docker::docker;
 use crate::wait;
 
-/// Longest wait until the answers show that a leaf has stopped or started.
+/// Longest wait until the responses show that a leaf has stopped or started.
 const SEEN_WITHIN: Duration = Duration::from_secs(60);
 
 /// The running recipe.
@@ -34,24 +34,25 @@ impl ScatterGather {
     /// Searches for a text by one of the routes, such as `/search`.
     ///
     /// # Errors
-    /// scatter-gather does not answer.
+    /// scatter-gather does not respond.
     pub fn search(&self, route: &str, text: &str) -> Result<Answer> {
         let root = self.compose.address("scatter-gather", 8080)?;
         Ok(http::get(root, &format!("{route}?q={text}"))?)
     }
 
-    /// How often a text was found. Waits for an answer to which all shards have contributed.
+    /// How often a text was found. Waits for a response to which all shards have contributed.
     ///
     /// # Errors
-    /// There is no such answer in time.
+    /// There is no such response in time.
     pub fn total(&self, text: &str) -> Result<u64> {
-        wait::until("all shards to answer", SEEN_WITHIN, || {
-            let answer = self.search("/search", text)?;
-            let is_complete = answer.status == 200 && answer.header("scatter-degraded").is_none();
+        wait::until("all shards to respond", SEEN_WITHIN, || {
+            let response = self.search("/search", text)?;
+            let is_complete =
+                response.status == 200 && response.header("scatter-degraded").is_none();
             if !is_complete {
                 return Ok(None);
             }
-            Ok(answer.json()["total"].as_u64())
+            Ok(response.json()["total"].as_u64())
         })
     }
 
@@ -71,10 +72,10 @@ impl ScatterGather {
             .context("the script in the container `merge` did not print a number")
     }
 
-    /// Delays all answers of a leaf by this many milliseconds.
+    /// Delays all responses of a leaf by this many milliseconds.
     ///
     /// # Errors
-    /// The leaf does not answer.
+    /// The leaf does not respond.
     pub fn delay(&self, leaf: &str, delay_ms: u32) -> Result<()> {
         let url = format!("http://127.0.0.1:8000/slow?ms={delay_ms}");
         let program = format!("import urllib.request; urllib.request.urlopen({url:?})");
@@ -100,28 +101,28 @@ impl ScatterGather {
         })
     }
 
-    /// Waits until a route answers with this status. Returns the header that counts the shards
-    /// which have answered.
+    /// Waits until a route returns this status. Returns the header that counts the shards that
+    /// responded.
     ///
     /// # Errors
-    /// There is no such answer in time, or it does not say which shards are missing.
+    /// There is no such response in time, or it does not say which shards are missing.
     pub fn coverage(&self, route: &str, status: u16) -> Result<String> {
         let what = format!("status {status} from {route}");
-        let answer = wait::until(&what, SEEN_WITHIN, || {
-            let answer = self.search(route, "import")?;
-            Ok((answer.status == status).then_some(answer))
+        let response = wait::until(&what, SEEN_WITHIN, || {
+            let response = self.search(route, "import")?;
+            Ok((response.status == status).then_some(response))
         })?;
 
         if status != 200 {
-            let error = answer.json();
+            let error = response.json();
             ensure!(
                 error["coverage"].is_object(),
                 "the error from scatter-gather has no `coverage`: {error}"
             );
         }
-        let coverage = answer
+        let coverage = response
             .header("scatter-coverage")
-            .context("the answer of scatter-gather has no header scatter-coverage")?;
+            .context("the response from scatter-gather has no header scatter-coverage")?;
         Ok(coverage.to_owned())
     }
 }

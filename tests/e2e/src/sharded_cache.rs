@@ -9,9 +9,9 @@ use serde::Deserialize;
 use serde_json::Value;
 use testing::http;
 
-use crate::answer::json;
 use crate::compose::Compose;
 use crate::docker::docker;
+use crate::response::json;
 
 /// One of the two pools of servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,7 +122,7 @@ impl ShardedCache {
     /// Lets the application write `count` keys.
     ///
     /// # Errors
-    /// The application does not answer.
+    /// The application does not respond.
     pub fn fill(&self, store: Store, count: u32) -> Result<Filled> {
         let path = format!("/fill/{}?count={count}", store.pool());
         json(&http::post(self.app, &path, "")?)
@@ -131,13 +131,13 @@ impl ShardedCache {
     /// Lets the application read the first `count` keys that [`ShardedCache::fill`] writes.
     ///
     /// # Errors
-    /// The application does not answer.
+    /// The application does not respond.
     pub fn read(&self, store: Store, count: u32) -> Result<Read> {
         let path = format!("/read/{}?count={count}", store.pool());
         json(&http::get(self.app, &path)?)
     }
 
-    /// Number of keys on a server. The server itself is asked, not ambassador-proxy.
+    /// Number of keys on a server. Queries the server directly, not through ambassador-proxy.
     ///
     /// # Errors
     /// The server is not running.
@@ -163,7 +163,7 @@ impl ShardedCache {
     /// The statistics of a pool, as ambassador-proxy reports them.
     ///
     /// # Errors
-    /// ambassador-proxy does not answer, or does not know the pool.
+    /// ambassador-proxy does not respond, or does not know the pool.
     pub fn pool_stats(&self, store: Store) -> Result<Value> {
         let mut pools: Value = json(&http::get(self.stats, "/stats")?)?;
         let stats = pools

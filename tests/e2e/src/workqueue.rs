@@ -35,7 +35,7 @@ impl WorkQueue {
         })
     }
 
-    /// Address on the host of the page that shows the stages.
+    /// Address on the host of the web UI.
     ///
     /// # Errors
     /// The queue is not running.
@@ -56,7 +56,7 @@ impl WorkQueue {
     ///
     /// # Errors
     /// The worker or the queue is not running, or the command fails.
-    pub fn ask(&self, worker: &str, words: &[&str]) -> Result<String> {
+    pub fn run_cli(&self, worker: &str, words: &[&str]) -> Result<String> {
         self.run(worker, &[&["/tools/workqueue-worker"], words].concat())
     }
 
@@ -68,7 +68,7 @@ impl WorkQueue {
         let words = ["python3", "/app/words.py"];
         self.run("worker-0", &[&words[..], &["texts", TEXTS, "24"]].concat())?;
         self.run("worker-0", &[&words[..], &["latin-1", TEXTS]].concat())?;
-        self.ask("worker-0", &["submit", "--run", "all", TEXTS])
+        self.run_cli("worker-0", &["submit", "--run", "all", TEXTS])
     }
 
     /// Waits until at least `count` items of a stage are done.
@@ -78,7 +78,7 @@ impl WorkQueue {
     pub fn wait_done(&self, worker: &str, stage: &str, count: u64) -> Result<()> {
         wait::until(&format!("{count} items of {stage}"), SEEN_WITHIN, || {
             // The command fails while the queue is starting.
-            let status = self.ask(worker, &["status"]).unwrap_or_default();
+            let status = self.run_cli(worker, &["status"]).unwrap_or_default();
             let is_done = items_done(&status, stage).is_some_and(|done| done >= count);
             Ok(is_done.then_some(()))
         })
@@ -90,8 +90,8 @@ impl WorkQueue {
     /// # Errors
     /// The queue makes no progress.
     pub fn given_up(&self, worker: &str) -> Result<String> {
-        let logs = || self.ask(worker, &["logs"]).unwrap_or_default();
-        let counted = || items_done(&self.ask(worker, &["status"]).ok()?, "count");
+        let logs = || self.run_cli(worker, &["logs"]).unwrap_or_default();
+        let counted = || items_done(&self.run_cli(worker, &["status"]).ok()?, "count");
         // The text may be the last of all, so the time limit begins anew whenever another one is counted.
         loop {
             let before = counted();
@@ -117,8 +117,8 @@ impl WorkQueue {
     /// An item cannot be finished.
     pub fn accept_latin_1(&self, worker: &str) -> Result<String> {
         self.run(worker, &["touch", "/data/latin-1"])?;
-        self.ask(worker, &["requeue", "--error", "decode"])?;
-        self.ask(worker, &["wait", "all", "--timeout", "2m"])
+        self.run_cli(worker, &["requeue", "--error", "decode"])?;
+        self.run_cli(worker, &["wait", "all", "--timeout", "2m"])
     }
 
     /// Compares the result with what a single program counts, and checks the state of the queue.
@@ -141,7 +141,7 @@ impl WorkQueue {
             "the queue's word counts differ from the texts: {result}"
         );
 
-        let problems = self.ask(worker, &["fsck"])?;
+        let problems = self.run_cli(worker, &["fsck"])?;
         ensure!(
             problems.ends_with("problems=0"),
             "`workqueue-worker fsck` found problems: {problems}"

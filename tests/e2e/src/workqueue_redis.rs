@@ -50,7 +50,8 @@ impl WorkQueueOnRedis {
     pub fn submit(&self) -> Result<String> {
         let write = ["python3", "/app/words.py", "texts", TEXTS, "40"];
         self.queue.run(WORKER, &write)?;
-        self.queue.ask(WORKER, &["submit", "--run", "all", TEXTS])
+        self.queue
+            .run_cli(WORKER, &["submit", "--run", "all", TEXTS])
     }
 
     /// Name of the service that is the primary Redis server of the queue.
@@ -59,10 +60,10 @@ impl WorkQueueOnRedis {
     /// No server has the queue.
     pub fn primary(&self) -> Result<String> {
         let has_queue = |service: &String| {
-            let answer = self
+            let response = self
                 .queue
                 .run(service, &["redis-cli", "exists", "{workqueue}:meta"]);
-            answer.is_ok_and(|answer| answer == "1")
+            response.is_ok_and(|response| response == "1")
         };
         let mut services = (0..6).map(|number| format!("redis-{number}"));
         services
@@ -148,7 +149,7 @@ impl WorkQueueOnRedis {
         // The command fails at once while no process serves the queue.
         wait::until("all texts to be counted", COUNTED_WITHIN, || {
             let command = ["wait", "all", "--timeout", "30s"];
-            Ok(self.queue.ask(WORKER, &command).ok())
+            Ok(self.queue.run_cli(WORKER, &command).ok())
         })
     }
 }

@@ -7,7 +7,7 @@ ready 9671
 check 'memory limit' 'memory_limit_bytes 67108864' get http://127.0.0.1:9671/metrics
 check 'memory in use' 'cgroup_memory_bytes [1-9]' get http://127.0.0.1:9671/metrics
 check 'CPU throttling' 'throttled_seconds_total [0-9]' get http://127.0.0.1:9671/metrics
-# Some kernels, such as 5.10, show no process what a thread waits for.
+# Some kernels, such as 5.10, do not expose what a thread is waiting for.
 if [ "$(cat /proc/1/wchan)" != 0 ]; then
   check 'threads say what they wait for' 'a new connection' inside init container-init ctl threads
 fi

@@ -5,7 +5,7 @@ printf 'pear\napple\n' > texts/a
 printf 'dog\ncat\n' > texts/b
 check 'run --each' 'done=2 dead=0' box each 512M 100 128 workqueue-worker run --each texts sorted -- sort '{in}' -o '{out}'
 box one 512M 100 128 workqueue-worker run --each texts alone -- "mkdir $PWD/lock || touch $PWD/overlap; sleep 2; rmdir $PWD/lock; cp {in} {out}" > one.log 2>&1
-check 'one processor gives one command at a time' 'exit code 0' test -e alone/a -a ! -e overlap
+check 'one CPU gives one command at a time' 'exit code 0' test -e alone/a -a ! -e overlap
 check 'an OOM kill is named' memory box hog 64M 100 128 workqueue-worker run --each texts hogged -- "if grep -q dog {in}; then $hog; else cp {in} {out}; fi"
 
 echo "{pipeline: texts, stages: {sort: {run: [sort, '{in}'], stdout: out, publish: '$PWD/results'}}}" > pipeline.yml
@@ -34,10 +34,10 @@ for try in 1 2 3 4 5; do
   stop served > /dev/null 2>&1
   [ -s dead.txt ] && break
 done
-check "a pipeline gives up an item that kills the container ($try starts)" dead cat dead.txt
+check "a pipeline dead-letters an item that kills the container ($try starts)" dead cat dead.txt
 
 for try in 1 2 3 4 5; do
   OOM_GROUP=1 box group 64M 100 128 workqueue-worker run --state $PWD/state --each texts grouped -- sh $PWD/job.sh '{in}' '{out}' > group.log 2>&1
   grep -q done= group.log && break
 done
-check "run --each gives up an item that kills the container ($try starts)" 'done=1 dead=1' cat group.log
+check "run --each dead-letters an item that kills the container ($try starts)" 'done=1 dead=1' cat group.log

@@ -28,7 +28,7 @@ pub(super) fn run(args: &Args) -> Result<()> {
 }
 
 fn steps(recipe: &ContainerInit) -> Result<()> {
-    step("Ask for the status of Redis. The same command works for the other two programs.");
+    step("Show the status of Redis. The same command works for the other two programs.");
     println!("{}", recipe.ctl("redis", &["status"])?);
     let compose = recipe.compose.hint();
     hint(&format!(
@@ -36,7 +36,7 @@ fn steps(recipe: &ContainerInit) -> Result<()> {
     ));
 
     step(
-        "Visit the web service. Prometheus reads its own metric, and the memory of all three programs.",
+        "Visit the web service. Prometheus scrapes its visit counter, and the memory usage of all three programs.",
     );
     let visits = recipe.visit()?;
     for (job, count) in recipe.wait_for_metric("web_visits_total", 1)? {
@@ -47,19 +47,17 @@ fn steps(recipe: &ContainerInit) -> Result<()> {
         println!("{job:<6} uses {:.1} MB", bytes / 1e6);
     }
 
-    step("Pause Redis. The web service gets no answers, so it is not ready until Redis goes on.");
+    step("Pause Redis. The web service gets no replies, so it is not ready until Redis resumes.");
     println!("{}", recipe.ctl("redis", &["pause", "--for=5m"])?);
     println!("/readyz of web: {}", recipe.wait_for_readyz("web", 503)?);
     println!("{}", recipe.ctl("redis", &["resume"])?);
     println!("/readyz of web: {}", recipe.wait_for_readyz("web", 200)?);
 
-    step(
-        "Make two threads of the bank wait for each other, and find them with `ctl threads --dump`.",
-    );
+    step("Deadlock two threads of the bank, and find them with `ctl threads --dump`.");
     println!("{}", recipe.find_deadlock()?);
 
     step("Preempt Redis, which has its data only in memory, and start it again.");
-    println!("Redis ended with exit code {}.", recipe.preempt_redis()?);
+    println!("Redis exited with code {}.", recipe.preempt_redis()?);
     let next_visit = recipe.visit()?;
     ensure!(
         next_visit == visits + 1,

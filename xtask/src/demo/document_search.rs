@@ -29,7 +29,7 @@ const DOCUMENTS: [(&str, &str); 6] = [
     ),
     (
         "Scatter/gather",
-        "A root container asks all shards at once, and merges their responses.",
+        "A root container queries all shards at once, and merges their responses.",
     ),
 ];
 
@@ -62,7 +62,7 @@ fn steps(application: &DocumentSearch) -> Result<()> {
     }
     print_results(&application.wait_found("container", &ids)?);
 
-    step("Stop a shard. The search goes on, and says that its result is incomplete.");
+    step("Stop a shard. The search still works, and marks its result as incomplete.");
     compose.control("stop", "shard-1")?;
     let partial = eventually("an incomplete result", || {
         let results = application.search("container")?;

@@ -44,21 +44,21 @@ fn steps(recipe: &LeaderElection) -> Result<()> {
 }
 
 fn show_leader(recipe: &LeaderElection) -> Result<()> {
-    step("Each instance asks its leader-elector to become the leader. Only the leader writes.");
+    step("Each instance requests leadership from its leader-elector. Only the leader writes.");
     print_instances(recipe);
     print_report(&recipe.report()?);
-    println!("A leader renews its lease all the time. Each new leader gets a higher token.");
+    println!("The leader keeps renewing its lease. Each new leader gets a higher fencing token.");
     hint(&format!("curl http://{}/", recipe.app(0)?));
     hint(&format!("curl http://{}/report", recipe.store()));
     Ok(())
 }
 
 fn kill_application(recipe: &LeaderElection) -> Result<()> {
-    step("Kill the process of the leader. Another instance leads as soon as the lease has ended.");
+    step("Kill the leader's process. Another instance takes over as soon as the lease expires.");
     let failover = recipe.fail_over(|leader| recipe.kill_application(leader.member))?;
     print_failover(recipe, &failover);
     println!(
-        "{} was started again and counts its writes from 0.",
+        "{} was restarted and counts its writes from 0.",
         app(failover.old.member)
     );
     println!(
@@ -97,9 +97,9 @@ fn pause_with_tokens(recipe: &LeaderElection) -> Result<()> {
 
     let refused = after.refused - before.refused;
     println!(
-        "Each write carries the token of a lease. The store has seen the higher token of the new \
-         leader, so it refuses the late write of the old one. Late writes refused: {refused}; updates \
-         lost: {}.",
+        "Each write carries a fencing token. The store has seen the new leader's higher token, so \
+         it rejects the old leader's late write. Late writes rejected: {refused}; updates lost: \
+         {}.",
         after.lost
     );
     ensure!(
@@ -110,7 +110,9 @@ fn pause_with_tokens(recipe: &LeaderElection) -> Result<()> {
 }
 
 fn pause_without_tokens(recipe: &LeaderElection) -> Result<()> {
-    step("Do the same while the store does not check tokens. A lease alone cannot prevent losses.");
+    step(
+        "Repeat this with fencing disabled in the store. A lease alone cannot prevent lost updates.",
+    );
     recipe.fencing(false)?;
     hint(&format!(
         "curl -X POST 'http://{}/fencing?on=false'",
@@ -149,7 +151,7 @@ fn pause_leader_while_others_write(recipe: &LeaderElection) -> Result<()> {
 
     let before = recipe.instance(old)?;
     recipe.resume(old)?;
-    println!("The pause of {} ends, and it sends its write …", app(old));
+    println!("{} resumes and sends its write …", app(old));
     wait::until("the write of the paused leader", NEXT_LEADER_WITHIN, || {
         let after = recipe.instance(old)?;
         let has_written = after.accepted + after.refused > before.accepted + before.refused;
@@ -175,8 +177,8 @@ fn print_instances(recipe: &LeaderElection) {
         let name = app(number);
         match recipe.instance(number) {
             Ok(instance) if instance.leading => println!(
-                "  {name}  leads with token {}; its lease ends in {} ms unless it is renewed; {} \
-                 writes so far",
+                "  {name}  leads with token {}; its lease expires in {} ms unless it is renewed; \
+                 {} writes so far",
                 instance.token.unwrap_or_default(),
                 instance.valid_for_ms,
                 instance.accepted
@@ -185,14 +187,14 @@ fn print_instances(recipe: &LeaderElection) {
                 println!("  {name}  is paused between reading and writing");
             }
             Ok(instance) => println!("  {name}  waits; {} writes so far", instance.accepted),
-            Err(_) => println!("  {name}  does not answer"),
+            Err(_) => println!("  {name}  does not respond"),
         }
     }
 }
 
 fn print_report(report: &Report) {
     println!(
-        "Store: {} writes accepted, {} refused, {} updates lost; last write by {} with token {}.",
+        "Store: {} writes accepted, {} rejected, {} updates lost; last write by {} with token {}.",
         report.accepted,
         report.refused,
         report.lost,

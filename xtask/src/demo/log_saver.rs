@@ -11,7 +11,7 @@ use super::{Args, hint, show, step};
 const REQUESTS: u32 = 300;
 
 pub(super) fn run(args: &Args) -> Result<()> {
-    step("Start nginx, log-sidecar, and a store that speaks S3.");
+    step("Start nginx, log-sidecar, and an S3-compatible store.");
     println!("Waiting until the containers of compose/log-saver.yml are healthy …");
     let recipe = LogSaver::start()?;
     show(
@@ -51,7 +51,7 @@ fn steps(recipe: &LogSaver) -> Result<()> {
     recipe.request_pages(REQUESTS)?;
     let readyz = http::get(recipe.probe()?, "/readyz")?;
     println!(
-        "Meanwhile /readyz of log-sidecar answers with status {}.",
+        "Meanwhile, log-sidecar's /readyz returns status {}.",
         readyz.status
     );
     recipe.compose.control("unpause", "store")?;
@@ -67,7 +67,7 @@ fn steps(recipe: &LogSaver) -> Result<()> {
         written.len()
     );
     println!(
-        "They are the same: {} bytes in {} lines.",
+        "The logs are identical: {} bytes in {} lines.",
         written.len(),
         written.lines().count()
     );
@@ -78,6 +78,6 @@ fn steps(recipe: &LogSaver) -> Result<()> {
 /// Waits until all lines are saved, and prints the result of `verify`.
 fn print_saved(recipe: &LogSaver) -> Result<()> {
     let result = recipe.all_is_saved()?;
-    println!("Every line is saved once. `log-sidecar verify --deep` says: {result}");
+    println!("Every line is saved exactly once. `log-sidecar verify --deep` reports: {result}");
     Ok(())
 }

@@ -53,7 +53,7 @@ fn steps(recipe: &Metrics) -> Result<()> {
 }
 
 fn show_metrics(recipe: &Metrics) -> Result<()> {
-    step("Neither application knows Prometheus, and Prometheus has the metrics of both.");
+    step("Neither application supports Prometheus, yet Prometheus has the metrics of both.");
     println!("Metrics of the shop. The adapter reads its JMX beans without a JVM of its own:");
     for name in [
         "shop_orders_placed_total",
@@ -62,7 +62,7 @@ fn show_metrics(recipe: &Metrics) -> Result<()> {
     ] {
         print_series(recipe, name)?;
     }
-    println!("Metrics of the mailer. Their labels come from tags and from names of statsd:");
+    println!("Metrics of the mailer. Their labels come from statsd tags and metric names:");
     for name in ["mailer_sent_total", "mailer_queue", "mailer_recipients"] {
         print_series(recipe, name)?;
     }
@@ -70,7 +70,7 @@ fn show_metrics(recipe: &Metrics) -> Result<()> {
     let quantile = "histogram_quantile(0.9, sum(mailer_delivery_seconds))";
     let p90_s = recipe.await_number("a native histogram", quantile, |it| it > 0.0)?;
     println!(
-        "Nine of ten mails are delivered within {:.0} ms. Prometheus computes that from a native \
+        "90 % of mails are delivered within {:.0} ms. Prometheus computes that from a native \
          histogram:",
         p90_s * 1e3
     );
@@ -158,8 +158,8 @@ fn kill_adapter(recipe: &Metrics) -> Result<()> {
     recipe.await_number("a target that is up", up, |up| up == 1.0)?;
     recipe.settle()?;
     println!(
-        "Mails counted in Prometheus: {}. The adapter has started at 0 again, which rate() takes into \
-         account.",
+        "Mails counted in Prometheus: {}. The adapter's counters were reset to 0, which rate() \
+         takes into account.",
         recipe.number(SENT)?.unwrap_or_default()
     );
     Ok(())
@@ -167,7 +167,7 @@ fn kill_adapter(recipe: &Metrics) -> Result<()> {
 
 fn send_flood(recipe: &Metrics) -> Result<()> {
     step(
-        "Send a million lines for different metrics, as an application does that puts user numbers \
+        "Send a million lines with distinct metric names, like an application that puts user IDs \
          into names.",
     );
     let adapter = Side::Mailer.adapter();
@@ -185,14 +185,14 @@ fn send_flood(recipe: &Metrics) -> Result<()> {
     let page = recipe.page(Side::Mailer)?;
     let series = page.lines().filter(|line| !line.starts_with('#')).count();
     println!(
-        "The adapter keeps at most 5,000 series of the mailer. Its page has {series}, because it also \
-         shows metrics of the adapter itself."
+        "The adapter keeps at most 5,000 series for the mailer. /metrics has {series}, because it \
+         includes the adapter's own metrics."
     );
     println!("Everything above the limit is added up in one series:");
     println!("  {overflow} {overflow_value}");
     println!(
-        "The adapter may use half a CPU, so the kernel drops most packets. Each has many lines. The \
-         adapter counts received and dropped packets:"
+        "The adapter is limited to half a CPU, so the kernel drops most packets, each with many \
+         lines. The adapter counts received and dropped packets:"
     );
     for name in [
         "statsd_exporter_udp_packets_total",

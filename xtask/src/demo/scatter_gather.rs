@@ -30,29 +30,31 @@ fn steps(recipe: &ScatterGather) -> Result<()> {
         "Search for `import` in Python's standard library. Each shard searches half of the files.",
     );
     println!(
-        "The shards found it {} times. A single program finds it {} times.",
+        "The shards found it {} times. An unsharded search finds it {} times.",
         recipe.total("import")?,
         recipe.total_without_shards("import")?
     );
     hint(&format!("curl -i 'http://{root}/search?q=import'"));
 
     step(
-        "Delay the answers of one copy by 200 ms. The header Server-Timing names the slowest shard, \
+        "Delay the responses of one copy by 200 ms. The header Server-Timing names the slowest shard, \
          with times in milliseconds.",
     );
     recipe.delay("leaf-0", 200)?;
     for _ in 0..5 {
-        let answer = recipe.search("/search", "import")?;
-        println!("{}", answer.header("server-timing").unwrap_or_default());
+        let response = recipe.search("/search", "import")?;
+        println!("{}", response.header("server-timing").unwrap_or_default());
     }
     recipe.delay("leaf-0", 0)?;
-    println!("scatter-gather prefers the faster copy of a shard, so only few answers are slow.");
+    println!(
+        "scatter-gather prefers the faster copy of a shard, so only a few responses are slow."
+    );
 
-    step("Kill one copy of a shard. The other copy answers.");
+    step("Kill one copy of a shard. The other copy responds.");
     recipe.compose.control("kill", "leaf-2")?;
     println!("`import` is found {} times.", recipe.total("import")?);
 
-    step("Kill the other copy as well. Whether half of an answer is enough depends on the route.");
+    step("Kill the other copy as well. Each route decides whether a partial result is enough.");
     recipe.compose.control("kill", "leaf-3")?;
     for (route, status) in [("/search", 502), ("/half", 200), ("/first", 200)] {
         let coverage = recipe.coverage(route, status)?;
@@ -64,7 +66,7 @@ fn steps(recipe: &ScatterGather) -> Result<()> {
     println!("  {}", recipe.missing_shard()?);
     hint(&format!("curl http://{probe}/readyz"));
 
-    step("Start a copy again. All shards answer.");
+    step("Restart one copy. All shards respond.");
     recipe.compose.control("start", "leaf-3")?;
     println!("`import` is found {} times.", recipe.total("import")?);
     Ok(())

@@ -12,8 +12,7 @@ use super::{Args, hint, show, step};
 
 /// Number of keys that are written and read together.
 const KEYS: u32 = 300;
-/// Number of keys that are read while a server is paused. Each key of that server takes until the
-/// timeout.
+/// Number of keys that are read while a server is paused. Each read from that server times out.
 const FEW_KEYS: u32 = 30;
 /// Longest wait until ambassador-proxy notices that a server has stopped or started.
 const NOTICED_WITHIN: Duration = Duration::from_secs(30);
@@ -47,7 +46,7 @@ fn steps(recipe: &ShardedCache) -> Result<()> {
 
 fn write_keys(recipe: &ShardedCache) -> Result<()> {
     step(
-        "Write keys. The application knows one memcached and one Redis, and each is three servers.",
+        "Write keys. The application sees one memcached and one Redis; each is sharded over three servers.",
     );
     for store in [Store::Cache, Store::Db] {
         let filled = recipe.fill(store, KEYS)?;
@@ -115,7 +114,7 @@ fn start_memcached(recipe: &ShardedCache) -> Result<()> {
     let mut errors = 0;
     wait::until("keys on memcached-1", NOTICED_WITHIN, || {
         errors += recipe.fill(Store::Cache, KEYS)?.errors;
-        // The question fails until the server listens.
+        // The query fails until the server listens.
         Ok(recipe.items("memcached-1").ok().filter(|&items| items > 0))
     })?;
     // The proxy may have started to use the server while the keys were being written.
@@ -143,7 +142,7 @@ fn pause_redis(recipe: &ShardedCache) -> Result<()> {
     );
     print_errors(&read.error_texts);
 
-    println!("The pause of redis-1 ends …");
+    println!("Resuming redis-1 …");
     let read = wait::until("reading without errors", NOTICED_WITHIN, || {
         let read = recipe.read(Store::Db, KEYS)?;
         Ok((read.errors == 0).then_some(read))

@@ -31,21 +31,21 @@ fn steps(recipe: &WorkQueue) -> Result<()> {
     recipe.compose.control("start", "workqueue-worker")?;
     recipe.compose.control("start", "worker-0")?;
     recipe.wait_done("worker-0", "count", 20)?;
-    println!("{}", recipe.ask("worker-0", &["status"])?);
+    println!("{}", recipe.run_cli("worker-0", &["status"])?);
 
-    step("Pause the other worker until its leases have ended. Its items go to the first worker.");
+    step("Pause the other worker until its leases expire. Its items go to the first worker.");
     recipe.compose.control("pause", "worker-1")?;
 
-    step("The program cannot read one of the texts. The queue gives it up and says why.");
+    step("The program cannot read one of the texts. The queue dead-letters it and reports why.");
     println!("{}", recipe.given_up("worker-0")?);
 
-    step("Let the program accept the encoding of this text, and try the text again.");
+    step("Make the program accept this text's encoding, and retry the text.");
     println!("{}", recipe.accept_latin_1("worker-0")?);
     recipe.compose.control("unpause", "worker-1")?;
 
-    step("Compare the counts with those of a single program.");
+    step("Compare the counts with those of a single process.");
     recipe.compare("worker-0")?;
-    println!("They are the same: every word was counted once.");
+    println!("The counts match: every word was counted exactly once.");
     hint(&format!(
         "{} exec worker-0 head /data/results/total",
         recipe.compose.hint()

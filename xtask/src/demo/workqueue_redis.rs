@@ -24,29 +24,31 @@ pub(super) fn run(args: &Args) -> Result<()> {
 
 fn steps(recipe: &WorkQueueOnRedis) -> Result<()> {
     let queue = &recipe.queue;
-    step("Submit 40 texts, and start `scale`. It adds two workers, because many items wait.");
+    step(
+        "Submit 40 texts, and start `scale`. It adds two workers, because many items are waiting.",
+    );
     println!("{}", recipe.submit()?);
     let scaler = recipe.start_scaler()?;
     scaler.wait_for_copies(2)?;
-    println!("{}", queue.ask(WORKER, &["status"])?);
+    println!("{}", queue.run_cli(WORKER, &["status"])?);
 
-    step("Kill the Redis server that has the queue.");
+    step("Kill the Redis primary that stores the queue.");
     let (old, new) = recipe.kill_primary()?;
-    println!("{new} has taken the place of {old}.");
+    println!("{new} has taken over from {old}.");
 
     step("Kill the process that serves the queue. The other one takes over after 10 seconds.");
     let owner = recipe.owner()?;
     queue.compose.control("kill", &owner)?;
     println!("{}", recipe.wait()?);
-    println!("{} has taken the place of {owner}.", recipe.owner()?);
+    println!("{} has taken over from {owner}.", recipe.owner()?);
     queue.compose.control("start", &owner)?;
     queue.compose.control("start", &old)?;
 
     step("No items are left, so `scale` removes its workers.");
     scaler.wait_for_copies(0)?;
 
-    step("Compare the counts with those of a single program.");
+    step("Compare the counts with those of a single process.");
     queue.compare(WORKER)?;
-    println!("They are the same: every word was counted once.");
+    println!("The counts match: every word was counted exactly once.");
     Ok(())
 }

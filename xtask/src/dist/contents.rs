@@ -3,7 +3,7 @@
 //! The directory has `LICENSE` and up to three parts, each laid out like the root directory of the image:
 //!
 //! - `program/`: the binary, the licences of its libraries, and lists of these for scanners.
-//! - `authorities/`: the certificates of public authorities.
+//! - `authorities/`: the CA bundle.
 //! - `shared-logs/`: the directories `/logs` and `/var/lib/log-sidecar`, to which every user may write.
 
 use std::fs;
@@ -20,16 +20,16 @@ use crate::release::target::Target;
 
 /// Name of the file with the licences of the libraries in a binary.
 pub(crate) const LICENCES: &str = "THIRD-PARTY-LICENSES.txt";
-/// Name of the CycloneDX file. Scanners find it by its ending.
+/// Name of the CycloneDX file. Scanners find it by its suffix.
 pub(crate) const MATERIALS: &str = "libraries.cdx.json";
 const AUTHORITIES: &str = "etc/ssl/certs/ca-certificates.crt";
 
-/// The files of one image for one kind of machine.
+/// The files of one image for one architecture.
 pub(crate) struct Contents {
     image: String,
     target: Target,
     /// The context for `docker build --target prebuilt`.
-    pub(crate) folder: PathBuf,
+    pub(crate) dir: PathBuf,
 }
 
 // === impl Contents ===
@@ -39,17 +39,17 @@ impl Contents {
         Self {
             image: image.to_owned(),
             target: *target,
-            folder: super::folder(target).join("images").join(image),
+            dir: super::dir(target).join("images").join(image),
         }
     }
 
     pub(crate) fn binary(&self) -> PathBuf {
-        self.folder.join("program").join(&self.image)
+        self.dir.join("program").join(&self.image)
     }
 
     /// Path of [`LICENCES`] or [`MATERIALS`].
     pub(crate) fn document(&self, name: &str) -> PathBuf {
-        let documents = self.folder.join("program/usr/share/doc");
+        let documents = self.dir.join("program/usr/share/doc");
         documents.join(&self.image).join(name)
     }
 
@@ -60,9 +60,9 @@ impl Contents {
         crates: &[Crate],
         libraries: &Libraries,
     ) -> Result<Vec<String>> {
-        if self.folder.exists() {
-            fs::remove_dir_all(&self.folder).with_context(|| {
-                format!("cannot remove the last build in {}", self.folder.display())
+        if self.dir.exists() {
+            fs::remove_dir_all(&self.dir).with_context(|| {
+                format!("cannot remove the last build in {}", self.dir.display())
             })?;
         }
         let root = e2e::root();
@@ -86,9 +86,9 @@ impl Contents {
         }
         if dockerfile.contains("/image/shared-logs") {
             for path in ["shared-logs/logs", "shared-logs/var/lib/log-sidecar"] {
-                let folder = self.folder.join(path);
-                self.create_folder(&folder)?;
-                set_mode(&folder, 0o1777)?;
+                let dir = self.dir.join(path);
+                self.create_dir(&dir)?;
+                set_mode(&dir, 0o1777)?;
             }
         }
         Ok(missing)
@@ -129,17 +129,17 @@ impl Contents {
 
     /// Writes a file that every user can read, whatever the umask of this process is.
     fn write_file(&self, path: impl AsRef<Path>, content: impl AsRef<[u8]>) -> Result<()> {
-        let path = self.folder.join(path);
-        self.create_folder(path.parent().unwrap_or(&self.folder))?;
+        let path = self.dir.join(path);
+        self.create_dir(path.parent().unwrap_or(&self.dir))?;
         fs::write(&path, content).with_context(|| format!("cannot write {}", path.display()))?;
         set_mode(&path, 0o644)
     }
 
-    fn create_folder(&self, folder: &Path) -> Result<()> {
-        fs::create_dir_all(folder)
-            .with_context(|| format!("cannot create the folder {}", folder.display()))?;
-        for folder in folder.ancestors().take_while(|it| *it != self.folder) {
-            set_mode(folder, 0o755)?;
+    fn create_dir(&self, dir: &Path) -> Result<()> {
+        fs::create_dir_all(dir)
+            .with_context(|| format!("cannot create the directory {}", dir.display()))?;
+        for dir in dir.ancestors().take_while(|it| *it != self.dir) {
+            set_mode(dir, 0o755)?;
         }
         Ok(())
     }

@@ -42,7 +42,7 @@ pub(super) struct Build {
 // === impl Build ===
 
 impl Build {
-    /// Asks cargo for the crates of images that are built together.
+    /// Queries cargo for the crates of images that are built together.
     pub(super) fn of(images: &[String], target: &Target) -> Result<Self> {
         #[derive(Deserialize)]
         struct Metadata {
@@ -116,7 +116,7 @@ impl Crate {
     }
 
     /// The directory with the crate's sources.
-    pub(super) fn folder(&self) -> PathBuf {
+    pub(super) fn dir(&self) -> PathBuf {
         self.manifest_path.with_file_name("")
     }
 }
@@ -127,7 +127,7 @@ pub(super) fn has_symbol_of(binary: &[u8], name: &str) -> bool {
     memchr::memmem::find(binary, prefix.as_bytes()).is_some()
 }
 
-/// Asks `cargo tree`, which applies the features of exactly these images. `cargo metadata` would apply those of the
+/// Runs `cargo tree`, which applies the features of exactly these images. `cargo metadata` would apply those of the
 /// whole workspace.
 fn graph(images: &[String], target: &Target) -> Result<Graph> {
     let triple = target.triple();

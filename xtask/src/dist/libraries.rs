@@ -12,7 +12,7 @@ use crate::release::target::Target;
 pub(super) struct Libraries {
     pub(super) rust_version: String,
     /// The directory of the Rust toolchain.
-    pub(super) rust_folder: PathBuf,
+    pub(super) rust_dir: PathBuf,
     /// The version that glibc's own project uses, such as `2.36`.
     pub(super) glibc_version: String,
     /// `None` on a machine without Debian's package manager.
@@ -41,7 +41,7 @@ impl Libraries {
         };
         Ok(Self {
             rust_version: version_of("rustc", "--version")?,
-            rust_folder: output_of("rustc", &["--print", "sysroot"])?.into(),
+            rust_dir: output_of("rustc", &["--print", "sysroot"])?.into(),
             glibc_version,
             glibc_package,
         })
@@ -61,7 +61,7 @@ impl DebianPackage {
             (name.clone(), name)
         };
         let format = "--showformat=${Version} ${Built-Using}";
-        let answer = output_of("dpkg-query", &["--show", format, &query]).ok()?;
+        let output = output_of("dpkg-query", &["--show", format, &query]).ok()?;
 
         let system = std::fs::read_to_string("/etc/os-release").ok()?;
         let value = |key: &str| {
@@ -70,7 +70,7 @@ impl DebianPackage {
         };
         Some(Self {
             name,
-            source_version: source_version(&answer)?.to_owned(),
+            source_version: source_version(&output)?.to_owned(),
             distribution: value("ID="),
             release: value("VERSION_ID="),
         })

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use super::crates::Crate;
 use super::libraries::Libraries;
 
-/// Beginnings of the names of files with a licence or a notice, in lower case.
+/// Lower-case prefixes of the names of licence and notice files.
 const FILE_NAMES: [&str; 6] = [
     "copying",
     "copyright",
@@ -18,7 +18,7 @@ const FILE_NAMES: [&str; 6] = [
     "notice",
     "unlicense",
 ];
-/// Endings of files that have such a name, but are code.
+/// Extensions of source files, which are skipped even if their names have such a prefix.
 const CODE_ENDINGS: [&str; 5] = ["py", "rs", "sh", "toml", "yml"];
 
 /// One document with the licence texts of several works. A text that several works share is printed once.
@@ -49,7 +49,7 @@ impl Licences {
         Ok(licences)
     }
 
-    /// The licence of the certificates of public authorities.
+    /// The licence of the CA bundle.
     pub(super) fn of_authorities() -> Self {
         let mut licences = Self::default();
         licences.add_heading("Certificates of public authorities: MPL-2.0");
@@ -62,12 +62,12 @@ impl Licences {
         let licence = package.licence().unwrap_or_default();
         self.add_heading(&format!("{} {}: {licence}", package.name, package.version));
 
-        let folder = package.folder();
-        let files = licence_files(&folder)?;
+        let dir = package.dir();
+        let files = licence_files(&dir)?;
         for path in &files {
             let text = fs::read(path)
                 .with_context(|| format!("cannot read the licence file {}", path.display()))?;
-            let name = path.strip_prefix(&folder)?.to_string_lossy();
+            let name = path.strip_prefix(&dir)?.to_string_lossy();
             self.add_text(&name, &String::from_utf8_lossy(&text));
         }
         if !files.is_empty() {
@@ -87,8 +87,8 @@ impl Licences {
     fn add_standard_library(&mut self, libraries: &Libraries) {
         const WORK: &str = "Rust's standard library";
         self.add_heading(&format!("{WORK} {}", libraries.rust_version));
-        let folder = libraries.rust_folder.join("share/doc/rust");
-        let Some(page) = self.read(WORK, &folder.join("COPYRIGHT-library.html")) else {
+        let dir = libraries.rust_dir.join("share/doc/rust");
+        let Some(page) = self.read(WORK, &dir.join("COPYRIGHT-library.html")) else {
             return;
         };
 
@@ -104,7 +104,7 @@ impl Licences {
             }
         }
         for name in ["Apache-2.0", "MIT", "Unicode-3.0"] {
-            self.add_file(WORK, &folder.join(format!("licenses/{name}.txt")));
+            self.add_file(WORK, &dir.join(format!("licenses/{name}.txt")));
         }
     }
 
@@ -162,7 +162,7 @@ impl Licences {
         self.add_line(&format!("-------- {name}: text {number}\n\n{text}\n"));
     }
 
-    /// Reads a file that not every machine has. A missing file is recorded, and the build goes on.
+    /// Reads a file that not every machine has. A missing file is recorded, and the build continues.
     fn read(&mut self, work: &str, path: &Path) -> Option<String> {
         match fs::read_to_string(path) {
             Ok(text) => Some(text),
@@ -180,17 +180,17 @@ impl Licences {
 }
 
 /// The licence files in a directory and below it, sorted. Crates keep those of copied C code beside that code.
-fn licence_files(folder: &Path) -> Result<Vec<PathBuf>> {
+fn licence_files(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    let is_licence_folder = folder.ends_with(".licenses") || folder.ends_with("LICENSES");
-    for entry in fs::read_dir(folder)
-        .with_context(|| format!("cannot look for licence files in {}", folder.display()))?
+    let is_licence_dir = dir.ends_with(".licenses") || dir.ends_with("LICENSES");
+    for entry in fs::read_dir(dir)
+        .with_context(|| format!("cannot look for licence files in {}", dir.display()))?
     {
         let entry = entry?;
         let path = entry.path();
         if entry.file_type()?.is_dir() {
             files.extend(licence_files(&path)?);
-        } else if is_licence_folder || is_licence_name(&entry.file_name().to_string_lossy()) {
+        } else if is_licence_dir || is_licence_name(&entry.file_name().to_string_lossy()) {
             files.push(path);
         }
     }

@@ -52,8 +52,7 @@ pub(super) fn check(root: &Path) -> Result<()> {
 }
 
 fn is_test(file: &Path) -> bool {
-    file.components()
-        .any(|folder| folder.as_os_str() == "tests")
+    file.components().any(|dir| dir.as_os_str() == "tests")
 }
 
 #[cfg(test)]

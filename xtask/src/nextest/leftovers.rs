@@ -9,7 +9,7 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 use testing::{process_tree, wait};
 
-/// Time in which a process that the last test has killed must end.
+/// Time limit for a process that the last test killed to exit.
 const ENDS_WITHIN: Duration = Duration::from_secs(5);
 
 /// Runs a command, and kills the processes that outlive it. Returns whether the command has succeeded, and a
@@ -35,18 +35,18 @@ pub(super) fn run_and_clean_up(command: &mut Command) -> Result<(bool, Vec<Strin
     Ok((is_success, leftovers))
 }
 
-/// Reaps children until this one has ended, and returns whether it has succeeded. Tests wait for orphans to disappear,
-/// so these must be reaped at once.
+/// Reaps children until this one has exited, and returns whether it succeeded. Tests wait for orphans to disappear, so
+/// these must be reaped at once.
 fn reap_until_end_of(child: Pid) -> Result<bool> {
     loop {
-        let status = waitpid(None, None).context("cannot wait for the end of cargo nextest")?;
+        let status = waitpid(None, None).context("cannot wait for cargo nextest to exit")?;
         if status.pid() == Some(child) {
             return Ok(status == WaitStatus::Exited(child, 0));
         }
     }
 }
 
-/// Reaps the children that have ended, and returns the others.
+/// Reaps the children that have exited, and returns the others.
 fn running_children() -> Vec<Pid> {
     let mut children = process_tree::children(Pid::this());
     children
@@ -64,7 +64,7 @@ fn describe(process: Pid) -> String {
 mod tests {
     use super::*;
 
-    /// Variable that tells a copy of the test that it has a process of its own.
+    /// Variable that marks the copy of the test that runs in its own process.
     const IS_ALONE: &str = "LEFTOVERS_TEST_IS_ALONE";
 
     #[test]

@@ -1,4 +1,4 @@
-# A pipeline is busy with 400 files, three of which are damaged. The queue's own page is shown.
+# A pipeline is busy with 400 files, three of which are corrupt. The picture shows the queue's web UI.
 mkdir orders
 for number in $(seq 400); do
     echo "$number" | gzip > "orders/$number.gz"

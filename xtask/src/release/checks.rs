@@ -1,4 +1,4 @@
-//! Refuses a wrong release before anything is built or pushed. A pushed image cannot be taken back.
+//! Rejects an invalid release before anything is built or pushed, because a push cannot be undone.
 
 use anyhow::{Result, bail, ensure};
 
@@ -22,11 +22,11 @@ pub(super) fn before_building(args: &Args) -> Result<()> {
     );
     ensure!(
         output_of("git", &["status", "--porcelain"])?.is_empty(),
-        "the working tree has changes that are not committed; commit them, or use --dry-run"
+        "the working tree has uncommitted changes; commit them, or use --dry-run"
     );
     for target in target::ALL {
         if let Some(reason) = target.missing() {
-            bail!("a release needs programs for {}: {reason}", target.arch);
+            bail!("a release needs binaries for {}: {reason}", target.arch);
         }
     }
     for program in ["cosign", "gh"] {
@@ -37,7 +37,7 @@ pub(super) fn before_building(args: &Args) -> Result<()> {
     }
     ensure!(
         !succeeds("gh", &["release", "view", &format!("v{VERSION}")]),
-        "the release v{VERSION} exists already, and its images would be overwritten; raise the version in Cargo.toml"
+        "the release v{VERSION} already exists, and its images would be overwritten; bump the version in Cargo.toml"
     );
     Ok(())
 }
@@ -57,7 +57,7 @@ fn tag_names_this_commit(tag: &str) -> Result<()> {
     };
     ensure!(
         tagged == revision(),
-        "the tag {tag} names another commit than the current one; run `git checkout {tag}`"
+        "the tag {tag} does not point to the current commit; run `git checkout {tag}`"
     );
     Ok(())
 }

@@ -16,8 +16,8 @@ use super::{append, sha256};
 /// Members of an image's configuration that are needed to run it.
 const NEEDED_MEMBERS: [&str; 3] = ["config", "os", "rootfs"];
 
-/// The archive of an image for this kind of machine. `docker load` gives the image all these names. All files have
-/// the same time.
+/// The archive of an image for this architecture. `docker load` gives the image all these names. All files have the
+/// same timestamp.
 pub(super) fn reproducible(
     saved: &[u8],
     names: &[String],
@@ -56,7 +56,7 @@ pub(super) fn reproducible(
         .as_object_mut()
         .context("the image's configuration is not a JSON object")?;
     members.retain(|member, _| NEEDED_MEMBERS.contains(&member.as_str()));
-    // The image from which the last step has made this one. It has another name in each build.
+    // The parent image of the last build step. Its ID differs in each build.
     if let Some(config) = members.get_mut("config").and_then(Value::as_object_mut) {
         config.remove("Image");
         config.remove("Hostname");

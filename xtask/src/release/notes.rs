@@ -26,10 +26,10 @@ curl --retry 10 --retry-all-errors --silent -X POST localhost:4040/becomeLeader
 The files of this release:
 
 - `recipes-{version}.tar.gz`: compose files and Kubernetes manifests that name the images of this release. Unpack \
-them and begin with the README of a recipe, or extend the fragments in `compose/sidecars/`.
-- `IMAGE-{version}-linux-MACHINE.tar.gz`: the program without a container, its manual and the licences.
-- `IMAGE-{version}-image-MACHINE.tar.gz`: the image for `docker load`, if a machine reaches no registry.
-- `IMAGE-{version}-libraries-MACHINE.cdx.json`: the libraries in the program, as a CycloneDX list.
+them and start with the README of a recipe, or extend the fragments in `compose/sidecars/`.
+- `IMAGE-{version}-linux-MACHINE.tar.gz`: the standalone binary, its manual and the licences.
+- `IMAGE-{version}-image-MACHINE.tar.gz`: the image for `docker load`, for hosts without access to a registry.
+- `IMAGE-{version}-libraries-MACHINE.cdx.json`: the libraries in the binary, as a CycloneDX list.
 - `SHA256SUMS`: checksums for `sha256sum --check SHA256SUMS`. Add `--ignore-missing` if you have only some files.
 "
     )

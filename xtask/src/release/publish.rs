@@ -17,7 +17,7 @@ pub(super) struct Destination<'a> {
     pub(super) signs: bool,
 }
 
-/// Pushes each image for each kind of machine, and then a name that stands for all of them.
+/// Pushes each image for each architecture, and then the multi-architecture manifest list.
 pub(super) fn push(
     release: &Release,
     images: &[String],
@@ -35,10 +35,10 @@ pub(super) fn push(
             pushed.push(own_name);
         }
 
-        // A list of an earlier try would be extended.
+        // A manifest list left by an earlier attempt would be extended.
         let mut remove = command("docker", &["manifest", "rm", &name]);
         let _ = remove.output();
-        // Docker uses HTTP for registries on this machine if it is told so.
+        // `--insecure` lets Docker use HTTP for a local registry.
         let is_local = destination.registry.starts_with("127.")
             || destination.registry.starts_with("localhost");
         let insecure: &[&str] = if is_local { &["--insecure"] } else { &[] };
@@ -62,8 +62,8 @@ pub(super) fn push(
     Ok(())
 }
 
-/// Loads an image of the release into Docker under this name alone. The archive itself also has the local name, and
-/// would take it from the image that has it.
+/// Loads an image of the release into Docker under this name only. The archive also has the local tag, and loading it
+/// unchanged would move that tag away from the local image.
 fn load_as(release: &Release, image: &str, target: &Target, name: &str) -> Result<()> {
     let mut archive = Vec::new();
     GzDecoder::new(&read(&release.image_archive(image, target))?[..]).read_to_end(&mut archive)?;
@@ -87,7 +87,7 @@ pub(super) fn create_release(release: &Release) -> Result<()> {
 
 fn create_command(release: &Release) -> Result<Command> {
     let tag = format!("v{VERSION}");
-    let notes = release.folder.join(NOTES);
+    let notes = release.dir.join(NOTES);
     let mut create = command("gh", &["release", "create", &tag, "--verify-tag"]);
     create
         .arg(format!("--title={VERSION}"))
@@ -108,7 +108,7 @@ mod tests {
     fn the_checksums_verify_with_the_uploaded_files_alone() {
         let built = tempfile::tempdir().unwrap();
         let release = Release {
-            folder: built.path().to_owned(),
+            dir: built.path().to_owned(),
             committed: 0,
             registry: None,
             source: None,

@@ -75,9 +75,9 @@ mod tests {
     #[test]
     fn the_archive_has_every_page_of_the_manual() {
         let bytes = archive(None, 0).unwrap();
-        let folder = tempfile::tempdir().unwrap();
-        tar::Archive::new(&bytes[..]).unpack(&folder).unwrap();
-        let docs = folder
+        let dir = tempfile::tempdir().unwrap();
+        tar::Archive::new(&bytes[..]).unpack(&dir).unwrap();
+        let docs = dir
             .path()
             .join(format!("container-patterns-{VERSION}/docs"));
 

@@ -1,4 +1,4 @@
-//! The kinds of machines for which a release has binaries.
+//! The architectures for which a release has binaries.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use crate::process::{command, succeeds};
 
-/// A kind of machine.
+/// A CPU architecture.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Target {
     /// Name that Rust and `uname -m` use.
@@ -29,7 +29,7 @@ pub(super) const ALL: [Target; 2] = [
 // === impl Target ===
 
 impl Target {
-    /// The kind of this machine. Fails if releases have no binaries for it.
+    /// The architecture of this machine. Fails if releases have no binaries for it.
     pub(crate) fn of_this_machine() -> Result<Self> {
         let target = ALL.into_iter().find(Self::is_this_machine);
         target.with_context(|| format!("the images do not run on {}", std::env::consts::ARCH))
@@ -50,12 +50,12 @@ impl Target {
         is_other.then(|| format!("{}-linux-gnu-gcc", self.arch))
     }
 
-    /// Why this machine cannot build for the target, and what helps. `None` if it can.
+    /// Why this machine cannot build for the target, and how to fix that. `None` if it can.
     pub(super) fn missing(&self) -> Option<String> {
         let triple = self.triple();
         let output = command("rustc", &["--print", "target-libdir", "--target", &triple]).output();
-        let folder = output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned());
-        if !folder.is_ok_and(|folder| PathBuf::from(folder).is_dir()) {
+        let dir = output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned());
+        if !dir.is_ok_and(|dir| PathBuf::from(dir).is_dir()) {
             return Some(format!(
                 "Rust's standard library for it is missing; `rustup target add {triple}` installs it"
             ));

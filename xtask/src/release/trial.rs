@@ -7,10 +7,10 @@ use crate::process::run as run_command;
 use crate::steps::Steps;
 use crate::{end_to_end, images};
 
-/// The image that is compiled by its Dockerfile. All Dockerfiles compile alike, and this program is the smallest.
+/// The image that is compiled by its Dockerfile. All Dockerfiles compile alike, and this binary is the smallest.
 const COMPILED_IMAGE: &str = "container-init";
 
-/// Tests a release whose programs were built with this profile. Returns `None` if the tests could not run or failed.
+/// Tests a release whose binaries were built with this profile. Returns `None` if the tests could not run or failed.
 pub(super) fn run(steps: &mut Steps, profile: &str) -> Option<()> {
     steps.run("setup", end_to_end::prepare)?;
     // Compiling may take longer than a test is allowed to.

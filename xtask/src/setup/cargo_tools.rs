@@ -1,4 +1,4 @@
-//! Installs subcommands of cargo. Compiling one takes longer than all tests, so a built program from conda-forge is
+//! Installs cargo subcommands. Compiling one takes longer than all tests, so a prebuilt binary from conda-forge is
 //! preferred. Debian 12 has no such packages.
 
 use anyhow::{Result, ensure};
@@ -53,7 +53,7 @@ impl CargoTool {
         succeeds(env!("CARGO"), &[self.name, "--version"])
     }
 
-    /// Installs the built program into the cache, and puts a link to it where cargo looks for subcommands.
+    /// Installs the prebuilt binary into the cache, and links it where cargo looks for subcommands.
     fn download(&self) -> Result<()> {
         conda::install(&self.program(), self.version, &cargo_home().join("bin"))?;
         ensure!(self.is_installed(), "the downloaded program does not run");

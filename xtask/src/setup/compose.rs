@@ -16,7 +16,7 @@ pub(super) fn install() -> Result<()> {
     }
 
     println!("setup: docker compose is missing or too old");
-    conda::install("docker-compose", VERSION, &plugin_folder()?).context(
+    conda::install("docker-compose", VERSION, &plugin_dir()?).context(
         "`docker compose` 2.24 or later is missing; install it as https://docs.docker.com/compose/install/ says",
     )?;
     ensure!(
@@ -27,11 +27,11 @@ pub(super) fn install() -> Result<()> {
 }
 
 /// The directory in which the Docker client of this user looks for plug-ins.
-fn plugin_folder() -> Result<PathBuf> {
+fn plugin_dir() -> Result<PathBuf> {
     let settings = match std::env::var_os("DOCKER_CONFIG") {
-        Some(folder) => folder.into(),
+        Some(dir) => dir.into(),
         None => std::env::home_dir()
-            .context("cannot find Docker's plug-in folder; set HOME or DOCKER_CONFIG")?
+            .context("cannot find Docker's plug-in directory; set HOME or DOCKER_CONFIG")?
             .join(".docker"),
     };
     Ok(settings.join("cli-plugins"))

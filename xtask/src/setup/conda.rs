@@ -1,4 +1,4 @@
-//! Downloads built programs from conda-forge, for tools that Debian lacks or has in an old version.
+//! Downloads prebuilt binaries from conda-forge, for tools that Debian lacks or has in an old version.
 
 use std::path::Path;
 
@@ -7,14 +7,14 @@ use anyhow::{Context, Result, ensure};
 use super::on_path;
 use crate::process::{command, run as run_command};
 
-/// Installs the package of a program into the cache, and puts a link to the program into `folder`.
-pub(super) fn install(program: &str, version: &str, folder: &Path) -> Result<()> {
+/// Installs the package of a program into the cache, and puts a link to the program into `dir`.
+pub(super) fn install(program: &str, version: &str, dir: &Path) -> Result<()> {
     let prefix = testing::cache_folder().join(program);
     create(&prefix, &[&format!("{program}={version}")])?;
 
-    std::fs::create_dir_all(folder)
-        .with_context(|| format!("cannot create the folder {}", folder.display()))?;
-    let link = folder.join(program);
+    std::fs::create_dir_all(dir)
+        .with_context(|| format!("cannot create the directory {}", dir.display()))?;
+    let link = dir.join(program);
     if link.is_symlink() {
         std::fs::remove_file(&link)
             .with_context(|| format!("cannot remove the old link {}", link.display()))?;

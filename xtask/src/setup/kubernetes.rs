@@ -21,7 +21,7 @@ const FROM_CONDA: [(&str, &str); 5] = [
 const FROM_DEBIAN: [Need; 7] = [
     Need {
         package: "containernetworking-plugins",
-        purpose: "the network of pods",
+        purpose: "pod networking",
         is_installed: || Path::new("/usr/lib/cni/bridge").exists(),
     },
     Need {
@@ -31,12 +31,12 @@ const FROM_DEBIAN: [Need; 7] = [
     },
     Need {
         package: "iptables",
-        purpose: "the addresses of Services",
+        purpose: "routing to Service addresses",
         is_installed: || on_path("iptables"),
     },
     Need {
         package: "iproute2",
-        purpose: "the network of the node",
+        purpose: "node networking",
         is_installed: || on_path("ip"),
     },
     Need {

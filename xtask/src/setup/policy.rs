@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-/// Debian runs this program to ask whether a service may be started; see invoke-rc.d(8).
+/// Debian runs this script to decide whether a service may start; see invoke-rc.d(8).
 const FILE: &str = "/usr/sbin/policy-rc.d";
 
 /// The services stay forbidden until this value is dropped.

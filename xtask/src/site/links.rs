@@ -6,8 +6,8 @@ use anyhow::Result;
 
 use super::{CONTENTS, copy, read};
 
-/// Copies the pictures and other files to which a page links from the repository into the site. Returns a line for each
-/// link that has no target. Links to other sites are left out, because the gate needs no network.
+/// Copies the pictures and other files that a page links to from the repository into the site. Returns a line for each
+/// broken link. External links are not checked, so that CI needs no network.
 pub(super) fn complete(root: &Path, site: &Path, page: &str) -> Result<Vec<String>> {
     let built_page = Path::new(page).with_extension("html");
     let html = read(&site.join(&built_page))?;
@@ -32,7 +32,7 @@ fn add_target(root: &Path, site: &Path, target: &Path, anchor: &str) -> Result<O
     if in_repository.is_file() {
         copy(&in_repository, &in_site)?;
     } else if in_repository.is_dir() {
-        return Ok(Some("names a folder; link to a file in it".to_owned()));
+        return Ok(Some("names a directory; link to a file in it".to_owned()));
     } else if !in_site.is_file() {
         return Ok(Some(format!("names no file, and no page of {CONTENTS}")));
     }

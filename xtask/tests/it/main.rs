@@ -1,4 +1,4 @@
-//! The tree's own rules, as tests: what a reviewer would otherwise have to see.
+//! Tests that enforce the repository's conventions, which a reviewer would otherwise have to check.
 
 mod cycles;
 mod features;

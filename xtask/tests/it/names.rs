@@ -3,12 +3,12 @@
 use crate::{files, images, read, recipes};
 
 #[test]
-fn every_crate_is_named_as_its_folder() {
+fn every_crate_is_named_after_its_directory() {
     for path in files() {
-        let Some(folder) = path.strip_suffix("/Cargo.toml") else {
+        let Some(dir) = path.strip_suffix("/Cargo.toml") else {
             continue;
         };
-        let name = folder.rsplit('/').next().expect("a folder");
+        let name = dir.rsplit('/').next().expect("a directory");
         // Fuzz targets are a crate in the directory of the crate that they test.
         if name != "fuzz" {
             assert!(
@@ -96,7 +96,7 @@ fn compose_and_kubernetes_have_the_same_recipes() {
         .iter()
         .filter_map(|path| path.strip_prefix("kubernetes/")?.split_once('/'))
         .map(|(recipe, _)| recipe.to_owned())
-        .filter(|folder| folder != "bases" && folder != "components")
+        .filter(|dir| dir != "bases" && dir != "components")
         .collect();
     manifests.sort();
     manifests.dedup();

@@ -109,7 +109,7 @@ fn every_image_has_a_fragment_that_a_recipe_uses() {
 
 /// An editor replaces a file, and a container that has mounted the single file keeps the old one.
 #[test]
-fn recipes_mount_folders() {
+fn recipes_mount_directories() {
     for recipe in examples() {
         for (name, service) in services(&recipe) {
             for volume in service["volumes"].as_array().into_iter().flatten() {
@@ -137,9 +137,9 @@ fn recipes_use_no_fixed_port() {
     }
 }
 
-/// A container that is killed before its grace ends loses the work that it was finishing.
+/// A container that is killed before its grace period expires loses the work that it was finishing.
 #[test]
-fn images_are_given_more_time_to_end_than_they_take() {
+fn images_are_given_more_time_to_stop_than_their_grace_period() {
     let own = |image: &str| {
         images()
             .iter()

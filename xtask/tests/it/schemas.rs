@@ -30,9 +30,9 @@ fn configuration_files_of_recipes_name_a_schema_that_exists() {
             .next()
             .and_then(|line| line.strip_prefix(COMMENT));
         let schema = schema.unwrap_or_else(|| panic!("{path} must begin with `{COMMENT}PATH`"));
-        let folder = Path::new(&path).parent().expect("a folder");
+        let dir = Path::new(&path).parent().expect("a directory");
         assert!(
-            root().join(folder).join(schema).is_file(),
+            root().join(dir).join(schema).is_file(),
             "{path}: {schema} does not exist"
         );
     }

@@ -3,9 +3,9 @@ use crate::root;
 
 #[test]
 fn every_guide_has_a_test_that_follows_it() {
-    let folder = std::fs::read_dir(root().join("compose")).expect("the folder of recipes");
+    let dir = std::fs::read_dir(root().join("compose")).expect("the directory of recipes");
     let mut guides = 0;
-    for entry in folder {
+    for entry in dir {
         let path = entry.expect("an entry").path();
         if path.extension().is_none_or(|extension| extension != "yml") {
             continue;

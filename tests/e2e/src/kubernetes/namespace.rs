@@ -63,10 +63,10 @@ impl Namespace {
     /// Runs a shell script of the workspace that passes its arguments on to kubectl. They name this namespace.
     pub fn run_script(&self, script: &str) -> Result<String> {
         let kubectl = self.node.kubectl();
-        let folder = Path::new(kubectl.get_program()).parent();
-        let folder = folder.context("cannot add kubectl to PATH: its path names no folder")?;
+        let dir = Path::new(kubectl.get_program()).parent();
+        let dir = dir.context("cannot add kubectl to PATH: its path names no directory")?;
         let inherited = std::env::var_os("PATH").unwrap_or_default();
-        let path = format!("{}:{}", folder.display(), inherited.display());
+        let path = format!("{}:{}", dir.display(), inherited.display());
 
         let mut shell = Command::new("sh");
         shell.current_dir(crate::root()).env("PATH", path);
@@ -75,28 +75,28 @@ impl Namespace {
 
     /// Loads the images of a kustomization into the node, and runs `kubectl apply -k`. A relative path begins at the
     /// root of the workspace. A warning of the API server is an error.
-    pub fn apply(&self, folder: impl AsRef<Path>) -> Result<()> {
-        let folder = folder.as_ref().to_string_lossy();
-        for image in images_in(&self.kubectl(&["kustomize", &folder])?) {
+    pub fn apply(&self, dir: impl AsRef<Path>) -> Result<()> {
+        let dir = dir.as_ref().to_string_lossy();
+        for image in images_in(&self.kubectl(&["kustomize", &dir])?) {
             if image != TOOLS_IMAGE {
                 self.node.load(image)?;
             }
         }
-        self.kubectl(&["apply", "--warnings-as-errors", "-k", &folder])?;
+        self.kubectl(&["apply", "--warnings-as-errors", "-k", &dir])?;
         Ok(())
     }
 
     /// Applies a user's directory with these files, each a name and a text. One of them is `kustomization.yaml`, in which
     /// `patterns/` is the root of the workspace.
     pub fn apply_files(&self, files: &[(&str, &str)]) -> Result<()> {
-        let folder = tempfile::tempdir()?;
-        std::os::unix::fs::symlink(crate::root(), folder.path().join("patterns"))?;
+        let dir = tempfile::tempdir()?;
+        std::os::unix::fs::symlink(crate::root(), dir.path().join("patterns"))?;
         for (name, text) in files {
-            let path = folder.path().join(name);
-            std::fs::create_dir_all(path.parent().unwrap_or(folder.path()))?;
+            let path = dir.path().join(name);
+            std::fs::create_dir_all(path.parent().unwrap_or(dir.path()))?;
             std::fs::write(path, text)?;
         }
-        self.apply(folder.path())
+        self.apply(dir.path())
     }
 
     /// Reads an object of the core API group, such as `services/web`.
@@ -161,11 +161,11 @@ impl Namespace {
         let eviction =
             json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod.name}});
         until(&format!("the eviction of {}", pod.name), || {
-            let answer = testing::http::post(API, &path, &eviction.to_string())?;
+            let response = testing::http::post(API, &path, &eviction.to_string())?;
             ensure!(
-                answer.status == 201,
+                response.status == 201,
                 "Kubernetes refused the eviction: {}",
-                answer.text()
+                response.text()
             );
             Ok(())
         })

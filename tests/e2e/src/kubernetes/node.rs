@@ -12,19 +12,19 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::Value;
 
 use crate::docker::output;
-use crate::{answer, main_containers};
+use crate::{main_containers, response};
 
 /// Address of `kubectl proxy` in the network of the node.
 pub(super) const API: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 8001));
 
 /// A running cluster of one node.
 pub struct Node {
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
-/// A node that runs until this value is dropped, or until this process ends in any way.
+/// A node that runs until this value is dropped, or until this process exits for any reason.
 pub struct Started {
-    folder: PathBuf,
+    dir: PathBuf,
     /// Has the pipes of `cluster.sh hold`.
     holder: Child,
 }
@@ -32,7 +32,7 @@ pub struct Started {
 // === impl Node ===
 
 impl Node {
-    /// The variable that tells tests the directory of their node.
+    /// The variable that passes the node's directory to the tests.
     pub const VARIABLE: &str = "TEST_NODE";
 
     /// Starts a node, whose DNS server caches names for this many seconds.
@@ -40,14 +40,14 @@ impl Node {
     /// # Errors
     /// The node cannot start on this machine. The message says why.
     pub fn start(dns_cache_seconds: u32) -> Result<Started> {
-        let folder = std::env::temp_dir().join(format!("kubernetes-node-{}", std::process::id()));
+        let dir = std::env::temp_dir().join(format!("kubernetes-node-{}", std::process::id()));
         // In a session of its own, the script outlives Ctrl-C and removes the node. It is not our child either, so
         // it is not taken for a process that a test has left behind.
         let mut holder = Command::new("setsid")
             .arg("--fork")
             .arg(script())
             .arg("hold")
-            .arg(&folder)
+            .arg(&dir)
             .env("CLUSTER_DNS_CACHE", dns_cache_seconds.to_string())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -64,7 +64,7 @@ impl Node {
         let mut ready_line = String::new();
         let stdout = holder.stdout.as_mut().expect("piped above");
         BufReader::new(stdout).read_line(&mut ready_line)?;
-        let mut started = Started { folder, holder };
+        let mut started = Started { dir, holder };
         if ready_line.is_empty() {
             bail!("the Kubernetes node did not start: {}", started.stop());
         }
@@ -73,23 +73,23 @@ impl Node {
 
     /// The node that [`Self::VARIABLE`] names.
     pub(super) fn of_this_run() -> Option<Self> {
-        let folder = std::env::var_os(Self::VARIABLE)?.into();
-        Some(Self { folder })
+        let dir = std::env::var_os(Self::VARIABLE)?.into();
+        Some(Self { dir })
     }
 
     /// Moves the calling thread into the network of the node.
     pub(super) fn enter_network(&self) -> Result<()> {
-        let pid = std::fs::read_to_string(self.folder.join("pid"))
-            .with_context(|| format!("no Kubernetes node runs in {}", self.folder.display()))?;
+        let pid = std::fs::read_to_string(self.dir.join("pid"))
+            .with_context(|| format!("no Kubernetes node runs in {}", self.dir.display()))?;
         let network = File::open(format!("/proc/{}/ns/net", pid.trim())).with_context(|| {
-            format!("the Kubernetes node in {} has ended", self.folder.display())
+            format!("the Kubernetes node in {} has stopped", self.dir.display())
         })?;
         move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))
             .context("cannot enter the network namespace of the Kubernetes node")
     }
 
     pub(super) fn kubectl(&self) -> Command {
-        Command::new(self.folder.join("bin/kubectl"))
+        Command::new(self.dir.join("bin/kubectl"))
     }
 
     /// Copies an image from Docker, unless the node has it. A stand-in replaces a public image that Docker lacks.
@@ -102,13 +102,13 @@ impl Node {
         }
 
         let mut load = Command::new(script());
-        load.arg("load").arg(&self.folder);
+        load.arg("load").arg(&self.dir);
         output(load.arg(format!("{name}={source}"))).map(drop)
     }
 
     /// Sends a signal such as `KILL` to the first process of a container.
     pub(super) fn signal(&self, container_id: &str, signal: &str) -> Result<()> {
-        let mut ctr = Command::new(self.folder.join("bin/on-node"));
+        let mut ctr = Command::new(self.dir.join("bin/on-node"));
         ctr.args(["ctr", "--namespace=k8s.io", "tasks", "kill"]);
         output(ctr.args(["--signal", signal, container_id])).map(drop)
     }
@@ -119,13 +119,13 @@ impl Node {
 impl Started {
     /// The directory with all files of the node.
     #[must_use]
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
     pub(super) fn node(&self) -> Node {
         Node {
-            folder: self.folder.clone(),
+            dir: self.dir.clone(),
         }
     }
 
@@ -153,7 +153,7 @@ impl Drop for Started {
 
 /// Reads a path of the Kubernetes API. The calling thread must be in the network of the node.
 pub(super) fn read_api(path: &str) -> Result<Value> {
-    answer::json(&testing::http::get(API, path)?)
+    response::json(&testing::http::get(API, path)?)
         .with_context(|| format!("GET {path} at the Kubernetes API failed"))
 }
 

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 
 use super::node::read_api;
-use crate::answer;
+use crate::response;
 
 /// The state of a pod at the time when it was listed.
 #[derive(Clone, Debug)]
@@ -23,13 +23,13 @@ impl Pod {
     /// Lists the pods that match a selector such as `app=web`, sorted by name. An empty selector matches all.
     ///
     /// # Errors
-    /// The API server does not answer.
+    /// The API server does not respond.
     pub fn list(namespace: &str, selector: &str) -> Result<Vec<Self>> {
         let path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={selector}");
         let list = read_api(&path)?;
-        let objects = list["items"]
-            .as_array()
-            .with_context(|| format!("the answer of Kubernetes to GET {path} has no `items`"))?;
+        let objects = list["items"].as_array().with_context(|| {
+            format!("the response from Kubernetes to GET {path} has no `items`")
+        })?;
         let pods = objects.iter().map(|object| Self {
             name: text(&object["metadata"]["name"]).to_owned(),
             object: object.clone(),
@@ -66,8 +66,8 @@ impl Pod {
     /// # Errors
     /// The request fails, or its status is not 200.
     pub fn get(&self, port: u16, path: &str) -> Result<String> {
-        let answer = testing::http::get(self.address(port)?, path)?;
-        answer::text(&answer)
+        let response = testing::http::get(self.address(port)?, path)?;
+        response::text(&response)
             .with_context(|| format!("GET {path} at the pod {}, port {port}, failed", self.name))
     }
 

@@ -31,7 +31,7 @@ const ALL_ORDERS: [&str; 4] = ["order 1", "order 2", "order 3", "order 4"];
 /// A copy of a directory of `tests/e2e/applications/`, which has this repository as its directory `patterns`.
 struct Project {
     compose: Compose,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 #[test]
@@ -44,23 +44,23 @@ fn flask_with_redis_statsd_and_a_log_file() -> Result<()> {
             .context(package)??;
         copy_files(
             &version.path().join("site-packages"),
-            &project.folder.path().join("packages"),
+            &project.dir.path().join("packages"),
         )?;
     }
 
     project.live_four_times(&["cache", "metrics", "logs"], |life| {
         let shop = project.compose.address("pod", 8000)?;
-        let answer = wait::until("an order", SEEN_WITHIN, || {
+        let response = wait::until("an order", SEEN_WITHIN, || {
             Ok(http::post(shop, "/order", "").ok())
         })?;
-        ensure!(answer.text() == life.to_string(), "{}", answer.text());
+        ensure!(response.text() == life.to_string(), "{}", response.text());
         Ok(())
     })?;
     project.wait_for_page(9102, |page| value_of(page, "orders") == Some(4.0))?;
     project.wait_for_saved_orders()?;
 
     // Editors replace a file, and a mount of the single file would keep the old one.
-    let proxy = project.folder.path().join("proxy");
+    let proxy = project.dir.path().join("proxy");
     let edited = fs::read_to_string(proxy.join("nutcracker.yml"))?
         + "other: {listen: '127.0.0.1:6380', redis: true, servers: ['redis:6379:1 added']}\n";
     fs::write(proxy.join("edited"), edited)?;
@@ -84,12 +84,10 @@ fn nginx_with_a_log_that_only_its_group_may_read() -> Result<()> {
     project.live_four_times(&["logs"], |life| {
         let nginx = project.compose.address("pod", 8000)?;
         let path = format!("/?number={life}");
-        wait::until(
-            "an answer",
-            SEEN_WITHIN,
-            || Ok(http::get(nginx, &path).ok()),
-        )?;
-        // nginx writes the line after the answer.
+        wait::until("a response", SEEN_WITHIN, || {
+            Ok(http::get(nginx, &path).ok())
+        })?;
+        // nginx writes the line after the response.
         project.wait_for_output("app", &["cat", "/logs/access.log"], |log| {
             log.lines().count() == life
         })
@@ -102,7 +100,7 @@ fn standard_output_is_rotated_and_saved_under_the_name_of_its_service() -> Resul
     const LINES: u32 = 1_500_000;
     let project = Project::new("stdout")?;
     let compose = &project.compose;
-    let example = fs::read_to_string(project.folder.path().join("compose.yml"))?;
+    let example = fs::read_to_string(project.dir.path().join("compose.yml"))?;
     let page = fs::read_to_string(root().join("docs/log-sidecar/stdout.md"))?;
     ensure!(page.contains(&example), "the manual shows another file");
 
@@ -166,22 +164,22 @@ fn the_first_example_of_the_readme_counts_orders() -> Result<()> {
 
 impl Project {
     fn new(name: &str) -> Result<Self> {
-        let folder = tempfile::tempdir()?;
+        let dir = tempfile::tempdir()?;
         copy_files(
             &root().join("tests/e2e/applications").join(name),
-            folder.path(),
+            dir.path(),
         )?;
-        fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755))?;
-        symlink(root(), folder.path().join("patterns"))?;
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755))?;
+        symlink(root(), dir.path().join("patterns"))?;
 
-        let file = folder.path().join("compose.yml");
+        let file = dir.path().join("compose.yml");
         assert!(fs::read_to_string(&file)?.lines().count() <= LINES_MAX);
         let compose = Compose::of_file(&file, name)?;
-        Ok(Self { compose, folder })
+        Ok(Self { compose, dir })
     }
 
-    /// Starts the project. Lets the application work in its first life, after each of two crashes, and in a new
-    /// container. The sidecars must run on all the time.
+    /// Starts the project. Lets the application work after its first start, after each of two crashes, and in a new
+    /// container. The sidecars must keep running throughout.
     fn live_four_times(&self, sidecars: &[&str], work: impl Fn(usize) -> Result<()>) -> Result<()> {
         let compose = &self.compose;
         let work = |life| work(life).with_context(|| compose.logs());
@@ -213,7 +211,7 @@ impl Project {
         Ok(())
     }
 
-    /// Waits until the metrics page at a port of the pod is right.
+    /// Waits until `/metrics` at a port of the pod has the expected content.
     fn wait_for_page(&self, port: u16, is_right: impl Fn(&str) -> bool) -> Result<()> {
         let address = self.compose.address("pod", port)?;
         let mut page = String::new();

@@ -30,9 +30,9 @@ impl Drop for Volume {
 
 /// Installs the binary of the image, with its links, into a new directory.
 fn install() -> Result<TempDir> {
-    let folder = tempfile::tempdir()?;
-    let user = format!("--user={}", fs::metadata(folder.path())?.uid());
-    let mount = format!("--volume={}:/init", folder.path().display());
+    let dir = tempfile::tempdir()?;
+    let user = format!("--user={}", fs::metadata(dir.path())?.uid());
+    let mount = format!("--volume={}:/init", dir.path().display());
     docker(&[
         "run",
         "--rm",
@@ -43,7 +43,7 @@ fn install() -> Result<TempDir> {
         "install",
         "/init",
     ])?;
-    Ok(folder)
+    Ok(dir)
 }
 
 /// The lines of the manual that begin with `docker`, without that word. Those of the README come first.
@@ -182,11 +182,11 @@ fn memory_kills_and_cpu_throttling_are_counted() -> Result<()> {
     const SCRIPT: &str = "until [ -e /tmp/go ]; do sleep 0.2; done; \
                           python3 -c 'b\"x\" * 2**30'; echo \"the child ended with $?\"; \
                           while :; do :; done";
-    let folder = install()?;
+    let dir = install()?;
     let options = format!(
         "--memory=64m --memory-swap=64m --cpus=0.2 --publish=127.0.0.1::{PROBE_PORT} --volume={}:/init:ro {} \
          /init/container-init -- sh -c",
-        folder.path().display(),
+        dir.path().display(),
         python_image()
     );
     let container = Container::run(
@@ -197,7 +197,7 @@ fn memory_kills_and_cpu_throttling_are_counted() -> Result<()> {
     let wait_for = |name: &str, holds: &dyn Fn(f64) -> bool| {
         wait::until(name, SEEN_WITHIN, || {
             let page = http::get(address, "/metrics")
-                .map(|answer| answer.text())
+                .map(|response| response.text())
                 .unwrap_or_default();
             let value = page
                 .lines()
@@ -226,13 +226,13 @@ fn memory_kills_and_cpu_throttling_are_counted() -> Result<()> {
 
 #[test]
 fn an_engine_uses_it_for_docker_run_init() -> Result<()> {
-    let folder = install()?;
-    let init_path = folder.path().join("tini").display().to_string();
+    let dir = install()?;
+    let init_path = dir.path().join("tini").display().to_string();
     let empty = EmptyEngine::start("init-path", &[("init-path", &init_path)])?;
     empty.load(IMAGE)?;
     let engine = &empty.engine;
     let run = |program: &[&str]| {
-        let mount = format!("--volume={}:/init:ro", folder.path().display());
+        let mount = format!("--volume={}:/init:ro", dir.path().display());
         let entrypoint = format!("--entrypoint={}", program[0]);
         let options = [
             "--init",

@@ -1,4 +1,4 @@
-//! Copies of a container get the name of its service, and one that ends at its start is reported.
+//! Copies of a container get the name of its service, and a copy that exits on startup is reported.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use e2e::{root, wait};
 const WITHIN: Duration = Duration::from_mins(1);
 
 #[test]
-fn replicas_answer_to_the_name_of_the_service_or_say_why_they_ended() -> Result<()> {
+fn replicas_get_the_name_of_the_service_or_report_why_they_exited() -> Result<()> {
     let compose = Compose::of_file(&root().join("tests/e2e/copies.yml"), "copies")?;
     compose.up(&[])?;
     let replicate = |container: &str, count: &str| {

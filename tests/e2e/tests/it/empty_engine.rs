@@ -18,7 +18,7 @@ const STARTED_WITHIN: Duration = Duration::from_secs(60);
 pub(crate) struct EmptyEngine {
     process: Child,
     /// Data of the engine and its socket.
-    folder: TempDir,
+    dir: TempDir,
     pub(crate) engine: Engine,
 }
 
@@ -28,8 +28,8 @@ impl EmptyEngine {
     /// Starts an engine with further `settings` of `daemon.json`. Engines that run at the same time need different
     /// names.
     pub(crate) fn start(name: &str, settings: &[(&str, &str)]) -> Result<Self> {
-        let folder = tempfile::tempdir()?;
-        let path = |name: &str| folder.path().join(name).display().to_string();
+        let dir = tempfile::tempdir()?;
+        let path = |name: &str| dir.path().join(name).display().to_string();
         let host = format!("unix://{}", path("docker.sock"));
         // The containers of the tests need no network, and the firewall belongs to the other engine. Without a bridge
         // (`bridge: none`), this engine would remove the one of the other engine.
@@ -62,19 +62,19 @@ impl EmptyEngine {
         })?;
         Ok(Self {
             process,
-            folder,
+            dir,
             engine,
         })
     }
 
     /// Path of the engine's socket.
     pub(crate) fn socket(&self) -> PathBuf {
-        self.folder.path().join("docker.sock")
+        self.dir.path().join("docker.sock")
     }
 
     /// Copies an image from the engine of this machine.
     pub(crate) fn load(&self, image: &str) -> Result<()> {
-        let archive = self.folder.path().join("image.tar").display().to_string();
+        let archive = self.dir.path().join("image.tar").display().to_string();
         docker(&["save", "--output", &archive, image])?;
         self.engine.docker(&["load", "--input", &archive]).map(drop)
     }
@@ -82,11 +82,11 @@ impl EmptyEngine {
 
 impl Drop for EmptyEngine {
     fn drop(&mut self) {
-        // The engine unmounts its containers when it ends, but not its own directory. Both must be done before the
-        // directory can be removed.
+        // The engine unmounts its containers when it exits, but not its own directory. Both must be unmounted before
+        // the directory can be removed.
         self.process.signal(Signal::SIGTERM);
         self.process.end();
-        let data = self.folder.path().join("data");
+        let data = self.dir.path().join("data");
         let _ = Command::new("umount").arg(data).output();
     }
 }

@@ -174,7 +174,7 @@ impl Shell {
 
 impl Drop for Shell {
     fn drop(&mut self) {
-        // The shell may have ended by itself.
+        // The shell may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

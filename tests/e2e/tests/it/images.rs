@@ -73,7 +73,7 @@ pub(crate) fn commands(readme: &str, image_name: &str) -> Vec<String> {
 
     let mut commands = Vec::new();
     for line in joined_lines.lines() {
-        // `install` copies the program into a volume, and ends.
+        // `install` copies the binary into a volume, and exits.
         let starts_image =
             line.starts_with("docker run ") && line.contains(&word) && !line.contains(" install ");
         if starts_image {
@@ -103,7 +103,7 @@ pub(crate) fn start(engine: &Engine, command: &str, user: &str) -> Result<Contai
     let mut words = command.split_whitespace().skip(2);
     while let Some(word) = words.next() {
         match word.trim_matches('"') {
-            // The exit code is read after the end of the container.
+            // The exit code is read after the container has stopped.
             "--rm" | "-d" => {}
             "--network" => drop(words.next()),
             word => arguments.push(on_this_machine(word)?),
@@ -191,15 +191,12 @@ pub(crate) fn wait_healthy(container: &Container) -> Result<()> {
     })
 }
 
-/// Stops a container, which must end by itself and without an error.
+/// Stops a container, which must exit cleanly without being killed.
 pub(crate) fn stop(container: &Container) -> Result<()> {
     let Container { engine, id } = container;
     engine.docker(&["stop", "--time", "30", id])?;
     let end = engine.inspect(id, "{{.State.ExitCode}} {{.State.OOMKilled}}")?;
-    ensure!(
-        end == "0 false",
-        "exit code and whether memory was short: {end}"
-    );
+    ensure!(end == "0 false", "exit code and OOMKilled: {end}");
     Ok(())
 }
 
@@ -251,11 +248,11 @@ fn lines_of_the_readme(image: &'static str, port: u16) {
     assert!(errors.is_empty(), "{}", errors.join("\n"));
 }
 
-/// Runs a `curl` command in the network of a container until the answer says that the client leads.
+/// Runs a `curl` command in the network of a container until the response says that the client leads.
 #[cfg(feature = "release")]
-pub(crate) fn ask_for_leadership(container: &Container, command: &str) -> Result<String> {
+pub(crate) fn request_leadership(container: &Container, command: &str) -> Result<String> {
     let process = container.engine.inspect(&container.id, "{{.State.Pid}}")?;
-    wait::until_every(CHECK_EVERY, "an answer", HEALTHY_WITHIN, || {
+    wait::until_every(CHECK_EVERY, "a response", HEALTHY_WITHIN, || {
         let output = std::process::Command::new("nsenter")
             .args(["--target", &process, "--net", "sh", "-c", command])
             .output()

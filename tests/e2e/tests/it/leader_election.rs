@@ -75,7 +75,7 @@ fn leader_is_frozen_or_cut_off(recipe: &LeaderElection) -> Result<()> {
     let failover = recipe.fail_over(|leader| recipe.disconnect(leader.member))?;
     let old = failover.old.member;
     report_time("network cut", failover.took);
-    // There is a new leader, so the old lease has ended, whatever clock it is measured with.
+    // There is a new leader, so the old lease has expired, whatever clock it is measured with.
     ensure!(
         !recipe.leads_within(old)?,
         "{old} still leads, although it is cut off"
@@ -114,7 +114,7 @@ fn a_dead_application_frees_its_connection_and_sidecars_stop_cleanly() {
 
         let failover =
             recipe.fail_over(|leader| recipe.compose.control("stop", &sidecar(leader.member)))?;
-        report_time("sidecar told to stop", failover.took);
+        report_time("sidecar shut down gracefully", failover.took);
         let container = recipe.compose.container(&sidecar(failover.old.member))?;
         // After ten seconds the Docker engine kills the process, and the exit code is 137.
         assert_eq!(inspect(&container, "{{.State.ExitCode}}")?, "0");

@@ -1,5 +1,5 @@
-//! A sidecar without a pod is cut off when the container of its application restarts. The sidecar says so and names a
-//! command that helps, or exits so that its restart policy cures it.
+//! A sidecar without a pod loses its network when the container of its application restarts. The sidecar reports that
+//! and suggests a command, or exits so that its restart policy fixes the problem.
 
 use std::time::Duration;
 
@@ -44,12 +44,12 @@ fn restart_applications(compose: &Compose) -> Result<()> {
     wait_reachable(compose, "app").context("after the remedy")
 }
 
-/// Waits until the sidecar answers at the address that the application's container publishes.
+/// Waits until the sidecar responds at the address that the application's container publishes.
 fn wait_reachable(compose: &Compose, application: &str) -> Result<()> {
     let address = compose.address(application, 9621)?;
-    wait::until("the sidecar to answer", NOTICED_WITHIN, || {
-        let answer = http::get(address, "/livez");
-        let is_live = answer.is_ok_and(|answer| answer.status == 200);
+    wait::until("the sidecar to respond", NOTICED_WITHIN, || {
+        let response = http::get(address, "/livez");
+        let is_live = response.is_ok_and(|response| response.status == 200);
         Ok(is_live.then_some(()))
     })
 }

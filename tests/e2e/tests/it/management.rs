@@ -36,8 +36,8 @@ fn ctl_looks_into_a_container_without_privileges() -> Result<()> {
 
 #[test]
 fn a_container_starts_and_stops_replicas_of_itself() -> Result<()> {
-    // The socket of an engine gives the permissions of root, so the container gets that of an engine of its own. All
-    // replicas end with that engine.
+    // Access to an engine's socket amounts to root permissions, so the container gets the socket of a dedicated engine.
+    // All replicas stop with that engine.
     let empty = EmptyEngine::start("replicas", &[])?;
     empty.load(IMAGE)?;
     let engine = &empty.engine;

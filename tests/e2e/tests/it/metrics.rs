@@ -57,7 +57,7 @@ fn a_jvm_that_died_or_froze_is_read_again(recipe: &Metrics) -> Result<()> {
     recipe.settle()?;
     new_orders_are_counted(recipe)?;
 
-    // The connections to a frozen JVM stay open, but it does not answer. Meanwhile the adapter
+    // The connections to a frozen JVM stay open, but it does not respond. Meanwhile the adapter
     // shows the values that it has read last.
     const TIMEOUTS: &str = "jmx_scrape_timeout_total";
     let timeouts_before = recipe.await_number("timeouts so far", TIMEOUTS, |it| it >= 0.0)?;
@@ -213,7 +213,7 @@ fn native_histograms_arrive(recipe: &Metrics) -> Result<()> {
         (0.01..0.3).contains(&median_s)
     })?;
 
-    // A client that asks for text gets the buckets that the mapping names.
+    // A client that requests the text format gets the buckets that the mapping names.
     let page = recipe.page(Side::Mailer)?;
     ensure!(
         page.contains("mailer_delivery_seconds_bucket{"),

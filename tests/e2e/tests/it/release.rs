@@ -22,7 +22,7 @@ use tempfile::TempDir;
 use testing::{Child, child, free_address, free_port, http};
 
 use crate::empty_engine::EmptyEngine;
-use crate::images::{Container, ask_for_leadership, commands, start, stop, wait_healthy};
+use crate::images::{Container, commands, request_leadership, start, stop, wait_healthy};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The user of all images.
@@ -33,7 +33,7 @@ const STARTED_WITHIN: Duration = Duration::from_secs(60);
 /// An image registry that keeps its data in a directory of the test.
 struct Registry {
     _process: Child,
-    _folder: TempDir,
+    _dir: TempDir,
     /// Beginning of the names of images in this registry, such as `127.0.0.1:5000/patterns`.
     prefix: String,
 }
@@ -42,10 +42,10 @@ struct Registry {
 
 impl Registry {
     fn start() -> Result<Self> {
-        let folder = tempfile::tempdir()?;
+        let dir = tempfile::tempdir()?;
         let address = format!("127.0.0.1:{}", free_port());
-        let config = folder.path().join("config.yml");
-        let data = folder.path().join("data");
+        let config = dir.path().join("config.yml");
+        let data = dir.path().join("data");
         let text = format!(
             "version: 0.1\nstorage: {{filesystem: {{rootdirectory: {}}}}}\nhttp: {{addr: \"{address}\"}}\n",
             data.display()
@@ -58,7 +58,7 @@ impl Registry {
         })?;
         Ok(Self {
             _process: process,
-            _folder: folder,
+            _dir: dir,
             prefix: format!("{address}/patterns"),
         })
     }
@@ -89,24 +89,23 @@ fn release(engine: &EmptyEngine, arguments: &[&str]) -> Result<()> {
 }
 
 /// Unpacks an archive of the release, and returns the directory in it.
-fn unpack(archive: &str, folder: &Path) -> Result<PathBuf> {
+fn unpack(archive: &str, dir: &Path) -> Result<PathBuf> {
     let path = root().join("dist/release").join(archive);
     let status = Command::new("tar")
         .args(["--extract", "--gzip", "--file"])
         .arg(&path)
         .arg("--directory")
-        .arg(folder)
+        .arg(dir)
         .status()?;
     ensure!(status.success(), "tar cannot unpack {}", path.display());
-    let mut entries = fs::read_dir(folder)?;
+    let mut entries = fs::read_dir(dir)?;
     Ok(entries.next().context("an empty archive")??.path())
 }
 
 /// The names of all images.
 fn images() -> Result<Vec<String>> {
-    let folders = fs::read_dir(root().join("images"))?;
-    folders
-        .map(|folder| Ok(folder?.file_name().to_string_lossy().into_owned()))
+    let dirs = fs::read_dir(root().join("images"))?;
+    dirs.map(|dir| Ok(dir?.file_name().to_string_lossy().into_owned()))
         .collect()
 }
 
@@ -133,9 +132,9 @@ fn a_release_runs_where_nothing_is_installed() -> Result<()> {
 
     // `docker run` pulls each image, because the engine does not have it.
     for image in images()? {
-        let folder = tempfile::tempdir()?;
+        let dir = tempfile::tempdir()?;
         let archive = format!("{image}-{VERSION}-linux-{}.tar.gz", std::env::consts::ARCH);
-        let unpacked = unpack(&archive, folder.path())?;
+        let unpacked = unpack(&archive, dir.path())?;
         carries_its_licences(engine, &registry.prefix, &image, &unpacked)?;
         if image == "leader-elector" {
             leads(&unpacked.join(&image))?;
@@ -154,14 +153,14 @@ fn a_release_runs_where_nothing_is_installed() -> Result<()> {
 
     let notes = fs::read_to_string(root().join("dist/release/NOTES.md"))?;
     let run = &commands(&notes, &format!("{}/leader-elector", registry.prefix))[0];
-    let ask = notes.lines().find(|line| line.starts_with("curl "));
+    let curl = notes.lines().find(|line| line.starts_with("curl "));
     let container = start(engine, &run.replace(" --name leader", ""), USER)?;
-    ask_for_leadership(&container, ask.context("a request in the notes")?)?;
+    request_leadership(&container, curl.context("a request in the notes")?)?;
     drop(container);
 
     // `docker compose up` pulls an image into the engine of this machine.
-    let folder = tempfile::tempdir()?;
-    let recipes = unpack(&format!("recipes-{VERSION}.tar.gz"), folder.path())?;
+    let dir = tempfile::tempdir()?;
+    let recipes = unpack(&format!("recipes-{VERSION}.tar.gz"), dir.path())?;
     let recipe = Compose::start_in(&recipes, "scatter-gather")?;
     let container = recipe.container("scatter-gather")?;
     let image = inspect(&container, "{{.Config.Image}}")?;
@@ -181,12 +180,12 @@ fn a_release_runs_where_nothing_is_installed() -> Result<()> {
     let archive = root().join("dist/release").join(archive);
     engine.docker(&["load", "--input", &archive.display().to_string()])?;
     let container = start(engine, &run.replace(" --name leader", ""), USER)?;
-    ask_for_leadership(&container, ask.context("a request in the notes")?)?;
+    request_leadership(&container, curl.context("a request in the notes")?)?;
     Ok(())
 }
 
-/// Checks that a published image leads to its sources, and that it has the same licence texts and the same list of
-/// libraries as the unpacked archive of its program.
+/// Checks that a published image links to its sources, and that it has the same licence texts and the same list of
+/// libraries as the unpacked archive of its binary.
 fn carries_its_licences(
     engine: &Engine,
     registry: &str,
@@ -240,7 +239,7 @@ fn runs_a_program(engine: &Engine, readme: &str, registry: &str) -> Result<()> {
     stop(&container)
 }
 
-/// Starts a program with the arguments of the first example in its README, and asks it for leadership.
+/// Starts a binary with the arguments of the first example in its README, and requests leadership.
 fn leads(program: &Path) -> Result<()> {
     let [requests, probes, admin] = std::array::from_fn(|_| free_address());
     let arguments = [
@@ -254,11 +253,11 @@ fn leads(program: &Path) -> Result<()> {
     ask_to_lead(requests)
 }
 
-/// Asks the leader-elector at this address until it grants the leadership.
+/// Polls the leader-elector at this address until it grants leadership.
 fn ask_to_lead(address: SocketAddr) -> Result<()> {
-    wait::until("an answer", STARTED_WITHIN, || {
-        let answer = http::post(address, "/becomeLeader", "").ok();
-        Ok(answer.filter(|answer| answer.text().contains("\"leader\":true")))
+    wait::until("a response", STARTED_WITHIN, || {
+        let response = http::post(address, "/becomeLeader", "").ok();
+        Ok(response.filter(|response| response.text().contains("\"leader\":true")))
     })?;
     Ok(())
 }
@@ -270,22 +269,22 @@ fn an_image_that_its_dockerfile_has_compiled_runs() -> Result<()> {
     let engine = Engine::default();
 
     // The user of the image must be able to install into a new volume.
-    let folder = "/opt/container-init";
+    let dir = "/opt/container-init";
     let container = Container::run(
         &engine,
         &[
             "--network=none",
             "--read-only",
-            &format!("--volume={folder}"),
+            &format!("--volume={dir}"),
             &image,
             "install",
-            folder,
+            dir,
         ],
     )?;
     assert_eq!(docker(&["wait", &container.id])?, "0");
 
     let volumes = format!("--volumes-from={}", container.id);
-    let program = format!("{folder}/catatonit");
+    let program = format!("{dir}/catatonit");
     let arguments = ["--network=none", &volumes, &image, "--", &program, "-P"];
     let running = Container::run(&engine, &arguments)?;
     wait_healthy(&running)?;
@@ -294,14 +293,14 @@ fn an_image_that_its_dockerfile_has_compiled_runs() -> Result<()> {
 }
 
 #[test]
-fn cargo_installs_a_program_from_the_repository() -> Result<()> {
-    let folder = tempfile::tempdir()?;
+fn cargo_installs_a_binary_from_the_repository() -> Result<()> {
+    let dir = tempfile::tempdir()?;
     let repository = format!("file://{}", root().display());
     let mut install = Command::new(env!("CARGO"));
     install
         .args(["install", "leader-elector", "--locked", "--debug"])
         .args(["--git", &repository, "--root"])
-        .arg(folder.path())
+        .arg(dir.path())
         // A second run finds the libraries compiled. A directory of its own keeps the other test from waiting for this one.
         .arg("--target-dir")
         .arg(root().join("target/install"))
@@ -313,5 +312,5 @@ fn cargo_installs_a_program_from_the_repository() -> Result<()> {
         "{install:?}: {}",
         String::from_utf8_lossy(&output.stderr)
     );
-    leads(&folder.path().join("bin/leader-elector"))
+    leads(&dir.path().join("bin/leader-elector"))
 }

@@ -1,4 +1,4 @@
-//! Runs each image with few descriptors, without the optional calls of Linux, and at its limit of processes.
+//! Runs each image with few file descriptors, without optional system calls, and at its process limit.
 
 use std::process::Command;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use crate::images::{commands, python_image, start, stop};
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(90);
-/// Endings of the paths that end the process.
+const RESPONSE_WITHIN: Duration = Duration::from_secs(90);
+/// Suffixes of the paths that stop the process.
 const ENDING: [&str; 3] = ["/preempt", "/shutdown", "/quitquitquit"];
 /// The images whose READMEs start them alone, with their admin ports.
 const IMAGES: [(&str, u16); 6] = [
@@ -24,7 +24,7 @@ const IMAGES: [(&str, u16); 6] = [
 ];
 
 #[test]
-fn every_image_answers_on_every_route_and_stops_cleanly() -> Result<()> {
+fn every_image_responds_on_every_route_and_stops_cleanly() -> Result<()> {
     for (image, admin_port) in IMAGES {
         let readme = std::fs::read_to_string(root().join(format!("images/{image}/README.md")))?;
         let command = commands(&readme, image).into_iter().next().context(image)?;
@@ -48,27 +48,27 @@ fn run_restricted(command: &str, admin_port: u16) -> Result<()> {
     let command = command.replacen("docker run", &restricted, 1);
     let container = start(&Engine::default(), &command, "65532:65532")?;
     let process = inspect(&container.id, "{{.State.Pid}}")?;
-    let ask = |method: &str, path: &str| curl(&process, method, admin_port, path);
-    wait::until("the image has started", ANSWER_WITHIN, || {
-        let answer = ask("GET", "/mgmt/v1/lifecycle").unwrap_or_default();
-        Ok(answer.contains("\"running\"").then_some(()))
+    let send = |method: &str, path: &str| curl(&process, method, admin_port, path);
+    wait::until("the image has started", RESPONSE_WITHIN, || {
+        let response = send("GET", "/mgmt/v1/lifecycle").unwrap_or_default();
+        Ok(response.contains("\"running\"").then_some(()))
     })?;
 
     // From here on, the kernel refuses every new thread and process.
     docker(&["update", "--pids-limit", "1", &container.id])?;
-    let index: Value = serde_json::from_str(&ask("GET", "/mgmt/v1")?)?;
+    let index: Value = serde_json::from_str(&send("GET", "/mgmt/v1")?)?;
     for endpoint in index["endpoints"].as_array().context("the endpoints")? {
         let method = endpoint["method"].as_str().context("a method")?;
         let path = endpoint["path"].as_str().context("a path")?;
         if !ENDING.iter().any(|ending| path.ends_with(ending)) {
-            ask(method, &path.replace(['{', '}'], ""))?;
+            send(method, &path.replace(['{', '}'], ""))?;
         }
     }
-    ensure!(ask("GET", "/metrics")?.contains("mgmt_state"));
+    ensure!(send("GET", "/metrics")?.contains("mgmt_state"));
     stop(&container)
 }
 
-/// Sends a request in the network of a process. Any status counts as an answer.
+/// Sends a request in the network of a process. Any status counts as a response.
 fn curl(process: &str, method: &str, port: u16, path: &str) -> Result<String> {
     let output = Command::new("nsenter")
         .args([

@@ -10,8 +10,8 @@ use testing::http;
 
 /// Number of clients that send a request at the same time.
 const CLIENTS: usize = 500;
-/// How long a client waits for its answer. Routes of the recipe have a timeout of 5 seconds.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
+/// How long a client waits for its response. Routes of the recipe have a timeout of 5 seconds.
+const RESPONSE_WITHIN: Duration = Duration::from_secs(60);
 
 #[test]
 fn the_commands_of_its_guide_do_what_they_promise() {
@@ -57,21 +57,21 @@ fn send_many_requests(recipe: &ScatterGather) -> Result<()> {
     let mut clients = Vec::new();
     for _ in 0..CLIENTS {
         clients.push(thread::spawn(move || {
-            let stream = http::connect(root, ANSWERED_WITHIN)?;
+            let stream = http::connect(root, RESPONSE_WITHIN)?;
             http::exchange(stream, &http::request("GET", "/half?q=import", &[], ""))
         }));
     }
-    let mut answered = 0;
+    let mut succeeded = 0;
     for client in clients {
         let reply = client.join().expect("a client panicked");
-        let reply = reply.context("a client got no answer")?;
+        let reply = reply.context("a client got no response")?;
         // The leaves of the recipe are slow, so most requests are refused or run into the timeout.
         let is_expected = [200, 429, 502, 504].contains(&reply.status);
         ensure!(is_expected, "status {}: {}", reply.status, reply.text());
-        answered += usize::from(reply.status == 200);
+        succeeded += usize::from(reply.status == 200);
     }
 
-    assert!(answered > 0, "all requests have failed");
+    assert!(succeeded > 0, "all requests have failed");
     assert_eq!(docker::inspect(&container, state)?, state_before);
     assert_eq!(recipe.total("import")?, total);
     Ok(())

@@ -79,14 +79,14 @@ fn a_killed_memcached_is_ejected_and_taken_back(recipe: &ShardedCache) -> Result
     recipe.compose.control("start", "memcached-1")?;
     wait::until("keys on the revived memcached-1", NOTICED_WITHIN, || {
         recipe.fill(Store::Cache, KEYS)?;
-        // The question fails until the server listens.
+        // The query fails until the server listens.
         Ok(recipe.items("memcached-1").ok().filter(|&items| items > 0))
     })?;
     all_served(recipe, Store::Cache)
 }
 
 fn a_stalled_redis_costs_only_its_own_keys(recipe: &ShardedCache) -> Result<()> {
-    // Reading a key of the paused server takes until the timeout, so only a few keys are read.
+    // Each read from the paused server times out, so only a few keys are read.
     const FEW: u32 = 30;
     assert_eq!(recipe.fill(Store::Db, KEYS)?, ALL_STORED);
     recipe.compose.control("pause", "redis-1")?;
@@ -99,7 +99,7 @@ fn a_stalled_redis_costs_only_its_own_keys(recipe: &ShardedCache) -> Result<()> 
         (0, 0),
         "keys must stay with their server: {stalled:?}"
     );
-    assert!(stalled.hits > 0, "other servers must answer: {stalled:?}");
+    assert!(stalled.hits > 0, "other servers must reply: {stalled:?}");
     assert!(
         stalled.errors > 0,
         "keys of redis-1 should fail: {stalled:?}"
@@ -126,8 +126,8 @@ fn values_come_back_whole(recipe: &ShardedCache, store: Store) -> Result<()> {
         assert_eq!(http::get(recipe.app(), &path)?.status, 404, "{path} before");
         let stored = http::call(recipe.app(), "PUT", &path, &[], value)?;
         assert_eq!(stored.status, 204, "{path}");
-        let answer = http::get(recipe.app(), &path)?;
-        assert_eq!((answer.status, &answer.text()), (200, value), "{path}");
+        let response = http::get(recipe.app(), &path)?;
+        assert_eq!((response.status, &response.text()), (200, value), "{path}");
     }
     Ok(())
 }

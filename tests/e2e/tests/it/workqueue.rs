@@ -49,7 +49,7 @@ fn break_and_check(recipe: &WorkQueue) -> Result<()> {
 
 /// Follows the first lines of the README, with texts instead of pictures.
 #[test]
-fn a_folder_goes_through_a_command_of_another_image() {
+fn a_directory_goes_through_a_command_of_another_image() {
     let tools = format!("workqueue-{}", std::process::id());
     let data = format!("{tools}-data");
     let results = run_each_twice(&tools, &data);
@@ -63,7 +63,7 @@ fn a_folder_goes_through_a_command_of_another_image() {
     assert_eq!(second, expected);
 }
 
-/// Packs 50 files with a command of the Python image, twice, and returns what both runs printed.
+/// Compresses 50 files with a command of the Python image, twice, and returns what both runs printed.
 /// There is nothing left to do for the second run.
 fn run_each_twice(tools: &str, data: &str) -> Result<[String; 2]> {
     const WRITE_FILES: &str =

@@ -26,17 +26,17 @@ fn run_job(compose: &Compose) -> Result<()> {
     for number in 0..FILES {
         let path = format!("/buckets/bucket/inputs/{number:02}.txt");
         wait::until("the store takes an input", WITHIN, || {
-            let answer = http::call(filer, "PUT", &path, &[], &text(number));
-            Ok(answer.ok().filter(|answer| answer.status < 300))
+            let response = http::call(filer, "PUT", &path, &[], &text(number));
+            Ok(response.ok().filter(|response| response.status < 300))
         })?;
     }
-    let ask = |service: &str, arguments: &[&str]| {
+    let run_cli = |service: &str, arguments: &[&str]| {
         let container = compose.container(service)?;
         docker(&[&["exec", &container, "/workqueue-worker"], arguments].concat())
     };
     // The store opens its port for S3 last.
     wait::until("the inputs are submitted", WITHIN, || {
-        Ok(ask("owner", &["submit", "--run=job", "s3://bucket/inputs"]).ok())
+        Ok(run_cli("owner", &["submit", "--run=job", "s3://bucket/inputs"]).ok())
     })?;
     compose.up(&["successor"])?;
 
@@ -48,7 +48,7 @@ fn run_job(compose: &Compose) -> Result<()> {
     open_gate(compose, 10 * FILES)?;
 
     let outcome = wait::until("the job has ended", WITHIN, || {
-        Ok(ask("successor", &["wait", "job", "--timeout=60s"]).ok())
+        Ok(run_cli("successor", &["wait", "job", "--timeout=60s"]).ok())
     })?;
     assert_eq!(
         outcome,
@@ -82,11 +82,11 @@ fn open_gate(compose: &Compose, commands: usize) -> Result<()> {
 /// Paths of all results in the store.
 fn results(filer: SocketAddr) -> Result<Vec<String>> {
     let headers = [("Accept", "application/json")];
-    let answer = http::call(filer, "GET", "/buckets/bucket/results/", &headers, "")?;
-    if answer.status != 200 {
+    let response = http::call(filer, "GET", "/buckets/bucket/results/", &headers, "")?;
+    if response.status != 200 {
         return Ok(Vec::new());
     }
-    let list = answer.json();
+    let list = response.json();
     let entries = list["Entries"].as_array().into_iter().flatten();
     Ok(entries.map(|entry| entry["FullPath"].to_string()).collect())
 }

@@ -1,4 +1,4 @@
-//! The recipe `workqueue-redis`: a queue goes on although one of its processes and a Redis server are killed.
+//! The recipe `workqueue-redis`: a queue keeps working although one of its processes and a Redis server are killed.
 
 use anyhow::Result;
 use e2e::docker::inspect;
@@ -40,9 +40,9 @@ fn a_thousand_files_fit_into_the_queue(recipe: &WorkQueueOnRedis) -> Result<()> 
     const WRITE_FILES: &str = "mkdir /data/many && cd /data/many && \
         head -c 15000000 /dev/urandom | base64 | head -c 20000000 | split --bytes=20000 --suffix-length=3";
     let queue = &recipe.queue;
-    queue.ask(WORKER, &["pause"])?;
+    queue.run_cli(WORKER, &["pause"])?;
     queue.run(WORKER, &["sh", "-c", WRITE_FILES])?;
-    let submitted = queue.ask(WORKER, &["submit", "--run", "many", "/data/many"])?;
+    let submitted = queue.run_cli(WORKER, &["submit", "--run", "many", "/data/many"])?;
     assert_eq!(submitted, "run=many new=1000 known=0");
 
     let owner = queue.compose.container(&recipe.owner()?)?;

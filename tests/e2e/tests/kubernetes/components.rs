@@ -1,4 +1,4 @@
-//! Each component on a workload that was not written for it, through what an operator does on the second day.
+//! Tests each component on a workload that was not written for it, through restarts, rollouts and reconfiguration.
 
 use anyhow::{Result, ensure};
 use e2e::kubernetes::{self, Namespace, Pod, until};
@@ -43,7 +43,7 @@ fn all_on_a_job_which_completes_without_a_loss() -> Result<()> {
         let pods = start(&shop)?;
         kill_sidecars(&shop, &pods[0])?;
 
-        // The application ends before it answers.
+        // The application exits before it responds.
         let _ = pods[0].get(PORT, "/cgi-bin/close");
         let pod = completed_pod(namespace, "shop")?;
         event_is_saved(&shop, &format!("closed {}", pod.uid()))?;

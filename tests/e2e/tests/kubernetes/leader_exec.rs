@@ -39,7 +39,7 @@ fn one_program_runs_after_a_frozen_sidecar_an_eviction_and_a_rollout() -> Result
         let (leader, token) = only_program(namespace, 0)?;
 
         namespace.signal(&leader, "leader-elector", "STOP")?;
-        until("the program to end", || {
+        until("the program to exit", || {
             ensure!(!has_program(namespace, &leader), "the program runs");
             Ok(())
         })?;

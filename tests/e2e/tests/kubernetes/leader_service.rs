@@ -40,7 +40,7 @@ pub(crate) fn reaches_only(namespace: &Namespace, leader: &Pod) -> Result<()> {
         has_only_label(namespace, leader)?;
         for _ in 0..10 {
             let name = http::get(service, "/cgi-bin/name")?.text();
-            ensure!(name == leader.name, "{name} has answered");
+            ensure!(name == leader.name, "{name} has responded");
         }
         Ok(())
     })

@@ -11,13 +11,13 @@ use testing::http;
 pub(crate) const PROBE_PORT: u16 = 9611;
 /// How many pods a test may have one after another.
 const PODS_MAX: usize = 24;
-/// Pause between two questions to a sidecar, in addition to that of the observer.
+/// Pause between two polls of a sidecar, in addition to that of the observer.
 const ASK_EVERY: Duration = Duration::from_millis(50);
 const LIST_EVERY: Duration = Duration::from_millis(250);
 /// A pod that is gone does not refuse a connection, so this is how long its thread is kept waiting.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const RESPONSE_WITHIN: Duration = Duration::from_secs(2);
 
-/// Asks the sidecar of each pod for its fencing token, until it is dropped.
+/// Polls the sidecar of each pod for its fencing token, until this value is dropped.
 pub(crate) struct Leaders {
     observer: Observer,
     shared: Arc<Mutex<Seen>>,
@@ -97,11 +97,11 @@ impl Seen {
     }
 }
 
-/// The fencing token with which a pod leads. `None` if it does not lead or does not answer.
+/// The fencing token with which a pod leads. `None` if it does not lead or does not respond.
 pub(crate) fn token_of(pod: &Pod) -> Option<u64> {
-    let stream = http::connect(pod.address(PROBE_PORT).ok()?, ANSWER_WITHIN).ok()?;
-    let answer = http::exchange(stream, &http::request("GET", "/metrics", &[], "")).ok()?;
-    let page = answer.text();
+    let stream = http::connect(pod.address(PROBE_PORT).ok()?, RESPONSE_WITHIN).ok()?;
+    let response = http::exchange(stream, &http::request("GET", "/metrics", &[], "")).ok()?;
+    let page = response.text();
     let mut lines = page.lines();
     let line = lines.find(|line| line.starts_with("leader_elector_token{"))?;
     let token = line.rsplit(' ').next()?.parse().ok()?;

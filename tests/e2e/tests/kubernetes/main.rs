@@ -1,6 +1,6 @@
 //! Uses and breaks the recipes and the components on a real Kubernetes node, which `cargo xtask kubernetes` starts.
 //!
-//! The module `short` is a part of the gate.
+//! The module `short` runs in CI.
 
 #![cfg(test)]
 

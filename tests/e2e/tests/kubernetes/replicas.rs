@@ -45,9 +45,9 @@ fn replicate_scales_a_workload_unless_an_autoscaler_controls_it() -> Result<()> 
         namespace.ready_pods("app=adapter", 1)?;
 
         namespace.kubectl(&["delete", "rolebinding/adapter"])?;
-        until("a refusal that names the missing right", || {
-            let answer = replicate("1").unwrap_or_else(|refusal| refusal.to_string());
-            ensure!(answer.contains("statefulsets/scale"), "{answer}");
+        until("an error that names the missing permission", || {
+            let response = replicate("1").unwrap_or_else(|refusal| refusal.to_string());
+            ensure!(response.contains("statefulsets/scale"), "{response}");
             Ok(())
         })
     })

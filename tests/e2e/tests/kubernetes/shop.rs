@@ -155,6 +155,6 @@ impl<'a> Shop<'a> {
 }
 
 fn template(name: &str) -> String {
-    let folder = e2e::root().join(crate::WORKLOADS).join("shop");
-    std::fs::read_to_string(folder.join(name)).unwrap()
+    let dir = e2e::root().join(crate::WORKLOADS).join("shop");
+    std::fs::read_to_string(dir.join(name)).unwrap()
 }

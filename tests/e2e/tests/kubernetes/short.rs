@@ -1,4 +1,4 @@
-//! The tests that run in the gate. They use only small images, and take about a minute together.
+//! The tests that run in CI. They use only small images, and take about a minute together.
 
 use anyhow::Result;
 use e2e::kubernetes::{self, TOOLS_IMAGE};

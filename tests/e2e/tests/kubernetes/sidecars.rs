@@ -60,7 +60,7 @@ impl Sidecar {
         .with_context(|| format!("{} does not do its job", self.name()))
     }
 
-    /// Checks that the running sidecars use edition 2, or ask for a restart if they cannot reload.
+    /// Checks that the running sidecars use edition 2, or request a restart if they cannot reload.
     pub(crate) fn follows_new_configuration(self, shop: &Shop, pods: &[Pod]) -> Result<()> {
         let wait_for_check = |port, value| {
             pods.iter().try_for_each(|pod| {
@@ -73,8 +73,8 @@ impl Sidecar {
             Self::ContainerInit => return wait_for_check(9671, 0.0),
             Self::LeaderElector => until("the refusal of the old token", || {
                 for pod in pods {
-                    let answer = ask_for_leadership(pod, 1)?;
-                    ensure!(answer.contains("401"), "the answer is {answer}");
+                    let response = ask_for_leadership(pod, 1)?;
+                    ensure!(response.contains("401"), "the response is {response}");
                 }
                 Ok(())
             })?,
@@ -85,13 +85,13 @@ impl Sidecar {
     }
 }
 
-/// Waits until exactly one application hears that it leads, and the Lease names its pod. Returns that pod.
+/// Waits until exactly one application sees itself as leader, and the Lease names its pod. Returns that pod.
 pub(crate) fn only_leader(shop: &Shop, pods: &[Pod]) -> Result<Pod> {
     until("one leader", || {
         let mut leaders = Vec::new();
         for pod in pods {
-            let answer = ask_for_leadership(pod, shop.edition)?;
-            let json: serde_json::Value = serde_json::from_str(&answer).context(answer)?;
+            let response = ask_for_leadership(pod, shop.edition)?;
+            let json: serde_json::Value = serde_json::from_str(&response).context(response)?;
             if json["isLeader"] == true {
                 leaders.push(pod);
             }
@@ -121,7 +121,7 @@ pub(crate) fn event_is_saved(shop: &Shop, event: &str) -> Result<()> {
     })
 }
 
-/// The value of a series such as `up{job="web"}` on the page `/metrics`.
+/// The value of a series such as `up{job="web"}` in `/metrics`.
 pub(crate) fn metric(pod: &Pod, port: u16, series: &str) -> Result<f64> {
     let page = pod.get(port, "/metrics")?;
     let mut lines = page.lines();
@@ -137,7 +137,7 @@ pub(crate) fn wait_for_metric(pod: &Pod, port: u16, series: &str, expected: f64)
     })
 }
 
-/// Places a new order. Returns its name, and what Redis has answered to the application.
+/// Places a new order. Returns its name, and the reply that the application got from Redis.
 fn order(pod: &Pod) -> Result<(String, String)> {
     let name = format!("number{}", NEXT_ORDER.fetch_add(1, Ordering::Relaxed));
     let reply = pod.get(PORT, &format!("/cgi-bin/order?{name}"))?;
@@ -157,7 +157,7 @@ fn order_reaches_redis(shop: &Shop, pod: &Pod) -> Result<()> {
     redis.write_all(commands.as_bytes())?;
     let mut replies = String::new();
     redis.read_to_string(&mut replies)?;
-    ensure!(replies.contains("paid"), "Redis answers {replies:?}");
+    ensure!(replies.contains("paid"), "Redis replied {replies:?}");
     Ok(())
 }
 
@@ -189,7 +189,7 @@ fn program_is_watched(shop: &Shop, pod: &Pod) -> Result<()> {
     })
 }
 
-/// Lets the application ask its sidecar whether it leads, with the token of an edition.
+/// Makes the application query its sidecar for leadership, with the token of an edition.
 fn ask_for_leadership(pod: &Pod, edition: u8) -> Result<String> {
     pod.get(
         PORT,

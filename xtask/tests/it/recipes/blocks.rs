@@ -44,7 +44,9 @@ fn blocks_extend_all_fragments_and_nothing_else() {
             continue;
         };
         let path = extends["file"].as_str().expect("a file");
-        let path = path.strip_prefix("patterns/").expect("the folder patterns");
+        let path = path
+            .strip_prefix("patterns/")
+            .expect("the directory patterns");
         let name = extends["service"].as_str().expect("a service");
         assert!(services_in(path).contains_key(name), "{extends}");
         extended.insert(path.to_owned());

@@ -55,15 +55,15 @@ fn kustomization(components: &[&str]) -> Value {
 }
 
 fn try_beside_patterns(kustomization: &Value, workloads: &[Value]) -> Result<Vec<Value>, String> {
-    let folder = tempfile::tempdir().expect("a folder");
-    let folder = folder.path();
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
     let documents: Vec<String> = workloads.iter().map(Value::to_string).collect();
     // Without the first line, kustomize would take the file for one JSON document.
     let documents = format!("---\n{}", documents.join("\n---\n"));
-    std::os::unix::fs::symlink(root(), folder.join("patterns")).expect("a link");
-    std::fs::write(folder.join("workloads.yaml"), documents).expect("a file");
-    std::fs::write(folder.join("kustomization.yaml"), kustomization.to_string()).expect("a file");
-    try_build(folder)
+    std::os::unix::fs::symlink(root(), dir.join("patterns")).expect("a link");
+    std::fs::write(dir.join("workloads.yaml"), documents).expect("a file");
+    std::fs::write(dir.join("kustomization.yaml"), kustomization.to_string()).expect("a file");
+    try_build(dir)
 }
 
 fn bare_pod() -> Value {
@@ -134,7 +134,7 @@ fn all_sidecars_fit_into_one_pod_and_leave_the_application_as_it_is() {
 }
 
 #[test]
-fn sidecars_get_the_user_of_the_application_but_not_its_rights() {
+fn sidecars_get_the_user_of_the_application_but_not_its_privileges() {
     if !has_kubectl() {
         return;
     }

@@ -18,16 +18,13 @@ pub(super) fn has_kubectl() -> bool {
 }
 
 /// The objects that `kubectl apply -k` would send. A warning of kustomize fails the test.
-pub(super) fn build(folder: &Path) -> Vec<Value> {
-    try_build(folder).unwrap_or_else(|errors| panic!("{}: {errors}", folder.display()))
+pub(super) fn build(dir: &Path) -> Vec<Value> {
+    try_build(dir).unwrap_or_else(|errors| panic!("{}: {errors}", dir.display()))
 }
 
 /// Like [`build`], but returns the errors and warnings of kustomize.
-pub(super) fn try_build(folder: &Path) -> Result<Vec<Value>, String> {
-    let output = Command::new(kubectl())
-        .arg("kustomize")
-        .arg(folder)
-        .output();
+pub(super) fn try_build(dir: &Path) -> Result<Vec<Value>, String> {
+    let output = Command::new(kubectl()).arg("kustomize").arg(dir).output();
     let output = output.expect("kubectl starts");
     let errors = String::from_utf8_lossy(&output.stderr);
     if !output.status.success() || !errors.is_empty() {

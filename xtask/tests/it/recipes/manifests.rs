@@ -19,8 +19,8 @@ fn manifests(recipe: &str) -> Vec<Value> {
         if !path.starts_with(&format!("kubernetes/{recipe}/")) {
             continue;
         }
-        if let Some(folder) = path.strip_suffix("/kustomization.yaml") {
-            objects.extend(build(&root().join(folder)));
+        if let Some(dir) = path.strip_suffix("/kustomization.yaml") {
+            objects.extend(build(&root().join(dir)));
         } else if path == NODE_AGENT {
             objects.extend(serde_saphyr::from_multiple::<Value>(&read(&path)).expect("YAML"));
         }
@@ -86,7 +86,7 @@ fn pods_are_hardened_limited_and_watched() {
                     container["resources"]["limits"].is_object(),
                     "{recipe}: {name}"
                 );
-                // Containers that end before the others start need no probes.
+                // Containers that exit before the others start need no probes.
                 let ends = pod["initContainers"]
                     .as_array()
                     .is_some_and(|it| it.contains(&container))
@@ -117,8 +117,8 @@ fn manifests_are_what_kubernetes_takes() {
     // The schemas of Kubernetes do not have the objects of KEDA.
     objects.retain(|it| it["apiVersion"] != "keda.sh/v1alpha1");
     let documents: Vec<String> = objects.iter().map(Value::to_string).collect();
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("all.yaml");
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("all.yaml");
     std::fs::write(&file, documents.join("\n---\n")).expect("a file");
 
     let mut validate = Command::new(programs.join("kubernetes-validate"));
@@ -242,7 +242,7 @@ fn container_init_containers_are_started_alike() {
     }
 }
 
-/// KEDA asks from its own namespace, where the short name of the queue's Service does not exist.
+/// KEDA polls from its own namespace, where the short name of the queue's Service does not resolve.
 #[test]
 fn keda_asks_the_queue_under_its_full_name() {
     if !has_kubectl() {
@@ -259,19 +259,19 @@ fn keda_asks_the_queue_under_its_full_name() {
     );
 }
 
-/// The node of the tests is alone, so only the manifests can show this.
+/// The test cluster has a single node, so only the manifests can show this.
 #[test]
 fn the_members_of_a_raft_group_are_spread_and_share_one_disruption_budget() {
     if !has_kubectl() {
         return;
     }
-    for folder in [
+    for dir in [
         "kubernetes/leader-election",
         "kubernetes/leader-election/two-replicas",
     ] {
-        let objects = build(&root().join(folder));
+        let objects = build(&root().join(dir));
         let budget = &find(&objects, "PodDisruptionBudget", "app")["spec"];
-        assert_eq!(budget["maxUnavailable"], 1, "{folder}");
+        assert_eq!(budget["maxUnavailable"], 1, "{dir}");
 
         let mut members = 0;
         for set in objects.iter().filter(|it| it["kind"] == "StatefulSet") {
@@ -280,13 +280,13 @@ fn the_members_of_a_raft_group_are_spread_and_share_one_disruption_budget() {
                 .as_object()
                 .expect("labels")
             {
-                assert_eq!(pod["metadata"]["labels"][key], *value, "{folder}");
+                assert_eq!(pod["metadata"]["labels"][key], *value, "{dir}");
             }
             let spread = &pod["spec"]["topologySpreadConstraints"][0];
-            assert_eq!(spread["topologyKey"], "kubernetes.io/hostname", "{folder}");
-            assert_eq!(spread["labelSelector"], budget["selector"], "{folder}");
+            assert_eq!(spread["topologyKey"], "kubernetes.io/hostname", "{dir}");
+            assert_eq!(spread["labelSelector"], budget["selector"], "{dir}");
             members += set["spec"]["replicas"].as_u64().expect("a number");
         }
-        assert_eq!(members, 3, "{folder}");
+        assert_eq!(members, 3, "{dir}");
     }
 }

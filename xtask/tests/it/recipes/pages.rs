@@ -32,10 +32,10 @@ fn the_page_on_kubernetes_adds_two_sidecars_to_its_deployment() {
     let kustomization =
         block_with("credentials.env").replace("components:", "components:\n  - labels");
 
-    let folder = tempfile::tempdir().expect("a folder");
-    let folder = folder.path();
-    std::os::unix::fs::symlink(root(), folder.join("patterns")).expect("a link");
-    fs::create_dir(folder.join("labels")).expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    std::os::unix::fs::symlink(root(), dir.join("patterns")).expect("a link");
+    fs::create_dir(dir.join("labels")).expect("a directory");
     for (name, content) in [
         ("kustomization.yaml", kustomization.as_str()),
         ("labels/kustomization.yaml", block_with("kind: Component")),
@@ -43,9 +43,9 @@ fn the_page_on_kubernetes_adds_two_sidecars_to_its_deployment() {
         ("log-sidecar.yml", block_with("stream: app")),
         ("credentials.env", "AWS_ACCESS_KEY_ID=any\n"),
     ] {
-        fs::write(folder.join(name), content).expect("a file");
+        fs::write(dir.join(name), content).expect("a file");
     }
-    let objects = build(folder);
+    let objects = build(dir);
 
     let pod = &find(&objects, "Deployment", "shop")["spec"]["template"]["spec"];
     let mut names = BTreeSet::new();
@@ -60,27 +60,27 @@ fn the_page_on_kubernetes_adds_two_sidecars_to_its_deployment() {
 #[test]
 fn logrotate_accepts_the_log_volume_with_the_configuration_of_the_page_on_compose() {
     const LOGROTATE: &str = "/usr/sbin/logrotate";
-    let folder = tempfile::tempdir().expect("a folder");
-    let folder = folder.path();
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
     // logrotate checks the directory only when it runs as root.
-    let is_root = folder.metadata().expect("a folder").uid() == 0;
+    let is_root = dir.metadata().expect("a directory").uid() == 0;
     if !is_root || !Path::new(LOGROTATE).exists() {
         return;
     }
 
-    let volume = folder.join("logs");
-    fs::create_dir(&volume).expect("a folder");
+    let volume = dir.join("logs");
+    fs::create_dir(&volume).expect("a directory");
     fs::set_permissions(&volume, fs::Permissions::from_mode(0o1777)).expect("a mode");
     fs::write(volume.join("app.log"), "a line\n").expect("a file");
 
     let page = read("docs/compose.md");
     let (_, rest) = page.split_once("```text\n/var/log/app").expect("a block");
     let (block, _) = rest.split_once("```").expect("the end of the block");
-    let config = folder.join("logrotate.conf");
+    let config = dir.join("logrotate.conf");
     fs::write(&config, format!("{}{block}", volume.display())).expect("a file");
 
     let mut logrotate = Command::new(LOGROTATE);
     logrotate.args(["--force", "--state", "state"]).arg(config);
-    let output = logrotate.current_dir(folder).output().expect("logrotate");
+    let output = logrotate.current_dir(dir).output().expect("logrotate");
     assert!(volume.join("app.log.1").exists(), "{output:?}");
 }

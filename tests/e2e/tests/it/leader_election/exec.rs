@@ -35,8 +35,8 @@ struct Write {
 #[test]
 fn tokens_of_commands_never_go_back_after_each_kill_freeze_and_cut() {
     on_a_copy(Hold::Renew, |recipe| {
-        let folder = tempfile::tempdir()?;
-        let jobs = Jobs::start(recipe, folder.path())?;
+        let dir = tempfile::tempdir()?;
+        let jobs = Jobs::start(recipe, dir.path())?;
 
         let old = jobs.fail_over(|leader| jobs.compose.control("kill", &job(leader)))?;
         jobs.compose.control("start", &job(old))?;
@@ -59,8 +59,8 @@ fn job(instance: usize) -> String {
 }
 
 impl Jobs {
-    fn start(recipe: &LeaderElection, folder: &Path) -> Result<Self> {
-        let file = folder.join("writes");
+    fn start(recipe: &LeaderElection, dir: &Path) -> Result<Self> {
+        let file = dir.join("writes");
         fs::write(&file, "")?;
         fs::set_permissions(&file, Permissions::from_mode(0o666))?;
 
@@ -88,7 +88,7 @@ impl Jobs {
             });
         }
 
-        let compose_file = folder.join("jobs.yml");
+        let compose_file = dir.join("jobs.yml");
         let project = json!({"services": services, "volumes": {"tools": {}}});
         fs::write(&compose_file, project.to_string())?;
         let compose = Compose::of_file(&compose_file, "leader-exec")?;

@@ -21,7 +21,7 @@ pub(super) struct Target {
 pub(super) struct Prometheus {
     address: SocketAddr,
     _process: Child,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Prometheus {
@@ -32,9 +32,9 @@ impl Prometheus {
             "rule_files": ["alerts.yml"],
             "scrape_configs": [{"job_name": "all", "static_configs": targets}],
         });
-        let folder = tempfile::tempdir()?;
-        fs::write(folder.path().join("prometheus.yml"), config.to_string())?;
-        fs::write(folder.path().join("alerts.yml"), rules)?;
+        let dir = tempfile::tempdir()?;
+        fs::write(dir.path().join("prometheus.yml"), config.to_string())?;
+        fs::write(dir.path().join("alerts.yml"), rules)?;
 
         let address = free_address();
         let args = [
@@ -43,20 +43,20 @@ impl Prometheus {
             &format!("--web.listen-address={address}"),
         ];
         let mut command = child::command("prometheus", &args);
-        command.current_dir(folder.path());
+        command.current_dir(dir.path());
         let process = Child::start(command);
         wait::until("Prometheus is ready", || {
-            http::get(address, "/-/ready").is_ok_and(|answer| answer.status == 200)
+            http::get(address, "/-/ready").is_ok_and(|response| response.status == 200)
         });
 
         Ok(Self {
             address,
             _process: process,
-            _folder: folder,
+            _dir: dir,
         })
     }
 
-    /// Whether the answer to a query has a number. A division of 0 by 0 does not count.
+    /// Whether the response to a query has a number. A division of 0 by 0 does not count.
     pub(super) fn has_data(&self, query: &str) -> bool {
         let encoded: Vec<String> = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
         let samples = self.list(&format!("query?query={}", encoded.concat()), "result");
@@ -78,12 +78,12 @@ impl Prometheus {
         })
     }
 
-    /// Calls the API, and returns the list in this member of the answer's data.
+    /// Calls the API, and returns the list in this member of the response's data.
     fn list(&self, path: &str, member: &str) -> Vec<Value> {
-        let answer = http::get(self.address, &format!("/api/v1/{path}"));
-        let answer = answer.expect("Prometheus answers");
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        serde_json::from_value(answer.json()["data"][member].take()).expect("a list")
+        let response = http::get(self.address, &format!("/api/v1/{path}"));
+        let response = response.expect("Prometheus responds");
+        assert_eq!(response.status, 200, "{}", response.text());
+        serde_json::from_value(response.json()["data"][member].take()).expect("a list")
     }
 }
 

@@ -1,4 +1,4 @@
-//! Runs all seven programs with real servers behind them, uses them and breaks them.
+//! Runs all seven binaries with real servers behind them, uses them and breaks them.
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
@@ -25,7 +25,7 @@ pub(super) struct System {
     statsd: SocketAddr,
     queue: SocketAddr,
     /// The working directory of all programs.
-    folder: TempDir,
+    dir: TempDir,
 }
 
 // === Starting ===
@@ -41,7 +41,7 @@ impl System {
             search: free_address(),
             statsd: free_address(),
             queue: free_address(),
-            folder: tempfile::tempdir()?,
+            dir: tempfile::tempdir()?,
         };
         system.start_members()?;
         system.start_proxy()?;
@@ -132,7 +132,7 @@ impl System {
         let args = format!("--config inputs.yml --listen {page}");
         self.run("mailer", 0, "metrics-adapter", &args);
 
-        // The adapter reads its input only when Prometheus reads the application's page.
+        // The adapter reads its input only when Prometheus scrapes the application's metrics.
         self.targets.push(Target {
             job: "mailer",
             pod: "mailer-0".to_owned(),
@@ -143,14 +143,14 @@ impl System {
 
     /// Saves the logs in the directory `job` to the directory `JOB-store`, when they have this age.
     fn start_log_sidecar(&mut self, job: &'static str, age: &str) -> Result<()> {
-        let folder = self.folder.path().join(job);
-        fs::create_dir(&folder)?;
-        fs::write(folder.join("app.log"), "")?;
+        let dir = self.dir.path().join(job);
+        fs::create_dir(&dir)?;
+        fs::write(dir.join("app.log"), "")?;
 
-        let folder = folder.display();
+        let dir = dir.display();
         let config = format!(
-            "logs: [{{stream: app, path: '{folder}/*.log'}}]\n\
-             store: {{url: 'file://{folder}-store'}}\n\
+            "logs: [{{stream: app, path: '{dir}/*.log'}}]\n\
+             store: {{url: 'file://{dir}-store'}}\n\
              cut: {{age: {age}}}\nspare: {{max-lag: 3s}}\n"
         );
         self.write(&format!("{job}.yml"), &config)?;
@@ -166,7 +166,7 @@ impl System {
         let args = format!("serve --config pipeline.yml --state queue --listen {listen}");
         let probe = self.run("queue", 0, "workqueue-worker", &args);
         wait::until("the queue is ready", || {
-            http::get(probe, "/readyz").is_ok_and(|answer| answer.status == 200)
+            http::get(probe, "/readyz").is_ok_and(|response| response.status == 200)
         });
         Ok(())
     }
@@ -176,7 +176,7 @@ impl System {
         self.run("worker", 0, "workqueue-worker", &args);
     }
 
-    /// Starts a program as the pod `JOB-NUMBER`, and returns the address of its probe port.
+    /// Starts a binary as the pod `JOB-NUMBER`, and returns the address of its probe port.
     fn run(&mut self, job: &'static str, number: usize, image: &str, args: &str) -> SocketAddr {
         let pod = format!("{job}-{number}");
         let address = self.probe_address(job, &pod);
@@ -217,12 +217,12 @@ impl System {
         let args: Vec<&str> = args.split(' ').collect();
         let mut command = child::command(program, &args);
         command.env("PATH", "/usr/local/bin:/usr/bin:/bin");
-        command.current_dir(self.folder.path());
+        command.current_dir(self.dir.path());
         command
     }
 
     fn write(&self, name: &str, text: &str) -> Result<()> {
-        Ok(fs::write(self.folder.path().join(name), text)?)
+        Ok(fs::write(self.dir.path().join(name), text)?)
     }
 }
 
@@ -242,12 +242,12 @@ impl System {
         let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
         let _ = socket.send_to(b"mails:1|c", self.statsd);
 
-        let path = self.folder.path().join("web/app.log");
+        let path = self.dir.path().join("web/app.log");
         let mut log = OpenOptions::new().append(true).open(path).expect("a log");
         log.write_all(b"GET /\n").expect("room on the disk");
     }
 
-    /// Submits a file with this word. The queue gives it up unless the word contains "good".
+    /// Submits a file with this word. The queue dead-letters it unless the word contains "good".
     pub(super) fn submit(&self, word: &str) -> Result<()> {
         let name = format!("{word}.txt");
         self.write(&name, word)?;
@@ -270,7 +270,7 @@ impl System {
 
     /// Puts a file in the place of the store's directory. Permissions would not stop a test that runs as root.
     pub(super) fn break_store(&self) {
-        let store = self.folder.path().join("web-store");
+        let store = self.dir.path().join("web-store");
         // A running upload may create the directory again between the two steps.
         wait::until("a file replaces the store", || {
             let _ = fs::remove_dir_all(&store);

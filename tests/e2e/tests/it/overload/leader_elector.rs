@@ -68,9 +68,9 @@ fn holds_ten_times_the_elections_and_clients() -> Result<()> {
                 &resignation,
             )?;
 
-            let answer = http::exchange(&candidates[client], b"")?;
-            ensure!(answer.status == 200, "{}", answer.text());
-            ensure!(answer.json()["token"].as_u64() > lease["token"].as_u64());
+            let response = http::exchange(&candidates[client], b"")?;
+            ensure!(response.status == 200, "{}", response.text());
+            ensure!(response.json()["token"].as_u64() > lease["token"].as_u64());
             Ok(())
         })?;
         Ok(())
@@ -103,13 +103,13 @@ fn renew_all(member: SocketAddr, leases: &[Value]) -> Result<()> {
 /// Sends a request, and repeats it while the group is too busy to decide.
 fn call(member: SocketAddr, path: &str, body: &Value) -> Result<Value> {
     wait::until(path, DONE_WITHIN, || {
-        let answer = http::exchange(http::connect(member, DONE_WITHIN)?, &request(path, body))?;
+        let response = http::exchange(http::connect(member, DONE_WITHIN)?, &request(path, body))?;
         ensure!(
-            [200, 503, 504].contains(&answer.status),
+            [200, 503, 504].contains(&response.status),
             "{path}: {}",
-            answer.text()
+            response.text()
         );
-        Ok((answer.status == 200).then(|| answer.json()))
+        Ok((response.status == 200).then(|| response.json()))
     })
 }
 

@@ -84,15 +84,15 @@ fn query_at_once(root: SocketAddr, path: &str, shards: usize, body: &str) -> Res
 
     at_once(CLIENTS, |_| {
         wait::until_every(RETRY_AFTER, path, DONE_WITHIN, || {
-            let answer = http::post(root, path, body)?;
-            if answer.status == 200 {
+            let response = http::post(root, path, body)?;
+            if response.status == 200 {
                 ensure!(
-                    answer.body == expected.as_bytes(),
+                    response.body == expected.as_bytes(),
                     "wrong result for {path}"
                 );
                 return Ok(Some(()));
             }
-            let problem = answer.json();
+            let problem = response.json();
             let error = problem["error"].as_str().unwrap_or_default();
             ensure!(
                 ["busy", "leaves_busy", "leaves_late"].contains(&error),

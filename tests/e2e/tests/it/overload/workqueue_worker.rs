@@ -75,7 +75,11 @@ fn call(queue: SocketAddr, method: &str, path: &str, body: &str) -> Result<Value
         ("Authorization", bearer.as_str()),
         ("Content-Type", "application/json"),
     ];
-    let answer = http::call(queue, method, path, &headers, body)?;
-    ensure!(answer.status == 200, "{method} {path}: {}", answer.text());
-    Ok(answer.json())
+    let response = http::call(queue, method, path, &headers, body)?;
+    ensure!(
+        response.status == 200,
+        "{method} {path}: {}",
+        response.text()
+    );
+    Ok(response.json())
 }

@@ -1,4 +1,4 @@
-//! Runs the first example of each program for the other kind of machine, under QEMU.
+//! Runs the first example of each binary for the other architecture, under QEMU.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -15,15 +15,15 @@ use testing::{Child, Signal, child, free_address, http, skip};
 
 use super::{STARTED_WITHIN, ask_to_lead};
 
-/// Where the kernel lists the interpreters for programs of other machines.
+/// Where the kernel lists the interpreters for binaries of other architectures.
 const INTERPRETERS: &str = "/proc/sys/fs/binfmt_misc";
 
-/// A program of the other kind of machine, and a directory in which it runs.
+/// A binary of the other architecture, and a directory in which it runs.
 struct Emulated {
     program: PathBuf,
-    /// The command that makes the kernel run the program with QEMU.
+    /// The command that makes the kernel run the binary with QEMU.
     wrapper: Vec<String>,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 // === impl Emulated ===
@@ -32,7 +32,7 @@ impl Emulated {
     /// Returns `None` and marks the test as skipped if this machine lacks a tool.
     fn find(image: &str) -> Result<Option<Self>> {
         if let Ok(reason) = std::env::var("RELEASE_LEFT_OUT") {
-            skip::because(format!("the release has no programs for {reason}"));
+            skip::because(format!("the release has no binaries for {reason}"));
             return Ok(None);
         }
         let machine = std::env::var("RELEASE_OTHER_MACHINE")?;
@@ -46,13 +46,13 @@ impl Emulated {
         Ok(Some(Self {
             program: root().join("dist").join(machine).join(image),
             wrapper,
-            folder: tempfile::tempdir()?,
+            dir: tempfile::tempdir()?,
         }))
     }
 
     fn write(&self, name: &str, text: &str) -> Result<()> {
-        let path = self.folder.path().join(name);
-        fs::create_dir_all(path.parent().unwrap_or(self.folder.path()))?;
+        let path = self.dir.path().join(name);
+        fs::create_dir_all(path.parent().unwrap_or(self.dir.path()))?;
         Ok(fs::write(path, text)?)
     }
 
@@ -60,7 +60,7 @@ impl Emulated {
         let wrapper: Vec<&str> = self.wrapper.iter().map(String::as_str).collect();
         let mut command = child::through(&wrapper, &child::command(&self.program, arguments));
         command.env("PATH", "/usr/bin:/bin");
-        command.current_dir(&self.folder);
+        command.current_dir(&self.dir);
 
         // The default ports may be in use.
         let image = self.program.file_name().unwrap_or_default();
@@ -75,7 +75,7 @@ impl Emulated {
         Child::start(self.command(arguments))
     }
 
-    /// Runs the program to its end, and returns its standard output.
+    /// Runs the binary to completion, and returns its standard output.
     fn output(&self, arguments: &[&str]) -> Result<String> {
         let output = self.command(arguments).output()?;
         ensure!(output.status.success(), "{arguments:?}: {output:?}");
@@ -83,9 +83,9 @@ impl Emulated {
     }
 }
 
-/// The command that makes the kernel run programs of another machine, or why there can be none.
+/// The command that makes the kernel run binaries of another architecture, or why that is impossible.
 ///
-/// Calling QEMU directly is not enough, because workqueue-worker starts its own program again. Unless the kernel knows
+/// Calling QEMU directly is not enough, because workqueue-worker re-executes its own binary. Unless the kernel knows
 /// QEMU already, the wrapper registers it in a namespace of its own, which leaves this machine unchanged.
 fn wrapper(machine: &str) -> Result<Vec<String>> {
     if Path::new(&format!("{INTERPRETERS}/qemu-{machine}")).exists() {
@@ -114,7 +114,7 @@ fn wrapper(machine: &str) -> Result<Vec<String>> {
     Ok(wrapper.into_iter().map(str::to_owned).collect())
 }
 
-/// Asks a program to stop, which must end without an error.
+/// Stops a process, which must exit cleanly.
 fn stop(mut process: Child) -> Result<()> {
     process.signal(Signal::SIGTERM);
     let status = process.end();
@@ -122,10 +122,10 @@ fn stop(mut process: Child) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the page at an address contains a text.
+/// Waits until the response from an address contains a text.
 fn wait_for_text(address: SocketAddr, path: &str, text: &str) -> Result<()> {
     wait::until(text, STARTED_WITHIN, || {
-        let page = http::get(address, path).map(|answer| answer.text());
+        let page = http::get(address, path).map(|response| response.text());
         Ok(page.is_ok_and(|page| page.contains(text)).then_some(()))
     })
 }
@@ -171,7 +171,7 @@ fn container_init_runs_a_program_and_passes_on_its_exit_code() -> Result<()> {
         return Ok(());
     };
     init.output(&["install", "."])?;
-    let installed = fs::read(init.folder.path().join("container-init"))?;
+    let installed = fs::read(init.dir.path().join("container-init"))?;
     assert!(installed == fs::read(&init.program)?);
 
     let arguments = ["--", "sh", "-c", "echo hello; exit 7"];
@@ -197,9 +197,9 @@ fn log_sidecar_saves_a_line_and_prints_it() -> Result<()> {
     let Some(sidecar) = Emulated::find("log-sidecar")? else {
         return Ok(());
     };
-    let folder = sidecar.folder.path().display();
+    let dir = sidecar.dir.path().display();
     let config = format!(
-        "logs: [{{stream: web, path: '{folder}/logs/*.log*'}}]\nstore: {{url: 'file://{folder}/store'}}\n"
+        "logs: [{{stream: web, path: '{dir}/logs/*.log*'}}]\nstore: {{url: 'file://{dir}/store'}}\n"
     );
     sidecar.write("log-sidecar.yml", &config)?;
     sidecar.write("logs/app.log", "hello\n")?;
@@ -230,7 +230,7 @@ fn metrics_adapter_shows_a_statsd_counter() -> Result<()> {
 }
 
 #[test]
-fn scatter_gather_merges_the_answers_of_two_shards() -> Result<()> {
+fn scatter_gather_merges_the_responses_of_two_shards() -> Result<()> {
     let Some(root) = Emulated::find("scatter-gather")? else {
         return Ok(());
     };
@@ -255,7 +255,7 @@ fn scatter_gather_merges_the_answers_of_two_shards() -> Result<()> {
 }
 
 #[test]
-fn workqueue_worker_sorts_each_file_of_a_folder() -> Result<()> {
+fn workqueue_worker_sorts_each_file_of_a_directory() -> Result<()> {
     let Some(worker) = Emulated::find("workqueue-worker")? else {
         return Ok(());
     };
@@ -263,7 +263,7 @@ fn workqueue_worker_sorts_each_file_of_a_folder() -> Result<()> {
 
     let arguments = "run --each texts sorted -- sort {in} -o {out}";
     worker.output(&arguments.split(' ').collect::<Vec<_>>())?;
-    let sorted = fs::read_to_string(worker.folder.path().join("sorted/fruits.txt"))?;
+    let sorted = fs::read_to_string(worker.dir.path().join("sorted/fruits.txt"))?;
     assert_eq!(sorted, "apple\nfig\npear\n");
     Ok(())
 }

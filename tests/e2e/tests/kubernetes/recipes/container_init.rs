@@ -22,8 +22,8 @@ fn redis_keeps_its_data_and_all_programs_have_the_interface() -> Result<()> {
 
         let prometheus = only_pod(namespace, "prometheus")?;
         until("the visit in Prometheus", || {
-            let answer = prometheus.get(9090, "/api/v1/query?query=web_visits_total")?;
-            ensure_has(&answer, "web_visits_total")
+            let response = prometheus.get(9090, "/api/v1/query?query=web_visits_total")?;
+            ensure_has(&response, "web_visits_total")
         })?;
         sidecar_sees_prometheus(namespace, &prometheus)?;
         for container in ["container-init", "prometheus"] {

@@ -14,8 +14,8 @@ fn prometheus_gets_jmx_and_statsd() -> Result<()> {
         let prometheus = only_pod(namespace, "prometheus")?;
         for metric in ["shop_orders_placed_total", "mailer_sent_total"] {
             until(&format!("{metric} in Prometheus"), || {
-                let answer = prometheus.get(9090, &format!("/api/v1/query?query={metric}"))?;
-                ensure_has(&answer, metric)
+                let response = prometheus.get(9090, &format!("/api/v1/query?query={metric}"))?;
+                ensure_has(&response, metric)
             })?;
         }
 

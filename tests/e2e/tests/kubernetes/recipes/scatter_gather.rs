@@ -24,7 +24,7 @@ fn no_search_fails_during_a_rollout() -> Result<()> {
         }
         let roots = namespace.ready_pods("app=scatter-gather", 2)?;
         for root in &roots {
-            until("the first answer", || root.get(8080, SEARCH))?;
+            until("the first response", || root.get(8080, SEARCH))?;
         }
         let service = namespace.service("scatter-gather", 8080)?;
 
@@ -68,11 +68,11 @@ fn search_during_rollout(namespace: &Namespace, service: SocketAddr, workload: &
     thread::scope(|scope| {
         let rollout = scope.spawn(|| namespace.restart(workload));
         while !rollout.is_finished() {
-            let answer = http::get(service, SEARCH)?;
+            let response = http::get(service, SEARCH)?;
             ensure!(
-                answer.status == 200,
+                response.status == 200,
                 "in the rollout of {workload}: {}",
-                answer.text()
+                response.text()
             );
         }
         rollout.join().expect("the rollout does not panic")

@@ -19,9 +19,9 @@ fn keys_outlast_the_proxy_and_its_pods() -> Result<()> {
         until("all servers to get keys", || {
             fill(&app)?;
             for server in namespace.pods("app=memcached")? {
-                let ask =
+                let script =
                     "exec 3<>/dev/tcp/127.0.0.1/11211; printf 'stats\\r\\nquit\\r\\n' >&3; cat <&3";
-                let statistics = namespace.exec(&server, "memcached", &["bash", "-c", ask])?;
+                let statistics = namespace.exec(&server, "memcached", &["bash", "-c", script])?;
                 ensure!(
                     !statistics.contains("STAT curr_items 0"),
                     "{} is empty",

@@ -27,8 +27,8 @@ fn texts_are_counted_whatever_is_replaced() -> Result<()> {
         )?;
         until("the queue to refuse the old token", || {
             let old_token = [("Authorization", "Bearer this-is-for-trying-only")];
-            let answer = http::call(queue.address(8650)?, "GET", "/scale", &old_token, "")?;
-            ensure!(answer.status == 401, "the status is {}", answer.status);
+            let response = http::call(queue.address(8650)?, "GET", "/scale", &old_token, "")?;
+            ensure!(response.status == 401, "the status is {}", response.status);
             Ok(())
         })?;
         until("the worker to send the new token", || {
@@ -57,13 +57,13 @@ fn texts_are_counted_whatever_is_replaced() -> Result<()> {
 
 /// Submits six texts under the name of a run.
 fn submit(namespace: &Namespace, worker: &Pod, run: &str) -> Result<()> {
-    let folder = format!("/shared/{run}");
+    let dir = format!("/shared/{run}");
     namespace.exec(
         worker,
         "worker",
-        &["python3", "/app/words.py", "texts", &folder, "6"],
+        &["python3", "/app/words.py", "texts", &dir, "6"],
     )?;
-    command(namespace, worker, &["submit", "--run", run, &folder]).map(drop)
+    command(namespace, worker, &["submit", "--run", run, &dir]).map(drop)
 }
 
 /// Waits until all items of a run are done, and its last stage has a result.

@@ -65,7 +65,7 @@ impl<'a> Fault<'a> {
             Kind::Recreate => compose.up(&["--force-recreate", "--no-deps", self.service])?,
         }
 
-        // docs/compose.md asks for this command after a pod was stopped or replaced.
+        // docs/compose.md prescribes this command after a pod was stopped or replaced.
         if self.service.starts_with("pod") {
             eventually("docker compose up", || compose.up(&[]))?;
         }

@@ -1,4 +1,4 @@
-# The sidecar gives up by itself.
+# The sidecar exits when its own grace period expires.
 apiVersion: batch/v1
 kind: Job
 metadata:
