@@ -325,3 +325,24 @@ fn the_help_of_a_command_shows_only_flags_that_have_an_effect() {
         assert!(help.contains(shown) && !help.contains(hidden), "{help}");
     }
 }
+
+#[test]
+fn an_unknown_stage_is_refused_with_the_list_of_stages() {
+    const MESSAGE: &str = "there is no stage pikcy; choose from picky, gone";
+    let served = Served::new(PICKY);
+    let _queue = served.start("serve", "state", &[]);
+    for command in ["requeue", "cancel", "logs", "pause", "resume", "drain"] {
+        let output = served.ask(&[command, "--stage", "pikcy"]);
+        assert_eq!(summary(&output), (String::new(), Some(1)), "{command}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(stderr.contains(MESSAGE), "{command}: {stderr}");
+
+        let output = served.ask(&[command, "--stage", "picky"]);
+        assert!(output.status.success(), "{command}: {output:?}");
+    }
+    for (path, status) in [("/v1/items?stage=pikcy", 422), ("/scale/pikcy", 404)] {
+        let response = http::get(served.at, path).unwrap();
+        assert_eq!(response.status, status, "{path}");
+        assert_eq!(response.json()["detail"], MESSAGE, "{path}");
+    }
+}

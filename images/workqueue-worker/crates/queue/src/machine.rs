@@ -361,9 +361,9 @@ impl Queue {
     fn apply(&mut self, records: &mut dyn Records, request: Request, now: u64) -> Result<Reply> {
         let mut transaction = self.transaction(records, now);
         if let Request::Requeue(choice) | Request::Cancel(choice) | Request::List(choice) = &request
-            && let Some(id) = transaction.unknown(&choice.ids)?
+            && let Some(reason) = transaction.why_invalid(choice)?
         {
-            return Ok(Reply::Refused(format!("there is no item {id}")));
+            return Ok(Reply::Refused(reason));
         }
         if let Request::Report(reports) = &request
             && let Some(report) = reports.iter().find(|report| !report.is_valid())

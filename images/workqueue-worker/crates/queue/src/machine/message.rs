@@ -378,6 +378,18 @@ pub enum Outcome {
     Released,
 }
 
+/// The error message for a request that names an unknown stage. `stages` are those of the pipeline.
+pub(super) fn unknown_stage_message<'a>(
+    name: &str,
+    stages: impl Iterator<Item = &'a str>,
+) -> String {
+    let stages: Vec<&str> = stages.collect();
+    format!(
+        "there is no stage {name}; choose from {}",
+        stages.join(", ")
+    )
+}
+
 // === impl Outcome ===
 
 impl From<Failure> for Outcome {

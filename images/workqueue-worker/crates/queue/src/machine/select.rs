@@ -4,6 +4,7 @@ use anyhow::{Context, Result};
 
 use super::causes::cause_of;
 use super::flow::whole;
+use super::message::unknown_stage_message;
 use super::{
     Changed, Choice, Content, Item, MISSING_ITEM, NamedRun, Page, Pause, Reply, RunList, State,
     Transaction, key,
@@ -48,14 +49,29 @@ fn has_name(item: &Item, text: &str) -> bool {
 }
 
 impl Transaction<'_> {
-    /// Returns the first id of which the queue has no item.
-    pub(super) fn unknown<'a>(&self, ids: &'a [String]) -> Result<Option<&'a String>> {
-        for id in ids {
+    /// Returns the error message for a choice that names an unknown item or stage.
+    pub(super) fn why_invalid(&self, choice: &Choice) -> Result<Option<String>> {
+        for id in &choice.ids {
             if self.records.get(&key::item(id))?.is_none() {
-                return Ok(Some(id));
+                return Ok(Some(format!("there is no item {id}")));
             }
         }
-        Ok(None)
+        match &choice.stage {
+            Some(name) if !self.knows_stage(name) => Ok(Some(self.unknown_stage(name))),
+            _ => Ok(None),
+        }
+    }
+
+    /// Whether a stage is in the pipeline, or was removed from it and still has stored items.
+    fn knows_stage(&self, name: &str) -> bool {
+        let mut records = self.queue.summary.stages.iter();
+        self.queue.pipeline.index(name).is_some()
+            || records.any(|record| record.name == name && record.counts.iter().sum::<u64>() > 0)
+    }
+
+    fn unknown_stage(&self, name: &str) -> String {
+        let stages = self.queue.pipeline.stages.iter();
+        unknown_stage_message(name, stages.map(|stage| stage.name.as_str()))
     }
 
     /// Returns the chosen items in any of these states, and where the next request continues.
@@ -202,7 +218,7 @@ impl Transaction<'_> {
             }
         }
         match &pause.stage {
-            Some(stage) if changed == 0 => Reply::Refused(format!("there is no stage {stage}")),
+            Some(stage) if changed == 0 => Reply::Refused(self.unknown_stage(stage)),
             _ => Reply::Changed(Changed {
                 changed,
                 next: None,

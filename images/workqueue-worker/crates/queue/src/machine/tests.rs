@@ -605,3 +605,28 @@ fn large_items_are_claimed_one_at_a_time() {
     let counts = [(); 3].map(|()| bench.claim(9).len());
     assert_eq!(counts, [1, 1, 2]);
 }
+
+#[test]
+fn a_removed_stage_is_known_only_if_it_has_stored_items() {
+    let mut bench = Bench::new(&[stage("used", &[]), stage("unused", &["used"])]);
+    bench.submit(&["x"]);
+    let item = bench.claim(1).remove(0);
+    assert!(bench.done(&item, &[]));
+    let pipeline = Pipeline::new("test", vec![stage("new", &[])]);
+    bench.queue = Queue::open(&mut bench.records, pipeline, bench.now).unwrap();
+
+    let choice = |stage: &str| Choice {
+        stage: Some(stage.to_owned()),
+        ..Choice::default()
+    };
+    for request in [Request::Requeue, Request::Cancel, Request::List] {
+        for name in ["new", "used"] {
+            let reply = bench.ask(request(choice(name)));
+            assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
+        }
+        for name in ["unused", "typo"] {
+            let reason = format!("there is no stage {name}; choose from new");
+            assert_eq!(bench.ask(request(choice(name))), Reply::Refused(reason));
+        }
+    }
+}

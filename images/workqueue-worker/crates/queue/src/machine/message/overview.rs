@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::ScaleQuery;
+use super::{ScaleQuery, unknown_stage_message};
 use crate::item::{Run, State};
 
 /// Dead-lettered items, grouped by cause.
@@ -114,7 +114,8 @@ impl Status {
         if let Some(name) = name
             && !self.stages.iter().any(|stage| stage.name == name)
         {
-            return Err(format!("there is no stage {name}"));
+            let stages = self.stages.iter().map(|stage| stage.name.as_str());
+            return Err(unknown_stage_message(name, stages));
         }
 
         let mut scale = Scale::default();
