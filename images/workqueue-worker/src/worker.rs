@@ -48,6 +48,9 @@ use crate::protocol::worker_name;
 
 /// How long the queue may wait for an item before it answers a request for work.
 const WAIT_MS: u64 = 20_000;
+/// The wait for a request that offers only some of the slots. A pending request does not include the slots, CPUs and
+/// memory that become free meanwhile, and cancelling it could lose a response with items, so it is renewed often.
+const PARTLY_BUSY_WAIT_MS: u64 = 1_000;
 /// Longest time between two renewals of the leases.
 const BEAT_EVERY: Duration = Duration::from_secs(5);
 /// Longest text about the progress of a command.
@@ -411,6 +414,12 @@ impl Worker {
         }
         let used = state.used;
         drop(state);
+
+        let wait_ms = if free_slots < self.items_max(self.machine.slots) {
+            wait_ms.min(PARTLY_BUSY_WAIT_MS)
+        } else {
+            wait_ms
+        };
         Some(self.claim(free_slots, used, wait_ms))
     }
 

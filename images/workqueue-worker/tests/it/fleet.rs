@@ -5,9 +5,10 @@ use std::io;
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::time::{Duration, Instant};
 
 use testing::server::{Request, Server, respond};
-use testing::{Child, free_address, wait};
+use testing::{Child, free_address, http, wait};
 
 use crate::harness::{Dir, Served, program, summary};
 use crate::mixed_versions::old_queue;
@@ -217,4 +218,57 @@ fn a_change_whose_answer_is_lost_is_not_sent_to_another_address() {
         .unwrap();
     assert_eq!(output.status.code(), Some(69), "{output:?}");
     assert_eq!(changes.load(SeqCst), 1);
+}
+
+/// Half of the time for which an idle worker waits for an item.
+const BEFORE_THE_LONG_POLL_ENDS: Duration = Duration::from_secs(10);
+
+/// Starts a queue with a worker of three slots, and lets one item finish while the worker waits for two more.
+/// `keys` are further keys of the stage.
+fn queue_after_one_item(keys: &str) -> (Served, Child) {
+    let served = Served::new("");
+    let go = served.dir.path("go");
+    let command = format!("[sh, -c, 'until test -e $0; do sleep 0.01; done', {go:?}]");
+    let pipeline = format!("stages: {{a: {{run: {command}, {keys}}}}}");
+    served.dir.write("pipeline.yaml", &pipeline);
+    let queue = served.start("run", "state", &["--jobs", "3"]);
+
+    submit(&served, &served.url(), "first");
+    wait::until("the worker waits for two more items", || {
+        served.get("workers")["workers"][0]["free"] == 2
+    });
+    served.dir.write("go", "");
+    wait::until("the item is done", || {
+        served.get("status")["stages"][0]["items"]["done"] == 1
+    });
+    (served, queue)
+}
+
+#[test]
+fn the_status_shows_all_slots_of_an_idle_worker_as_free() {
+    let (_served, queue) = queue_after_one_item("");
+    let idle_since = Instant::now();
+    wait::until("all slots are free", || {
+        let response = http::get(queue.address("admin"), "/mgmt/v1/status");
+        response.unwrap().json()["service"]["tables"][0]["rows"][0]["cells"][3] == "3"
+    });
+    let took = idle_since.elapsed();
+    assert!(took < BEFORE_THE_LONG_POLL_ENDS, "it took {took:?}");
+}
+
+#[test]
+fn an_idle_worker_offers_the_cpus_of_its_last_item_again() {
+    // Each item needs all CPUs of the machine.
+    let (served, _queue) = queue_after_one_item("cpu: 1000");
+    let idle_since = Instant::now();
+    let body = r#"{"items": [{"id": "b", "files": [{"name": "b", "text": ""}]}]}"#;
+    assert_eq!(
+        http::post(served.at, "/v1/items", body).unwrap().status,
+        200
+    );
+    wait::until("the second item is done", || {
+        served.get("status")["stages"][0]["items"]["done"] == 2
+    });
+    let took = idle_since.elapsed();
+    assert!(took < BEFORE_THE_LONG_POLL_ENDS, "it took {took:?}");
 }
