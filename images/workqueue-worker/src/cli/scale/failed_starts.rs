@@ -2,21 +2,28 @@
 
 use std::time::{Duration, Instant};
 
-const PAUSE_MIN: Duration = Duration::from_secs(5);
-const PAUSE_MAX: Duration = Duration::from_mins(5);
+use retry_policy::RetryPolicy;
+
+const RETRY: RetryPolicy = RetryPolicy {
+    first_pause: Duration::from_secs(5),
+    pause_max: Duration::from_mins(5),
+};
 
 /// The starts that have failed since the last one that succeeded.
 #[derive(Default)]
 pub(super) struct FailedStarts {
     /// Why the last start has failed, and when.
     last: Option<(String, Instant)>,
+    /// The pause after the last failure.
     pause: Duration,
+    failures: u32,
 }
 
 impl FailedStarts {
     /// Notes a failure, which doubles the pause.
     pub(super) fn add(&mut self, reason: String, now: Instant) {
-        self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+        self.pause = RETRY.pause(self.failures);
+        self.failures = self.failures.saturating_add(1);
         self.last = Some((reason, now));
     }
 
