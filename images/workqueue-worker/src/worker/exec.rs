@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
-use rustix::io::Errno;
+use rustix::io::{Errno, retry_on_intr};
 use tokio::sync::Notify;
 
 use local::Local;
@@ -343,12 +343,7 @@ impl Task {
             if reason.is_none() {
                 watched.push(PollFd::new(&stop.event, PollFlags::IN));
             }
-            let left = deadline.map(|at| timespec(at.saturating_duration_since(Instant::now())));
-            match poll(&mut watched, left.as_ref()) {
-                Err(Errno::INTR) => continue,
-                Err(error) => return Err(error.into()),
-                Ok(_) => {}
-            }
+            poll_until(&mut watched, deadline)?;
             let is_ready: Vec<bool> = watched.iter().map(|it| !it.revents().is_empty()).collect();
 
             let is_late = deadline.is_some_and(|at| at <= Instant::now());
@@ -402,6 +397,14 @@ fn own_variables() -> impl Iterator<Item = OsString> {
 /// Sends an order to a supervisor, which may have ended just now.
 fn send_control(control: &mut UnixStream, order: &[u8]) {
     let _ = control.write_all(order);
+}
+
+/// Waits until a descriptor is ready or the deadline has passed. A signal does not end the wait.
+fn poll_until(watched: &mut [PollFd<'_>], deadline: Option<Instant>) -> rustix::io::Result<usize> {
+    retry_on_intr(|| {
+        let left = deadline.map(|at| timespec(at.saturating_duration_since(Instant::now())));
+        poll(watched, left.as_ref())
+    })
 }
 
 fn timespec(duration: Duration) -> Timespec {

@@ -6,12 +6,12 @@ use std::io::{self, PipeReader, PipeWriter, Read, Write};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use rustix::event::{PollFd, PollFlags, poll};
+use rustix::event::{PollFd, PollFlags};
 use rustix::io::ioctl_fionread;
 use serde::Deserialize;
 
 use super::memory::MeasuredItem;
-use super::{Ended, ExecTarget, Log, NotStarted, Process, Spawn, Stop, supervisor, timespec};
+use super::{Ended, ExecTarget, Log, NotStarted, Process, Spawn, Stop, poll_until, supervisor};
 
 const READ_BYTES: usize = 16 * 1024;
 /// `PIPE_BUF` of Linux: a pipe that is ready takes at least this many bytes at once.
@@ -155,11 +155,7 @@ impl Persistent {
             ];
             // The command may write a response before it has read the whole line.
             ready.extend((!unsent.is_empty()).then(|| PollFd::new(&self.items, PollFlags::OUT)));
-            let left = deadline.map(|at| timespec(at.saturating_duration_since(Instant::now())));
-            match poll(&mut ready, left.as_ref()) {
-                Err(rustix::io::Errno::INTR) => continue,
-                done => done?,
-            };
+            poll_until(&mut ready, deadline)?;
             let is_ready = |at: usize| ready.get(at).is_some_and(|it| !it.revents().is_empty());
             let [answered, logged, has_event, reads] = [0, 1, 3, 4].map(is_ready);
             if logged {
