@@ -1,26 +1,18 @@
 //! Counts the traffic of the API, and the traffic with the queue of another process, for `/mgmt/v1/network`.
 
-use std::io::{self, IoSlice};
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll, ready};
 
 use management::{Listener, Traffic, TrafficKind, TrafficSource};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio_util::io::{InspectReader, InspectWriter};
 
 /// The traffic of the API with all its clients.
 pub(crate) struct ApiTraffic {
     listener: Arc<Listener>,
     bytes: Bytes,
-}
-
-/// A connection of a client of the API, whose bytes are counted.
-pub(crate) struct CountedStream {
-    stream: TcpStream,
-    traffic: Arc<ApiTraffic>,
 }
 
 /// The traffic with the queue of another process.
@@ -72,11 +64,15 @@ impl ApiTraffic {
     }
 
     /// Counts the bytes of a new connection.
-    pub(crate) fn count(self: &Arc<Self>, stream: TcpStream) -> CountedStream {
-        CountedStream {
-            stream,
-            traffic: Arc::clone(self),
-        }
+    pub(crate) fn count(
+        self: &Arc<Self>,
+        stream: TcpStream,
+    ) -> impl AsyncRead + AsyncWrite + use<> {
+        let traffic = Arc::clone(self);
+        let stream = InspectReader::new(stream, move |read| traffic.bytes.add_received(read.len()));
+
+        let traffic = Arc::clone(self);
+        InspectWriter::new(stream, move |written| traffic.bytes.add_sent(written.len()))
     }
 }
 
@@ -96,55 +92,6 @@ impl TrafficSource for ApiTraffic {
             messages_out: requests.taken.saturating_sub(requests.in_flight),
             errors: connections.refused,
         }]
-    }
-}
-
-// === impl CountedStream ===
-
-impl AsyncRead for CountedStream {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let previous_length = buffer.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
-        self.traffic
-            .bytes
-            .add_received(buffer.filled().len() - previous_length);
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl AsyncWrite for CountedStream {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        let length = ready!(Pin::new(&mut self.stream).poll_write_vectored(context, slices))?;
-        self.traffic.bytes.add_sent(length);
-        Poll::Ready(Ok(length))
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }
 
