@@ -56,10 +56,10 @@ pub struct AgentConfig {
     pub id: Arc<str>,
     /// Names of the elections. The first one is the default.
     pub elections: Vec<Arc<str>>,
-    /// Time to live of a lease, if the application asks for none.
+    /// Time to live of a lease, if the application requests none.
     pub ttl: Duration,
-    /// Shortest time to live that an application can ask for. The group must be able to elect a Raft
-    /// leader within half of it.
+    /// Shortest time to live that an application can request. The group must be able to elect a Raft leader within half
+    /// of it.
     pub ttl_min: Duration,
     /// Waiting candidates are served by priority, highest first.
     pub priority: i64,
@@ -78,7 +78,7 @@ pub struct Counters {
     pub gained: AtomicU64,
     /// Leases that ended although the application had not resigned.
     pub lost: AtomicU64,
-    /// Leases that were given up.
+    /// Leases that were released.
     pub resigned: AtomicU64,
     /// Successful renewals.
     pub renewed: AtomicU64,
@@ -137,7 +137,7 @@ impl Agent {
         })
     }
 
-    /// Watches the deadlines, and gives up all leases at a pause or a shutdown. Never returns.
+    /// Watches the deadlines, and releases all leases at a pause or a shutdown. Never returns.
     pub async fn run(self: Arc<Self>) {
         let mut stopping = self.stopping.subscribe();
         let margin = self.config.stop_margin;
@@ -200,32 +200,25 @@ impl Agent {
     /// Renews a lease.
     ///
     /// # Errors
-    /// The backend refuses or does not answer. Except for [`Failure::Lost`], the lease continues until its deadline. A
-    /// witness always gets [`Failure::Invalid`].
+    /// The backend refuses the request or does not respond. Except for [`Failure::Lost`], the lease continues until its
+    /// deadline. A witness always gets [`Failure::Invalid`].
     pub async fn renew(self: &Arc<Self>, claim: Claim<'_>) -> Result<HeldLease, Failure> {
         self.may_lead()?;
         self.refuse_if_withdrawn(claim)?;
         let claim = self.with_held_token(claim);
-        let Claim {
-            election,
-            session,
-            token,
-        } = claim;
-
-        let time_to_deadline = self
-            .leases()
-            .valid_for(Boottime::now(), election, session, token);
+        let election = claim.election;
+        let time_to_deadline =
+            self.leases()
+                .valid_for(Boottime::now(), election, claim.session, claim.token);
         let is_held_here = time_to_deadline.is_some();
 
-        // After the end of the lease, an answer would be useless to the application.
+        // After the end of the lease, a result would be useless to the application.
         let time_limit = match time_to_deadline {
             Some(duration) => duration,
             // The lease was acquired at another sidecar, or before this process was started.
             None => {
                 let view = self.read(election, Consistency::Local).await?;
-                let lease = view
-                    .lease
-                    .filter(|lease| lease.session == session && [0, lease.token].contains(&token));
+                let lease = view.lease.filter(|lease| claim.matches(lease));
                 lease.map_or(self.config.ttl, |lease| lease.ttl) * DEADLINE_TENTHS / 10
             }
         };
@@ -267,11 +260,11 @@ impl Agent {
         }
     }
 
-    /// Gives up a lease. From now on this sidecar says that its application does not lead, whatever the
-    /// result is. During a transfer, the lease goes to the successor of the transfer.
+    /// Releases a lease. From now on this sidecar reports that its application does not lead, whatever the result is.
+    /// During a transfer, the lease goes to the successor of the transfer.
     ///
     /// # Errors
-    /// The backend refuses or does not answer. Repeating a resignation succeeds.
+    /// The backend refuses the request or does not respond. Repeating a resignation succeeds.
     pub async fn resign(
         self: &Arc<Self>,
         claim: Claim<'_>,
@@ -293,7 +286,7 @@ impl Agent {
             let is_repeated = leases.has_resigned(session, sent_token);
             let held_lease = leases.resign(election, session, token);
             if sent_token != token {
-                // The client may repeat the request with token 0, and then gets the same answer.
+                // The client may repeat the request with token 0, and then gets the same result.
                 leases.resign(election, session, sent_token);
             }
             (is_repeated, held_lease.is_some())
@@ -339,8 +332,8 @@ impl Agent {
         self.leases().len()
     }
 
-    /// Whether the lease belongs to the application of another member of the group. That member answers
-    /// that its application leads, so this one must not.
+    /// Whether the lease belongs to the application of another member of the group. That member reports that its
+    /// application leads, so this one must not.
     fn leads_elsewhere(&self, lease: &Lease) -> bool {
         if lease.holder == self.config.id {
             return false;
@@ -366,7 +359,7 @@ impl Agent {
                 token = lease.token,
                 "the application became the leader"
             );
-            self.follow(election, lease.session, lease.token);
+            self.follow(election, lease.clone());
             self.counters.gained.fetch_add(1, Ordering::Relaxed);
             self.observers.refresh(self, election);
             self.new_deadline.notify_one();
@@ -374,8 +367,7 @@ impl Agent {
         confirmation.held_lease
     }
 
-    /// Counts and logs that a lease of this sidecar was given up, and tells the clients that watch the
-    /// election.
+    /// Counts and logs that a lease of this sidecar was released, and notifies the clients that watch the election.
     fn report_resignation(self: &Arc<Self>, election: &Arc<str>, token: u64) {
         self.counters.resigned.fetch_add(1, Ordering::Relaxed);
         info!(
@@ -385,7 +377,7 @@ impl Agent {
         self.observers.refresh(self, election);
     }
 
-    /// Ends a lease here because the backend has ended it, and tells the application.
+    /// Ends a lease here because the backend has ended it, and notifies the application.
     fn end_lost_lease(self: &Arc<Self>, claim: Claim<'_>) {
         let now = Boottime::now();
         let loss = self

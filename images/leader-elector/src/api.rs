@@ -67,7 +67,7 @@ pub type Live = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 pub struct ApiConfig {
     /// Bearer token for all requests but health checks.
     pub token: Option<WatchedFile<Secret>>,
-    /// Whether every request is answered with the leader's name, so that leases cannot be acquired.
+    /// Whether every request gets the leader's name as its response, so that leases cannot be acquired.
     pub names_only: bool,
     /// Whether the sidecar itself is a candidate in its elections (`--mode auto`).
     pub is_automatic: bool,
@@ -85,13 +85,13 @@ pub struct ApiConfig {
 /// Counters for metrics.
 #[derive(Debug, Default)]
 pub struct Counters {
-    /// Requests that have arrived, including those without an answer yet.
+    /// Requests that have arrived, including those without a response yet.
     pub requests: AtomicU64,
-    /// Answers without an error.
-    pub answered: AtomicU64,
-    /// Answers with a status of 4xx.
+    /// Successful responses.
+    pub succeeded: AtomicU64,
+    /// Responses with a status of 4xx.
     pub refused: AtomicU64,
-    /// Answers with a status of 5xx.
+    /// Responses with a status of 5xx.
     pub failed: AtomicU64,
     /// Clients that were refused because too many others watch.
     pub watchers_refused: AtomicU64,
@@ -150,7 +150,7 @@ impl Api {
     /// Serves the API. Never returns.
     pub async fn serve(self: Arc<Self>, listener: Arc<Listener>) {
         let router =
-            route::router(move |routed, request| Arc::clone(&self).answer(routed, request));
+            route::router(move |routed, request| Arc::clone(&self).respond(routed, request));
         // Without this call, axum would prepare the handler again for each request.
         let router = router.with_state(());
         listener
@@ -158,7 +158,7 @@ impl Api {
             .await;
     }
 
-    async fn answer(self: Arc<Self>, routed: Routed, request: Request) -> Response {
+    async fn respond(self: Arc<Self>, routed: Routed, request: Request) -> Response {
         self.counters.requests.fetch_add(1, Ordering::Relaxed);
         let (parts, body) = request.into_parts();
         let result = match self.admit(routed, &parts) {
@@ -167,7 +167,7 @@ impl Api {
         };
 
         let counter = match &result {
-            Ok(_) => &self.counters.answered,
+            Ok(_) => &self.counters.succeeded,
             Err(problem) if problem.status().is_server_error() => &self.counters.failed,
             Err(_) => &self.counters.refused,
         };
@@ -206,18 +206,18 @@ impl Api {
 }
 
 async fn serve_connection(router: Router, stream: TcpStream, slot: Slot) {
-    // Answers are small and urgent. If this option fails, the connection still works.
+    // Responses are small and urgent. If this option fails, the connection still works.
     let _ = stream.set_nodelay(true);
     let router = TowerToHyperService::new(router);
     let service = service_fn(|mut request: Request<Incoming>| {
         // The connection of a long poll does not count as idle.
         let busy = slot.busy();
         request.extensions_mut().insert(slot.clone());
-        let answering = router.call(request);
+        let pending_response = router.call(request);
         async move {
-            let answer = answering.await;
+            let response = pending_response.await;
             drop(busy);
-            answer
+            response
         }
     });
     // The server notices at once when a client closes its connection. Leases that are bound to a

@@ -38,7 +38,7 @@ use crate::metrics::{self, Parts};
 use group::Group;
 use work::Work;
 
-/// The charts on the page of the admin port.
+/// The charts of the web UI on the admin port.
 const CHARTS: &[Chart] = &[
     Chart::new("Leases held", "leader_elector_leases_held"),
     Chart::new("Renewals", "leader_elector_renewals_total"),
@@ -49,7 +49,7 @@ const CHARTS: &[Chart] = &[
 /// The charts that are red while leases are lost.
 const TROUBLE_CHARTS: &[Chart] = &[Chart::new("Leases lost", "leader_elector_losses_total")];
 
-/// The answer to `ctl state`.
+/// The response to `ctl state`.
 const WHY_NO_SAVED_STATE: &str = "leader-elector has no state to save: every change is on disk before \
     it is confirmed (unless leases are kept in memory only), and restoring a backup would reuse fencing tokens; \
     start a member that has lost its disk with an empty data directory, and it \
@@ -63,7 +63,7 @@ enum LeaseStore {
     Remote,
 }
 
-/// The whole program.
+/// Entry point of the binary.
 pub fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
     if let [first, command @ ..] = arguments.as_slice()
@@ -115,7 +115,7 @@ fn dispatch(loaded: &Loaded<Args>, early_signal: &EarlySignal) -> anyhow::Result
     }
 }
 
-/// Copies this program into a directory, and prints the path of the copy.
+/// Copies this binary into a directory, and prints the path of the copy.
 fn install(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let directory = matches
         .get_one::<PathBuf>("folder")
@@ -138,7 +138,7 @@ fn write_docs(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Serves until the process is asked to stop.
+/// Serves until the process gets a stop request.
 fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
     let handle = Builder::new(IMAGE, &loaded.shared)?
         .effective(loaded.effective.clone())

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio_util::task::TaskTracker;
 
 pub use crate::view::View;
 pub use acquire_log::AcquireLog;
@@ -23,7 +24,7 @@ use raft_leases::Boottime;
 use raft_leases::election::Command;
 pub use raft_leases::election::{Acquire, Lease, Session};
 
-/// Future of a backend's answer.
+/// Future of a backend's result.
 pub type Reply<'a, T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + Send + 'a>>;
 
 /// A lease that was granted or renewed.
@@ -43,7 +44,7 @@ pub struct Claim<'a> {
     pub token: u64,
 }
 
-/// How new the answer to a read must be.
+/// How recent the result of a read must be.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Consistency {
     /// The state that this sidecar knows, with its age.
@@ -61,9 +62,9 @@ pub struct MemberStatus {
     pub id: String,
     /// `voter`, `learner` or `witness`.
     pub role: &'static str,
-    /// Whether the member is the Raft leader of the group. Says nothing about elections.
+    /// Whether the member is the Raft leader of the group. This is unrelated to the leaders of elections.
     pub leads: bool,
-    /// Whether the member has answered recently.
+    /// Whether the member has responded recently.
     pub reachable: bool,
 }
 
@@ -74,9 +75,9 @@ pub struct ClusterStatus {
     pub backend: &'static str,
     /// Id of the group, if there is one.
     pub group: Option<String>,
-    /// Name of the member that answers.
+    /// Name of the member that reports this status.
     pub name: String,
-    /// Whether a majority answers.
+    /// Whether a majority is reachable.
     pub quorum: bool,
     /// Term of the group.
     pub term: u64,
@@ -177,6 +178,11 @@ impl<'a> Claim<'a> {
         }
     }
 
+    /// Whether this claim names the lease. Token 0 stands for any token of the session.
+    pub(crate) fn matches(self, lease: &Lease) -> bool {
+        self.session == lease.session && [0, lease.token].contains(&self.token)
+    }
+
     /// The command that renews the lease, or the candidate's place in the queue.
     fn renewal(self) -> Command {
         Command::Renew {
@@ -194,6 +200,22 @@ impl<'a> Claim<'a> {
             token: self.token,
             successor,
         }
+    }
+}
+
+/// The failure of a read, or of a change that was certainly not carried out.
+fn no_effect(error: impl std::error::Error) -> Failure {
+    Failure::NoQuorum(error.to_string())
+}
+
+/// Spawns a task that releases a lease, also from a destructor. Without a runtime the process is exiting, and the lease
+/// expires by itself.
+pub(crate) fn spawn_release(
+    tasks: &TaskTracker,
+    release: impl Future<Output = ()> + Send + 'static,
+) {
+    if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+        tasks.spawn_on(release, &runtime);
     }
 }
 
@@ -226,11 +248,11 @@ pub trait Backend: Send + Sync {
     /// Renews a lease. Fails with [`Failure::Lost`] if the lease is over.
     fn renew<'a>(&'a self, claim: Claim<'a>) -> Reply<'a, Grant>;
 
-    /// Gives up a lease. Fails with [`Failure::Lost`] if the session does not hold it.
+    /// Releases a lease. Fails with [`Failure::Lost`] if the session does not hold it.
     fn resign<'a>(&'a self, claim: Claim<'a>, successor: Option<Arc<str>>) -> Reply<'a, ()>;
 
-    /// Whether a candidate of this name is in the queue of an election. The answer is not older than the
-    /// request. Fails with [`Failure::Unsupported`] if the backend has no queue.
+    /// Whether a candidate of this name is in the queue of an election. The result is not older than the request. Fails
+    /// with [`Failure::Unsupported`] if the backend has no queue.
     fn is_waiting<'a>(&'a self, election: &'a Arc<str>, holder: &'a Arc<str>) -> Reply<'a, bool> {
         let _ = (election, holder);
         Box::pin(async { Err(Failure::Unsupported(self.name())) })
@@ -268,13 +290,13 @@ pub trait Backend: Send + Sync {
     /// State of the group.
     fn cluster(&self) -> ClusterStatus;
 
-    /// Removes a member from the group for good.
+    /// Removes a member from the group permanently.
     fn remove_member<'a>(&'a self, name: &'a str) -> Reply<'a, ()> {
         let _ = name;
         Box::pin(async { Err(Failure::Unsupported(self.name())) })
     }
 
-    /// Lets this member go on alone, after the majority was lost for good.
+    /// Continues with this member alone after a permanent loss of quorum.
     fn recover(&self) -> Reply<'_, ()> {
         Box::pin(async { Err(Failure::Unsupported(self.name())) })
     }

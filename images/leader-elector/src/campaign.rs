@@ -49,7 +49,7 @@ struct Candidate {
     logged_reasons: LoggedReasons,
 }
 
-/// Is a candidate in all elections of the agent. Never returns.
+/// Runs a candidate for each election of the agent. Never returns.
 pub async fn run(agent: Arc<Agent>, config: CampaignConfig) {
     let (health, health_receiver) = watch::channel(false);
     let mut candidates = tokio::task::JoinSet::new();
@@ -146,7 +146,7 @@ impl Candidate {
             Err(Failure::Held { .. } | Failure::HeldInOtherNamespace { .. }) => {
                 self.campaign.not_elected()
             }
-            // The sidecar stops waiting for leases when it is asked to stop.
+            // The sidecar stops waiting for leases after a stop request.
             Err(_) if *self.stopping.borrow() => self.campaign.not_elected(),
             // The agent has logged the reason.
             Err(failure) if failure.is_store_failure() => self.campaign.failed(now),
@@ -196,7 +196,7 @@ impl Candidate {
 
     async fn resign(&mut self) {
         if let Some(held_lease) = self.held_lease.take() {
-            // During a shutdown, the agent gives up all leases.
+            // During a shutdown, the agent releases all leases.
             if !*self.stopping.borrow() {
                 self.agent.withdraw(&self.election, held_lease).await;
             }
@@ -214,8 +214,7 @@ impl Candidate {
     }
 }
 
-/// Waits until the health of the application changes, or the process is asked to stop or to
-/// continue.
+/// Waits until the health of the application changes, or the process is stopped, paused or resumed.
 async fn state_change(health: &mut watch::Receiver<bool>, stopping: &mut watch::Receiver<bool>) {
     // The senders live as long as the campaign.
     tokio::select! {

@@ -21,6 +21,7 @@ mod values;
 use std::time::Duration;
 
 use clap::Command;
+use management::duration::format as in_units;
 use management::settings::{ProcessEnvironment, Source, yaml_settings_file};
 use management::{
     ConfigError, Effective, Environment, Invocation, LoadError, Location, Secret, WatchedFile,
@@ -89,10 +90,9 @@ pub struct Config {
 pub struct ApiConfig {
     /// Address as host:port. With port 0, the system chooses one.
     pub listen: String,
-    /// Bearer token of the clients. Required if other machines can reach the API, unless it only
-    /// answers names.
+    /// Bearer token of the clients. Required if other machines can reach the API, unless `names_only` is set.
     pub token: Option<WatchedFile<Secret>>,
-    /// Whether every request is answered with the leader's name.
+    /// Whether every request gets the leader's name as its response.
     pub names_only: bool,
     /// Whether the process is ready only with a quorum.
     pub ready_needs_quorum: bool,
@@ -207,8 +207,4 @@ impl Flags<'_> {
         }
         ConfigError::message(location, message)
     }
-}
-
-fn in_units(duration: Duration) -> String {
-    management::duration::format(duration)
 }

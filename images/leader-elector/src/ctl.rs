@@ -61,16 +61,16 @@ async fn run(ctl: &Ctl<'_>, arguments: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-/// Asks the group to remove a member, waits until it has done so, and shows the remaining members.
+/// Requests the removal of a member, waits until the group has removed it, and shows the remaining members.
 async fn remove(ctl: &Ctl<'_>, name: &str) -> Result<(), Failure> {
     ctl.delete(&format!("{PATH}/{name}")).await?;
 
     let deadline = Instant::now() + REMOVAL_WITHIN;
     while Instant::now() < deadline {
-        let answer = ctl.get(PATH).await?;
-        let members: Vec<Member> = serde_json::from_value(answer.clone()).unwrap_or_default();
+        let response = ctl.get(PATH).await?;
+        let members: Vec<Member> = serde_json::from_value(response.clone()).unwrap_or_default();
         if !members.iter().any(|member| member.name == name) {
-            return ctl.print(answer, |members: &Vec<_>| render(members));
+            return ctl.print(response, |members: &Vec<_>| render(members));
         }
         tokio::time::sleep(POLL_PAUSE).await;
     }

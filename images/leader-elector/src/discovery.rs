@@ -26,7 +26,7 @@ const LOOKUP_PAUSE: Duration = Duration::from_secs(3);
 /// Maximum size of the file.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 
-/// An address at which a member may answer.
+/// An address at which a member may listen.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Target {
     /// Name of the member, if it is known.

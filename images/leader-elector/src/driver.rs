@@ -40,7 +40,7 @@ const JOIN_PAUSE: Duration = Duration::from_millis(500);
 const BOOTSTRAP_PAUSE: Duration = Duration::from_millis(100);
 
 /// Result of a command, or `None` if it was not carried out and never will be.
-pub type Answer = Option<Outcome>;
+pub type CommandResult = Option<Outcome>;
 
 /// Input of the driver.
 pub enum Input {
@@ -58,14 +58,14 @@ pub enum Input {
     Request {
         command: Command,
         /// Gets the result, if the caller waits for it.
-        reply: Option<oneshot::Sender<Answer>>,
+        reply: Option<oneshot::Sender<CommandResult>>,
     },
-    /// A read that must not be answered from an old state.
+    /// A linearizable read, which must not be served from an old state.
     Read {
         /// Gets `true` when the table is new enough, or `false` if that cannot be known.
         reply: oneshot::Sender<bool>,
     },
-    /// Removes a member for good.
+    /// Removes a member permanently.
     Remove {
         name: Arc<str>,
         /// Gets `true` if the group has a member with this name.
@@ -73,10 +73,9 @@ pub enum Input {
     },
     /// Calls a function with the replica, which can read its state.
     Inspect(Box<dyn FnOnce(&Replica) + Send>),
-    /// Lets this member go on alone, after the majority was lost for good. Gets the reason if that
-    /// would do harm.
+    /// Continues with this member alone after a permanent loss of quorum. Gets the reason if that would do harm.
     Recover(oneshot::Sender<Result<(), String>>),
-    /// Hands the leadership of the group to another member, because this one is about to end.
+    /// Hands the leadership of the group to another member, because this one is about to exit.
     TransferLeadership,
 }
 
@@ -85,7 +84,7 @@ pub trait Peers: Send {
     /// Sends a frame. Returns false if that is impossible.
     fn send(&self, to: u64, frame: Frame) -> bool;
 
-    /// Tells the other members what has changed about this one.
+    /// Sends a changed hello to the other members.
     fn greet(&self, hello: Hello);
 }
 
@@ -93,38 +92,34 @@ pub trait Peers: Send {
 #[derive(Clone)]
 pub struct Mailbox {
     sender: Sender<Input>,
-    /// Inputs that can wait until the driver wakes for something else.
-    deferred_inputs: Arc<Mutex<VecDeque<Input>>>,
-    /// Number of waiting inputs. A bounded channel would reserve memory for all of them.
-    waiting: Arc<AtomicUsize>,
+    backlog: Arc<Backlog>,
 }
 
 /// Receives the inputs of a driver.
 pub struct Inputs {
     receiver: Receiver<Input>,
-    deferred_inputs: Arc<Mutex<VecDeque<Input>>>,
-    waiting: Arc<AtomicUsize>,
+    backlog: Arc<Backlog>,
+}
+
+/// The state that both ends of a mailbox share.
+#[derive(Default)]
+struct Backlog {
+    /// Inputs that can wait until the driver wakes for something else.
+    deferred: Mutex<VecDeque<Input>>,
+    /// Number of waiting inputs. A bounded channel would reserve memory for all of them.
+    count: AtomicUsize,
 }
 
 /// Creates the two ends of a driver's mailbox.
 #[must_use]
 pub fn mailbox() -> (Mailbox, Inputs) {
     let (sender, receiver) = channel();
-    let deferred_inputs = Arc::default();
-    let waiting = Arc::default();
+    let backlog = Arc::default();
     let inputs = Inputs {
         receiver,
-        deferred_inputs: Arc::clone(&deferred_inputs),
-        waiting: Arc::clone(&waiting),
+        backlog: Arc::clone(&backlog),
     };
-    (
-        Mailbox {
-            sender,
-            deferred_inputs,
-            waiting,
-        },
-        inputs,
-    )
+    (Mailbox { sender, backlog }, inputs)
 }
 
 /// A replica with its store and its connections.
@@ -147,12 +142,12 @@ pub struct Driver {
     /// Ids of the members to which this process was ever connected. Kept only with `--follow-pods`.
     met_members: BTreeSet<u64>,
     /// Callers that wait for the result of a command, by the number of the request.
-    commands: HashMap<u64, oneshot::Sender<Answer>>,
+    commands: HashMap<u64, oneshot::Sender<CommandResult>>,
     /// Callers that wait for a read, by the number of the request.
     reads: HashMap<u64, oneshot::Sender<bool>>,
-    /// When this member last asked the others to let it join.
+    /// When this member last sent a join request.
     last_join: Boottime,
-    /// When this member last asked the leader to remove a voter whose pod is gone.
+    /// When this member last requested the removal of a voter whose pod is gone.
     last_removal: Boottime,
     /// When this member last looked for callers that have stopped waiting.
     last_cleanup: Boottime,
@@ -164,12 +159,12 @@ impl Mailbox {
     /// Sends an input to the driver. Returns false if the driver cannot keep up or has ended.
     #[must_use]
     pub fn send(&self, input: Input) -> bool {
-        if self.waiting.fetch_add(1, Ordering::Relaxed) >= INBOX_MAX {
-            self.waiting.fetch_sub(1, Ordering::Relaxed);
+        if self.backlog.count.fetch_add(1, Ordering::Relaxed) >= INBOX_MAX {
+            self.backlog.count.fetch_sub(1, Ordering::Relaxed);
             return false;
         }
         if matches!(&input, Input::Frame { frame, .. } if frame.can_wait()) {
-            lock(&self.deferred_inputs).push_back(input);
+            lock(&self.backlog.deferred).push_back(input);
             return true;
         }
         self.sender.send(input).is_ok()
@@ -182,7 +177,7 @@ impl Inputs {
     /// Waits for the next input, but not for one that can wait.
     fn next(&self, wait: Duration) -> Result<Input, RecvTimeoutError> {
         let input = self.receiver.recv_timeout(wait)?;
-        self.waiting.fetch_sub(1, Ordering::Relaxed);
+        self.backlog.count.fetch_sub(1, Ordering::Relaxed);
         Ok(input)
     }
 
@@ -190,9 +185,9 @@ impl Inputs {
     fn try_next(&self) -> Option<Input> {
         let input = match self.receiver.try_recv() {
             Ok(input) => input,
-            Err(_) => lock(&self.deferred_inputs).pop_front()?,
+            Err(_) => lock(&self.backlog.deferred).pop_front()?,
         };
-        self.waiting.fetch_sub(1, Ordering::Relaxed);
+        self.backlog.count.fetch_sub(1, Ordering::Relaxed);
         Some(input)
     }
 }
@@ -251,7 +246,7 @@ impl Driver {
     /// [`Heartbeat::PAUSE_MAX`].
     ///
     /// # Errors
-    /// The store has failed. The process must end, because it does not know what is on the disk.
+    /// The store has failed. The process must exit, because it does not know what is on the disk.
     pub fn run(mut self, beat: impl Fn()) -> anyhow::Result<()> {
         self.start()?;
         self.find_group()?;
@@ -438,7 +433,7 @@ impl Driver {
         }
     }
 
-    /// Publishes the state of the replica, and asks the other members to let this one join if needed.
+    /// Publishes the state of the replica, and sends join requests if needed.
     fn publish_status(&mut self) {
         let Some(replica) = &self.replica else { return };
         let status = replica.status();
@@ -482,7 +477,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_to_heartbeats_do_not_wake_the_driver() {
+    fn heartbeat_responses_do_not_wake_the_driver() {
         let (mailbox, inputs) = mailbox();
         let send = |msg_type| {
             let frame = Frame::Raft(Message {
@@ -502,6 +497,6 @@ mod tests {
             inputs.try_next().is_some() && inputs.try_next().is_none(),
             "both are taken"
         );
-        assert_eq!(inputs.waiting.load(Ordering::Relaxed), 0);
+        assert_eq!(inputs.backlog.count.load(Ordering::Relaxed), 0);
     }
 }

@@ -1,8 +1,8 @@
 //! `leader-elector exec`: runs a command only while this instance leads.
 //!
-//! This process asks the [`sidecar`] for the lease and renews it. For each lease it starts a [`supervisor`], which
-//! starts the command. Both processes know the [`deadlines`] and adopt orphans, so each of them can end all processes
-//! of the command when the other one is killed or frozen.
+//! This process requests the lease from the [`sidecar`] and renews it. For each lease it starts a [`supervisor`], which
+//! starts the command. Both processes know the [`deadlines`] and adopt orphans, so each of them can terminate all
+//! processes of the command when the other one is killed or frozen.
 
 mod channel;
 mod deadlines;
@@ -77,7 +77,7 @@ fn adopt_orphans() -> Result<()> {
     )
 }
 
-/// Runs the command once for each lease, until it ends by itself or this process must end.
+/// Runs the command once for each lease, until it exits by itself or this process must exit.
 async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
     let sidecar = Sidecar::new(config)?;
     let mut signals = Signals::new().context("exec cannot listen for signals such as SIGTERM")?;
@@ -125,20 +125,20 @@ async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
     }
 }
 
-/// Waits for a signal that ends this process while no command runs, and returns the exit code.
+/// Waits for a signal that terminates this process while no command runs, and returns the exit code.
 async fn wait_for_stop(signals: &mut Signals) -> Result<u8> {
     loop {
-        // Process 1 of a container inherits all orphans.
+        // PID 1 of a container inherits all orphans.
         while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
         if let Event::Signal(signal) = signals.next().await?
-            && signal.asks_to_stop
+            && signal.is_stop_request
         {
             return Ok(program::exit_code_of_signal(signal.number));
         }
     }
 }
 
-/// Asks for the lease after `pause`, until the sidecar grants it. Fails if the sidecar never will.
+/// Requests the lease after `pause`, until the sidecar grants it. Fails if the sidecar never will.
 async fn wait_for_lease(sidecar: &Sidecar<'_>, mut pause: Duration) -> Result<Lease> {
     info!(sidecar = sidecar.address(), "waiting for the lease");
     let mut logged_reasons = LoggedReasons::default();
@@ -168,7 +168,7 @@ async fn wait_for_lease(sidecar: &Sidecar<'_>, mut pause: Duration) -> Result<Le
     }
 }
 
-/// Says why the command cannot be started, and returns the exit code.
+/// Reports why the command cannot be started, and returns the exit code.
 fn report(failure: StartFailure) -> u8 {
     logging::last_words(IMAGE.name, &anyhow::Error::msg(failure.reason));
     failure.exit_code

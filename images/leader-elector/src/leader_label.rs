@@ -163,7 +163,8 @@ impl LeaderLabel {
         Ok(())
     }
 
-    /// Tells the election from all others whose pods use the same label. Only the tokens of one election can be compared.
+    /// Distinguishes the election from all others whose pods use the same label. Only the tokens of one election can be
+    /// compared.
     fn election_id(&self) -> String {
         let election = self.agent.default_election();
         let store = &self.config.store;

@@ -1,5 +1,5 @@
-//! Leader election for unmodified applications. A sidecar runs beside each instance, the sidecars
-//! elect one of them, and the application asks its sidecar over HTTP on localhost.
+//! Leader election for unmodified applications. A sidecar runs beside each instance, the sidecars elect one of them,
+//! and the application queries its sidecar over HTTP on localhost.
 //!
 //! The leader is the holder of a lease, which has a session, a fencing token and a time to live.
 //! Leases are rows of a replicated table. The leader of the Raft group is something else: it knows

@@ -156,14 +156,14 @@ impl Parts {
 
     fn requests(&self, all: &mut Families) {
         let api = self.api.counters();
-        let [answered, refused, failed] =
-            [&api.answered, &api.refused, &api.failed].map(|count| count.load(Ordering::Relaxed));
+        let [succeeded, refused, failed] =
+            [&api.succeeded, &api.refused, &api.failed].map(|count| count.load(Ordering::Relaxed));
         all.counters(
             "leader_elector_api_requests_total",
             &["result"],
             "API requests, by result: `ok`, `refused` (4xx) or `failed` (5xx)",
             [
-                (["ok"], answered),
+                (["ok"], succeeded),
                 (["refused"], refused),
                 (["failed"], failed),
             ],

@@ -40,12 +40,14 @@ use raft_leases::wire::Frame;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::timeout;
 
 use crate::config::PeerAuth;
 pub(crate) use crate::config::TlsFiles;
 use crate::discovery::Target;
 pub(crate) use counters::{Counters, Refused};
 use credentials::Credentials;
+use handshake::{Failure, Role, Session, Socket};
 pub(crate) use outbox::Outbox;
 use table::Shared;
 use tls::Certificates;
@@ -181,17 +183,29 @@ pub(crate) fn check_certificates(files: &TlsFiles) -> anyhow::Result<()> {
     Certificates::read(files.clone()).map(drop)
 }
 
-/// Completes the address in a hello. A member that knows only its port is reached at the address that it has in this
-/// connection.
-fn with_full_address(mut hello: Hello, peer: SocketAddr) -> Hello {
-    if let Some(port) = hello
-        .advertise
-        .strip_prefix(':')
-        .and_then(|port| port.parse().ok())
-    {
-        hello.advertise = SocketAddr::new(peer.ip(), port).to_string().into();
-    }
-    hello
+/// Runs the TLS handshake in `secure`, if members use TLS, and then the handshake of the peer protocol. Both share one
+/// time limit.
+async fn open_session(
+    shared: &Shared,
+    role: Role,
+    own: &Hello,
+    secure: impl Future<Output = Result<Box<dyn Socket>, Failure>>,
+) -> Result<(Box<dyn Socket>, Session), Failure> {
+    let handshakes = async {
+        let mut stream = secure.await?;
+        let session = handshake::open(
+            &mut *stream,
+            role,
+            &shared.credentials,
+            shared.process,
+            shared.versions,
+            own,
+        )
+        .await?;
+        Ok((stream, session))
+    };
+    let result = timeout(HANDSHAKE_TIMEOUT, handshakes).await;
+    result.map_err(|_| Refused::Slow)?
 }
 
 /// Sends small frames at once, and lets the system notice a network that drops all packets.

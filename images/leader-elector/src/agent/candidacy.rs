@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::{Agent, HeldLease};
-use crate::backend::{Acquire, Claim, Consistency, Failure, Grant, Session};
+use crate::backend::{Acquire, Claim, Consistency, Failure, Grant, Session, spawn_release};
 
 /// A request to lead an election.
 #[derive(Clone, Debug, Default)]
@@ -44,38 +44,31 @@ impl Agent {
     /// Acquires a lease, or waits for it.
     ///
     /// # Errors
-    /// The backend refuses or does not answer. [`Failure::Unknown`] if the lease was already over when the answer came,
-    /// and [`Failure::Invalid`] at a witness.
+    /// The backend refuses the request or does not respond. [`Failure::Unknown`] if the lease was already over when the
+    /// response came, and [`Failure::Invalid`] at a witness.
     pub async fn acquire(self: &Arc<Self>, candidacy: Candidacy) -> Result<HeldLease, Failure> {
         self.may_lead()?;
-        let Candidacy {
-            election,
-            holder,
-            ttl,
-            wait,
-            metadata,
-            request_id,
-            session,
-            bound,
-        } = candidacy;
+        let election = candidacy.election;
         // A session that the caller has sent may already hold a lease, which must not be ended here.
-        let is_new_session = session.is_none();
-        let session = match session {
+        let is_new_session = candidacy.session.is_none();
+        let session = match candidacy.session {
             Some(session) => session,
             None => new_session()?,
         };
 
         // A client whose request has an id may repeat the request to get the lease.
-        let revocable = is_new_session && (bound || request_id.is_none());
+        let revocable = is_new_session && (candidacy.bound || candidacy.request_id.is_none());
         let acquire = Acquire {
             election: Arc::clone(&election),
-            holder: holder.unwrap_or_else(|| Arc::clone(&self.config.id)),
+            holder: candidacy
+                .holder
+                .unwrap_or_else(|| Arc::clone(&self.config.id)),
             session,
-            ttl: ttl.unwrap_or(self.config.ttl),
+            ttl: candidacy.ttl.unwrap_or(self.config.ttl),
             priority: self.config.priority,
-            wait: !wait.is_zero(),
-            metadata,
-            request_id,
+            wait: !candidacy.wait.is_zero(),
+            metadata: candidacy.metadata,
+            request_id: candidacy.request_id,
         };
 
         if !is_new_session && self.leases().token(&election, session).is_some() {
@@ -98,7 +91,7 @@ impl Agent {
                 attempt.revocable = is_new_session;
                 return Err(self.why_stopping());
             }
-            grant = self.backend.acquire(acquire, wait) => grant,
+            grant = self.backend.acquire(acquire, candidacy.wait) => grant,
         };
         let held_lease = match grant {
             Ok(grant) => self.confirm_or_renew(&election, grant).await,
@@ -146,7 +139,7 @@ impl Agent {
 
     /// Takes a candidacy back.
     fn abandon(self: &Arc<Self>, election: &Arc<str>, session: Session) {
-        // From now on this sidecar must not say "leader", because another candidate may lead soon.
+        // From now on this sidecar must not report that its application leads, because another candidate may lead soon.
         let held_token = {
             let mut leases = self.leases();
             let token = leases.token(election, session);
@@ -159,13 +152,9 @@ impl Agent {
             self.report_resignation(election, token);
         }
 
-        // Without a runtime the process is ending, and the lease expires by itself.
-        if tokio::runtime::Handle::try_current().is_err() {
-            return;
-        }
         let agent = Arc::clone(self);
         let election = Arc::clone(election);
-        self.tasks.spawn(async move {
+        spawn_release(&self.tasks, async move {
             let view = agent.read(&election, Consistency::Local).await.ok();
             let shown_token = view
                 .and_then(|view| view.lease)

@@ -21,7 +21,7 @@ const CANDIDACIES_MAX: usize = 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldLease {
     pub lease: Lease,
-    /// After this moment, the sidecar does not say "leader" any longer.
+    /// After this moment, the sidecar stops reporting that its application leads.
     pub deadline: Boottime,
 }
 
@@ -52,7 +52,7 @@ pub struct Withdrawal {
 /// Effects of a granted or renewed lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Confirmation {
-    /// The lease, or `None` if the answer came too late.
+    /// The lease, or `None` if the response came too late.
     pub held_lease: Option<HeldLease>,
     /// Whether the sidecar did not hold this lease before.
     pub is_new: bool,
@@ -79,8 +79,8 @@ pub enum LeaseCheck {
 #[derive(Debug, Default)]
 pub struct Leases {
     entries: HashMap<Arc<str>, Entry>,
-    /// Leases that were given up, oldest first. So a resignation can be repeated, and a renewal that
-    /// was sent earlier does not bring a lease back.
+    /// Leases that were released, oldest first. So a resignation can be repeated, and a renewal that was sent earlier
+    /// does not bring a lease back.
     resigned_leases: VecDeque<(Session, u64)>,
     /// Leases past their deadline. Other sidecars may still believe in them.
     expired_leases: VecDeque<(Session, u64)>,
@@ -131,7 +131,7 @@ impl Leases {
         if let Some(entry) = self.entries.get_mut(election) {
             let held = &mut entry.held_lease;
             if held.lease.token == lease.token && held.lease.session == lease.session {
-                // The answer to an earlier renewal does not shorten the lease.
+                // The response to an earlier renewal does not shorten the lease.
                 held.deadline = held.deadline.max(deadline);
                 let is_prolonged = std::mem::take(&mut entry.is_announced);
                 let held_lease = Some(entry.held_lease.clone());
@@ -182,7 +182,7 @@ impl Leases {
         (now < held_lease.deadline).then_some(held_lease)
     }
 
-    /// Forgets a lease that is being given up, and returns it if this sidecar held it.
+    /// Forgets a lease that is being released, and returns it if this sidecar held it.
     pub fn resign(&mut self, election: &str, session: Session, token: u64) -> Option<HeldLease> {
         if !self.has_resigned(session, token) {
             remember(&mut self.resigned_leases, (session, token));
@@ -233,18 +233,18 @@ impl Leases {
         self.withdrawals.contains(&(Arc::clone(election), session))
     }
 
-    /// Forgets a withdrawal, after the backend was asked to end its lease.
+    /// Forgets a withdrawal, after its resignation was sent to the backend.
     pub fn end_withdrawal(&mut self, election: &Arc<str>, session: Session) {
         self.withdrawals.remove(&(Arc::clone(election), session));
     }
 
-    /// Whether this lease was given up here.
+    /// Whether this lease was released here.
     #[must_use]
     pub fn has_resigned(&self, session: Session, token: u64) -> bool {
         self.resigned_leases.contains(&(session, token))
     }
 
-    /// Whether this sidecar held the lease and does not any longer, whatever other members say.
+    /// Whether this sidecar held the lease and does not any longer, even if other members still show it.
     #[must_use]
     pub fn is_over(&self, session: Session, token: u64) -> bool {
         self.has_resigned(session, token)
@@ -312,11 +312,7 @@ impl Leases {
     /// Whether the sidecar holds exactly this lease, even if its deadline has passed.
     #[must_use]
     pub fn holds(&self, election: &str, session: Session, token: u64) -> bool {
-        let lease = self
-            .entries
-            .get(election)
-            .map(|entry| &entry.held_lease.lease);
-        lease.is_some_and(|lease| lease.session == session && lease.token == token)
+        self.token(election, session) == Some(token)
     }
 
     /// Time until the deadline of exactly this lease, if the sidecar holds it.
@@ -328,11 +324,9 @@ impl Leases {
         session: Session,
         token: u64,
     ) -> Option<Duration> {
+        let entry = self.entries.get(election)?;
         let holds = self.holds(election, session, token);
-        self.entries
-            .get(election)
-            .filter(|_| holds)
-            .map(|entry| entry.held_lease.valid_for(now))
+        holds.then(|| entry.held_lease.valid_for(now))
     }
 
     /// Token of the lease that a session holds, even if its deadline has passed.

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 
 use super::Loss;
 
-/// Time limit for an answer of the webhook.
+/// Time limit for a response of the webhook.
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(5);
 /// For how long a webhook that fails is called again.
 const WEBHOOK_RETRY_TIME: Duration = Duration::from_mins(1);
@@ -166,7 +166,7 @@ fn send_signal(signal: Signal, process: &str, loss: &Loss) {
     let election = &*loss.election;
     let number = signal.as_raw();
     let pids = match processes(Path::new(PROC), std::process::id(), process) {
-        // The application has ended before it had to be killed.
+        // The application has exited before it had to be killed.
         Err(ActionError::Missing(_)) if signal == Signal::KILL => return,
         Err(error) => {
             warn!(
@@ -179,8 +179,8 @@ fn send_signal(signal: Signal, process: &str, loss: &Loss) {
         Ok(pids) => pids,
     };
     for pid in pids {
-        let pid = pid.as_raw_nonzero().get();
-        let result = Pid::from_raw(pid).map_or(Ok(()), |pid| kill_process(pid, signal));
+        let result = kill_process(pid, signal);
+        let pid = pid.as_raw_pid();
         match result {
             Ok(()) => info!(
                 election,
@@ -216,7 +216,7 @@ fn processes(proc: &Path, own: u32, name: &str) -> Result<Vec<Pid>, ActionError>
         if pid.as_raw_nonzero().get().unsigned_abs() == own {
             continue;
         }
-        // The process has ended in the meantime.
+        // The process has exited in the meantime.
         let Ok(comm) = fs::read_to_string(entry.path().join("comm")) else {
             continue;
         };

@@ -68,7 +68,7 @@ impl ObservedElection {
 // === impl Observers ===
 
 impl Observers {
-    /// Tells all clients that watch this election that the sidecar has acquired or lost its lease.
+    /// Notifies all clients that watch this election that the sidecar has acquired or lost its lease.
     pub(super) fn refresh(&self, agent: &Agent, election: &str) {
         let sender = lock(&self.0).get(election).cloned();
         if let Some(sender) = sender {
@@ -95,32 +95,39 @@ impl Observers {
     }
 }
 
-/// Watches an election. Clients of the same election share one task.
-pub(super) async fn watch(
-    agent: &Arc<Agent>,
-    election: &Arc<str>,
-) -> Result<watch::Receiver<ObservedElection>, Failure> {
-    if let Some(receiver) = agent.observers.join(election) {
-        return Ok(receiver);
-    }
-    let views = agent.backend.watch(election).await?;
-    let view = agent.read(election, Consistency::Local).await?;
-    let sender = Arc::new(watch::Sender::new(ObservedElection::new(
-        agent, election, view,
-    )));
-    let receiver = sender.subscribe();
-    {
-        let mut map = lock(&agent.observers.0);
-        if let Some(other) = map.get(election) {
-            return Ok(other.subscribe());
+// === impl Agent ===
+
+impl Agent {
+    /// Follows an election from now on. Clients of the same election share one task.
+    ///
+    /// # Errors
+    /// The backend refuses the request or does not respond.
+    pub async fn watch(
+        self: &Arc<Self>,
+        election: &Arc<str>,
+    ) -> Result<watch::Receiver<ObservedElection>, Failure> {
+        if let Some(receiver) = self.observers.join(election) {
+            return Ok(receiver);
         }
-        map.insert(Arc::clone(election), Arc::clone(&sender));
+
+        let views = self.backend.watch(election).await?;
+        let view = self.read(election, Consistency::Local).await?;
+        let (sender, receiver) = watch::channel(ObservedElection::new(self, election, view));
+        let sender = Arc::new(sender);
+        {
+            let mut map = lock(&self.observers.0);
+            if let Some(other) = map.get(election) {
+                return Ok(other.subscribe());
+            }
+            map.insert(Arc::clone(election), Arc::clone(&sender));
+        }
+
+        let agent = Arc::clone(self);
+        let election = Arc::clone(election);
+        self.watchers
+            .spawn(async move { observe(&agent, &election, &sender, views).await });
+        Ok(receiver)
     }
-    let agent = Arc::clone(agent);
-    let election = Arc::clone(election);
-    let watchers = agent.watchers.clone();
-    watchers.spawn(async move { observe(&agent, &election, &sender, views).await });
-    Ok(receiver)
 }
 
 async fn observe(
@@ -146,7 +153,7 @@ async fn observe(
                     views = new_views;
                     is_open = true;
                 }
-                // Without an answer, the age of the last view grows by itself.
+                // If the read fails, the last view stays, and its age grows.
                 match agent.read(election, Consistency::Local).await {
                     Ok(view) => view,
                     Err(_) => sender.borrow().view.clone(),

@@ -1,17 +1,15 @@
-//! Answers questions about elections for which no lease is needed.
+//! Queries about elections, which need no lease.
 
 use std::sync::Arc;
 
-use tokio::sync::watch;
-
-use super::{Agent, ObservedElection, observer};
+use super::Agent;
 use crate::backend::{Backend, Consistency, Failure, View};
 
 impl Agent {
     /// Reads an election.
     ///
     /// # Errors
-    /// The backend refuses or does not answer. A local read needs no quorum.
+    /// The backend refuses the request or does not respond. A local read needs no quorum.
     pub async fn read(
         &self,
         election: &Arc<str>,
@@ -20,22 +18,10 @@ impl Agent {
         self.backend.read(election, consistency).await
     }
 
-    /// Follows an election from now on.
+    /// Checks whether a token belongs to the current lease. If not, also returns the highest token so far.
     ///
     /// # Errors
-    /// The backend refuses or does not answer.
-    pub async fn watch(
-        self: &Arc<Self>,
-        election: &Arc<str>,
-    ) -> Result<watch::Receiver<ObservedElection>, Failure> {
-        observer::watch(self, election).await
-    }
-
-    /// Checks whether a token belongs to the current lease. If not, the answer has the highest token so
-    /// far.
-    ///
-    /// # Errors
-    /// The backend refuses or does not answer.
+    /// The backend refuses the request or does not respond.
     pub async fn check(
         &self,
         election: &Arc<str>,

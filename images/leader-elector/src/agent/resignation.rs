@@ -1,4 +1,4 @@
-//! Keeps a lease for an application that needs time to stop, which it asks for with `await_resign`.
+//! Keeps a lease for an application that needs time to stop, which it requests with `await_resign`.
 //!
 //! A pause, a drain or a shutdown of the sidecar usually frees a lease at once. Such a lease stays
 //! until its application has resigned or its deadline has passed.
@@ -33,7 +33,7 @@ impl Agent {
     /// Promises that this sidecar frees a lease only after a resignation or its deadline.
     ///
     /// # Errors
-    /// [`Failure::Lost`] if this sidecar does not hold the lease, or has begun to give it up.
+    /// [`Failure::Lost`] if this sidecar does not hold the lease, or has begun to release it.
     pub(crate) fn await_resignation(
         &self,
         election: &Arc<str>,

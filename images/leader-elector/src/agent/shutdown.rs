@@ -1,5 +1,5 @@
-//! Ends leadership that the application has not given up: starts the action for a loss, and gives
-//! up all leases before the sidecar pauses or stops.
+//! Ends leadership without a resignation of the application: starts the action for a loss, and releases all leases
+//! before the sidecar pauses or stops.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,8 +18,8 @@ use crate::backend::{Claim, Failure};
 const LIVENESS_FAILS: Duration = Duration::from_secs(60);
 
 impl Agent {
-    /// Fails after leadership was lost, if the action is [`Action::Liveness`]. Passes again when the
-    /// application asks for leadership, or when its health check fails, because both show a restart.
+    /// Fails after leadership was lost, if the action is [`Action::Liveness`]. Passes again when the application
+    /// requests leadership, or when its health check fails, because both show a restart.
     ///
     /// # Errors
     /// Leadership was lost.
@@ -46,8 +46,8 @@ impl Agent {
         self.broken_until.store(until.as_nanos(), Ordering::Relaxed);
     }
 
-    /// Gives up all leases, and acquires none from now on. Returns at once; the work is done when
-    /// [`Agent::in_flight`] is 0.
+    /// Releases all leases, and acquires none from now on. Returns at once; the work is done when [`Agent::in_flight`]
+    /// is 0.
     pub fn stop(&self) {
         self.is_paused.store(false, Ordering::Relaxed);
         self.set_stopping(true);
@@ -89,7 +89,7 @@ impl Agent {
         self.stopping.subscribe()
     }
 
-    /// Gives up all leases at the same time. Before that, the action for a loss gets its margin.
+    /// Releases all leases at the same time. Before that, the action for a loss gets its margin.
     pub(super) async fn resign_all(self: Arc<Self>) {
         let held_leases: Vec<_> = self
             .leases()
@@ -104,9 +104,9 @@ impl Agent {
         resignations.join_all().await;
     }
 
-    /// Gives up a lease that the application would have kept. The action for a loss starts and gets its
-    /// margin, and then others may lead. Does nothing if the lease has ended or is already being
-    /// withdrawn, so the application is told only once.
+    /// Releases a lease that the application would have kept. The action for a loss starts and gets its margin, and
+    /// then others may lead. Does nothing if the lease has ended or is already being withdrawn, so the application is
+    /// notified only once.
     pub(crate) async fn withdraw(self: &Arc<Self>, election: &Arc<str>, held_lease: HeldLease) {
         let claim = Claim::of(election, &held_lease.lease);
         let withdrawal = self.leases().withdraw(election, claim.session, claim.token);
@@ -131,8 +131,8 @@ impl Agent {
         self.leases().end_withdrawal(election, claim.session);
     }
 
-    /// Starts the action for a loss and gives it its margin. Afterwards this sidecar says that its
-    /// application does not lead, but the backend still has the lease.
+    /// Starts the action for a loss and gives it its margin. Afterwards this sidecar reports that its application does
+    /// not lead, but the backend still has the lease.
     pub(super) async fn stop_application(self: &Arc<Self>, withdrawal: &Withdrawal) {
         let election = &withdrawal.election;
         let held_lease = &withdrawal.held_lease;
@@ -151,7 +151,7 @@ impl Agent {
             tokio::time::sleep(margin).await;
         }
 
-        // During the margin the application may have resigned, or may have been told of the expiry.
+        // During the margin the application may have resigned, or may have been notified of the expiry.
         let lease = &held_lease.lease;
         let ended_lease = self.leases().resign(election, lease.session, lease.token);
         if ended_lease.is_some() {

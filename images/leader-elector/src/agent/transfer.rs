@@ -1,8 +1,8 @@
 //! Hands a lease over to the candidate that an operator has chosen.
 //!
-//! The application has not asked for this, so it is told to stop as in a pause. The successor gets
-//! the lease when the application has resigned, or when the last deadline that the application may
-//! know has passed. All checks come first, so a refused transfer changes nothing.
+//! The application has not requested this, so it is stopped as in a pause. The successor gets the lease when the
+//! application has resigned, or when the last deadline that the application may know has passed. All checks come first,
+//! so a refused transfer changes nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +34,7 @@ pub struct Transfer {
     result: watch::Sender<Option<Result<View, TransferError>>>,
 }
 
-/// The answer to a request for a transfer that was not refused.
+/// The result of a transfer request that was accepted.
 #[derive(Debug)]
 pub enum TransferStart {
     /// The chosen candidate is the holder, so there is nothing to do.
@@ -64,7 +64,7 @@ pub enum TransferRefusal {
     OtherSuccessor(Arc<str>),
     #[error("this sidecar is already releasing the lease, so a successor cannot be chosen")]
     Ending,
-    /// The backend did not answer.
+    /// The backend did not respond.
     #[error(transparent)]
     Backend(#[from] Failure),
 }
@@ -119,8 +119,8 @@ impl Agent {
     /// Begins to hand a lease of this sidecar over to a waiting candidate. A repeated request gets the
     /// transfer that is in progress.
     ///
-    /// Only the holder's own sidecar can do this, because other sidecars neither know the deadline of
-    /// the application nor can tell it to stop.
+    /// Only the holder's own sidecar can do this, because other sidecars neither know the deadline of the application
+    /// nor can stop it.
     ///
     /// # Errors
     /// The transfer is not possible. The lease stays as it is.
@@ -142,7 +142,9 @@ impl Agent {
             return Err(not_holder(&view));
         }
         if self.leases().is_withdrawn(election, lease.session) {
-            return self.join_or_refuse(election, successor);
+            // The lease began to end while this request was checked.
+            let transfer = self.transfer_in(election).ok_or(TransferRefusal::Ending)?;
+            return join(transfer, successor);
         }
         if lease.holder == *successor {
             return Ok(TransferStart::AlreadyLeads(view));
@@ -160,23 +162,12 @@ impl Agent {
     pub(super) fn transfer_of(&self, claim: Claim<'_>) -> Option<Arc<Transfer>> {
         let transfers = lock(&self.transfers);
         let transfer = transfers.get(claim.election)?;
-        let lease = &transfer.held_lease.lease;
-        let is_same = lease.session == claim.session && [0, lease.token].contains(&claim.token);
+        let is_same = claim.matches(&transfer.held_lease.lease);
         is_same.then(|| Arc::clone(transfer))
     }
 
     fn transfer_in(&self, election: &str) -> Option<Arc<Transfer>> {
         lock(&self.transfers).get(election).cloned()
-    }
-
-    /// Answers a request for a lease that began to end while the request was checked.
-    fn join_or_refuse(
-        &self,
-        election: &str,
-        successor: &Arc<str>,
-    ) -> Result<TransferStart, TransferRefusal> {
-        let transfer = self.transfer_in(election).ok_or(TransferRefusal::Ending)?;
-        join(transfer, successor)
     }
 
     /// Fixes the deadline of the lease, and starts the task of the transfer.

@@ -1,5 +1,5 @@
-//! Watches the elections in which this sidecar holds a lease. If another sidecar ends or takes over
-//! the lease, the application is told.
+//! Watches the elections in which this sidecar holds a lease. If another sidecar ends or takes over the lease, the
+//! application is notified.
 //!
 //! The watch can only end a lease earlier than its deadline, never extend it.
 
@@ -11,26 +11,27 @@ use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
 use super::{Agent, LeaseCheck};
-use crate::backend::{Consistency, Session, View};
+use crate::backend::{Claim, Consistency, Lease, View};
 
 /// How often the task checks whether the sidecar still holds the lease.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Agent {
     /// Follows an election until the sidecar does not hold the lease any longer.
-    pub(super) fn follow(self: &Arc<Self>, election: &Arc<str>, session: Session, token: u64) {
+    pub(super) fn follow(self: &Arc<Self>, election: &Arc<str>, lease: Lease) {
         let agent = Arc::clone(self);
         let election = Arc::clone(election);
         self.watchers
-            .spawn(async move { agent.watch_lease(&election, (session, token)).await });
+            .spawn(async move { agent.watch_lease(Claim::of(&election, &lease)).await });
     }
 
     /// Compares the lease with every view of its election, until the sidecar does not hold it any longer.
-    async fn watch_lease(self: &Arc<Self>, election: &Arc<str>, lease: (Session, u64)) {
+    async fn watch_lease(self: &Arc<Self>, claim: Claim<'_>) {
+        let election = claim.election;
         let mut checks = tokio::time::interval(CHECK_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut views = None;
-        while self.leases().holds(election, lease.0, lease.1) {
+        while self.leases().holds(election, claim.session, claim.token) {
             tokio::select! {
                 is_open = next_view(&mut views) => if !is_open {
                     views = None;
@@ -44,42 +45,28 @@ impl Agent {
 
             let Some(receiver) = &mut views else { continue };
             let view = receiver.borrow_and_update().clone();
-            if self.compare_with_view(election, lease, &view) {
+            if self.compare_with_view(claim, &view) {
                 continue;
             }
             // This view cannot be older than the lease, because the read begins after the lease was granted.
-            if let Ok(view) = self.read(election, Consistency::Linearizable).await {
-                self.end_unless_shown(election, lease, &view);
+            if let Ok(view) = self.read(election, Consistency::Linearizable).await
+                && !self.compare_with_view(claim, &view)
+            {
+                self.end_lost_lease(claim);
             }
         }
     }
 
     /// Ends the lease if the view proves that it is over. Returns false if the view proves nothing.
-    fn compare_with_view(
-        self: &Arc<Self>,
-        election: &str,
-        lease: (Session, u64),
-        view: &View,
-    ) -> bool {
+    fn compare_with_view(self: &Arc<Self>, claim: Claim<'_>, view: &View) -> bool {
+        let lease = (claim.session, claim.token);
         let check = self
             .leases()
-            .compare(Boottime::now(), election, lease, view);
+            .compare(Boottime::now(), claim.election, lease, view);
         if let LeaseCheck::Over(loss) = &check {
             self.lose(loss);
         }
         check != LeaseCheck::Unsure
-    }
-
-    /// Ends the lease if a view that is newer than the lease does not show it.
-    fn end_unless_shown(self: &Arc<Self>, election: &str, lease: (Session, u64), view: &View) {
-        if !self.compare_with_view(election, lease, view) {
-            let loss = self
-                .leases()
-                .end_lease(Boottime::now(), election, lease.0, lease.1);
-            if let Some(loss) = &loss {
-                self.lose(loss);
-            }
-        }
     }
 }
 

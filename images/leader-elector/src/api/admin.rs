@@ -14,12 +14,13 @@ use management::duration::millis;
 use management::{AdminCall, Endpoint, Problem, Scope};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
-use tokio::task::JoinHandle;
+use tokio::task::JoinError;
 use tokio::time::{Instant, timeout_at};
 
-use super::response;
+use super::body::ok;
+use super::response::ElectionState;
 use crate::agent::{Agent, TransferError, TransferRefusal, TransferStart};
-use crate::backend::{Consistency, Failure, View};
+use crate::backend::{Consistency, Failure};
 use crate::names::{is_holder, is_name};
 
 /// Longest wait for the end of a transfer. The management interface cuts a request off after 30 seconds.
@@ -72,7 +73,7 @@ struct Transfer {
     to: Box<str>,
 }
 
-/// The answer to a transfer that goes on after its request.
+/// The response to a transfer that goes on after its request.
 #[derive(Debug, Serialize)]
 struct TransferInProgress<'s> {
     election: &'s str,
@@ -99,86 +100,77 @@ async fn members(State(admin): State<Admin>) -> Response {
     Json(admin.agent.backend().cluster().members).into_response()
 }
 
-async fn remove(State(admin): State<Admin>, Path(name): Path<String>) -> Response {
+async fn remove(
+    State(admin): State<Admin>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, Problem> {
     if !is_holder(&name) {
-        return invalid_name("member", &name).into_response();
+        return Err(invalid_name("member", &name));
     }
     let Admin { agent, runtime } = admin;
-    to_response(runtime.spawn(async move { agent.backend().remove_member(&name).await })).await
+    let task = runtime.spawn(async move { agent.backend().remove_member(&name).await });
+    task.await.map_err(shutting_down)?.map_err(problem)?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
-async fn recover(State(admin): State<Admin>) -> Response {
+async fn recover(State(admin): State<Admin>) -> Result<StatusCode, Problem> {
     let Admin { agent, runtime } = admin;
-    to_response(runtime.spawn(async move { agent.backend().recover().await })).await
-}
-
-/// Waits for a task that has no result but success or a failure.
-async fn to_response(task: JoinHandle<Result<(), Failure>>) -> Response {
-    match task.await {
-        Ok(Ok(())) => StatusCode::NO_CONTENT.into_response(),
-        Ok(Err(failure)) => problem(&failure).into_response(),
-        Err(_) => shutting_down().into_response(),
-    }
+    let task = runtime.spawn(async move { agent.backend().recover().await });
+    task.await.map_err(shutting_down)?.map_err(problem)?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 async fn transfer(
     State(admin): State<Admin>,
     Path(election): Path<String>,
     body: Result<Bytes, BytesRejection>,
-) -> Response {
-    let to = match read_transfer(body) {
-        Ok(_) if !is_name(&election) => return invalid_name("election", &election).into_response(),
-        Ok(Transfer { to }) if is_holder(&to) => to,
-        Ok(Transfer { to }) => return invalid_name("candidate", &to).into_response(),
-        Err(problem) => return problem.into_response(),
-    };
+) -> Result<Response, Problem> {
+    let Transfer { to } = read_transfer(body)?;
+    if !is_name(&election) {
+        return Err(invalid_name("election", &election));
+    }
+    if !is_holder(&to) {
+        return Err(invalid_name("candidate", &to));
+    }
     let Admin { agent, runtime } = admin;
-    let election = Arc::<str>::from(election);
-    let to = Arc::<str>::from(to);
-    let task = runtime.spawn(async move { run_transfer(&agent, &election, &to).await });
-    task.await
-        .unwrap_or_else(|_| shutting_down().into_response())
+    let task =
+        runtime.spawn(async move { run_transfer(&agent, &election.into(), &to.into()).await });
+    task.await.map_err(shutting_down)?
 }
 
 /// Begins a transfer, and waits for its end if that is near.
-async fn run_transfer(agent: &Arc<Agent>, election: &Arc<str>, to: &Arc<str>) -> Response {
+async fn run_transfer(
+    agent: &Arc<Agent>,
+    election: &Arc<str>,
+    to: &Arc<str>,
+) -> Result<Response, Problem> {
     let until = Instant::now() + TRANSFER_WAIT_MAX;
+    let election_state = |view| {
+        let state = ElectionState::new(agent, election, &view, Consistency::Linearizable);
+        ok(&state)
+    };
     let transfer = match agent.transfer(election, to).await {
         Ok(TransferStart::Begun(transfer)) => transfer,
-        Ok(TransferStart::AlreadyLeads(view)) => return election_state(agent, election, &view),
-        Err(TransferRefusal::Backend(failure)) => {
-            return Problem::new(StatusCode::SERVICE_UNAVAILABLE, failure.to_string())
-                .into_response();
-        }
-        Err(refusal) => return Problem::conflict(refusal.to_string()).into_response(),
+        Ok(TransferStart::AlreadyLeads(view)) => return Ok(election_state(view)),
+        Err(TransferRefusal::Backend(failure)) => return Err(unavailable(failure.to_string())),
+        Err(refusal) => return Err(Problem::conflict(refusal.to_string())),
     };
 
     if transfer.remaining() < TRANSFER_WAIT_MAX
         && let Ok(result) = timeout_at(until, transfer.end()).await
     {
-        return match result {
-            Ok(view) => election_state(agent, election, &view),
-            Err(error) => transfer_problem(&error).into_response(),
-        };
+        return result.map(election_state).map_err(transfer_problem);
     }
     let in_progress = TransferInProgress {
         election,
         to,
         remaining_ms: millis(transfer.remaining()),
     };
-    (StatusCode::ACCEPTED, Json(in_progress)).into_response()
-}
-
-fn election_state(agent: &Agent, election: &str, view: &View) -> Response {
-    let held_lease = agent.held_lease(election);
-    let held_lease = held_lease.as_ref();
-    let state = response::ElectionState::new(election, view, held_lease, Consistency::Linearizable);
-    let headers = [("content-type", "application/json")];
-    (headers, response::to_json(&state)).into_response()
+    Ok((StatusCode::ACCEPTED, Json(in_progress)).into_response())
 }
 
 /// The statuses differ from those of refusals, because the old leader has stopped.
-fn transfer_problem(error: &TransferError) -> Problem {
+fn transfer_problem(error: TransferError) -> Problem {
     let status = match error {
         TransferError::SuccessorGone(_) => StatusCode::BAD_GATEWAY,
         TransferError::Unconfirmed(_) => StatusCode::GATEWAY_TIMEOUT,
@@ -198,7 +190,7 @@ fn read_transfer(body: Result<Bytes, BytesRejection>) -> Result<Transfer, Proble
     })
 }
 
-fn problem(failure: &Failure) -> Problem {
+fn problem(failure: Failure) -> Problem {
     let status = match failure {
         Failure::Invalid(_) => StatusCode::UNPROCESSABLE_ENTITY,
         Failure::Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
@@ -215,9 +207,10 @@ fn invalid_name(kind: &str, name: &str) -> Problem {
     Problem::unprocessable(message)
 }
 
-fn shutting_down() -> Problem {
-    Problem::new(
-        StatusCode::SERVICE_UNAVAILABLE,
-        "this sidecar is shutting down",
-    )
+fn shutting_down(_: JoinError) -> Problem {
+    unavailable("this sidecar is shutting down")
+}
+
+fn unavailable(detail: impl Into<String>) -> Problem {
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }

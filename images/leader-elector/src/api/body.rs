@@ -6,8 +6,10 @@ use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
+use serde::Serialize;
 
 use super::problem::Problem;
+use super::response::to_json;
 
 /// Longest time for the body of a request.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,9 +40,14 @@ pub(super) fn json(status: StatusCode, bytes: impl Into<Bytes>) -> Response {
     response
 }
 
+/// Creates a JSON response with status 200.
+pub(super) fn ok(body: &impl Serialize) -> Response {
+    json(StatusCode::OK, to_json(body))
+}
+
 /// Creates the response to a failed request.
 pub(super) fn refusal(problem: &Problem) -> Response {
-    let mut response = json(problem.status(), problem.to_json());
+    let mut response = json(problem.status(), to_json(problem));
     let headers = response.headers_mut();
     if let Some(allow) = problem.allow() {
         headers.insert(header::ALLOW, HeaderValue::from_static(allow));

@@ -47,7 +47,7 @@ pub(super) enum Scope {
 // === impl Call ===
 
 impl Call {
-    /// Finds the call if only names are answered. Like the original, this accepts every path.
+    /// Finds the call under `--http-names-only`. Like the original, this accepts every path.
     pub(super) fn name_of(path: &str) -> Self {
         if path == "/isLeader" {
             Self::IsLeaderCompat

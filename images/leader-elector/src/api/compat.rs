@@ -1,8 +1,8 @@
 //! Endpoints of the Kubernetes leader-elector and of its successors.
 //!
-//! The original answers `{"name": …}` at `/`, and has `/isLeader`. Newer ones stream the name and
-//! the time of the last change at `/sse`. The name is empty here if the leader is not confirmed,
-//! while the originals name a leader that has ended long ago.
+//! The original returns `{"name": …}` at `/`, and has `/isLeader`. Newer ones stream the name and the time of the last
+//! change at `/sse`. The name is empty here if the leader is not confirmed, while the originals name a leader that has
+//! ended long ago.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use super::sse::event;
 use crate::agent::ObservedElection;
 
-/// The answer of the Kubernetes leader-elector.
+/// The response of the Kubernetes leader-elector.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Name<'s> {

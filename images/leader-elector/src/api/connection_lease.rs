@@ -17,7 +17,7 @@ use super::problem::Problem;
 use super::response::Held;
 use super::sse::event;
 use crate::agent::{Agent, HeldLease, ObservedElection};
-use crate::backend::{Claim, Failure};
+use crate::backend::{Claim, Failure, spawn_release};
 
 /// A lease is renewed when this part of its time to live has passed.
 const RENEW_PARTS: u32 = 3;
@@ -33,16 +33,16 @@ pub(super) struct ConnectionLease {
 }
 
 /// A candidacy in progress. The candidate leaves the queue when this is dropped.
-pub(super) type Waiting = Pin<Box<dyn Future<Output = Result<HeldLease, Failure>> + Send>>;
+type Waiting = Pin<Box<dyn Future<Output = Result<HeldLease, Failure>> + Send>>;
 
-enum Phase {
+pub(super) enum Phase {
     Waiting(Waiting),
     Elected(HeldLease),
     Leading(Leading),
     Over,
 }
 
-struct Leading {
+pub(super) struct Leading {
     held_lease: HeldLease,
     next_renewal: Boottime,
     changes: watch::Receiver<ObservedElection>,
@@ -51,30 +51,13 @@ struct Leading {
 // === impl ConnectionLease ===
 
 impl ConnectionLease {
-    /// Creates the state of a client that waits for the lease on its open connection.
-    pub(super) fn waiting(
+    /// Creates the state of a client that waits for the lease on its open connection, or already has it.
+    pub(super) fn new(
         agent: &Arc<Agent>,
         election: Arc<str>,
-        waiting: Waiting,
+        state: Phase,
         place: OwnedSemaphorePermit,
     ) -> Self {
-        let state = Phase::Waiting(waiting);
-        Self {
-            agent: Arc::clone(agent),
-            election,
-            state,
-            _place: place,
-        }
-    }
-
-    /// Creates the state of a client that already has the lease.
-    pub(super) fn elected(
-        agent: &Arc<Agent>,
-        election: Arc<str>,
-        held_lease: HeldLease,
-        place: OwnedSemaphorePermit,
-    ) -> Self {
-        let state = Phase::Elected(held_lease);
         Self {
             agent: Arc::clone(agent),
             election,
@@ -102,9 +85,9 @@ impl ConnectionLease {
                     let next = leads.next(&self.agent, &self.election).await;
                     match next {
                         Ok(held_lease) => return Some(self.lease_event("renewed", &held_lease)),
-                        Err(problem) => {
+                        Err(failure) => {
                             self.state = Phase::Over;
-                            return Some(event(Some("lost"), None, &problem));
+                            return Some(event(Some("lost"), None, &Problem::from(failure)));
                         }
                     }
                 }
@@ -127,7 +110,7 @@ impl ConnectionLease {
                 elected_event
             }
             Err(failure) => {
-                self.give_up();
+                self.release();
                 event(Some("failed"), None, &Problem::from(failure))
             }
         }
@@ -141,8 +124,8 @@ impl ConnectionLease {
         )
     }
 
-    /// Gives up the lease, if there is one.
-    fn give_up(&mut self) {
+    /// Releases the lease, if there is one.
+    fn release(&mut self) {
         let state = std::mem::replace(&mut self.state, Phase::Over);
         let held_lease = match state {
             Phase::Elected(held_lease) | Phase::Leading(Leading { held_lease, .. }) => held_lease,
@@ -150,7 +133,7 @@ impl ConnectionLease {
         };
         let agent = Arc::clone(&self.agent);
         let election = Arc::clone(&self.election);
-        let resign = async move {
+        spawn_release(self.agent.tasks(), async move {
             let lease = held_lease.lease;
             let result = agent.resign(Claim::of(&election, &lease), None).await;
             if let Err(failure) = result {
@@ -161,17 +144,13 @@ impl ConnectionLease {
                     "releasing the lease of a closed connection failed; the lease will expire"
                 );
             }
-        };
-        // Without a runtime the process is ending, and the agent has given up all leases.
-        if tokio::runtime::Handle::try_current().is_ok() {
-            self.agent.tasks().spawn(resign);
-        }
+        });
     }
 }
 
 impl Drop for ConnectionLease {
     fn drop(&mut self) {
-        self.give_up();
+        self.release();
     }
 }
 
@@ -183,7 +162,7 @@ impl Leading {
         &mut self,
         agent: &Arc<Agent>,
         election: &Arc<str>,
-    ) -> Result<HeldLease, Problem> {
+    ) -> Result<HeldLease, Failure> {
         let mut logged_reasons = LoggedReasons::default();
         loop {
             let now = Boottime::now();
@@ -191,7 +170,7 @@ impl Leading {
             let token = claim.token;
             let held_lease = agent.held_lease(election);
             if held_lease.is_none_or(|it| it.lease.token != token) {
-                return Err(Problem::lost(self.changes.borrow().leader()));
+                return Err(Failure::Lost(self.changes.borrow().leader().cloned()));
             }
             if self.next_renewal > now {
                 let pause = self
@@ -216,7 +195,7 @@ impl Leading {
                     self.held_lease = held_lease.clone();
                     return Ok(held_lease);
                 }
-                Err(Failure::Lost(leader)) => return Err(Problem::lost(leader.as_ref())),
+                Err(loss @ Failure::Lost(_)) => return Err(loss),
                 Err(failure) if logged_reasons.is_new(&failure.to_string()) => {
                     tracing::warn!(
                         election = &**election,

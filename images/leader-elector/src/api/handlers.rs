@@ -6,18 +6,17 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use futures_util::future::join_all;
 use management::Slot;
 use raft_leases::Boottime;
-use serde::Serialize;
 
 use super::Api;
 use super::batch::{RenewalResult, RenewalResults};
-use super::body::{self, json};
+use super::body::{self, json, ok};
 use super::call::{Call, Scope};
 use super::compat::{self, Name, Names};
-use super::connection_lease::{ConnectionLease, Waiting};
+use super::connection_lease::{ConnectionLease, Phase};
 use super::events::Source;
 use super::problem::Problem;
 use super::request::{
@@ -25,7 +24,7 @@ use super::request::{
     ResignBody, WAIT_MAX, parse,
 };
 use super::response::{
-    Alive, Current, ElectionState, ElectionStates, Held, Leads, Ready, Resigned, to_json,
+    Alive, Current, ElectionState, ElectionStates, Held, Leads, Ready, Resigned,
 };
 use super::route::parameter;
 use super::watch::Watcher;
@@ -127,7 +126,7 @@ impl Api {
         }
         let ttl_min = self.agent.config().ttl_min;
         let (candidacy, wait) = body.candidacy(Arc::clone(&election), ttl_min)?;
-        // An application that asks for leadership was restarted, so the liveness check can pass again.
+        // An application that requests leadership was restarted, so the liveness check can pass again.
         self.agent.application_lives();
         if !wants_events(&parts.headers) {
             let held_lease = self.agent.acquire(candidacy).await?;
@@ -169,17 +168,17 @@ impl Api {
         candidacy.wait = Duration::ZERO;
         candidacy.bound = true;
         let wait = wait.unwrap_or(WAIT_OPEN);
-        let connection_lease = match self.agent.acquire(candidacy.clone()).await {
-            Ok(held_lease) => ConnectionLease::elected(&self.agent, election, held_lease, place),
+        let phase = match self.agent.acquire(candidacy.clone()).await {
+            Ok(held_lease) => Phase::Elected(held_lease),
             Err(failure) if failure.is_held_by_other() && !wait.is_zero() => {
                 candidacy.wait = wait;
                 let agent = Arc::clone(&self.agent);
-                let waiting: Waiting = Box::pin(async move { agent.acquire(candidacy).await });
-                ConnectionLease::waiting(&self.agent, election, waiting, place)
+                Phase::Waiting(Box::pin(async move { agent.acquire(candidacy).await }))
             }
             Err(failure) => return Err(failure.into()),
         };
-        let source = Source::ConnectionLease(Box::new(connection_lease));
+        let lease = ConnectionLease::new(&self.agent, election, phase, place);
+        let source = Source::ConnectionLease(Box::new(lease));
         Ok(event_stream(source, parts))
     }
 
@@ -224,8 +223,7 @@ impl Api {
             }
         };
         let view = self.agent.read(election, consistency).await?;
-        let held_lease = self.agent.held_lease(election);
-        let state = ElectionState::new(election, &view, held_lease.as_ref(), consistency);
+        let state = ElectionState::new(&self.agent, election, &view, consistency);
         Ok(ok(&state))
     }
 
@@ -255,7 +253,7 @@ impl Api {
             None => number(parameter(query, "since"), "since")?,
         };
         let place = self.reserve_place()?;
-        let watcher = Watcher::new(&self.agent, election, since, place).await?;
+        let watcher = Watcher::new(&self.agent, Arc::clone(&election), since, place).await?;
         let Some(wait) = wait else {
             return Ok(event_stream(Source::Watch(watcher), parts));
         };
@@ -265,10 +263,9 @@ impl Api {
             wait
         };
         let wait_guard = parts.extensions.get().map(Slot::wait_for_news);
-        let (election, seen) = watcher.poll(wait).await;
+        let seen = watcher.poll(wait).await;
         drop(wait_guard);
-        let held_lease = self.agent.held_lease(&election);
-        let state = ElectionState::seen(&election, &seen, held_lease.as_ref());
+        let state = ElectionState::new(&self.agent, &election, &seen.view, Consistency::Local);
         Ok(ok(&state))
     }
 
@@ -277,20 +274,14 @@ impl Api {
             let leads = Leads::new(election, &held_lease, Boottime::now());
             return Ok(ok(&leads));
         }
-        let view = self
-            .agent
-            .read(election, Consistency::Local)
-            .await
-            .unwrap_or_default();
-        let seen = ObservedElection::new(&self.agent, election, view);
+        let seen = self.observe(election).await;
         Err(Problem::not_leader(seen.leader()))
     }
 
     async fn list(&self) -> ApiResult {
         let all = self.agent.backend().list().await?;
         let elections = all.iter().map(|(election, view)| {
-            let held_lease = self.agent.held_lease(election);
-            ElectionState::new(election, view, held_lease.as_ref(), Consistency::Local)
+            ElectionState::new(&self.agent, election, view, Consistency::Local)
         });
         let states = ElectionStates {
             elections: elections.collect(),
@@ -299,15 +290,15 @@ impl Api {
     }
 
     async fn name(&self) -> ApiResult {
-        let election = self.agent.default_election();
-        // This form of the answer has no errors, so the name is empty.
-        let view = self
-            .agent
-            .read(&election, Consistency::Local)
-            .await
-            .unwrap_or_default();
-        let seen = ObservedElection::new(&self.agent, &election, view);
+        // The original endpoint reports no errors, so the name is empty after one.
+        let seen = self.observe(&self.agent.default_election()).await;
         Ok(ok(&Name::of(&seen)))
+    }
+
+    /// An election as this sidecar knows it. If the backend cannot be read, the election has no leader.
+    async fn observe(&self, election: &Arc<str>) -> ObservedElection {
+        let view = self.agent.read(election, Consistency::Local).await;
+        ObservedElection::new(&self.agent, election, view.unwrap_or_default())
     }
 
     async fn sse(&self, parts: &Parts) -> ApiResult {
@@ -334,7 +325,7 @@ impl Api {
             Err(reason) if self.config.ready_needs_quorum => {
                 return Err(Failure::NoQuorum(reason).into());
             }
-            // The sidecar answers correctly, and the application may do other work than leading.
+            // The sidecar still responds correctly, and the application may do other work than leading.
             Err(_) => Some(false),
         };
         let ready = Ready {
@@ -386,25 +377,15 @@ fn renewal_result<'s>(
 }
 
 fn not_renewed(agent: &Agent, claim: Claim<'_>, failure: Failure) -> Problem {
-    match failure {
-        Failure::Lost(leader) => Problem::lost(leader.as_ref()),
-        Failure::NoQuorum(_) | Failure::Unknown(_) | Failure::Limit(_) => {
-            let Claim {
-                election, token, ..
-            } = agent.with_held_token(claim);
-            let held_lease = agent
-                .held_lease(election)
-                .filter(|it| it.lease.token == token);
-            let remaining = held_lease.map_or(Duration::ZERO, |it| it.valid_for(Boottime::now()));
-            Problem::not_renewed(&failure, remaining)
-        }
-        failure => failure.into(),
+    if !failure.is_store_failure() {
+        return failure.into();
     }
-}
-
-/// A JSON response with status 200.
-fn ok(body: &impl Serialize) -> Response {
-    json(StatusCode::OK, to_json(body))
+    let token = agent.with_held_token(claim).token;
+    let held_lease = agent
+        .held_lease(claim.election)
+        .filter(|it| it.lease.token == token);
+    let remaining = held_lease.map_or(Duration::ZERO, |it| it.valid_for(Boottime::now()));
+    Problem::not_renewed(&failure, remaining)
 }
 
 fn lease_response(election: &str, held_lease: &HeldLease) -> Response {
@@ -413,17 +394,11 @@ fn lease_response(election: &str, held_lease: &HeldLease) -> Response {
 
 fn event_stream(source: Source, parts: &Parts) -> Response {
     let busy = parts.extensions.get().map(Slot::busy);
-    let mut response = Response::new(source.into_body(busy));
-    let headers = response.headers_mut();
-    headers.insert(
-        header::CONTENT_TYPE,
-        header::HeaderValue::from_static(EVENT_STREAM),
-    );
-    headers.insert(
-        header::CACHE_CONTROL,
-        header::HeaderValue::from_static("no-cache"),
-    );
-    response
+    let headers = [
+        (header::CONTENT_TYPE, EVENT_STREAM),
+        (header::CACHE_CONTROL, "no-cache"),
+    ];
+    (headers, source.into_body(busy)).into_response()
 }
 
 fn wants_events(headers: &HeaderMap) -> bool {

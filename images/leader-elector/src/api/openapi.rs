@@ -1,6 +1,6 @@
-//! Makes `schemas/leader-elector.openapi.json` from the table of calls and the types of bodies and answers.
+//! Makes `schemas/leader-elector.openapi.json` from the table of calls and the types of bodies and responses.
 //!
-//! Only tests compile this module, so that the program has no code for schemas. `cargo xtask docs` writes the file.
+//! Only tests compile this module, so that the binary has no code for schemas. `cargo xtask docs` writes the file.
 
 use std::borrow::Cow;
 
@@ -23,10 +23,10 @@ use crate::IMAGE;
 const JSON: &str = "application/json";
 const EVENTS: &str = "text/event-stream";
 
-/// Collects the schemas of all types. An optional member of a body may be missing, while an answer has it as `null`.
+/// Collects the schemas of all types. An optional member of a body may be missing, while a response has it as `null`.
 struct Schemas {
     bodies: SchemaGenerator,
-    answers: SchemaGenerator,
+    responses: SchemaGenerator,
 }
 
 impl JsonSchema for SessionText {
@@ -54,7 +54,7 @@ fn document() -> Value {
     settings.definitions_path = "/components/schemas".into();
     let mut schemas = Schemas {
         bodies: settings.clone().for_deserialize().into_generator(),
-        answers: settings.for_serialize().into_generator(),
+        responses: settings.for_serialize().into_generator(),
     };
 
     let mut paths = json!({});
@@ -63,13 +63,13 @@ fn document() -> Value {
         if place.is_null() {
             *place = operation(row, &mut schemas);
         } else {
-            // A second row describes the answer to a client that accepts events.
+            // A second row describes the response to a client that accepts events.
             place["responses"]["200"]["content"][EVENTS] = events(row);
         }
     }
 
     let mut definitions = schemas.bodies.take_definitions(true);
-    definitions.extend(schemas.answers.take_definitions(true));
+    definitions.extend(schemas.responses.take_definitions(true));
     json!({
         "openapi": "3.1.0",
         "info": {"title": IMAGE.name, "description": IMAGE.about, "version": "1"},
@@ -93,8 +93,8 @@ fn operation(row: &Row, schemas: &mut Schemas) -> Value {
     };
 
     let mut success = json!({});
-    if let Some(answer) = answer(&call) {
-        success[JSON] = json!({"schema": answer(&mut schemas.answers)});
+    if let Some(describe) = response(&call) {
+        success[JSON] = json!({"schema": describe(&mut schemas.responses)});
     }
     if matches!(call, Call::Watch(_) | Call::Sse) {
         success[EVENTS] = events(row);
@@ -103,7 +103,7 @@ fn operation(row: &Row, schemas: &mut Schemas) -> Value {
         "" => "An error",
         otherwise => otherwise,
     };
-    let problem = schemas.answers.subschema_for::<Shape>();
+    let problem = schemas.responses.subschema_for::<Shape>();
     let mut operation = json!({
         "operationId": name(&call),
         "parameters": parameters(row, &call),
@@ -166,8 +166,8 @@ fn body(call: &Call) -> Option<Describe> {
     })
 }
 
-/// The type of a successful answer. `None` if the call answers only with events.
-fn answer(call: &Call) -> Option<Describe> {
+/// The type of a successful response. `None` if the call responds only with events.
+fn response(call: &Call) -> Option<Describe> {
     Some(match call {
         Call::Acquire(_) | Call::Renew(_) => SchemaGenerator::subschema_for::<Held>,
         Call::RenewAll => SchemaGenerator::subschema_for::<RenewalResults>,

@@ -11,15 +11,18 @@ use super::response::Leader;
 use crate::backend::{Failure, Lease};
 
 /// An error, which is sent as JSON.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
+#[serde(transparent)]
 pub struct Problem {
+    #[serde(skip)]
     status: StatusCode,
+    #[serde(skip)]
     allow: Option<&'static str>,
     shape: Box<Shape>,
 }
 
 /// Why a request has failed.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Problem"))]
 pub(super) struct Shape {
     /// A stable, machine-readable error code.
@@ -50,10 +53,7 @@ impl Problem {
         let shape = Shape {
             error,
             message: message.into(),
-            leader: None,
-            retry_after_ms: None,
-            valid_for_ms: None,
-            highest: None,
+            ..Shape::default()
         };
         Self {
             status,
@@ -116,16 +116,6 @@ impl Problem {
         )
     }
 
-    pub(super) fn lost(leader: Option<&Lease>) -> Self {
-        Self::new(
-            StatusCode::CONFLICT,
-            "lost",
-            "the lease has ended, so the application must stop leading; to lead again, send \
-             acquire without this session",
-        )
-        .with_leader(leader)
-    }
-
     pub(super) fn not_holder(leader: Option<&Lease>) -> Self {
         let message = "there is nothing to renew or resign: the lease has ended, or the session or \
                        the token is wrong";
@@ -160,11 +150,6 @@ impl Problem {
         self.status
     }
 
-    /// Writes the error as JSON.
-    pub(super) fn to_json(&self) -> Vec<u8> {
-        super::response::to_json(&*self.shape)
-    }
-
     /// The methods that this path allows.
     pub(super) fn allow(&self) -> Option<&'static str> {
         self.allow
@@ -177,12 +162,6 @@ impl Problem {
     fn with(mut self, change: impl FnOnce(&mut Shape)) -> Self {
         change(&mut self.shape);
         self
-    }
-}
-
-impl Serialize for Problem {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.shape.serialize(serializer)
     }
 }
 

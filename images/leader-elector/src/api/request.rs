@@ -41,7 +41,7 @@ pub struct AcquireBody {
     metadata: Option<Box<RawValue>>,
     /// Identifies this request, so that a repetition gets the same lease.
     request_id: Option<Box<str>>,
-    /// The session of an earlier answer, to go on with its lease.
+    /// The session of an earlier response, to continue its lease.
     session: Option<SessionText>,
     /// Whether a pause, a drain or a shutdown of the sidecar keeps the lease until the application
     /// has resigned or its deadline has passed.
@@ -113,7 +113,7 @@ pub struct CheckBody {
 // === impl AcquireBody, Renewal, ResignBody ===
 
 impl AcquireBody {
-    /// Returns the candidacy, and how long to wait if the client has said so.
+    /// Returns the candidacy, and how long to wait if the client has set `wait_ms`.
     ///
     /// # Errors
     /// A value is above its limit.
@@ -122,17 +122,8 @@ impl AcquireBody {
         election: Arc<str>,
         ttl_min: Duration,
     ) -> Result<(Candidacy, Option<Duration>), Problem> {
-        let Self {
-            holder,
-            ttl_ms,
-            wait_ms,
-            metadata,
-            request_id,
-            session,
-            await_resign: _,
-        } = self;
-        check_holder(holder.as_deref())?;
-        let ttl = ttl_ms.map(Duration::from_millis);
+        check_holder(self.holder.as_deref())?;
+        let ttl = self.ttl_ms.map(Duration::from_millis);
         if ttl.is_some_and(|ttl| ttl < ttl_min || ttl > TTL_MAX) {
             let min = ttl_min.as_millis();
             let max = TTL_MAX.as_millis();
@@ -140,28 +131,26 @@ impl AcquireBody {
                 "ttl_ms must be from {min} to {max}"
             )));
         }
-        let wait = wait_ms.map(Duration::from_millis);
+        let wait = self.wait_ms.map(Duration::from_millis);
         if wait.is_some_and(|wait| wait > WAIT_MAX) {
             let max = WAIT_MAX.as_millis();
             return Err(Problem::invalid(format!("wait_ms must be at most {max}")));
         }
-        if metadata
-            .as_ref()
-            .is_some_and(|metadata| metadata.get().len() > METADATA_BYTES_MAX)
-        {
+        let metadata = self.metadata.as_deref().map(RawValue::get);
+        if metadata.is_some_and(|json| json.len() > METADATA_BYTES_MAX) {
             let message = format!("metadata must be at most {METADATA_BYTES_MAX} bytes of JSON");
             return Err(Problem::invalid(message));
         }
         // Other clients get the metadata exactly as this client has written them, and half a surrogate pair
         // would break their JSON parsers.
-        if let Some(metadata) = &metadata
-            && let Err(error) = serde_json::from_str::<Value>(metadata.get())
+        if let Some(json) = metadata
+            && let Err(error) = serde_json::from_str::<Value>(json)
         {
             return Err(Problem::invalid(format!(
                 "metadata contains text that other JSON parsers refuse: {error}"
             )));
         }
-        if let Some(id) = &request_id
+        if let Some(id) = &self.request_id
             && !is_request_id(id)
         {
             let message = format!(
@@ -172,15 +161,13 @@ impl AcquireBody {
         }
         let candidacy = Candidacy {
             election,
-            holder: holder.map(Arc::from),
+            holder: self.holder.map(Arc::from),
             ttl,
             wait: wait.unwrap_or_default(),
             // `null` means the same as no metadata.
-            metadata: metadata
-                .map(|it| it.get().into())
-                .filter(|it: &Arc<str>| &**it != "null"),
-            request_id: request_id.map(Arc::from),
-            session: session.map(|SessionText(session)| session),
+            metadata: metadata.filter(|json| *json != "null").map(Arc::from),
+            request_id: self.request_id.map(Arc::from),
+            session: self.session.map(|SessionText(session)| session),
             bound: false,
         };
         Ok((candidacy, wait))
@@ -210,15 +197,10 @@ impl RenewalsBody {
                 "one request can have at most {RENEWALS_MAX} renewals"
             )));
         }
-        if self
-            .renewals
-            .iter()
-            .all(|renewal| is_name(&renewal.election))
-        {
-            Ok(())
-        } else {
-            Err(Problem::bad_election())
+        if !self.renewals.iter().all(|it| is_name(&it.election)) {
+            return Err(Problem::bad_election());
         }
+        Ok(())
     }
 }
 

@@ -8,7 +8,7 @@ use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
-use crate::agent::{HeldLease, ObservedElection};
+use crate::agent::{Agent, HeldLease};
 use crate::backend::{Consistency, Lease, Session, View};
 
 /// A session as 16 hexadecimal digits in lower case.
@@ -200,14 +200,10 @@ impl Leader {
 }
 
 impl<'s> ElectionState<'s> {
-    /// Describes an election at the time `now`.
+    /// Describes a view of an election, together with the lease that this sidecar holds in it.
     #[must_use]
-    pub fn new(
-        election: &'s str,
-        view: &View,
-        held_lease: Option<&HeldLease>,
-        consistency: Consistency,
-    ) -> Self {
+    pub fn new(agent: &Agent, election: &'s str, view: &View, consistency: Consistency) -> Self {
+        let held_lease = agent.held_lease(election);
         let now = Boottime::now();
         Self {
             election,
@@ -221,16 +217,6 @@ impl<'s> ElectionState<'s> {
                 Consistency::Linearizable => "linearizable",
             },
         }
-    }
-
-    /// Describes an election for a client that watches it.
-    #[must_use]
-    pub fn seen(
-        election: &'s str,
-        seen: &ObservedElection,
-        held_lease: Option<&HeldLease>,
-    ) -> Self {
-        Self::new(election, &seen.view, held_lease, Consistency::Local)
     }
 }
 

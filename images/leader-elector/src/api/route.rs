@@ -21,19 +21,19 @@ pub(super) type Routed = Result<(Call, Access), Problem>;
 /// The decoded parts of a path that stand in place of a name in braces.
 type PathParameters = Result<RawPathParams, RawPathParamsRejection>;
 
-/// Makes a router that passes each request to `answer`, together with its call.
-pub(super) fn router<A, F>(answer: A) -> Router
+/// Makes a router that passes each request to `respond`, together with its call.
+pub(super) fn router<A, F>(respond: A) -> Router
 where
     A: Fn(Routed, Request) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Response> + Send + 'static,
 {
     let mut router = Router::new();
-    // The table has two rows for a call with two kinds of answer.
+    // The table has two rows for a call with two kinds of response.
     let mut paths = BTreeSet::new();
     for row in CALLS.iter().filter(|row| paths.insert(row.call.path)) {
-        let answer = answer.clone();
+        let respond = respond.clone();
         let handler = any(move |parameters: PathParameters, request: Request| {
-            answer(call_of(&row.call, request.method(), parameters), request)
+            respond(call_of(&row.call, request.method(), parameters), request)
         });
         // An empty name is an invalid name, and not an unknown path.
         if let Some(without_name) = row.call.path.strip_suffix(ELECTION) {
@@ -41,7 +41,7 @@ where
         }
         router = router.route(row.call.path, handler);
     }
-    router.fallback(move |request: Request| answer(Err(Problem::no_such_path()), request))
+    router.fallback(move |request: Request| respond(Err(Problem::no_such_path()), request))
 }
 
 /// Makes the call for a request whose path is that of `entry`.
@@ -93,8 +93,8 @@ mod tests {
             response
         });
         let request = Request::builder().method(method).uri(path);
-        let answering = router.oneshot(request.body(Body::empty()).unwrap());
-        let mut response = answering.now_or_never().unwrap().unwrap();
+        let pending_response = router.oneshot(request.body(Body::empty()).unwrap());
+        let mut response = pending_response.now_or_never().unwrap().unwrap();
 
         let routed: Routed = response.extensions_mut().remove().unwrap();
         let found = routed.map(|(call, _)| call);

@@ -1,4 +1,4 @@
-//! The table of all calls. It routes the requests, says which ones need the token, and is printed in the reference.
+//! The table of all calls. It routes the requests, defines which ones need the token, and is printed in the reference.
 //! The OpenAPI document is made from it too.
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use super::call::{Call, Scope};
 /// The part of a path that stands for the name of an election.
 pub(super) const ELECTION: &str = "{e}";
 
-/// A call whose description is its answer after a success.
+/// A call whose description is its successful response.
 pub(super) type Entry = calls::Call<Access, Handler>;
 
 /// The clients that may make a call.
@@ -35,7 +35,7 @@ pub(super) struct Row {
     pub(super) call: Entry,
     /// Body, parameters or a header of the request.
     with: &'static str,
-    /// The answers after a failure.
+    /// The error responses.
     pub(super) otherwise: &'static str,
 }
 

@@ -68,30 +68,29 @@ impl Watcher {
             self.has_started = true;
             self.since = version;
 
-            let held_lease = self.agent.held_lease(&self.election);
-            let state = ElectionState::seen(&self.election, &seen, held_lease.as_ref());
+            let state =
+                ElectionState::new(&self.agent, &self.election, &seen.view, Consistency::Local);
             return Some(event(None, Some(version), &state));
         }
     }
 
     /// Returns the state as soon as it is newer than the client's, or the current one after `wait`.
-    pub(super) async fn poll(mut self, wait: Duration) -> (Arc<str>, ObservedElection) {
+    pub(super) async fn poll(mut self, wait: Duration) -> ObservedElection {
         let until = Boottime::now() + wait;
         let mut has_changed = false;
-        let seen = loop {
+        loop {
             let seen = self.seen.borrow_and_update().clone();
             let now = Boottime::now();
             let is_new =
                 seen.view.version > self.since || (has_changed && seen.view.version == self.since);
             if is_new || now >= until {
-                break seen;
+                return seen;
             }
             tokio::select! {
                 result = self.seen.changed() => has_changed = result.is_ok(),
                 () = tokio::time::sleep(until.since(now).min(SLEEP_MAX)) => {}
             }
-        };
-        (self.election, seen)
+        }
     }
 }
 

@@ -69,14 +69,9 @@ impl Group {
                 ..FencingState::default()
             }),
         };
-        let inbox_of_transport = Arc::new(InboxAdapter(mailbox.clone()));
-        let transport = Transport::bind(
-            raft.listen,
-            raft.auth.clone(),
-            hello.clone(),
-            inbox_of_transport,
-        )
-        .await?;
+        let frames = Arc::new(mailbox.clone());
+        let transport =
+            Transport::bind(raft.listen, raft.auth.clone(), hello.clone(), frames).await?;
         let listen = transport.addr();
         info!(
             %listen,
@@ -89,7 +84,7 @@ impl Group {
             transport.outbox().set_hello(hello.clone());
         }
         let options = options(config, raft, identity.id)?;
-        let peers = Box::new(OutboxAdapter(transport.outbox()));
+        let peers = Box::new(transport.outbox());
         let driver = Driver::new(
             inbox,
             store,
@@ -148,19 +143,9 @@ impl Group {
 
     /// Starts the thread of the driver. The connections run on the runtime of the caller.
     pub(super) fn start(self, handle: &Handle) -> anyhow::Result<()> {
-        let Self {
-            driver,
-            transport,
-            discovery,
-            mailbox,
-            backend,
-            follows_pods,
-            lists_everyone,
-            ..
-        } = self;
         let check = move || {
-            let backend = Arc::clone(&backend);
-            async move { backend.check_membership(follows_pods).await }
+            let backend = Arc::clone(&self.backend);
+            async move { backend.check_membership(self.follows_pods).await }
         };
         handle.check(
             "membership",
@@ -173,21 +158,21 @@ impl Group {
         let beat = handle.heartbeat("driver");
         let handle_of_driver = handle.clone();
         handle.spawn_thread("driver", move || {
-            if let Err(error) = driver.run(|| beat.beat()) {
+            if let Err(error) = self.driver.run(|| beat.beat()) {
                 handle_of_driver.fail(format!("{error:#}"));
             }
         })?;
-        let mut members = transport.known();
-        let targets = discovery.targets();
-        handle.spawn("peers", transport.run(targets));
-        handle.spawn("discovery", discovery.run());
+        let mut members = self.transport.known();
+        let targets = self.discovery.targets();
+        handle.spawn("peers", self.transport.run(targets));
+        handle.spawn("discovery", self.discovery.run());
         handle.spawn("known peers", async move {
             loop {
                 let known = KnownPeers {
-                    lists_everyone,
+                    lists_everyone: self.lists_everyone,
                     ..members.borrow_and_update().clone()
                 };
-                if !mailbox.send(Input::Peers(known)) {
+                if !self.mailbox.send(Input::Peers(known)) {
                     // The mailbox is full, so the members are sent again after a short pause.
                     members.mark_changed();
                     tokio::time::sleep(Duration::from_millis(10)).await;
@@ -211,7 +196,7 @@ fn options(config: &Config, raft: &RaftConfig, id: u64) -> anyhow::Result<Option
         heartbeat_ticks: raft.heartbeat_ticks,
         max_voters: raft.max_voters,
         min_voters: raft.min_voters,
-        dead_after: raft.dead_after.unwrap_or_default(),
+        dead_after: raft.dead_after,
         seed: driver::random()?,
         token_base: raft_leases::token_base(),
         token_floor: raft.token_floor,
@@ -221,27 +206,23 @@ fn options(config: &Config, raft: &RaftConfig, id: u64) -> anyhow::Result<Option
 
 // === adapters between the driver and the connections ===
 
-struct InboxAdapter(Mailbox);
-
-struct OutboxAdapter(Outbox);
-
-impl Inbox for InboxAdapter {
+impl Inbox for Mailbox {
     fn frame(&self, from: u64, frame: Frame) {
         // If the driver cannot keep up, frames are dropped, as a network may do.
-        let _ = self.0.send(Input::Frame { from, frame });
+        let _ = self.send(Input::Frame { from, frame });
     }
 
     fn unreachable(&self, id: u64) {
-        let _ = self.0.send(Input::Unreachable(id));
+        let _ = self.send(Input::Unreachable(id));
     }
 }
 
-impl Peers for OutboxAdapter {
+impl Peers for Outbox {
     fn send(&self, to: u64, frame: Frame) -> bool {
-        self.0.send(to, frame)
+        Outbox::send(self, to, frame)
     }
 
     fn greet(&self, hello: Hello) {
-        self.0.set_hello(hello);
+        self.set_hello(hello);
     }
 }

@@ -1,4 +1,4 @@
-//! Describes the members of the group and the leaders of the elections, for `ctl status` and the page.
+//! Describes the members of the group and the leaders of the elections, for `ctl status` and the web UI.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use raft_leases::Boottime;
 use crate::agent::Agent;
 use crate::backend::{MemberStatus, View};
 
-/// Lets the status show what this sidecar knows already. Neither another member nor etcd or Kubernetes is asked.
+/// Adds the local state of this sidecar to the status. No request goes to another member, etcd or Kubernetes.
 pub(super) fn add_to(handle: &Handle, agent: Arc<Agent>) {
     handle.add_facts(move |facts| describe(&agent, facts));
 }

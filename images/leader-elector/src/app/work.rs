@@ -1,4 +1,5 @@
-//! Gives up the leases of this sidecar for a pause, a drain or a shutdown, and its vote for the last two.
+//! Releases the leases of this sidecar for a pause, a drain or a shutdown. A drain or a shutdown also hands over its
+//! Raft vote.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
@@ -34,7 +35,7 @@ pub(super) struct Work {
 pub(super) struct Member {
     mailbox: Mailbox,
     shared: Arc<Shared>,
-    /// Set when the shutdown begins. After this time, the process ends even if it still has its vote.
+    /// Set when the shutdown begins. After this time, the process exits even if it still has its vote.
     handover_deadline: OnceLock<Instant>,
 }
 
@@ -59,8 +60,8 @@ impl Member {
 // === impl Work ===
 
 impl Work {
-    /// Gives up all leases as soon as the process is asked to stop, without waiting for `--pre-drain`.
-    /// Allows leases again if the stop is cancelled.
+    /// Releases all leases as soon as the process gets a stop request, without waiting for `--pre-drain`. Allows leases
+    /// again if the stop is cancelled.
     pub(super) async fn follow_states(self: Arc<Self>) {
         let mut states = self.states.clone();
         loop {
@@ -71,8 +72,9 @@ impl Work {
         }
     }
 
-    /// Closes the port of the API when a shutdown has given up all leases and the vote. Until then, the application
-    /// may have to resign or ask who leads. If the port stayed open, the process would end in the middle of requests.
+    /// Closes the port of the API when a shutdown has released all leases and handed over the vote. Until then, the
+    /// application may have to resign or query the leader. If the port stayed open, the process would exit in the
+    /// middle of requests.
     pub(super) async fn close_at_end(self: Arc<Self>, listener: Arc<Listener>) {
         self.stop_begun.cancelled().await;
         while self.load().in_flight > 0 {

@@ -25,16 +25,14 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio_util::task::AbortOnDropHandle;
 
-use self::candidacy::revoke_later;
 use self::client::EtcdClient;
 use self::gateway::{Error, Gateway};
 use self::table::Keys;
 use super::{
     Acquire, AcquireLog, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, Reply, View,
-    check_session,
+    check_session, no_effect,
 };
 use crate::names::is_name;
 
@@ -50,8 +48,7 @@ pub struct EtcdConfig {
     pub endpoints: Vec<String>,
     /// Prefix of all keys. Ends with a slash.
     pub prefix: String,
-    /// Certificate of the authority that has signed etcd's certificates. The default is the
-    /// certificates of the system.
+    /// Certificate of the CA that has signed etcd's certificates. The default is the system's CA bundle.
     pub ca: Option<PathBuf>,
     /// Client certificate and its private key.
     pub identity: Option<(PathBuf, PathBuf)>,
@@ -66,8 +63,8 @@ pub struct EtcdConfig {
 pub struct Etcd {
     id: Arc<str>,
     client: Arc<EtcdClient>,
-    tasks: TaskTracker,
-    stop: CancellationToken,
+    /// The task that keeps the cache up to date.
+    _follower: AbortOnDropHandle<()>,
 }
 
 // === impl Etcd ===
@@ -92,27 +89,19 @@ impl Etcd {
             token_floor: config.token_floor,
         };
         let client = Arc::new(EtcdClient::new(gateway, keys));
-        let tasks = TaskTracker::new();
-        let stop = CancellationToken::new();
         let follower = Arc::clone(&client);
-        let stop_of_task = stop.clone();
-        tasks.spawn(async move {
-            stop_of_task
-                .run_until_cancelled(async {
-                    tokio::join!(
-                        follower.follow(),
-                        follower.check(),
-                        follower.follow_expiries(),
-                        follower.delete_orphans()
-                    )
-                })
-                .await;
+        let task = client.tasks.spawn(async move {
+            tokio::join!(
+                follower.follow(),
+                follower.check(),
+                follower.follow_expiries(),
+                follower.delete_orphans()
+            );
         });
         Ok(Self {
             id,
             client,
-            tasks,
-            stop,
+            _follower: AbortOnDropHandle::new(task),
         })
     }
 
@@ -152,7 +141,7 @@ impl Etcd {
                 .await
             {
                 Ok(true) => {
-                    revoke_later(client, &self.tasks, None, session);
+                    client.revoke_later(None, session);
                     return Ok(());
                 }
                 Ok(false) => {}
@@ -161,6 +150,12 @@ impl Etcd {
             }
         }
         Err(contended())
+    }
+
+    /// Waits until the cache can be read, and makes sure that this version understands the keys of the election.
+    async fn wait_until_readable(&self, election: &str) -> Result<(), Failure> {
+        self.wait_until_synced().await?;
+        self.client.cache.check_format(election).map_err(no_effect)
     }
 
     /// Waits until all elections were read for the first time.
@@ -175,12 +170,6 @@ impl Etcd {
     }
 }
 
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        self.stop.cancel();
-    }
-}
-
 impl Backend for Etcd {
     fn name(&self) -> &'static str {
         "etcd"
@@ -192,7 +181,7 @@ impl Backend for Etcd {
             check_session(acquire.session)?;
             acquire.wait = !wait.is_zero();
             let until = Instant::now() + wait;
-            self.client.acquire(&self.tasks, &acquire, until).await
+            self.client.acquire(&acquire, until).await
         })
     }
 
@@ -234,11 +223,7 @@ impl Backend for Etcd {
             if consistency == Consistency::Linearizable {
                 self.client.leader(election).await.map_err(no_effect)?;
             } else {
-                self.wait_until_synced().await?;
-                self.client
-                    .cache
-                    .check_format(election)
-                    .map_err(no_effect)?;
+                self.wait_until_readable(election).await?;
             }
             let view = self.client.cache.views.get(election);
             Ok(view.unwrap_or_else(|| View {
@@ -251,16 +236,9 @@ impl Backend for Etcd {
     fn watch<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, watch::Receiver<View>> {
         Box::pin(async move {
             check_name(election)?;
-            self.wait_until_synced().await?;
-            self.client
-                .cache
-                .check_format(election)
-                .map_err(no_effect)?;
-            Ok(self
-                .client
-                .cache
-                .views
-                .subscribe(election, self.client.cache.revision()))
+            self.wait_until_readable(election).await?;
+            let cache = &self.client.cache;
+            Ok(cache.views.subscribe(election, cache.revision()))
         })
     }
 
@@ -312,11 +290,6 @@ fn check_name(election: &str) -> Result<(), Failure> {
     Err(Failure::Invalid(format!(
         "invalid election name {election:?}: use 1 to 253 letters, digits and any of - _ . : @"
     )))
-}
-
-/// The failure of a read, or of a change that was certainly not carried out.
-fn no_effect(error: Error) -> Failure {
-    Failure::NoQuorum(error.to_string())
 }
 
 /// The failure of a read between the attempts of a change. `may_be_done` says whether an earlier attempt may

@@ -26,19 +26,16 @@ use std::time::Duration;
 
 use management::lock;
 use tokio::sync::watch;
-use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio_util::task::AbortOnDropHandle;
 
-use self::error::{Error, no_effect};
-use self::former::FormerNamespace;
+use self::error::Error;
 use self::object::Object;
 use self::observe::{FirstRead, LeaseObjects};
 use self::server::Server;
 use super::{
     Acquire, AcquireLog, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, Reply, View,
-    check_session,
+    check_session, no_effect,
 };
 use crate::names::is_dns_name;
 
@@ -46,7 +43,7 @@ use crate::names::is_dns_name;
 const WATCHED_MAX: usize = 1000;
 /// The wait for the first read of a Lease object outlasts its request by this time, to get the error of that request.
 const FIRST_READ_MARGIN: Duration = Duration::from_secs(1);
-/// How long the API server may be silent before it is asked whether it still answers.
+/// How long the API server may be silent before a request checks that it still responds.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// A Lease object is watched for this time after the last request that needed it.
 const FOLLOW_TIME: Duration = Duration::from_secs(60);
@@ -65,8 +62,7 @@ pub struct KubernetesConfig {
     pub former_namespace: Option<String>,
     /// File with the bearer token. The file is read again after the token was replaced.
     pub token_file: Option<PathBuf>,
-    /// Certificate of the authority that has signed the API server's certificate. The default is the
-    /// certificates of the system.
+    /// Certificate of the CA that has signed the API server's certificate. The default is the system's CA bundle.
     pub ca: Option<PathBuf>,
     /// Lowest token that may be given.
     pub token_floor: u64,
@@ -77,11 +73,10 @@ pub struct KubernetesConfig {
 /// Leases in Kubernetes.
 pub struct Kubernetes {
     id: Arc<str>,
-    token_floor: u64,
     objects: Arc<LeaseObjects>,
     followers: Arc<Followers>,
-    tasks: TaskTracker,
-    stop: CancellationToken,
+    /// The task that checks the API server. It shares `followers`, so the watches end after it.
+    _health_check: AbortOnDropHandle<()>,
 }
 
 /// The tasks that watch a Lease object each.
@@ -92,7 +87,7 @@ struct Follower {
     first_read: watch::Sender<FirstRead>,
     /// When a request last needed the object.
     last_use: Instant,
-    task: AbortHandle,
+    _task: AbortOnDropHandle<()>,
 }
 
 // === impl Kubernetes ===
@@ -109,9 +104,8 @@ impl Kubernetes {
         Server::new(config).map(drop)
     }
 
-    /// Starts the backend for the Lease objects of a namespace. This needs a runtime, and ends when the
-    /// backend is dropped. The Lease of the election `default` is read to check whether the API server
-    /// answers.
+    /// Starts the backend for the Lease objects of a namespace. This needs a runtime, and ends when the backend is
+    /// dropped. The Lease of the election `default` is read to check whether the API server responds.
     ///
     /// # Errors
     /// A certificate cannot be read.
@@ -120,27 +114,15 @@ impl Kubernetes {
         id: Arc<str>,
         default: Arc<str>,
     ) -> anyhow::Result<Self> {
-        let former_namespace = FormerNamespace::new(config)?;
-        let objects = Arc::new(LeaseObjects::new(Server::new(config)?, former_namespace));
-        let tasks = TaskTracker::new();
-        let stop = CancellationToken::new();
+        let objects = Arc::new(LeaseObjects::new(config)?);
         let followers = Arc::<Followers>::default();
-        let objects_of_task = Arc::clone(&objects);
-        let stop_of_task = stop.clone();
-        let followers_of_task = Arc::clone(&followers);
-        tasks.spawn(async move {
-            stop_of_task
-                .run_until_cancelled(check(&objects_of_task, &default, &followers_of_task))
-                .await;
-        });
-        let token_floor = config.token_floor;
+        let health_check = check(Arc::clone(&objects), default, Arc::clone(&followers));
+        let task = objects.tasks.spawn(health_check);
         Ok(Self {
             id,
-            token_floor,
             objects,
             followers,
-            tasks,
-            stop,
+            _health_check: AbortOnDropHandle::new(task),
         })
     }
 
@@ -184,56 +166,37 @@ impl Kubernetes {
     fn start_follower(&self, election: &Arc<str>) -> Follower {
         let first_read = watch::Sender::new(None);
         let objects = Arc::clone(&self.objects);
-        let stop_of_task = self.stop.clone();
         let election = Arc::clone(election);
         let first_read_of_task = first_read.clone();
-        let task = self.tasks.spawn(async move {
-            stop_of_task
-                .run_until_cancelled(objects.follow(&election, &first_read_of_task))
-                .await;
-        });
+        let follow = async move { objects.follow(&election, &first_read_of_task).await };
         Follower {
             first_read,
             last_use: Instant::now(),
-            task: task.abort_handle(),
+            _task: AbortOnDropHandle::new(self.objects.tasks.spawn(follow)),
         }
     }
 }
 
-// === impl Follower ===
-
-impl Drop for Follower {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
-/// Checks again and again whether the API server answers, and ends watches that are not needed.
-async fn check(objects: &LeaseObjects, election: &Arc<str>, followers: &Followers) {
+/// Checks again and again whether the API server responds, and ends watches that are not needed.
+async fn check(objects: Arc<LeaseObjects>, election: Arc<str>, followers: Arc<Followers>) {
     if let Some(former_namespace) = &objects.former_namespace {
         // This logs a leader in that namespace at the start, and begins to measure its lease.
-        let _ = former_namespace.allow_acquire(election).await;
+        let _ = former_namespace.allow_acquire(&election).await;
     }
     loop {
         let silence = objects.server.silence();
-        let has_answered = objects.server.health().is_ok() && silence < CHECK_EVERY;
-        let pause = if has_answered {
+        let has_responded = objects.server.health().is_ok() && silence < CHECK_EVERY;
+        let pause = if has_responded {
             CHECK_EVERY - silence
         } else {
             // The health of the server shows whether this read has failed.
-            let _ = objects.read(election).await;
+            let _ = objects.read(&election).await;
             CHECK_EVERY
         };
         sleep(pause).await;
-        lock(followers).retain(|election, follower| {
+        lock(&followers).retain(|election, follower| {
             follower.last_use.elapsed() < FOLLOW_TIME || objects.views.is_watched(election)
         });
-    }
-}
-
-impl Drop for Kubernetes {
-    fn drop(&mut self) {
-        self.stop.cancel();
     }
 }
 
@@ -250,14 +213,12 @@ impl Backend for Kubernetes {
             let until = Instant::now() + wait;
             let mut is_followed = false;
             if acquire.wait {
-                // The watch tells a waiting candidate when the Lease is free. If the API server
-                // cannot be reached, the watch starts later by itself.
+                // The watch notifies a waiting candidate when the Lease is free. If the API server cannot be reached,
+                // the watch starts later by itself.
                 let result = self.follow(&acquire.election).await;
                 is_followed = !matches!(result, Err(Failure::Limit(_)));
             }
-            self.objects
-                .acquire(&self.tasks, &acquire, self.token_floor, until, is_followed)
-                .await
+            self.objects.acquire(&acquire, until, is_followed).await
         })
     }
 
@@ -288,7 +249,7 @@ impl Backend for Kubernetes {
                 self.objects.read(election).await.map_err(no_effect)?;
                 self.objects.expire(election).await.map_err(no_effect)?;
             }
-            Ok(self.objects.view(election))
+            Ok(self.objects.views.get(election).unwrap_or_default())
         })
     }
 
@@ -305,7 +266,7 @@ impl Backend for Kubernetes {
             let sent_at = raft_leases::Boottime::now();
             let leases = match self.objects.server.list().await {
                 Ok(leases) => leases,
-                // Without the right to list Leases, the answer has those that this sidecar already knows.
+                // Without permission to list Leases, the result has those that this sidecar already knows.
                 Err(Error::Forbidden(_)) => Vec::new(),
                 Err(error) => return Err(no_effect(error)),
             };
@@ -339,11 +300,7 @@ impl Backend for Kubernetes {
         Box::pin(async move {
             check_name(election)?;
             let last_seen = self.objects.read(election).await.map_err(no_effect)?;
-            Ok(last_seen
-                .object
-                .as_ref()
-                .and_then(Object::token)
-                .unwrap_or(0))
+            Ok(last_seen.object.and_then(|it| it.token()).unwrap_or(0))
         })
     }
 

@@ -33,7 +33,7 @@ pub struct Raft {
     start: Boottime,
 }
 
-/// Answer to a request for a lease.
+/// Result of a request for a lease.
 enum AcquireResult {
     Granted(Grant),
     /// The candidate is in the queue with this session. The request was sent after this time.
@@ -132,21 +132,29 @@ impl Raft {
 
     /// The failure for a candidate while another one leads.
     async fn held_failure(&self, leader: Lease) -> Failure {
-        let (reply, end) = oneshot::channel();
         let lease = leader.clone();
-        let read_end = move |replica: &Replica| {
-            let _ = reply.send(replica.lease_end(&lease));
+        let retry_after = match self.inspect(move |replica| replica.lease_end(&lease)).await {
+            Ok(Some(end)) => end.since(Boottime::now()),
+            _ => leader.ttl,
         };
-        let is_sent = self.mailbox.send(Input::Inspect(Box::new(read_end)));
-
-        let mut retry_after = leader.ttl;
-        if is_sent && let Ok(Ok(Some(end))) = tokio::time::timeout(self.request_timeout, end).await
-        {
-            retry_after = end.since(Boottime::now());
-        }
         Failure::Held {
             leader,
             retry_after,
+        }
+    }
+
+    /// Reads a value from the replica, on the thread of the driver.
+    async fn inspect<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Replica) -> T + Send + 'static,
+    ) -> Result<T, Failure> {
+        let (reply, value) = oneshot::channel();
+        self.send(Input::Inspect(Box::new(move |replica| {
+            let _ = reply.send(read(replica));
+        })))?;
+        match tokio::time::timeout(self.request_timeout, value).await {
+            Ok(Ok(value)) => Ok(value),
+            _ => Err(Failure::NoQuorum(self.why_not_ready())),
         }
     }
 
@@ -220,17 +228,10 @@ impl Backend for Raft {
     fn is_waiting<'a>(&'a self, election: &'a Arc<str>, holder: &'a Arc<str>) -> Reply<'a, bool> {
         Box::pin(async move {
             self.refresh().await?;
-            let (reply, is_waiting) = oneshot::channel();
             let election = Arc::clone(election);
             let holder = Arc::clone(holder);
-            let read_queue = move |replica: &Replica| {
-                let _ = reply.send(replica.table().is_waiting(&election, &holder));
-            };
-            self.send(Input::Inspect(Box::new(read_queue)))?;
-            match tokio::time::timeout(self.request_timeout, is_waiting).await {
-                Ok(Ok(is_waiting)) => Ok(is_waiting),
-                _ => Err(Failure::NoQuorum(self.why_not_ready())),
-            }
+            self.inspect(move |replica| replica.table().is_waiting(&election, &holder))
+                .await
         })
     }
 
@@ -300,10 +301,7 @@ impl Backend for Raft {
         });
         ClusterStatus {
             backend: "raft",
-            group: self
-                .shared
-                .group()
-                .map(|group| format!("{:032x}", group.id.0)),
+            group: self.shared.group().map(|group| group.id.to_string()),
             name: self.shared.name().to_string(),
             quorum: self.has_leader(),
             term: status.term,

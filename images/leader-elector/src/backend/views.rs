@@ -41,7 +41,7 @@ pub(super) struct Observation {
     pub(super) lease: Option<Lease>,
     /// A moment at which this was true.
     pub(super) observed: Boottime,
-    /// Whether this is the answer to a request. Events that the store sends by itself may be late.
+    /// Whether this is the response to a request. Events that the store sends by itself may be late.
     pub(super) is_response: bool,
 }
 
@@ -50,8 +50,8 @@ pub(super) struct Observation {
 impl Views {
     /// Stores a view, unless a newer one is known. Returns whether the view was stored.
     ///
-    /// If an answer is older than earlier answers, the store was restored from a backup. Then the older
-    /// state counts.
+    /// If a response is older than earlier responses, the store was restored from a backup. Then the older state
+    /// counts.
     pub(super) fn update(&self, election: &Arc<str>, observation: Observation) -> bool {
         let mut entries = lock(&self.entries);
         if let Some(entry) = entries.get(election)
@@ -218,19 +218,19 @@ mod tests {
         let mut watch = views.subscribe(&name, 0);
         assert!(views.update(&name, event(900, 900, lease(7))));
         let version = watch.borrow_and_update().version;
-        let early_answer = Observation {
+        let early_response = Observation {
             is_response: true,
             ..event(5, 5, lease(1))
         };
         assert!(
-            !views.update(&name, early_answer.clone()),
+            !views.update(&name, early_response.clone()),
             "the request was sent before the newer view was stored"
         );
-        let late_answer = Observation {
+        let late_response = Observation {
             observed: Boottime::now() + Duration::from_secs(1),
-            ..early_answer
+            ..early_response
         };
-        assert!(views.update(&name, late_answer));
+        assert!(views.update(&name, late_response));
         let view = watch.borrow_and_update().clone();
         assert_eq!((view.lease, view.version > version), (lease(1), true));
         assert_eq!(views.rewinds(), 1);

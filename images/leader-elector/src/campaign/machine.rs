@@ -23,7 +23,7 @@ pub enum Step {
     Acquire,
     /// Renew the lease.
     Renew,
-    /// Give up the lease.
+    /// Release the lease.
     Resign,
     /// Do nothing until this moment, or until something changes.
     Wait(Option<Boottime>),
@@ -99,7 +99,7 @@ impl Campaign {
     }
 
     /// Stores that the lease was acquired or renewed. The lease lasts from `sent_at`, the time at which the request was
-    /// sent. After a slow answer, the next renewal is therefore sooner.
+    /// sent. After a slow response, the next renewal is therefore sooner.
     pub fn elected(&mut self, sent_at: Boottime, now: Boottime) {
         let next_renewal = sent_at + self.ttl / RENEW_PARTS;
         self.phase = Phase::Leads {
@@ -136,7 +136,7 @@ impl Campaign {
         self.failed(now);
     }
 
-    /// Stores that the lease was given up.
+    /// Stores that the lease was released.
     pub fn resigned(&mut self) {
         self.phase = Phase::Free {
             from: Boottime::default(),

@@ -44,7 +44,12 @@ impl Probe {
     async fn check(&self) -> Result<(), String> {
         match self {
             Self::Http { url, client } => {
-                match client.get(url).send().await.map(|answer| answer.status()) {
+                match client
+                    .get(url)
+                    .send()
+                    .await
+                    .map(|response| response.status())
+                {
                     Ok(status) if status.is_success() => Ok(()),
                     Ok(status) => Err(format!("GET {url} returned {status}, expected 2xx")),
                     Err(error) => Err(format!(

@@ -43,7 +43,7 @@ pub(crate) struct ExecConfig {
     pub(crate) ttl: Option<Duration>,
     /// Time between `SIGTERM` and `SIGKILL`. The default depends on the time to live.
     pub(crate) kill_after: Option<Duration>,
-    /// Whether a lost lease ends this process.
+    /// Whether this process exits when the lease is lost.
     pub(crate) exit_on_loss: bool,
 }
 

@@ -41,9 +41,9 @@ pub struct RaftConfig {
     pub max_voters: u16,
     /// Number of voters that are never removed because of silence.
     pub min_voters: u16,
-    /// After being silent for this time, a member is removed, if `min_voters` others remain.
-    pub dead_after: Option<Duration>,
-    /// Whether members give up their votes when their pods stop or are gone.
+    /// After being silent for this time, a member is removed, if `min_voters` others remain. Zero disables this.
+    pub dead_after: Duration,
+    /// Whether members hand over their votes when their pods stop or are gone.
     pub follows_pods: bool,
     /// Whether the member has no application and never holds a lease.
     pub witness: bool,
@@ -101,7 +101,7 @@ pub struct TlsFiles {
     /// Certificate of this member, with its chain.
     pub cert: PathBuf,
     pub key: PathBuf,
-    /// Certificate of the authority that has signed the certificates of all members.
+    /// Certificate of the CA that has signed the certificates of all members.
     pub ca: PathBuf,
 }
 
@@ -132,6 +132,20 @@ impl DiscoveryConfig {
 }
 
 // === checks ===
+
+/// Refuses flags that exclude each other, and returns the one that is set. A flag that is not set is `None`.
+fn at_most_one<'f>(
+    flags: &Flags<'_>,
+    alternatives: &[Option<&'f str>],
+) -> Result<Option<&'f str>, ConfigError> {
+    let mut set_flags = alternatives.iter().flatten().copied();
+    match (set_flags.next(), set_flags.next()) {
+        (Some(first), Some(second)) => {
+            Err(flags.error(second, format!("cannot be used together with --{first}")))
+        }
+        (only_flag, _) => Ok(only_flag),
+    }
+}
 
 fn group_name(flags: &Flags<'_>) -> Result<Option<Arc<str>>, ConfigError> {
     match flags.args.group.as_deref() {
@@ -243,7 +257,7 @@ pub(super) fn config(
         auth: PeerAuth::None,
         max_voters: args.max_voters,
         min_voters: args.min_voters,
-        dead_after: Some(args.dead_after).filter(|after| !after.is_zero()),
+        dead_after: args.dead_after,
         follows_pods: args.follow_pods,
         witness: args.witness,
         data_dir: (args.storage == Storage::Disk).then(|| args.data_dir.clone()),
@@ -252,14 +266,10 @@ pub(super) fn config(
         heartbeat_ticks: ticks.heartbeat,
         token_floor: args.token_floor,
     };
-    if let Some(after) = config.dead_after
-        && after < 2 * config.election_timeout()
-    {
-        let expected = format!(
-            "0s, or at least {}",
-            in_units(2 * config.election_timeout())
-        );
-        return Err(flags.invalid_value("dead-after", &in_units(after), expected));
+    let dead_after_min = 2 * config.election_timeout();
+    if !args.dead_after.is_zero() && args.dead_after < dead_after_min {
+        let expected = format!("0s, or at least {}", in_units(dead_after_min));
+        return Err(flags.invalid_value("dead-after", &in_units(args.dead_after), expected));
     }
     config.auth = auth(flags, config.is_alone())?;
     Ok(config)
@@ -307,25 +317,16 @@ fn ticks(flags: &Flags<'_>) -> Result<Ticks, ConfigError> {
 
 fn discovery(flags: &Flags<'_>, id: &Arc<str>) -> Result<DiscoveryConfig, ConfigError> {
     let args = flags.args;
-    let set_flags: Vec<&str> = [
-        ("peers", !args.peers.is_empty()),
-        ("peers-template", args.peers_template.is_some()),
-        ("peers-dns", args.peers_dns.is_some()),
-        ("peers-file", args.peers_file.is_some()),
-    ]
-    .into_iter()
-    .filter_map(|(flag, is_set)| is_set.then_some(flag))
-    .collect();
-    match set_flags[..] {
-        [_] => {}
-        [] => {
-            let message = "the members are unknown: set --peers, --peers-template, --peers-dns or \
-                           --peers-file, or run a single sidecar with --backend single";
-            return Err(flags.error("peers", message));
-        }
-        [first, second, ..] => {
-            return Err(flags.error(second, format!("cannot be used together with --{first}")));
-        }
+    let sources = [
+        (!args.peers.is_empty()).then_some("peers"),
+        args.peers_template.as_ref().and(Some("peers-template")),
+        args.peers_dns.as_ref().and(Some("peers-dns")),
+        args.peers_file.as_ref().and(Some("peers-file")),
+    ];
+    if at_most_one(flags, &sources)?.is_none() {
+        let message = "the members are unknown: set --peers, --peers-template, --peers-dns or \
+                       --peers-file, or run a single sidecar with --backend single";
+        return Err(flags.error("peers", message));
     }
     let require_expect = |flag: &str| match args.expect {
         Some(_) => Ok(()),
@@ -415,19 +416,12 @@ fn auth(flags: &Flags<'_>, is_alone: bool) -> Result<PeerAuth, ConfigError> {
         .iter()
         .find(|(_, file)| file.is_some())
         .map(|(flag, _)| *flag);
-    let set_flags: Vec<&str> = [
-        args.peer_secret_file
-            .is_some()
-            .then_some("peer-secret-file"),
+    let methods = [
+        args.peer_secret_file.as_ref().and(Some("peer-secret-file")),
         first_tls_flag,
         args.insecure_peers.then_some("insecure-peers"),
-    ]
-    .into_iter()
-    .flatten()
-    .collect();
-    if let [first, second, ..] = set_flags[..] {
-        return Err(flags.error(second, format!("cannot be used together with --{first}")));
-    }
+    ];
+    at_most_one(flags, &methods)?;
     if let Some(path) = &args.peer_secret_file {
         return files::watched_secret(flags, "peer-secret-file", path).map(PeerAuth::Secret);
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use management::{ConfigError, Environment};
 use rustix::process::Signal;
 
-use super::{ApiConfig, Args, ELECTIONS_NAMED_MAX, Flags, Mode, OnLost, files, in_units};
+use super::{ApiConfig, ELECTIONS_NAMED_MAX, Flags, Mode, OnLost, files, in_units};
 use crate::agent::{Action, DEADLINE_TENTHS};
 use crate::campaign::{CampaignConfig, Probe};
 use crate::names::{host_port, is_name};
@@ -116,16 +116,11 @@ pub(super) fn api(flags: &Flags<'_>) -> Result<ApiConfig, ConfigError> {
             return Err(flags.error("http", message));
         }
     };
-    let Args {
-        http_names_only: names_only,
-        ready_needs_quorum,
-        ..
-    } = *flags.args;
     Ok(ApiConfig {
         listen,
         token,
-        names_only,
-        ready_needs_quorum,
+        names_only: flags.args.http_names_only,
+        ready_needs_quorum: flags.args.ready_needs_quorum,
     })
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use raft_leases::bootstrap::{Decision, Identity};
-use raft_leases::replica::{Replica, logger};
+use raft_leases::replica::Replica;
 use raft_leases::store::Store;
 use raft_leases::{Boottime, token_base};
 use tracing::{info, warn};
@@ -41,10 +41,7 @@ pub fn identity(store: &mut dyn Store, name: &Arc<str>) -> anyhow::Result<Identi
 /// # Errors
 /// The system has no random numbers.
 pub fn random() -> anyhow::Result<u64> {
-    let mut bytes = [0; 8];
-    getrandom::fill(&mut bytes)
-        .context("getting random bytes from the kernel (getrandom) failed")?;
-    Ok(u64::from_le_bytes(bytes))
+    getrandom::u64().context("getting random bytes from the kernel (getrandom) failed")
 }
 
 impl Driver {
@@ -63,7 +60,7 @@ impl Driver {
                     info!(
                         reason,
                         answering = self.known.hellos.len(),
-                        unanswered = self.known.unanswered,
+                        unanswered = self.known.unreachable_count,
                         "this member belongs to no group yet; waiting for the other members"
                     );
                 }
@@ -111,7 +108,7 @@ impl Driver {
             .load()
             .context("loading the state of the group from the data directory failed")?;
         let now = Boottime::now();
-        let replica = Replica::logged(self.options.clone(), &group, saved_state, now, &logger())?;
+        let replica = Replica::new(self.options.clone(), &group, saved_state, now)?;
         self.shared.publish_table(replica.table());
         self.shared.set_group(&group);
         self.replica = Some(replica);

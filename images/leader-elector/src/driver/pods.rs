@@ -60,7 +60,7 @@ impl Driver {
         self.met_members
             .retain(|id| status.members.contains_key(id));
         self.met_members.extend(&connected);
-        // A member that this process has never met may have any address at which no member has answered yet.
+        // A member that this process has never met may have any address at which no member has responded yet.
         let silent = &self.known.silent;
         let is_listed = |id: &u64| {
             silent.contains(&Some(*id))
@@ -86,8 +86,8 @@ impl Driver {
         }
     }
 
-    /// Asks a leader that does not follow its pods to remove a voter that is gone, so that this member gets its vote.
-    /// The rollout that turns `--follow-pods` on begins with such a leader.
+    /// Requests the removal of a voter that is gone from a leader that does not follow its pods, so that this member
+    /// gets its vote. The rollout that turns `--follow-pods` on begins with such a leader.
     fn remove_in_place_of_leader(&mut self, now: Boottime, status: &Status, pods: &Pods) {
         let leader = self.known.hellos.get(&status.leader);
         let is_needed = leader.is_some_and(|hello| hello.pod.is_none())

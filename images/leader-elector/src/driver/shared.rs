@@ -22,7 +22,7 @@ const ELECTIONS_KEPT_MAX: usize = 2 * ELECTIONS_MAX;
 /// A second group is reported for this time after the last contact, so that a scrape also catches a short meeting.
 const CONFLICT_REPORT_TIME: Duration = Duration::from_mins(2);
 
-/// How far a member has come on its way into a group.
+/// Progress of a member in joining a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
     /// The member has just started.
@@ -44,7 +44,7 @@ pub struct Shared {
     known: Mutex<KnownPeers>,
     /// When a member last connected or disconnected.
     known_since: Mutex<Boottime>,
-    /// Whether this process is about to end. The lifecycle writes this, and the driver reads it.
+    /// Whether this process is about to exit. The lifecycle writes this, and the driver reads it.
     is_stopping: AtomicBool,
     is_vote_needed: AtomicBool,
     awaited_vote: Mutex<Option<AwaitedVote>>,
@@ -89,7 +89,7 @@ impl Shared {
         self.id.load(Ordering::Relaxed)
     }
 
-    /// How far this member has come on its way into a group.
+    /// Progress of this member in joining a group.
     #[must_use]
     pub fn phase(&self) -> Phase {
         lock(&self.phase).clone()
@@ -107,13 +107,13 @@ impl Shared {
         self.status.lock().clone()
     }
 
-    /// Ids of the members that answer.
+    /// Ids of the reachable members.
     #[must_use]
     pub fn reachable(&self) -> Vec<u64> {
         lock(&self.known).hellos.keys().copied().collect()
     }
 
-    /// The connected members, and the addresses that do not answer.
+    /// The connected members, and the addresses that do not respond.
     pub(super) fn known(&self) -> KnownPeers {
         lock(&self.known).clone()
     }
@@ -123,7 +123,7 @@ impl Shared {
         *lock(&self.known_since)
     }
 
-    /// Announces that this process is about to end, or takes that back.
+    /// Announces that this process is about to exit, or takes that back.
     pub(crate) fn set_stopping(&self, is_stopping: bool) {
         self.is_stopping.store(is_stopping, Ordering::Relaxed);
     }
@@ -132,7 +132,7 @@ impl Shared {
         self.is_stopping.load(Ordering::Relaxed)
     }
 
-    /// Whether this member should hand its vote over before it ends. Never true without `--follow-pods`.
+    /// Whether this member should hand its vote over before it exits. Never true without `--follow-pods`.
     pub(crate) fn is_vote_needed(&self) -> bool {
         self.is_vote_needed.load(Ordering::Relaxed)
     }
@@ -364,16 +364,11 @@ impl Shared {
             .collect();
 
         let mut elections = self.elections.lock();
-        for Change {
-            election,
-            version,
-            token,
-            lease,
-        } in last_changes.into_values()
-        {
+        for (election, change) in last_changes {
+            let token = change.token;
             let view = View {
-                lease,
-                version: version + self.version_offset.load(Ordering::Relaxed),
+                lease: change.lease,
+                version: change.version + self.version_offset.load(Ordering::Relaxed),
                 observed,
             };
             match elections.get_mut(&election) {
@@ -404,12 +399,9 @@ impl Shared {
     /// Publishes all elections of the table, for example after a start.
     pub(super) fn publish_table(&self, table: &Table) {
         self.set_forgotten(table.version_forgotten());
-        let changes = table.elections().map(|(name, election)| Change {
-            election: Arc::clone(name),
-            version: election.version,
-            token: election.token,
-            lease: election.held.as_ref().map(|held| held.lease.clone()),
-        });
+        let changes = table
+            .elections()
+            .map(|(name, election)| election.to_change(name));
         self.publish(changes.collect());
     }
 }

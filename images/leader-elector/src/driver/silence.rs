@@ -1,5 +1,4 @@
-//! Explains why this member hears from no leader of the group, and decides whether it may go on
-//! alone.
+//! Explains why this member hears from no leader of the group, and decides whether it may continue alone.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,7 +74,7 @@ impl Shared {
         self.group().is_none() && empty_members.any(|it| it.proposal() != GroupId::NONE)
     }
 
-    /// Says that other members refuse this one, if they do.
+    /// Describes the authentication failures with other members, if there are any.
     pub(crate) fn refusal(&self) -> Option<String> {
         let refusing = self.known().refusing;
         (refusing > 0).then(|| {
@@ -99,10 +98,10 @@ impl Shared {
         Some(Arc::clone(&status.members.get(id)?.name))
     }
 
-    /// Whether this member may go on alone.
+    /// Whether this member may continue alone.
     ///
     /// # Errors
-    /// A majority answers, or an application behind another member may still hold a lease.
+    /// A majority is reachable, or an application behind another member may still hold a lease.
     pub(super) fn may_recover(&self, now: Boottime) -> Result<(), String> {
         let (reached, voters) = self.reached_voters();
         if reached > voters / 2 {
@@ -111,7 +110,7 @@ impl Shared {
                  a quorum"
             ));
         }
-        // The list of connections may be out of date, but a known leader proves that a majority answers.
+        // The list of connections may be out of date, but a known leader proves that a majority is reachable.
         if self.status().leader != 0 {
             return Err(
                 "the group does not need to be recovered: it has a Raft leader, and therefore a quorum"
@@ -134,7 +133,7 @@ impl Shared {
         ))
     }
 
-    /// Number of voters that answer, with this member, and number of all voters.
+    /// Number of reachable voters, including this member, and number of all voters.
     fn reached_voters(&self) -> (usize, usize) {
         let voters = self.status().voters;
         let reachable = self.reachable();

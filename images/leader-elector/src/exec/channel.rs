@@ -23,7 +23,7 @@ const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
 pub(super) enum SupervisorRequest {
     /// The lease was renewed.
     Extend(Deadlines),
-    /// End the command, first with `SIGTERM`.
+    /// Terminate the command, first with `SIGTERM`.
     Stop,
     /// Pass a signal on to the command.
     Signal { number: i32, is_from_terminal: bool },
@@ -37,7 +37,7 @@ pub(super) enum SupervisorEvent {
     Extended(Deadlines),
     /// All processes of the command have got `SIGTERM`.
     Terminated,
-    /// The first process of the command has ended. Others may still run.
+    /// The first process of the command has exited. Others may still run.
     Exited {
         exit_code: u8,
         by_itself: bool,
@@ -50,7 +50,7 @@ pub(super) enum SupervisorEvent {
 pub(super) enum Received<T> {
     Message(T),
     Nothing,
-    /// The other process has ended, and all its messages were read.
+    /// The other process has exited, and all its messages were read.
     Closed,
 }
 
@@ -98,7 +98,7 @@ pub(super) fn accept(socket: impl AsFd) -> io::Result<(Deadlines, OwnedFd)> {
     Ok((deadlines, stdin.ok_or(Errno::BADMSG)?))
 }
 
-/// Sends a message. It is dropped if the other process has ended or has stopped reading; the deadlines cover both.
+/// Sends a message. It is dropped if the other process has exited or has stopped reading; the deadlines cover both.
 pub(super) fn send(socket: impl AsFd, message: &impl Serialize) {
     if let Ok(text) = serde_json::to_vec(message) {
         let _ = rustix::net::send(socket, &text, SEND_FLAGS);
@@ -109,7 +109,7 @@ pub(super) fn receive<T: DeserializeOwned>(socket: impl AsFd) -> Received<T> {
     let mut text = [0; MESSAGE_BYTES_MAX];
     loop {
         return match recv(&socket, &mut text, RecvFlags::DONTWAIT) {
-            // A process that ends with unread messages causes one reset. Its own last messages follow.
+            // A process that exits with unread messages causes one reset. Its own last messages follow.
             Err(Errno::CONNRESET | Errno::INTR) => continue,
             Err(Errno::AGAIN) => Received::Nothing,
             Err(_) | Ok((0, _)) => Received::Closed,

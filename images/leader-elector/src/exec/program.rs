@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::ExecConfig;
 
-/// Exit code of a command that `SIGKILL` has ended.
+/// Exit code of a command that `SIGKILL` has terminated.
 pub(super) const KILLED: u8 = 128 + 9;
 const NOT_FOUND: u8 = 127;
 const NOT_EXECUTABLE: u8 = 126;
@@ -76,7 +76,7 @@ fn check_file(path: &Path) -> Result<(), Errno> {
     access(path, Access::EXEC_OK)
 }
 
-/// The exit code that a shell reports for an ended process.
+/// The exit code that a shell reports for a process that has exited.
 pub(super) fn exit_code(status: WaitStatus) -> u8 {
     if let Some(signal) = status.terminating_signal() {
         return exit_code_of_signal(signal);

@@ -51,7 +51,7 @@ pub(super) enum RequestError {
     Unavailable(String),
 }
 
-/// The answer to `acquire` and `renew`.
+/// The response to `acquire` and `renew`.
 #[derive(Deserialize)]
 struct Grant {
     election: String,
@@ -122,7 +122,7 @@ impl<'c> Sidecar<'c> {
             end: watch::Sender::new(Boottime::now()),
         };
 
-        // The answer has been on its way for an unknown part of the wait, so only a renewal tells when the lease ends.
+        // The grant may have been sent at any time during the wait, so only a renewal shows when the lease ends.
         if let Err(error) = self.renew(&lease).await {
             self.resign(&lease).await;
             return Err(error);
@@ -130,7 +130,7 @@ impl<'c> Sidecar<'c> {
         Ok(lease)
     }
 
-    /// Renews a lease. Its time counts from before the request, so a late answer never makes it look longer.
+    /// Renews a lease. Its time counts from before the request, so a late response never makes it look longer.
     pub(super) async fn renew(&self, lease: &Lease) -> Result<(), RequestError> {
         let body = json!({ "session": lease.session, "token": lease.token, "await_resign": true });
         let sent_at = Boottime::now();
@@ -140,7 +140,7 @@ impl<'c> Sidecar<'c> {
         Ok(())
     }
 
-    /// Gives a lease up. If that fails, the lease expires.
+    /// Releases a lease. If that fails, the lease expires.
     pub(super) async fn resign(&self, lease: &Lease) {
         let body = json!({ "session": lease.session, "token": lease.token });
         let remaining = lease.end().since(Boottime::now());

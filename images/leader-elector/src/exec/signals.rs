@@ -30,22 +30,22 @@ const NOT_PASSED: [Signal; 13] = [
     Signal::SIGTTOU,
 ];
 
-/// Remembers a request to stop that arrives before [`block`]. Process 1 of a container would lose it.
+/// Remembers a request to stop that arrives before [`block`]. PID 1 of a container would lose it.
 #[derive(Debug, Default)]
 pub(crate) struct EarlySignal(Arc<AtomicUsize>);
 
 pub(super) struct Signals {
     passed: SignalFd,
-    /// A copy of `passed`, through which tokio tells when a signal can be read.
+    /// A copy of `passed`, through which tokio reports when a signal can be read.
     readiness: pipe::Receiver,
     children: unix::Signal,
-    /// Whether `SIGHUP` means that a terminal was closed. Otherwise it asks the command to reload.
+    /// Whether `SIGHUP` means that a terminal was closed. Otherwise it is a reload request for the command.
     has_terminal: bool,
 }
 
 pub(super) enum Event {
     Signal(PassedSignal),
-    /// A child process may have ended.
+    /// A child process may have exited.
     Child,
 }
 
@@ -55,7 +55,7 @@ pub(super) struct PassedSignal {
     /// Whether a terminal has sent the signal to the whole process group, as for Ctrl-C.
     pub(super) is_from_terminal: bool,
     /// Whether `exec` must not start the command again.
-    pub(super) asks_to_stop: bool,
+    pub(super) is_stop_request: bool,
 }
 
 /// Blocks the signals that are passed on, in this thread and in all that it starts. The supervisor inherits this.
@@ -74,7 +74,8 @@ fn passed_signals() -> SigSet {
 // === impl EarlySignal ===
 
 impl EarlySignal {
-    /// Installs handlers for `SIGTERM` and `SIGINT`, if this is PID 1. Other processes end by these signals.
+    /// Installs handlers for `SIGTERM` and `SIGINT`, if this is PID 1. These signals terminate other processes by
+    /// default.
     pub(crate) fn catch(&self) {
         if std::process::id() != 1 {
             return;
@@ -134,7 +135,7 @@ impl Signals {
             signal,
             Ok(Signal::SIGINT | Signal::SIGQUIT | Signal::SIGWINCH)
         );
-        let asks_to_stop = match signal {
+        let is_stop_request = match signal {
             Ok(Signal::SIGTERM | Signal::SIGINT | Signal::SIGQUIT) => true,
             Ok(Signal::SIGHUP) => self.has_terminal,
             _ => false,
@@ -142,7 +143,7 @@ impl Signals {
         PassedSignal {
             number,
             is_from_terminal: is_terminal_signal && info.ssi_code == SI_KERNEL,
-            asks_to_stop,
+            is_stop_request,
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Runs between `exec` and its command, and ends all processes of the command before the lease ends.
+//! Runs between `exec` and its command, and terminates all processes of the command before the lease ends.
 //!
 //! `exec` starts `leader-elector supervise COMMAND` with a [`channel`] as its standard input. The supervisor needs no
-//! message to end the command in time, and writes no log, because a full pipe would block it.
+//! message to terminate the command in time, and writes no log, because a full pipe would block it.
 
 use std::ffi::OsString;
 use std::io;
@@ -42,7 +42,7 @@ struct Supervisor {
     child_signals: SignalFd,
 }
 
-/// Runs a command until all its processes have ended.
+/// Runs a command until all its processes have exited.
 pub(crate) fn main(command: &[OsString]) -> ExitCode {
     match supervise(command) {
         Ok(()) => {
@@ -129,9 +129,9 @@ impl Supervisor {
         }
     }
 
-    /// Reaps the processes that have ended, and reports the end of the command.
+    /// Reaps the processes that have exited, and reports the exit of the command.
     fn reap(&mut self) {
-        // The signal is taken first, so that a later end wakes this process again.
+        // The signal is taken first, so that a later exit wakes this process again.
         let _ = self.child_signals.read_signal();
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
             if self.command == Some(pid) {
@@ -191,7 +191,7 @@ impl Supervisor {
         report(&SupervisorEvent::Terminated);
     }
 
-    /// Sleeps until a process ends, a request arrives or a deadline is reached.
+    /// Sleeps until a process exits, a request arrives or a deadline is reached.
     fn sleep(&self) {
         let wake_at = if self.is_stopping {
             self.deadlines.kill_at()

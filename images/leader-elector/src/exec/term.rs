@@ -1,6 +1,6 @@
 //! One run of the command under one lease, as `exec` sees it.
 //!
-//! Usually the supervisor ends the command. `exec` holds the same deadlines, and sends the signals itself if the
+//! Usually the supervisor terminates the command. `exec` holds the same deadlines, and sends the signals itself if the
 //! supervisor does not. A renewal counts only when the supervisor has confirmed it, so a command never goes on for long
 //! with only one of its two guards.
 
@@ -39,17 +39,17 @@ const TAKEOVER_PARTS: u32 = 4;
 
 /// How a term has ended. No process of the command is left.
 pub(super) enum Outcome {
-    /// The command has ended with this exit code, by itself or after a request to stop.
+    /// The command has exited with this exit code, by itself or after a request to stop.
     Ended(u8),
     NotStarted(StartFailure),
-    /// The command was ended, because its lease or the network was lost, or its supervisor failed.
+    /// The command was terminated, because its lease or the network was lost, or its supervisor failed.
     Lost,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Running,
-    /// The supervisor was told to send `SIGTERM`.
+    /// The supervisor got a request to send `SIGTERM`.
     StopRequested,
     /// The processes of the command have got `SIGTERM`.
     Terminated,
@@ -57,7 +57,7 @@ enum Phase {
     Finished,
 }
 
-/// A command that runs. All its processes have ended when this is dropped.
+/// A command that runs. All its processes have exited when this is dropped.
 pub(super) struct Term {
     socket: UnixDatagram,
     /// The supervisor, until it is reaped.
@@ -69,7 +69,7 @@ pub(super) struct Term {
     phase: Phase,
     /// Whether the supervisor has closed its socket.
     is_closed: bool,
-    is_asked_to_stop: bool,
+    has_stop_request: bool,
     outcome: Outcome,
 }
 
@@ -108,12 +108,12 @@ impl Term {
             deadlines,
             phase: Phase::Running,
             is_closed: false,
-            is_asked_to_stop: false,
+            has_stop_request: false,
             outcome: Outcome::Lost,
         })
     }
 
-    /// Renews the lease and passes signals on, until all processes of the command have ended.
+    /// Renews the lease and passes signals on, until all processes of the command have exited.
     pub(super) async fn run(
         mut self,
         sidecar: &Sidecar<'_>,
@@ -154,7 +154,7 @@ impl Term {
     }
 
     fn forward_signal(&mut self, signal: &PassedSignal) {
-        self.is_asked_to_stop |= signal.asks_to_stop;
+        self.has_stop_request |= signal.is_stop_request;
         let request = SupervisorRequest::Signal {
             number: signal.number,
             is_from_terminal: signal.is_from_terminal,
@@ -172,7 +172,7 @@ impl Term {
         }
     }
 
-    /// Acts on a report, or on the end of the supervisor.
+    /// Acts on a report, or on the exit of the supervisor.
     fn note(&mut self, report: Option<SupervisorEvent>) {
         let Some(report) = report else {
             self.is_closed = true;
@@ -196,7 +196,7 @@ impl Term {
             } => {
                 // The supervisor does not know of a `SIGTERM` that this process has sent in its place.
                 let was_ended = !by_itself || self.phase == Phase::Terminated;
-                if !was_ended || self.is_asked_to_stop {
+                if !was_ended || self.has_stop_request {
                     self.outcome = Outcome::Ended(exit_code);
                 }
             }
@@ -213,7 +213,7 @@ impl Term {
             self.other_children.retain(|other| *other != pid);
             self.supervisor.take_if(|supervisor| *supervisor == pid);
         }
-        // The last reports may have arrived just before the end of the supervisor.
+        // The last reports may have arrived just before the exit of the supervisor.
         self.read_reports();
         if self.supervisor.is_none() && !self.has_processes() {
             self.phase = Phase::Finished;
@@ -231,7 +231,7 @@ impl Term {
             .any(|pid| !self.other_children.contains(pid))
     }
 
-    /// Tells the supervisor to end the command, unless it is ending.
+    /// Requests that the supervisor terminate the command, unless that has begun.
     fn stop(&mut self, reason: &str) {
         if self.phase != Phase::Running {
             return;
@@ -270,7 +270,7 @@ impl Term {
         }
     }
 
-    /// Kills the supervisor and all processes of the command, and waits for their end.
+    /// Kills the supervisor and all processes of the command, and waits until they have exited.
     fn kill(&mut self) {
         descendants::signal(Signal::KILL, &self.other_children);
         while self.has_processes() {
@@ -282,7 +282,7 @@ impl Term {
 
     fn take_outcome(&mut self) -> Outcome {
         match std::mem::replace(&mut self.outcome, Outcome::Lost) {
-            Outcome::Lost if self.is_asked_to_stop => Outcome::Ended(KILLED),
+            Outcome::Lost if self.has_stop_request => Outcome::Ended(KILLED),
             outcome => outcome,
         }
     }
@@ -301,7 +301,7 @@ impl Drop for Term {
     }
 }
 
-/// Waits for a report. Returns `None` when the supervisor has ended.
+/// Waits for a report. Returns `None` when the supervisor has exited.
 async fn next_report(socket: &UnixDatagram) -> io::Result<Option<SupervisorEvent>> {
     let receive = || match channel::receive(socket) {
         Received::Message(report) => Ok(Some(report)),
@@ -311,7 +311,7 @@ async fn next_report(socket: &UnixDatagram) -> io::Result<Option<SupervisorEvent
     socket.async_io(Interest::READABLE, receive).await
 }
 
-/// Renews the lease again and again. Returns when the sidecar says that the lease has ended.
+/// Renews the lease again and again. Returns when the sidecar reports that the lease has ended.
 async fn renew_until_lost(sidecar: &Sidecar<'_>, lease: &Lease) {
     let mut logged_reasons = LoggedReasons::default();
     let mut next_renewal = Boottime::now() + renewal_pause(lease.ttl);

@@ -122,9 +122,9 @@ impl Pods {
             connect(&self.server).map_err(|error| PodError::Unavailable(format!("{error:#}")))?;
 
         // The library logs each failure without its cause. The caller logs the cause.
-        let answer = client.request(request).with_subscriber(Dispatch::none());
-        match timeout(client::request_timeout(self.server.ttl), answer).await {
-            Ok(answer) => answer.map_err(PodError::from),
+        let response = client.request(request).with_subscriber(Dispatch::none());
+        match timeout(client::request_timeout(self.server.ttl), response).await {
+            Ok(response) => response.map_err(PodError::from),
             Err(_) => Err(PodError::Unavailable("the request timed out".to_owned())),
         }
     }

@@ -5,17 +5,16 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use management::Slot;
-use raft_leases::bootstrap::{GroupId, Hello};
+use raft_leases::bootstrap::GroupId;
 use raft_leases::wire::{self, FRAME_BYTES_MAX, Frame};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use super::counters::{Gauge, add};
-use super::handshake::{Failure, Role, Session, Socket, append_hello, open, send};
-use super::packet::{Kind, PacketSplitter, PacketVerifier};
+use super::handshake::{Failure, Role, Session, Socket, append_hello, send};
+use super::packet::Kind;
 use super::table::{Entry, Shared};
-use super::{Credentials, HANDSHAKE_TIMEOUT, Refused, set_socket_options, with_full_address};
+use super::{Credentials, Refused, open_session, set_socket_options};
 
 /// Serves a connection until it closes.
 pub(super) async fn serve(shared: Arc<Shared>, stream: TcpStream, slot: Slot) {
@@ -56,53 +55,26 @@ async fn connection(
     let mut changes = shared.own_hello.subscribe();
     let own_hello = changes.borrow_and_update().clone();
     let mut secret_expiry = pin!(shared.credentials.expiry());
-    let handshake = async {
-        let mut stream: Box<dyn Socket> = match &shared.credentials {
-            Credentials::Tls(certificates) => {
-                let acceptor = TlsAcceptor::from(certificates.configs().server);
-                Box::new(acceptor.accept(stream).await.map_err(Failure::tls)?)
-            }
-            _ => Box::new(stream),
-        };
-        let session = open(
-            &mut *stream,
-            Role::Acceptor,
-            &shared.credentials,
-            shared.process,
-            shared.versions,
-            &own_hello,
-        )
-        .await?;
-        Ok::<_, Failure>((stream, session))
-    };
-    let Ok(result) = timeout(HANDSHAKE_TIMEOUT, handshake).await else {
-        return Err(Refused::Slow.into());
-    };
-    let (mut stream, session) = result?;
+    let secure = secure(&shared.credentials, stream);
+    let (mut stream, mut session) =
+        open_session(shared, Role::Acceptor, &own_hello, secure).await?;
 
     // When there are too many connections, those of authenticated members are kept.
     let _busy = slot.busy();
     if shared.is_own(&session)? {
         return Ok(());
     }
-    let Session {
-        hello,
-        key,
-        mut verifier,
-        mut splitter,
-        ..
-    } = session;
+
     let counters = &shared.counters;
     add(&counters.accepted, 1);
     let _open = Gauge::up(&counters.open_in);
-    let id = hello.id;
-    let entry = shared.add_accepted(with_full_address(hello, from));
+    let entry = shared.add(session.hello.clone(), from, None);
     let mut sequence = 1;
     loop {
         // Packets may have arrived together with the handshake, so they are handled before more is read.
-        handle_packets(shared, &entry, id, from, &mut verifier, &mut splitter)?;
+        handle_packets(shared, &entry, &mut session)?;
         tokio::select! {
-            result = splitter.fill(&mut *stream) => match result? {
+            result = session.splitter.fill(&mut *stream) => match result? {
                 0 => return Ok(()),
                 count => add(&counters.bytes_in, count),
             },
@@ -113,7 +85,7 @@ async fn connection(
                     return Ok(());
                 }
                 let mut bytes = Vec::new();
-                append_hello(&key, &new_hello, sequence, &mut bytes);
+                append_hello(&session.key, &new_hello, sequence, &mut bytes);
                 sequence += 1;
                 send(&mut *stream, &bytes).await?;
                 add(&counters.bytes_out, bytes.len());
@@ -122,23 +94,22 @@ async fn connection(
     }
 }
 
+/// Accepts a TLS connection, if members use TLS.
+async fn secure(credentials: &Credentials, stream: TcpStream) -> Result<Box<dyn Socket>, Failure> {
+    let Credentials::Tls(certificates) = credentials else {
+        return Ok(Box::new(stream));
+    };
+    let acceptor = TlsAcceptor::from(certificates.configs().server);
+    let stream = acceptor.accept(stream).await.map_err(Failure::tls)?;
+    Ok(Box::new(stream))
+}
+
 /// Handles all packets that have arrived completely.
-fn handle_packets(
-    shared: &Shared,
-    entry: &Entry,
-    id: u64,
-    from: SocketAddr,
-    verifier: &mut PacketVerifier,
-    splitter: &mut PacketSplitter,
-) -> Result<(), Refused> {
-    while let Some(bytes) = splitter.take(FRAME_BYTES_MAX)? {
-        let packet = verifier.check(bytes)?;
+fn handle_packets(shared: &Shared, entry: &Entry, session: &mut Session) -> Result<(), Refused> {
+    while let Some(bytes) = session.splitter.take(FRAME_BYTES_MAX)? {
+        let packet = session.verifier.check(bytes)?;
         if packet.kind == Kind::Hello {
-            let hello = Hello::from_bytes(packet.payload).map_err(|_| Refused::Malformed)?;
-            if hello.id != id {
-                return Err(Refused::Malformed);
-            }
-            entry.set_hello(with_full_address(hello, from));
+            entry.set_hello(packet.hello()?)?;
             continue;
         }
         let own = shared.own_hello.borrow().clone();
@@ -155,7 +126,7 @@ fn handle_packets(
             return Err(Refused::Misdirected);
         }
         add(&shared.counters.frames_in, 1);
-        shared.inbox.frame(id, frame);
+        shared.inbox.frame(entry.id, frame);
     }
     Ok(())
 }

@@ -68,8 +68,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_outlasts_its_secret_by_some_minutes() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("secret");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("secret");
         std::fs::write(&path, "the first secret").unwrap();
         let credentials = Credentials::Secret(WatchedFile::open(&path, Secret::read).unwrap());
         let mut expiry = Box::pin(credentials.expiry());

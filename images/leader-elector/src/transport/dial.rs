@@ -16,11 +16,10 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 use super::counters::{Gauge, add};
-use super::handshake::{Failure, Role, Session, Socket, open, send};
-use super::packet::Kind;
+use super::handshake::{Failure, Role, Session, Socket, send};
 use super::route::Route;
-use super::table::{DialFailure, Shared};
-use super::{Credentials, HANDSHAKE_TIMEOUT, Refused, set_socket_options, with_full_address};
+use super::table::{DialFailure, Shared, Target};
+use super::{Credentials, HANDSHAKE_TIMEOUT, open_session, set_socket_options};
 
 /// Longest wait for a connection to one address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -40,7 +39,7 @@ enum End {
     Closed,
 }
 
-/// Keeps a connection to the member that answers at `address`.
+/// Keeps a connection to the member that listens at `address`.
 pub(super) async fn stay_connected(shared: Arc<Shared>, address: String) {
     let name = Name::new(&address);
     let mut backoff = RETRY.backoff();
@@ -86,7 +85,7 @@ pub(super) async fn stay_connected(shared: Arc<Shared>, address: String) {
     }
 }
 
-/// The cause of a failure, if it says more than that the member is down.
+/// The cause of a failure, if it is more specific than a member that is down.
 fn dial_failure(failure: &Failure) -> Option<DialFailure> {
     if matches!(failure, Failure::Lookup(_)) {
         return Some(DialFailure::UnknownHost);
@@ -108,40 +107,8 @@ async fn connect(shared: &Arc<Shared>, address: &str, name: &Arc<Name>) -> Resul
     let peer = stream.peer_addr()?;
     let secret_expiry = shared.credentials.expiry();
     let own_hello = shared.own_hello.borrow().clone();
-    let handshake = async {
-        let mut stream: Box<dyn Socket> = match &shared.credentials {
-            Credentials::Tls(certificates) => {
-                let name = address.rsplit_once(':').map_or(address, |(host, _)| host);
-                let name = name
-                    .trim_start_matches('[')
-                    .trim_end_matches(']')
-                    .to_owned();
-                let name = ServerName::try_from(name).map_err(io::Error::other)?;
-                let connector = TlsConnector::from(certificates.configs().client);
-                Box::new(
-                    connector
-                        .connect(name, stream)
-                        .await
-                        .map_err(Failure::tls)?,
-                )
-            }
-            _ => Box::new(stream),
-        };
-        let session = open(
-            &mut *stream,
-            Role::Dialer,
-            &shared.credentials,
-            shared.process,
-            shared.versions,
-            &own_hello,
-        )
-        .await?;
-        Ok::<_, Failure>((stream, session))
-    };
-    let Ok(result) = timeout(HANDSHAKE_TIMEOUT, handshake).await else {
-        return Err(Refused::Slow.into());
-    };
-    let (stream, session) = result?;
+    let secure = secure(&shared.credentials, address, stream);
+    let (stream, session) = open_session(shared, Role::Dialer, &own_hello, secure).await?;
 
     let is_own_address = shared.is_own(&session)?;
     shared.set_own(address, is_own_address);
@@ -154,7 +121,24 @@ async fn connect(shared: &Arc<Shared>, address: &str, name: &Arc<Name>) -> Resul
     }
 }
 
-/// Opens a TCP connection to the first address of a host that answers.
+/// Starts TLS with the host of `address`, if members use TLS.
+async fn secure(
+    credentials: &Credentials,
+    address: &str,
+    stream: TcpStream,
+) -> Result<Box<dyn Socket>, Failure> {
+    let Credentials::Tls(certificates) = credentials else {
+        return Ok(Box::new(stream));
+    };
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    let connector = TlsConnector::from(certificates.configs().client);
+    let handshake = connector.connect(name, stream);
+    Ok(Box::new(handshake.await.map_err(Failure::tls)?))
+}
+
+/// Opens a TCP connection to the first address of a host that accepts it.
 async fn connect_to_any(name: &Arc<Name>) -> Result<TcpStream, Failure> {
     let mut last_error = io::ErrorKind::NotFound.into();
     for address in name.resolve(LOOKUP_WITHIN).await.map_err(Failure::Lookup)? {
@@ -177,24 +161,20 @@ async fn serve(
     address: &str,
     peer: SocketAddr,
     mut stream: Box<dyn Socket>,
-    session: Session,
+    mut session: Session,
     sent_hello: &Arc<Hello>,
 ) -> Result<End, Failure> {
-    let Session {
-        hello,
-        key,
-        mut verifier,
-        mut splitter,
-        ..
-    } = session;
-    let id = hello.id;
-    let name = hello.name.clone();
+    let name = session.hello.name.clone();
     tracing::info!(target: "transport", address, %name, "connected to another member");
     let counters = &shared.counters;
     add(&counters.dialed, 1);
     let _open = Gauge::up(&counters.open_out);
-    let route = Arc::new(Route::new(key, hello.group_id()));
-    let entry = shared.add_dialed(address, with_full_address(hello, peer), Arc::clone(&route));
+    let route = Arc::new(Route::new(session.key, session.hello.group_id()));
+    let target = Target {
+        address: address.to_owned(),
+        route: Arc::clone(&route),
+    };
+    let entry = shared.add(session.hello, peer, Some(target));
     let mut own_hello = shared.own_hello.subscribe();
     // The hello may have changed since the handshake.
     if *own_hello.borrow_and_update() != *sent_hello {
@@ -204,14 +184,9 @@ async fn serve(
     let mut buffer = Vec::new();
     loop {
         // A new hello may have arrived together with the handshake, so it is handled before more is read.
-        while let Some(bytes) = splitter.take(FRAME_BYTES_MAX)? {
-            let packet = verifier.check(bytes)?;
-            let hello = Hello::from_bytes(packet.payload);
-            let hello = hello.map_err(|_| Refused::Malformed)?;
-            if packet.kind != Kind::Hello || hello.id != id {
-                return Err(Refused::Malformed.into());
-            }
-            entry.set_hello(with_full_address(hello, peer));
+        while let Some(bytes) = session.splitter.take(FRAME_BYTES_MAX)? {
+            let packet = session.verifier.check(bytes)?;
+            entry.set_hello(packet.hello()?)?;
         }
         tokio::select! {
             () = route.filled.notified() => {
@@ -219,7 +194,7 @@ async fn serve(
                 send(&mut *stream, &buffer).await?;
                 add(&counters.bytes_out, buffer.len());
             }
-            result = splitter.fill(&mut *stream) => {
+            result = session.splitter.fill(&mut *stream) => {
                 let count = result?;
                 if count == 0 {
                     tracing::info!(

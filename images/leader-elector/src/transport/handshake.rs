@@ -11,10 +11,10 @@
 //! The first releases speak only version 1 and refuse any other number in the place of the oldest version. They fill
 //! the last 8 bytes with random numbers and do not read them.
 //!
-//! With a shared secret, each side then proves by HMAC-SHA256 that it knows the secret. The proof covers both
-//! greetings and the role of the side, so it fits no other connection and cannot be sent back. The keys of the two
-//! directions come from the same greetings. The dialer proves first, so a stranger gets nothing from a member to
-//! guess the secret by. The hellos are the first packets, and are signed like all others.
+//! With a shared secret, each side then proves by HMAC-SHA256 that it knows the secret. The proof covers both greetings
+//! and the role of the side, so it fits no other connection and cannot be sent back. The keys of the two directions
+//! come from the same greetings. The dialer proves first, so an unauthenticated client gets no data with which it could
+//! guess the secret. The hellos are the first packets, and are signed like all others.
 
 use std::sync::Arc;
 use std::{fmt, io};
@@ -68,7 +68,7 @@ pub(super) enum Role {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
     #[error("{}", tls::in_words(.0.to_string()))]
-    Io(io::Error),
+    Io(#[from] io::Error),
     /// One side has refused the certificate of the other. The message says why.
     #[error("{}", tls::in_words(.0.to_string()))]
     Tls(io::Error),
@@ -108,7 +108,7 @@ pub(super) struct Session {
 // === impl Versions ===
 
 impl Versions {
-    /// The versions that this program speaks.
+    /// The versions that this release supports.
     pub(super) const OWN: Self = Self {
         oldest: PROTOCOL_VERSION_OLDEST,
         newest: PROTOCOL_VERSION,
@@ -132,12 +132,6 @@ impl fmt::Display for Versions {
 }
 
 // === impl Failure ===
-
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Self {
-        Self::Io(error)
-    }
-}
 
 impl Failure {
     /// Wraps an error of the TLS handshake.
@@ -275,13 +269,8 @@ async fn hello(
     let mut splitter = PacketSplitter::default();
     loop {
         if let Some(bytes) = splitter.take(HELLO_BYTES_MAX)? {
-            let packet = verifier.check(bytes)?;
-            let hello = Hello::from_bytes(packet.payload).map_err(|_| Refused::Malformed)?;
-            if packet.kind != Kind::Hello {
-                return Err(Refused::Malformed.into());
-            }
             return Ok(Session {
-                hello,
+                hello: verifier.check(bytes)?.hello()?,
                 process,
                 key,
                 verifier,

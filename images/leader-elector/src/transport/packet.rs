@@ -11,7 +11,7 @@
 use std::ops::Range;
 
 use hmac::{Hmac, KeyInit, Mac};
-use raft_leases::bootstrap::GroupId;
+use raft_leases::bootstrap::{GroupId, Hello};
 use sha2::Sha256;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
@@ -164,6 +164,18 @@ impl PacketVerifier {
             group: GroupId(u128::from_be_bytes(group)),
             payload,
         })
+    }
+}
+
+// === impl Packet ===
+
+impl Packet<'_> {
+    /// Decodes a packet that must be a hello.
+    pub(super) fn hello(&self) -> Result<Hello, Refused> {
+        if self.kind != Kind::Hello {
+            return Err(Refused::Malformed);
+        }
+        Hello::from_bytes(self.payload).map_err(|_| Refused::Malformed)
     }
 }
 

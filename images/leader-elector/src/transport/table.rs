@@ -1,6 +1,7 @@
 //! Remembers the connected members and their connections.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use raft_leases::bootstrap::Hello;
@@ -39,13 +40,13 @@ struct Table {
     listed_names: BTreeSet<Arc<str>>,
     /// Addresses at which this member reaches itself.
     own_addresses: BTreeSet<String>,
-    /// The member that last answered at each address of `targets`.
-    last_answers: BTreeMap<String, u64>,
+    /// The member that was last reached at each address of `targets`.
+    last_reached: BTreeMap<String, u64>,
     /// Why the last attempt to connect to an address of `targets` has failed.
     obstacles: BTreeMap<String, DialFailure>,
 }
 
-/// A reason for which no member answers at an address.
+/// Why no member is reachable at an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DialFailure {
     /// The lookup of the host name has failed.
@@ -62,15 +63,19 @@ struct Connection {
 }
 
 /// Where a connection leads that this member has opened.
-struct Target {
-    address: String,
-    route: Arc<Route>,
+pub(super) struct Target {
+    pub(super) address: String,
+    pub(super) route: Arc<Route>,
 }
 
 /// A connection in the table. Dropping this removes it.
 pub(super) struct Entry {
     shared: Arc<Shared>,
     number: u64,
+    /// Id of the other member.
+    pub(super) id: u64,
+    /// Address of the other side of the connection.
+    peer: SocketAddr,
 }
 
 // === impl Shared ===
@@ -116,30 +121,21 @@ impl Shared {
         lock(&self.table).routes.get(&id).cloned()
     }
 
-    /// Adds a connection that another member has opened.
-    pub(super) fn add_accepted(self: &Arc<Self>, hello: Hello) -> Entry {
-        self.add(hello, None)
-    }
-
-    /// Adds a connection that this member has opened.
-    pub(super) fn add_dialed(
+    /// Adds a connection. `target` is `None` if the other member has opened it.
+    pub(super) fn add(
         self: &Arc<Self>,
-        address: &str,
         hello: Hello,
-        route: Arc<Route>,
+        peer: SocketAddr,
+        target: Option<Target>,
     ) -> Entry {
-        let address = address.to_owned();
-        self.add(hello, Some(Target { address, route }))
-    }
-
-    fn add(self: &Arc<Self>, hello: Hello, target: Option<Target>) -> Entry {
+        let id = hello.id;
         let number = self.update(|table| {
             if let Some(Target { address, .. }) = &target {
-                table.last_answers.insert(address.clone(), hello.id);
+                table.last_reached.insert(address.clone(), hello.id);
             }
             let number = table.next_number();
             let connection = Connection {
-                hello,
+                hello: with_full_address(hello, peer),
                 hello_number: number,
                 target,
             };
@@ -150,6 +146,8 @@ impl Shared {
         Entry {
             shared: Arc::clone(self),
             number,
+            id,
+            peer,
         }
     }
 
@@ -278,7 +276,7 @@ impl Table {
 
     fn forget_former_targets(&mut self) {
         let targets = &self.targets;
-        self.last_answers.retain(|it, _| targets.contains(it));
+        self.last_reached.retain(|it, _| targets.contains(it));
         self.obstacles.retain(|it, _| targets.contains(it));
     }
 
@@ -305,19 +303,19 @@ impl Table {
             listed: self.listed(own),
             ..KnownPeers::default()
         };
-        for address in self.unanswered() {
+        for address in self.unreachable_addresses() {
             let obstacle = self.obstacles.get(address);
-            known.unanswered += 1;
+            known.unreachable_count += 1;
             known.refusing += usize::from(obstacle == Some(&DialFailure::Authentication));
             if obstacle != Some(&DialFailure::UnknownHost) {
-                known.silent.push(self.last_answers.get(address).copied());
+                known.silent.push(self.last_reached.get(address).copied());
             }
         }
         known
     }
 
-    /// The addresses at which no member answers.
-    fn unanswered(&self) -> impl Iterator<Item = &String> {
+    /// The addresses at which no member is reachable.
+    fn unreachable_addresses(&self) -> impl Iterator<Item = &String> {
         let targets = self
             .connections
             .values()
@@ -333,7 +331,13 @@ impl Table {
 
 impl Entry {
     /// Replaces the hello of the other member, which has sent a new one.
-    pub(super) fn set_hello(&self, hello: Hello) {
+    ///
+    /// # Errors
+    /// The hello names another member than the handshake did.
+    pub(super) fn set_hello(&self, hello: Hello) -> Result<(), Refused> {
+        if hello.id != self.id {
+            return Err(Refused::Malformed);
+        }
         self.shared.update(|table| {
             let number = table.next_number();
             let Some(connection) = table.connections.get_mut(&self.number) else {
@@ -342,9 +346,10 @@ impl Entry {
             if let Some(target) = &connection.target {
                 target.route.set_group(hello.group_id());
             }
-            connection.hello = hello;
+            connection.hello = with_full_address(hello, self.peer);
             connection.hello_number = number;
         });
+        Ok(())
     }
 }
 
@@ -353,12 +358,20 @@ impl Drop for Entry {
         let connection = self
             .shared
             .update(|table| table.connections.remove(&self.number));
-        let Some(connection) = connection.filter(|it| it.target.is_some()) else {
-            return;
-        };
-        let id = connection.hello.id;
-        if self.shared.route(id).is_none() {
-            self.shared.inbox.unreachable(id);
+        let was_dialed = connection.is_some_and(|it| it.target.is_some());
+        if was_dialed && self.shared.route(self.id).is_none() {
+            self.shared.inbox.unreachable(self.id);
         }
     }
+}
+
+/// Completes the address in a hello. A member that knows only its port is reached at the address that it has in this
+/// connection.
+fn with_full_address(mut hello: Hello, peer: SocketAddr) -> Hello {
+    if let Some(port) = hello.advertise.strip_prefix(':')
+        && let Ok(port) = port.parse()
+    {
+        hello.advertise = SocketAddr::new(peer.ip(), port).to_string().into();
+    }
+    hello
 }

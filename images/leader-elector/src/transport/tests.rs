@@ -189,7 +189,7 @@ async fn all_talk(nodes: &mut [Node]) {
         node.find(&addresses);
     }
     for node in &mut *nodes {
-        node.knows(|known| known.hellos.len() == count - 1 && known.unanswered == 0)
+        node.knows(|known| known.hellos.len() == count - 1 && known.unreachable_count == 0)
             .await;
     }
     for from in 0..count {
@@ -290,7 +290,7 @@ async fn a_member_that_returns_at_another_address_is_found() {
         .await
         .expect("the end of the member is not noticed");
     assert_eq!(gone, Some(2));
-    a.knows(|known| known.hellos.is_empty() && known.unanswered == 1)
+    a.knows(|known| known.hellos.is_empty() && known.unreachable_count == 1)
         .await;
     assert!(!a.outbox.send(2, Frame::Remove("lost".into())));
     assert!(a.counters.dropped.load(Ordering::Relaxed) > 0);
@@ -316,9 +316,9 @@ async fn changes_are_sent_on_open_connections() {
     let mut b = Node::with(hello(2, "b", None), "b", auth()).await;
     a.find(&[a.address, b.address]);
     b.find(&[a.address, b.address]);
-    a.knows(|known| known.hellos.contains_key(&2) && known.unanswered == 0)
+    a.knows(|known| known.hellos.contains_key(&2) && known.unreachable_count == 0)
         .await;
-    b.knows(|known| known.hellos.contains_key(&1) && known.unanswered == 0)
+    b.knows(|known| known.hellos.contains_key(&1) && known.unreachable_count == 0)
         .await;
     assert!(
         !a.outbox.send(2, Frame::Remove("early".into())),
@@ -353,9 +353,9 @@ async fn members_of_different_groups_know_each_other_but_do_not_talk() {
     let mut b = Node::with(hello(2, "b", Some(group(2))), "b", auth()).await;
     a.find(&[b.address]);
     b.find(&[a.address]);
-    a.knows(|known| known.hellos.contains_key(&2) && known.unanswered == 0)
+    a.knows(|known| known.hellos.contains_key(&2) && known.unreachable_count == 0)
         .await;
-    b.knows(|known| known.hellos.contains_key(&1) && known.unanswered == 0)
+    b.knows(|known| known.hellos.contains_key(&1) && known.unreachable_count == 0)
         .await;
     assert!(!a.outbox.send(2, Frame::Remove("x".into())));
     assert_eq!(b.counters.refused(Refused::Foreign), 0, "nothing was sent");
@@ -369,7 +369,7 @@ async fn members_with_different_secrets_never_connect() {
     let b = Node::start(2, "b", b).await;
     a.find(&[b.address]);
     b.refuses(Refused::Auth).await;
-    a.knows(|known| known.unanswered == 1).await;
+    a.knows(|known| known.unreachable_count == 1).await;
     assert!(a.known.borrow().hellos.is_empty() && b.known.borrow().hellos.is_empty());
 }
 
@@ -395,6 +395,6 @@ async fn a_copied_disk_is_noticed() {
     a.refuses(Refused::Copied).await;
     b.refuses(Refused::Copied).await;
     assert!(a.known.borrow().hellos.is_empty() && b.known.borrow().hellos.is_empty());
-    // The member's own address counts as answered. The address of its copy does not.
-    a.knows(|known| known.unanswered == 1).await;
+    // The member's own address counts as reachable. The address of its copy does not.
+    a.knows(|known| known.unreachable_count == 1).await;
 }

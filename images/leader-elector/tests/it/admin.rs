@@ -52,7 +52,7 @@ async fn the_group_is_shown_and_members_are_listed() {
 }
 
 #[tokio::test]
-async fn a_transfer_without_a_candidate_says_what_to_send() {
+async fn a_transfer_without_a_candidate_explains_what_to_send() {
     let (_store, sidecar) = one().await;
     let handle = management_of(&sidecar);
     sidecar.lead("jobs", "").await;

@@ -10,7 +10,7 @@ use raft_leases::election::METADATA_BYTES_MAX;
 use crate::support::{Fault, Sidecar, Store, TOKEN_BASE, one, one_faulty, two_wait, wait_until};
 
 #[tokio::test]
-async fn acquire_answers_the_lease_and_its_deadline() {
+async fn acquire_returns_the_lease_and_its_deadline() {
     let (_store, sidecar) = one().await;
     let before = Boottime::now();
     let (lease, _) = sidecar.lead("jobs", r#"{"ttl_ms":9000}"#).await;
@@ -167,7 +167,7 @@ async fn a_waiting_candidate_gets_a_resigned_lease() {
             r#"{"wait_ms":60000}"#,
         )
         .await;
-    // The candidate may or may not be in the queue yet. The answer is the same.
+    // The candidate may or may not be in the queue yet. The response is the same.
     let reply = sidecar.post("/v1/elections/jobs/resign", &renewal).await;
     assert_eq!(
         (reply.status, reply.body.as_str()),
@@ -215,29 +215,29 @@ async fn a_client_that_disconnects_while_it_waits_leaves_the_queue() {
 }
 
 #[tokio::test]
-async fn a_client_that_disconnects_before_the_answer_leaves_no_lease() {
+async fn a_client_that_disconnects_before_the_response_leaves_no_lease() {
     let (store, faulty, sidecar) = one_faulty().await;
     let other = Sidecar::start(store.single.clone(), "b").await;
     faulty.set(Fault::Stuck);
     let leader = async || other.get("/v1/elections/jobs").await.json()["leader"].clone();
     for headers in [&[][..], &[("Accept", "text/event-stream")]] {
-        let mut asking = sidecar.connect().await;
-        asking
+        let mut requester = sidecar.connect().await;
+        requester
             .send("POST", "/v1/elections/jobs/acquire", headers, "")
             .await;
         wait_until("it is granted", async || !leader().await.is_null()).await;
-        drop(asking);
+        drop(requester);
         wait_until("the election is free", async || leader().await.is_null()).await;
     }
     // A client whose request has an id may repeat the request to get the lease.
     let named = r#"{"request_id":"once"}"#;
-    let mut asking = sidecar.connect().await;
-    asking
+    let mut requester = sidecar.connect().await;
+    requester
         .send("POST", "/v1/elections/jobs/acquire", &[], named)
         .await;
     wait_until("it is granted", async || !leader().await.is_null()).await;
     let token = leader().await["token"].clone();
-    drop(asking);
+    drop(requester);
     faulty.set(Fault::None);
     assert_eq!(sidecar.lead("jobs", named).await.0["token"], token);
 }
@@ -268,7 +268,7 @@ async fn renew_extends_a_lease_and_reports_its_loss() {
 }
 
 #[tokio::test]
-async fn a_renewal_is_answered_before_its_lease_has_ended() {
+async fn a_renewal_gets_a_response_before_its_lease_has_ended() {
     let (_store, faulty, sidecar) = one_faulty().await;
     let (_, renewal) = sidecar.lead("jobs", r#"{"ttl_ms":1000}"#).await;
     faulty.set(Fault::Stuck);

@@ -31,7 +31,7 @@ async fn leads(sidecar: &Sidecar, expected: bool) {
     }
 }
 
-/// Checks that the leases were given up, so that another sidecar can have them.
+/// Checks that the leases were released, so that another sidecar can have them.
 async fn resigned(store: &Store) {
     let other = Sidecar::start(store.single.clone(), "b").await;
     for election in ["jobs", "mail"] {
@@ -49,7 +49,7 @@ async fn resigned(store: &Store) {
     }
 }
 
-/// Starts an application whose health check answers with 200 or 500.
+/// Starts an application whose health check responds with 200 or 500.
 async fn application(tasks: &mut JoinSet<()>) -> (String, Arc<AtomicBool>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/health", listener.local_addr().unwrap());
@@ -66,16 +66,16 @@ async fn application(tasks: &mut JoinSet<()>) -> (String, Arc<AtomicBool>) {
             } else {
                 "500 No"
             };
-            let answer =
+            let response =
                 format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
-            let _ = stream.write_all(answer.as_bytes()).await;
+            let _ = stream.write_all(response.as_bytes()).await;
         }
     });
     (url, well)
 }
 
 #[tokio::test]
-async fn the_sidecar_leads_while_the_health_endpoint_answers() {
+async fn the_sidecar_leads_while_the_health_check_passes() {
     let mut tasks = JoinSet::new();
     let (url, well) = application(&mut tasks).await;
     let (store, sidecar) = campaigning(vec![Probe::http(&url).unwrap()]).await;

@@ -103,7 +103,7 @@ async fn a_refusal_is_a_response_without_a_wait_and_an_event_after_one() {
 }
 
 #[tokio::test]
-async fn a_lease_that_is_given_up_elsewhere_is_lost_here() {
+async fn a_lease_that_is_released_elsewhere_is_lost_here() {
     let (_store, sidecar) = one().await;
     let mut events = bind(&sidecar, "").await;
     let lease = next(&mut events, "elected").await.json();
@@ -124,13 +124,13 @@ async fn a_lease_that_is_given_up_elsewhere_is_lost_here() {
 }
 
 #[tokio::test]
-async fn a_holder_that_is_cut_off_is_told_at_its_deadline() {
+async fn a_holder_that_is_cut_off_is_notified_at_its_deadline() {
     let (_store, faulty, sidecar) = one_faulty().await;
     let mut events = bind(&sidecar, r#"{"ttl_ms":600}"#).await;
     next(&mut events, "elected").await;
     faulty.set(Fault::Unknown);
     loop {
-        let event = events.event().await.expect("its end is told");
+        let event = events.event().await.expect("an event reports the end");
         if event.name == "lost" {
             break;
         }
@@ -168,7 +168,7 @@ async fn a_stopping_sidecar_first_resigns_all_leases() {
 }
 
 #[tokio::test]
-async fn a_connection_whose_lease_is_resigned_at_another_sidecar_is_told() {
+async fn a_connection_whose_lease_is_resigned_at_another_sidecar_is_notified() {
     let (store, sidecar) = one().await;
     let other = Sidecar::start(store.single.clone(), "b").await;
     let mut events = bind(&sidecar, "").await;

@@ -1,4 +1,4 @@
-//! Tests on a system without CA certificates, as in the image of this program.
+//! Tests on a system without CA certificates, as in the image of leader-elector.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -37,8 +37,8 @@ fn start(backend: &str, flags: &[&str]) -> (Child, SocketAddr) {
 fn wait_for_status(sidecar: &mut Child, probe: SocketAddr, status: &str) {
     wait::until("the sidecar has asked the backend", || {
         assert!(sidecar.is_running(), "the sidecar has ended");
-        let answer = http::get(probe, "/readyz");
-        answer.is_ok_and(|answer| answer.json()["checks"]["quorum"]["status"] == status)
+        let response = http::get(probe, "/readyz");
+        response.is_ok_and(|response| response.json()["checks"]["quorum"]["status"] == status)
     });
 }
 

@@ -1,4 +1,4 @@
-//! The answers that clients of the Kubernetes leader-elector and of its successors parse.
+//! The responses that clients of the Kubernetes leader-elector and of its successors parse.
 //!
 //! Forms as published: `kubernetes-retired/contrib` `election/example/main.go` (`/`, `/isLeader`),
 //! `nais/elector` `pkg/election/official/official.go` (`/sse`).
@@ -10,7 +10,7 @@ use leader_elector::api::ApiConfig;
 use crate::support::{Fault, Faulty, Sidecar, Store, config, wait_until};
 
 #[tokio::test]
-async fn the_original_paths_have_the_original_answers() {
+async fn the_original_paths_have_the_original_responses() {
     let store = Store::start();
     let sidecar = Sidecar::start(store.single.clone(), "app-0").await;
     let other = Sidecar::start(store.single.clone(), "app-1").await;

@@ -47,8 +47,8 @@ fn check_reports_an_invalid_value_with_exit_code_2() {
         ("--backend kubernetes --id a", "--kubernetes-url"),
     ];
     for (flags, part) in wrong {
-        let said = refusal(flags);
-        assert!(said.contains(part), "{flags}: {said}");
+        let message = refusal(flags);
+        assert!(message.contains(part), "{flags}: {message}");
     }
 }
 

@@ -92,7 +92,7 @@ pub(crate) fn run<P: Deployment>(case: impl AsyncFnOnce(&mut P)) {
 // === helpers for the tests ===
 
 /// A request for a lease that lasts.
-pub(crate) fn asks(election: &str, holder: &str, session: u64) -> Acquire {
+pub(crate) fn lease_request(election: &str, holder: &str, session: u64) -> Acquire {
     Acquire {
         election: election.into(),
         holder: holder.into(),
@@ -109,7 +109,7 @@ pub(crate) fn asks(election: &str, holder: &str, session: u64) -> Acquire {
 pub(crate) fn short_request(election: &str, holder: &str, session: u64) -> Acquire {
     Acquire {
         ttl: SHORT,
-        ..asks(election, holder, session)
+        ..lease_request(election, holder, session)
     }
 }
 

@@ -40,7 +40,7 @@ async fn a_lease_that_is_renewed_and_resigned_at_another_sidecar_is_lost_here_at
     );
     assert!(
         a.leads("jobs").await && b.leads("jobs").await,
-        "the session leads, wherever it asks"
+        "the session leads at every sidecar"
     );
     assert_eq!(
         b.post("/v1/elections/jobs/resign", &renewal).await.status,

@@ -15,10 +15,10 @@ use tempfile::TempDir;
 use testing::{Child, child, free_address, free_port, http, wait};
 
 use crate::conformance::{
-    Deployment, LONG, PATIENT, asks, conformance, renew, resign, run, take, waits,
+    Deployment, LONG, PATIENT, conformance, lease_request, renew, resign, run, take, waits,
 };
 use crate::support::etcd::{Server, base64};
-use crate::support::{PROGRAM, wait_until};
+use crate::support::{BINARY, wait_until};
 
 struct Store {
     server: Server,
@@ -74,7 +74,7 @@ fn leases_survive_a_restart_of_etcd() {
     run::<Store>(async |place| {
         let [a, b] = place.sidecars();
         let mut watch = b.watch(&"e".into()).await.unwrap();
-        let first = take(&a, asks("e", "a", 1)).await.unwrap();
+        let first = take(&a, lease_request("e", "a", 1)).await.unwrap();
         place.server.kill();
         let failure = renew(&a, "e", &first).await.unwrap_err();
         let is_possible = matches!(failure, Failure::NoQuorum(_) | Failure::Unknown(_));
@@ -98,7 +98,7 @@ fn leases_survive_a_restart_of_etcd() {
             .wait_for(|view| view.lease.is_none() && view.version > 0)
             .await
             .unwrap();
-        let second = take(&b, asks("e", "b", 2)).await.unwrap();
+        let second = take(&b, lease_request("e", "b", 2)).await.unwrap();
         watch
             .wait_for(|view| view.lease.as_ref() == Some(&second.lease))
             .await
@@ -107,14 +107,14 @@ fn leases_survive_a_restart_of_etcd() {
 }
 
 #[test]
-fn an_endpoint_that_does_not_answer_is_passed_over() {
+fn an_unresponsive_endpoint_is_skipped() {
     run::<Store>(async |place| {
         let mut config = Store::config(&place.server);
         config
             .endpoints
             .insert(0, format!("http://127.0.0.1:{}", free_port()));
         let sidecar = Store::sidecar(&config, "c");
-        let grant = take(&sidecar, asks("e", "c", 1)).await.unwrap();
+        let grant = take(&sidecar, lease_request("e", "c", 1)).await.unwrap();
         renew(&sidecar, "e", &grant).await.unwrap();
         wait_until("it is ready", async || sidecar.ready().is_ok()).await;
         let mut watch = sidecar.watch(&"e".into()).await.unwrap();
@@ -133,13 +133,13 @@ fn elections_are_read_again_after_a_compaction() {
         let mut session = 0;
         wait_until("changes are made", async || {
             session += 1;
-            let result = take(&a, asks("e", "a", session)).await;
+            let result = take(&a, lease_request("e", "a", session)).await;
             if result.is_ok() {
                 let now = json!({ "key": "AA==" });
-                let now = place.server.ask("/v3/kv/range", &now).unwrap();
+                let now = place.server.request("/v3/kv/range", &now).unwrap();
                 let revision = &now["header"]["revision"];
                 let request = json!({ "revision": revision, "physical": true });
-                place.server.ask("/v3/kv/compaction", &request).unwrap();
+                place.server.request("/v3/kv/compaction", &request).unwrap();
             }
             result.is_ok()
         })
@@ -159,10 +159,10 @@ fn keys_of_other_programs_are_ignored() {
             "/leader-elector/e/queue/x",
         ] {
             let request = json!({ "key": base64(key.as_bytes()), "value": base64(b"{") });
-            place.server.ask("/v3/kv/put", &request).unwrap();
+            place.server.request("/v3/kv/put", &request).unwrap();
         }
         let broken = json!({ "key": base64(b"/leader-elector/f/leader"), "value": base64(b"?") });
-        place.server.ask("/v3/kv/put", &broken).unwrap();
+        place.server.request("/v3/kv/put", &broken).unwrap();
         let view = a
             .read(&"f".into(), Consistency::Linearizable)
             .await
@@ -190,19 +190,19 @@ fn a_waiting_candidate_gets_a_deleted_lease_when_it_would_have_expired() {
             &a,
             Acquire {
                 ttl,
-                ..asks("e", "a", 1)
+                ..lease_request("e", "a", 1)
             },
         )
         .await
         .unwrap();
         watch.wait_for(|view| view.lease.is_some()).await.unwrap();
-        let waiting = waits(&b, asks("e", "b", 2));
+        let waiting = waits(&b, lease_request("e", "b", 2));
         wait_until("it waits", async || place.waiting("e").await == Some(1)).await;
 
         let key = json!({ "key": base64(b"/leader-elector/e/leader") });
-        place.server.ask("/v3/kv/deleterange", &key).unwrap();
+        place.server.request("/v3/kv/deleterange", &key).unwrap();
         // A candidate that does not wait must neither take the lease nor pass it to the queue.
-        let result = take(&b, asks("e", "c", 3)).await;
+        let result = take(&b, lease_request("e", "c", 3)).await;
         assert!(matches!(result, Err(Failure::Held { .. })), "{result:?}");
         waiting.end().await.unwrap();
         assert!(Boottime::now() >= first.since + ttl, "two leaders at once");
@@ -219,18 +219,18 @@ async fn an_etcd_without_space_is_logged_once_and_fails_readiness_until_it_has_s
         server.url()
     );
     let args: Vec<&str> = args.split_whitespace().collect();
-    let child = Child::start(child::command(PROGRAM, &args));
+    let child = Child::start(child::command(BINARY, &args));
     let until_readiness = |status| {
         for address in [api, probe] {
             wait::until("readiness follows etcd", || {
-                http::get(address, "/readyz").is_ok_and(|answer| answer.status == status)
+                http::get(address, "/readyz").is_ok_and(|response| response.status == status)
             });
         }
     };
     // etcd raises this alarm when it exceeds --quota-backend-bytes.
     let set_alarm = |action: &str| {
         let request = json!({ "action": action, "memberID": "1", "alarm": "NOSPACE" });
-        server.ask("/v3/maintenance/alarm", &request).unwrap();
+        server.request("/v3/maintenance/alarm", &request).unwrap();
     };
     let acquire = || http::post(api, "/becomeLeader", "").unwrap().status;
     until_readiness(200);
@@ -256,7 +256,7 @@ fn tokens_begin_above_the_floor() {
         let mut config = Store::config(&place.server);
         config.token_floor = 1 << 52;
         let sidecar = Store::sidecar(&config, "c");
-        let grant = take(&sidecar, asks("e", "c", 1)).await.unwrap();
+        let grant = take(&sidecar, lease_request("e", "c", 1)).await.unwrap();
         assert!(grant.lease.token > 1 << 52);
         assert_eq!(
             sidecar.token_highest(&"e".into()).await,
@@ -269,8 +269,8 @@ fn tokens_begin_above_the_floor() {
 fn a_waiting_candidate_survives_a_restart_of_etcd() {
     run::<Store>(async |place| {
         let [a, b] = place.sidecars();
-        let first = take(&a, asks("e", "a", 1)).await.unwrap();
-        let waiting = waits(&b, asks("e", "b", 2));
+        let first = take(&a, lease_request("e", "a", 1)).await.unwrap();
+        let waiting = waits(&b, lease_request("e", "b", 2));
         wait_until("it waits", async || place.waiting("e").await == Some(1)).await;
         place.server.kill();
         place.server.revive().await;
@@ -288,7 +288,7 @@ fn a_restored_backup_is_followed_and_tokens_still_grow() {
     run::<Store>(async |place| {
         let [a, b] = place.sidecars();
         let mut watch = a.watch(&"e".into()).await.unwrap();
-        let old = take(&a, asks("e", "a", 1)).await.unwrap();
+        let old = take(&a, lease_request("e", "a", 1)).await.unwrap();
         place.server.kill();
         place.server.copy("data", "backup");
         place.server.revive().await;
@@ -296,10 +296,10 @@ fn a_restored_backup_is_followed_and_tokens_still_grow() {
             resign(&a, "e", &old).await.is_ok()
         })
         .await;
-        let mut newer = take(&b, asks("e", "b", 2)).await.unwrap();
+        let mut newer = take(&b, lease_request("e", "b", 2)).await.unwrap();
         for session in 3..20 {
             resign(&b, "e", &newer).await.unwrap();
-            newer = take(&b, asks("e", "b", session)).await.unwrap();
+            newer = take(&b, lease_request("e", "b", session)).await.unwrap();
         }
         watch
             .wait_for(|view| view.lease.as_ref() == Some(&newer.lease))
@@ -317,7 +317,7 @@ fn a_restored_backup_is_followed_and_tokens_still_grow() {
             resign(&a, "e", &old).await.is_ok()
         })
         .await;
-        let next = take(&b, asks("e", "c", 30)).await.unwrap();
+        let next = take(&b, lease_request("e", "c", 30)).await.unwrap();
         assert!(next.lease.token > newer.lease.token);
     });
 }
@@ -327,7 +327,7 @@ fn names_that_are_invalid_as_keys_are_refused() {
     run::<Store>(async |place| {
         let [a, _] = place.sidecars();
         for name in ["a/b", "", "a b"] {
-            let result = a.acquire(asks(name, "a", 1), PATIENT).await;
+            let result = a.acquire(lease_request(name, "a", 1), PATIENT).await;
             assert!(
                 matches!(result, Err(Failure::Invalid(_))),
                 "{name}: {result:?}"
@@ -341,10 +341,13 @@ fn an_existing_etcd_lease_that_is_too_short_gets_the_requested_ttl() {
     run::<Store>(async |place| {
         let [a, _] = place.sidecars();
         let there = json!({ "ID": "7", "TTL": "1" });
-        place.server.ask("/v3/lease/grant", &there).unwrap();
-        take(&a, asks("e", "a", 7)).await.unwrap();
-        let asked = json!({ "ID": "7" });
-        let lease = place.server.ask("/v3/lease/timetolive", &asked).unwrap();
+        place.server.request("/v3/lease/grant", &there).unwrap();
+        take(&a, lease_request("e", "a", 7)).await.unwrap();
+        let query = json!({ "ID": "7" });
+        let lease = place
+            .server
+            .request("/v3/lease/timetolive", &query)
+            .unwrap();
         assert_eq!(lease["grantedTTL"], LONG.as_secs().to_string());
     });
 }
@@ -358,7 +361,7 @@ fn require_authentication(server: &Server, directory: &TempDir) -> EtcdConfig {
         ("enable", json!({})),
     ];
     for (path, body) in requests {
-        server.ask(&format!("/v3/auth/{path}"), &body).unwrap();
+        server.request(&format!("/v3/auth/{path}"), &body).unwrap();
     }
     let password_file = directory.path().join("password");
     std::fs::write(&password_file, "secret\n").unwrap();
@@ -375,12 +378,14 @@ fn an_etcd_with_authentication_needs_user_and_password() {
         let config = require_authentication(&place.server, &directory);
 
         let [anonymous, _] = place.sidecars();
-        let failure = take(&anonymous, asks("e", "a", 1)).await.unwrap_err();
+        let failure = take(&anonymous, lease_request("e", "a", 1))
+            .await
+            .unwrap_err();
         let text = format!("{failure:?}");
         assert!(text.contains("check --etcd-user"), "{text}");
 
         let user = Store::sidecar(&config, "c");
-        let lease = take(&user, asks("e", "c", 1)).await.unwrap();
+        let lease = take(&user, lease_request("e", "c", 1)).await.unwrap();
         renew(&user, "e", &lease).await.unwrap();
         resign(&user, "e", &lease).await.unwrap();
     });
@@ -397,9 +402,11 @@ async fn a_login_that_has_expired_is_repeated() {
 
     let config = require_authentication(&server, &directory);
     let user = Store::sidecar(&config, "c");
-    let lease = take(&user, asks("e", "c", 1)).await.unwrap();
+    let lease = take(&user, lease_request("e", "c", 1)).await.unwrap();
     let credentials = json!({ "name": "root", "password": "secret" });
-    let login = server.ask("/v3/auth/authenticate", &credentials).unwrap();
+    let login = server
+        .request("/v3/auth/authenticate", &credentials)
+        .unwrap();
     let later_token = login["token"].as_str().unwrap();
     wait_until("the login has expired", async || {
         !server.accepts_token(later_token)
@@ -420,7 +427,7 @@ fn a_member_of_etcd_that_refuses_everything_is_passed_over() {
             .endpoints
             .insert(0, format!("http://{}", sick.address));
         let sidecar = Store::sidecar(&config, "c");
-        let lease = take(&sidecar, asks("e", "c", 1)).await.unwrap();
+        let lease = take(&sidecar, lease_request("e", "c", 1)).await.unwrap();
         renew(&sidecar, "e", &lease).await.unwrap();
         sidecar.watch(&"e".into()).await.unwrap();
         assert!(sick.requests() > 0);

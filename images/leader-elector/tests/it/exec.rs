@@ -10,7 +10,7 @@ use std::process::Command;
 use testing::wait::{until, until_some};
 use testing::{Child, Signal, child, free_address, http, process_tree};
 
-use crate::support::PROGRAM;
+use crate::support::BINARY;
 
 /// A daemon and its parent, which both ignore `SIGTERM` but report it. Each prints its process id.
 const STUBBORN: &str = r#"
@@ -22,7 +22,7 @@ const STUBBORN: &str = r#"
 const LEADS: &str = "this instance leads; starting the command";
 
 fn start_sidecar(address: SocketAddr, flags: &[&str]) -> Child {
-    let mut command = child::command(PROGRAM, flags);
+    let mut command = child::command(BINARY, flags);
     command
         .args(["--backend=single", "--election=jobs", "--log-format=json"])
         .args(["--probe-addr=127.0.0.1:0", "--admin-addr=127.0.0.1:0"])
@@ -40,7 +40,7 @@ fn patient_sidecar(flags: &[&str]) -> (Child, SocketAddr) {
 }
 
 fn exec_command(sidecar: SocketAddr, flags: &[&str], script: &str) -> Command {
-    let mut command = child::command(PROGRAM, &["exec", "--log-format=json"]);
+    let mut command = child::command(BINARY, &["exec", "--log-format=json"]);
     command.env("PATH", "/usr/bin:/bin");
     command.env("LEADER_ELECTOR_HTTP", sidecar.to_string());
     command.args(flags).args(["--", "sh", "-c", script]);
@@ -82,7 +82,7 @@ fn signal_supervisor(exec: &Child, signal: Signal) {
 fn the_installed_copy_runs_a_command_with_token_input_and_exit_code() {
     let directory = tempfile::tempdir().unwrap();
     let tools = directory.path().join("tools");
-    let output = Command::new(PROGRAM)
+    let output = Command::new(BINARY)
         .arg("install")
         .arg(&tools)
         .output()
@@ -107,7 +107,7 @@ fn the_installed_copy_runs_a_command_with_token_input_and_exit_code() {
 fn a_missing_program_is_reported_without_waiting_for_the_lease() {
     let http = format!("--http={}", free_address());
     for (program, exit_code) in [("no-such-program", 127), ("/etc/passwd", 126), ("/", 126)] {
-        let mut exec = Child::start(child::command(PROGRAM, &["exec", &http, "--", program]));
+        let mut exec = Child::start(child::command(BINARY, &["exec", &http, "--", program]));
         assert_eq!(exec.end().code(), Some(exit_code));
         assert!(exec.log().concat().contains(program));
     }
@@ -254,7 +254,7 @@ fn a_sidecar_that_pauses_or_stops_keeps_the_lease_until_the_command_has_ended() 
 
         if is_pause {
             let admin = format!("--admin-addr={}", sidecar.address("admin"));
-            let pause = Child::start(child::command(PROGRAM, &[&admin, "ctl", "pause"]));
+            let pause = Child::start(child::command(BINARY, &[&admin, "ctl", "pause"]));
             sidecar.logged("the lease was released; another candidate can lead");
             drop(pause);
         } else {
@@ -262,11 +262,11 @@ fn a_sidecar_that_pauses_or_stops_keeps_the_lease_until_the_command_has_ended() 
             sidecar.logged("the lease was released; another candidate can lead");
         }
         let renewal = format!(r#"{{{claim},"await_resign":true}}"#);
-        let answer = http::post(address, "/renewLeadership", &renewal).unwrap();
-        assert_eq!(answer.json()["error"], "lost");
+        let response = http::post(address, "/renewLeadership", &renewal).unwrap();
+        assert_eq!(response.json()["error"], "lost");
         let check = format!(r#"{{"token":{}}}"#, lease["token"]);
-        let answer = http::post(address, "/v1/elections/jobs/check", &check).unwrap();
-        assert_eq!(answer.status, 200, "the backend still has the lease");
+        let response = http::post(address, "/v1/elections/jobs/check", &check).unwrap();
+        assert_eq!(response.status, 200, "the backend still has the lease");
 
         http::post(address, "/resign", &format!("{{{claim}}}")).unwrap();
         if is_pause {

@@ -1,11 +1,11 @@
-//! Tests of a group of processes: creation, failover, restarts, lost disks and strangers.
+//! Tests of a group of processes: creation, failover, restarts, lost disks and unauthenticated members.
 
 use std::net::TcpStream;
 
 use testing::wait::until_some;
 use testing::{Signal, http};
 
-use crate::support::{Group, Member, answered};
+use crate::support::{Group, Member, status_and_json};
 
 const BODY: &str = r#"{"ttl_ms":2000}"#;
 
@@ -15,13 +15,13 @@ fn the_holder_keeps_its_lease_while_others_fail() {
     let lease = group.member(0).acquire(BODY);
     assert_eq!(lease["holder"], "app-0");
     for number in [1, 2] {
-        let (status, answer) = group
+        let (status, response) = group
             .member(number)
             .post("/v1/elections/jobs/acquire", BODY);
         assert_eq!(
-            (status, &answer["error"]),
+            (status, &response["error"]),
             (409, &"held".into()),
-            "{answer}"
+            "{response}"
         );
     }
     let leader = group.leader();
@@ -85,40 +85,40 @@ fn each_new_leader_has_a_higher_token() {
 }
 
 #[test]
-fn without_a_majority_nobody_leads_for_long() {
+fn without_a_majority_leadership_ends() {
     let mut group = Group::start(3, &[]);
     let lease = group.member(0).acquire(BODY);
     group.kill(1);
     group.kill(2);
     let member = group.member(0);
-    let answer = until_some("a refusal", || {
-        let (status, answer) = member.renew(&lease);
-        (status == 503).then_some(answer)
+    let response = until_some("a refusal", || {
+        let (status, response) = member.renew(&lease);
+        (status == 503).then_some(response)
     });
-    assert_eq!(answer["error"], "not_renewed");
+    assert_eq!(response["error"], "not_renewed");
     until_some("the end of leadership", || {
         (member.get(member.http, "/v1/elections/jobs/is-leader").0 == 503).then_some(())
     });
     until_some("no name", || {
         (member.get(member.http, "/").1["name"] == "").then_some(())
     });
-    let (status, answer) = member.get(member.http, "/v1/elections/jobs?consistency=linearizable");
+    let (status, response) = member.get(member.http, "/v1/elections/jobs?consistency=linearizable");
     assert_eq!(
-        (status, &answer["error"]),
+        (status, &response["error"]),
         (503, &"no_quorum".into()),
-        "{answer}"
+        "{response}"
     );
     assert_eq!(
         member.get(member.probe, "/readyz").0,
         200,
-        "it answers, and truthfully"
+        "the member still responds correctly"
     );
     assert!(
-        answer["message"]
+        response["message"]
             .as_str()
             .unwrap()
             .contains("no other member is reachable"),
-        "{answer}"
+        "{response}"
     );
 }
 
@@ -165,13 +165,13 @@ fn a_single_member_can_recover_a_group_whose_majority_is_lost() {
     let token = group.member(0).acquire(BODY)["token"].as_u64().unwrap();
     let recover = |group: &Group| {
         let member = group.member(0);
-        answered(http::post(member.admin, "/mgmt/v1/cluster/recover", ""))
+        status_and_json(http::post(member.admin, "/mgmt/v1/cluster/recover", ""))
     };
-    let (status, answer) = recover(&group);
-    assert_eq!(status, 409, "{answer}");
+    let (status, response) = recover(&group);
+    assert_eq!(status, 409, "{response}");
     assert!(
-        answer["detail"].as_str().unwrap().contains("a quorum"),
-        "{answer}"
+        response["detail"].as_str().unwrap().contains("a quorum"),
+        "{response}"
     );
     for number in [1, 2] {
         group.kill(number);
@@ -259,16 +259,16 @@ fn a_frozen_holder_has_lost_its_lease_when_it_continues() {
         member.get(member.http, "/v1/elections/jobs/is-leader").0,
         503
     );
-    let (status, answer) = until_some("an answer", || {
-        let answer = member.renew(&lease);
-        (answer.0 == 409).then_some(answer)
+    let (status, response) = until_some("a response", || {
+        let response = member.renew(&lease);
+        (response.0 == 409).then_some(response)
     });
     assert_eq!(
-        (status, &answer["error"]),
+        (status, &response["error"]),
         (409, &"lost".into()),
-        "{answer}"
+        "{response}"
     );
-    assert_eq!(answer["leader"]["holder"], "app-1");
+    assert_eq!(response["leader"]["holder"], "app-1");
 }
 
 #[test]
@@ -284,13 +284,13 @@ fn a_member_with_another_secret_is_refused() {
     )
     .unwrap();
     std::fs::copy(group.path("peers"), directory.path().join("peers")).unwrap();
-    let stranger = Member::launch(directory.path(), 2, &["--expect=3"]);
-    // The stranger is refused before it can send its name, so the group still waits for its third
+    let outsider = Member::launch(directory.path(), 2, &["--expect=3"]);
+    // The process with the wrong secret is refused before it can send its name, so the group still waits for its third
     // founder.
     group.launch(2);
     group.introduce();
     (0..3).for_each(|number| group.await_ready(number));
-    let (status, _) = stranger.post("/v1/elections/jobs/acquire", BODY);
+    let (status, _) = outsider.post("/v1/elections/jobs/acquire", BODY);
     assert_eq!(status, 503);
     // The peer port closes connections with another protocol.
     let member = group.member(0);

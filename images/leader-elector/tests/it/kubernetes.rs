@@ -14,8 +14,8 @@ use testing::{Child, Signal, child, free_address, wait};
 use tokio::time::{sleep, timeout};
 
 use crate::conformance::{
-    BackgroundRequest, Deployment, LONG, asks, conformance, renew, resign, run, short_request,
-    take, waits,
+    BackgroundRequest, Deployment, LONG, conformance, lease_request, renew, resign, run,
+    short_request, take, waits,
 };
 use crate::support::apiserver::{ApiServer, Faults};
 use crate::support::wait_until;
@@ -79,7 +79,7 @@ fn assert_rate(requests: usize, start: Instant, per_second: f64) {
 fn other_programs_can_read_the_lease() {
     run::<Cluster>(async |place| {
         let [a, b] = place.sidecars();
-        let first = take(&a, asks("e", "pod-a", 1)).await.unwrap();
+        let first = take(&a, lease_request("e", "pod-a", 1)).await.unwrap();
         let lease = place.server.lease("e").unwrap();
         assert_eq!(lease["spec"]["holderIdentity"], "pod-a");
         assert_eq!(lease["spec"]["leaseDurationSeconds"], LONG.as_secs());
@@ -96,7 +96,7 @@ fn other_programs_can_read_the_lease() {
             place.server.lease("e").unwrap()["spec"]["holderIdentity"],
             ""
         );
-        take(&b, asks("e", "pod-b", 2)).await.unwrap();
+        take(&b, lease_request("e", "pod-b", 2)).await.unwrap();
         assert_eq!(
             place.server.lease("e").unwrap()["spec"]["leaseTransitions"],
             1
@@ -109,7 +109,7 @@ fn a_lease_object_of_a_newer_version_is_refused_by_name() {
     run::<Cluster>(async |place| {
         let [a, b] = place.sidecars();
         let election = Arc::from("e");
-        let grant = take(&a, asks("e", "a", 1)).await.unwrap();
+        let grant = take(&a, lease_request("e", "a", 1)).await.unwrap();
         let mut lease = place.server.lease("e").unwrap();
         let format = &mut lease["metadata"]["annotations"]["leader-elector/format"];
         assert_eq!(*format, "1");
@@ -128,7 +128,10 @@ fn a_lease_object_of_a_newer_version_is_refused_by_name() {
         };
         refused(renew(&a, "e", &grant).await.map(drop), "renew");
         refused(resign(&a, "e", &grant).await, "resign");
-        refused(take(&b, asks("e", "b", 2)).await.map(drop), "acquire");
+        refused(
+            take(&b, lease_request("e", "b", 2)).await.map(drop),
+            "acquire",
+        );
         refused(b.token_highest(&election).await.map(drop), "highest");
         let read = b.read(&election, Consistency::Linearizable).await;
         refused(read.map(drop), "linearizable read");
@@ -153,7 +156,7 @@ fn a_lease_of_another_program_is_not_taken() {
         });
         place.server.store(|store| store.create(theirs)).unwrap();
         // The clock of the other program is decades behind, which must not matter.
-        let Err(Failure::Held { leader, .. }) = take(&a, asks("e", "a", 1)).await else {
+        let Err(Failure::Held { leader, .. }) = take(&a, lease_request("e", "a", 1)).await else {
             panic!()
         };
         assert_eq!((&*leader.holder, leader.token), ("client-go", 0));
@@ -170,7 +173,7 @@ fn a_lease_of_another_program_is_not_taken() {
             stored["spec"]["holderIdentity"], "client-go",
             "only its own program clears this lease"
         );
-        let grant = waits(&a, asks("e", "a", 1)).end().await.unwrap();
+        let grant = waits(&a, lease_request("e", "a", 1)).end().await.unwrap();
         assert!(grant.lease.token > 0);
         let lease = place.server.lease("e").unwrap();
         assert_eq!(lease["metadata"]["labels"]["theirs"], "yes");
@@ -183,7 +186,7 @@ fn a_deleted_lease_does_not_take_tokens_back() {
     run::<Cluster>(async |place| {
         let [a, b] = place.sidecars();
         let mut watch = b.watch(&"e".into()).await.unwrap();
-        let first = take(&a, asks("e", "a", 1)).await.unwrap();
+        let first = take(&a, lease_request("e", "a", 1)).await.unwrap();
         watch.wait_for(|view| view.lease.is_some()).await.unwrap();
         place.server.store(|store| store.delete("e"));
         watch.wait_for(|view| view.lease.is_none()).await.unwrap();
@@ -195,7 +198,7 @@ fn a_deleted_lease_does_not_take_tokens_back() {
         ));
         // This sidecar has not seen the holder, so it need not wait.
         let c = Cluster::sidecar(&Cluster::config(&place.server), "c");
-        let second = take(&c, asks("e", "c", 2)).await.unwrap();
+        let second = take(&c, lease_request("e", "c", 2)).await.unwrap();
         assert!(
             second.lease.token > first.lease.token,
             "within the same second"
@@ -217,13 +220,13 @@ fn a_waiting_candidate_gets_a_deleted_lease_when_it_would_have_expired() {
                 &a,
                 Acquire {
                     ttl,
-                    ..asks("e", "a", 1)
+                    ..lease_request("e", "a", 1)
                 },
             )
             .await
             .unwrap();
             b.read(&"e".into(), Consistency::Local).await.unwrap();
-            let waiting = waits(&b, asks("e", "b", 2));
+            let waiting = waits(&b, lease_request("e", "b", 2));
             place.server.store(|store| store.delete("e"));
             let second = waiting.end().await.unwrap();
             assert!(second.since >= first.since + ttl, "two leaders at once");
@@ -236,8 +239,8 @@ fn a_lease_that_is_deleted_or_created_anew_stays_held() {
     run::<Cluster>(async |place| {
         let [a, b] = place.sidecars();
         for (election, is_created_anew) in [("deleted", false), ("anew", true)] {
-            let first = take(&a, asks(election, "a", 1)).await.unwrap();
-            take(&b, asks(election, "b", 2)).await.unwrap_err();
+            let first = take(&a, lease_request(election, "a", 1)).await.unwrap();
+            take(&b, lease_request(election, "b", 2)).await.unwrap_err();
             place.server.store(|store| {
                 store.delete(election);
                 if is_created_anew {
@@ -245,7 +248,7 @@ fn a_lease_that_is_deleted_or_created_anew_stays_held() {
                     store.create(empty).unwrap();
                 }
             });
-            let result = take(&b, asks(election, "b", 2)).await;
+            let result = take(&b, lease_request(election, "b", 2)).await;
             let is_held =
                 matches!(&result, Err(Failure::Held { leader, .. }) if *leader == first.lease);
             assert!(is_held, "{election}: {result:?}");
@@ -257,10 +260,10 @@ fn a_lease_that_is_deleted_or_created_anew_stays_held() {
 fn a_lease_that_is_deleted_after_a_resignation_is_free() {
     run::<Cluster>(async |place| {
         let [a, _] = place.sidecars();
-        let first = take(&a, asks("e", "a", 1)).await.unwrap();
+        let first = take(&a, lease_request("e", "a", 1)).await.unwrap();
         resign(&a, "e", &first).await.unwrap();
         place.server.store(|store| store.delete("e"));
-        take(&a, asks("e", "b", 2)).await.unwrap();
+        take(&a, lease_request("e", "b", 2)).await.unwrap();
     });
 }
 
@@ -269,12 +272,12 @@ fn a_lease_is_read_again_when_its_watch_is_too_old() {
     run::<Cluster>(async |place| {
         let [a, b] = place.sidecars();
         let mut watch = b.watch(&"e".into()).await.unwrap();
-        let first = take(&a, asks("e", "a", 1)).await.unwrap();
+        let first = take(&a, lease_request("e", "a", 1)).await.unwrap();
         watch.wait_for(|view| view.lease.is_some()).await.unwrap();
         place.server.store(|store| store.compact());
         resign(&a, "e", &first).await.unwrap();
         watch.wait_for(|view| view.lease.is_none()).await.unwrap();
-        take(&a, asks("e", "c", 3)).await.unwrap();
+        take(&a, lease_request("e", "c", 3)).await.unwrap();
         watch.wait_for(|view| view.lease.is_some()).await.unwrap();
     });
 }
@@ -285,11 +288,11 @@ fn get_create_and_update_are_enough() {
         place.server.fault(|faults| faults.no_watch = true);
         let [a, b] = place.sidecars();
         let mut watch = b.watch(&"e".into()).await.unwrap();
-        let first = take(&a, asks("e", "a", 1)).await.unwrap();
+        let first = take(&a, lease_request("e", "a", 1)).await.unwrap();
         watch.wait_for(|view| view.lease.is_some()).await.unwrap();
         resign(&a, "e", &first).await.unwrap();
         take(&a, short_request("e", "a", 3)).await.unwrap();
-        let second = waits(&b, asks("e", "b", 2)).end().await.unwrap();
+        let second = waits(&b, lease_request("e", "b", 2)).end().await.unwrap();
         watch
             .wait_for(|view| view.lease.as_ref() == Some(&second.lease))
             .await
@@ -310,7 +313,7 @@ fn a_missing_role_is_named() {
     run::<Cluster>(async |place| {
         place.server.fault(|faults| faults.forbidden = true);
         let [a, _] = place.sidecars();
-        let failure = take(&a, asks("e", "a", 1)).await.unwrap_err();
+        let failure = take(&a, lease_request("e", "a", 1)).await.unwrap_err();
         let Failure::NoQuorum(reason) = failure else {
             panic!("{failure:?}")
         };
@@ -323,15 +326,15 @@ fn a_missing_role_is_named() {
 }
 
 #[test]
-fn a_change_succeeds_although_its_answer_was_lost() {
+fn a_change_succeeds_although_its_response_was_lost() {
     run::<Cluster>(async |place| {
         let [a, b] = place.sidecars();
-        place.server.fault(|faults| faults.lost_answers = 1);
-        let first = take(&a, asks("e", "a", 1)).await.unwrap();
-        place.server.fault(|faults| faults.lost_answers = 1);
+        place.server.fault(|faults| faults.lost_responses = 1);
+        let first = take(&a, lease_request("e", "a", 1)).await.unwrap();
+        place.server.fault(|faults| faults.lost_responses = 1);
         let renewed_grant = renew(&a, "e", &first).await.unwrap();
         assert_eq!(renewed_grant.lease, first.lease);
-        place.server.fault(|faults| faults.lost_answers = 1);
+        place.server.fault(|faults| faults.lost_responses = 1);
         resign(&a, "e", &first).await.unwrap();
         let view = b
             .read(&"e".into(), Consistency::Linearizable)
@@ -345,7 +348,7 @@ fn a_change_succeeds_although_its_answer_was_lost() {
 fn a_server_error_gives_an_unknown_outcome_and_keeps_the_lease() {
     run::<Cluster>(async |place| {
         let [a, _] = place.sidecars();
-        let first = take(&a, asks("e", "a", 1)).await.unwrap();
+        let first = take(&a, lease_request("e", "a", 1)).await.unwrap();
         place.server.fault(|faults| faults.errors = 1000);
         let failure = renew(&a, "e", &first).await.unwrap_err();
         assert!(matches!(failure, Failure::Unknown(_)), "{failure:?}");
@@ -372,7 +375,9 @@ fn a_token_that_is_renewed_is_read_at_once_and_kept_while_its_file_is_away() {
             place
                 .server
                 .fault(|faults| faults.token = Some("one".to_owned()));
-            let grant = take(&sidecar, asks("e", "c", session)).await.unwrap();
+            let grant = take(&sidecar, lease_request("e", "c", session))
+                .await
+                .unwrap();
             place
                 .server
                 .fault(|faults| faults.token = Some("two".to_owned()));
@@ -393,21 +398,21 @@ fn a_token_that_is_renewed_is_read_at_once_and_kept_while_its_file_is_away() {
 fn a_server_that_wants_a_pause_gets_few_requests_until_it_accepts_one() {
     run::<Cluster>(async |place| {
         let (_file, sidecar) = with_token(place, "ours");
-        let grant = take(&sidecar, asks("e", "c", 1)).await.unwrap();
+        let grant = take(&sidecar, lease_request("e", "c", 1)).await.unwrap();
         place.server.fault(|faults| faults.busy = Some(3600));
         renew(&sidecar, "e", &grant).await.unwrap_err();
 
         let start = Instant::now();
-        let before = place.server.asked_with("ours");
+        let before = place.server.requests_with("ours");
         let renewals = (0..30).map(|_| renew(&sidecar, "e", &grant));
         for renewed in futures_util::future::join_all(renewals).await {
             assert!(matches!(renewed, Err(Failure::NoQuorum(_))), "{renewed:?}");
         }
-        let requests = place.server.asked_with("ours") - before;
+        let requests = place.server.requests_with("ours") - before;
         assert_rate(requests, start, 2.0);
 
         place.server.fault(|faults| faults.busy = None);
-        // The server has asked for a pause of an hour, which would cost the lease.
+        // The server has requested a pause of an hour, which would cost the lease.
         wait_until("the lease is renewed", async || {
             renew(&sidecar, "e", &grant).await.is_ok()
         })
@@ -420,7 +425,7 @@ fn a_missing_namespace_is_named() {
     run::<Cluster>(async |place| {
         place.server.fault(|faults| faults.no_namespace = true);
         let [a, _] = place.sidecars();
-        let result = take(&a, asks("e", "a", 1)).await;
+        let result = take(&a, lease_request("e", "a", 1)).await;
         assert_eq!(
             result,
             Err(Failure::NoQuorum(
@@ -433,7 +438,7 @@ fn a_missing_namespace_is_named() {
         assert!(a.ready().unwrap_err().contains("namespace ns"));
 
         place.server.fault(|faults| faults.no_namespace = false);
-        take(&a, asks("e", "a", 1)).await.unwrap();
+        take(&a, lease_request("e", "a", 1)).await.unwrap();
         assert_eq!(a.ready(), Ok(()));
     });
 }
@@ -442,10 +447,10 @@ fn a_missing_namespace_is_named() {
 fn after_a_restored_backup_tokens_still_grow() {
     run::<Cluster>(async |place| {
         let [a, b] = place.sidecars();
-        let old = take(&a, asks("e", "a", 1)).await.unwrap();
+        let old = take(&a, lease_request("e", "a", 1)).await.unwrap();
         let backup = place.server.store(|store| store.clone());
         resign(&a, "e", &old).await.unwrap();
-        let newer = take(&b, asks("e", "b", 2)).await.unwrap();
+        let newer = take(&b, lease_request("e", "b", 2)).await.unwrap();
         let seen = a
             .read(&"e".into(), Consistency::Linearizable)
             .await
@@ -459,7 +464,7 @@ fn after_a_restored_backup_tokens_still_grow() {
         assert!(view.version > seen.version);
         assert_eq!(a.rewinds(), 1);
         resign(&a, "e", &old).await.unwrap();
-        let next = waits(&a, asks("e", "c", 3)).end().await.unwrap();
+        let next = waits(&a, lease_request("e", "c", 3)).end().await.unwrap();
         assert!(next.lease.token > newer.lease.token);
     });
 }
@@ -482,7 +487,7 @@ fn invalid_names_of_objects_are_refused() {
     run::<Cluster>(async |place| {
         let [a, _] = place.sidecars();
         for name in ["A", "a_b", "a/b", "", "-a", "a..b"] {
-            let result = take(&a, asks(name, "a", 1)).await;
+            let result = take(&a, lease_request(name, "a", 1)).await;
             assert!(
                 matches!(result, Err(Failure::Invalid(_))),
                 "{name}: {result:?}"
@@ -512,7 +517,7 @@ fn an_api_server_that_is_away_is_tested_by_one_request_at_a_time() {
 
         place.server.fault(|faults| faults.away = false);
         wait_until("a lease is granted", async || {
-            take(&a, asks("e-0", "a", 1)).await.is_ok()
+            take(&a, lease_request("e-0", "a", 1)).await.is_ok()
         })
         .await;
     });
@@ -525,7 +530,9 @@ fn leases_survive_an_api_server_that_serves_few_requests_at_a_time() {
         let mut leases = Vec::new();
         for number in 0..100 {
             let election = format!("e-{number}");
-            let grant = take(&a, asks(&election, "a", number + 1)).await.unwrap();
+            let grant = take(&a, lease_request(&election, "a", number + 1))
+                .await
+                .unwrap();
             leases.push((election, grant));
         }
         place.server.fault(|faults| faults.served_at_once = Some(2));
@@ -546,19 +553,19 @@ fn leases_survive_an_api_server_that_serves_few_requests_at_a_time() {
 }
 
 #[test]
-fn a_renewal_without_an_answer_is_sent_again_on_a_new_connection() {
+fn a_renewal_without_a_response_is_sent_again_on_a_new_connection() {
     run::<Cluster>(async |place| {
         let [a, _] = place.sidecars();
-        let first = take(&a, asks("e", "a", 1)).await.unwrap();
+        let first = take(&a, lease_request("e", "a", 1)).await.unwrap();
         place.server.hang_connections();
         let renewed_grant = renew(&a, "e", &first).await.unwrap();
         assert_eq!(renewed_grant.lease, first.lease);
 
-        let unanswered = place.server.unanswered_writes();
+        let earlier_writes = place.server.writes_without_response();
         renew(&a, "e", &first).await.unwrap();
         assert_eq!(
-            place.server.unanswered_writes(),
-            unanswered,
+            place.server.writes_without_response(),
+            earlier_writes,
             "the old connections are not used again"
         );
     });
@@ -572,7 +579,7 @@ fn a_watch_on_a_connection_that_hangs_is_started_again() {
         // This lease does not expire during the test.
         let acquire = Acquire {
             ttl: Duration::from_hours(1),
-            ..asks("e", "a", 1)
+            ..lease_request("e", "a", 1)
         };
         let first = take(&a, acquire).await.unwrap();
         watch.wait_for(|view| view.lease.is_some()).await.unwrap();
@@ -599,26 +606,26 @@ fn a_sidecar_that_was_refused_at_first_soon_knows_the_leader() {
         );
         assert!(early.await.is_err(), "nothing is known yet");
         place.server.fault(|faults| faults.forbidden = false);
-        let grant = take(&a, asks("e", "a", 1)).await.unwrap();
+        let grant = take(&a, lease_request("e", "a", 1)).await.unwrap();
         let view = a.read(&election, Consistency::Local).await.unwrap();
         assert_eq!(view.lease, Some(grant.lease));
     });
 }
 
 #[test]
-fn a_waiting_candidate_asks_nothing_while_the_holder_renews() {
+fn a_waiting_candidate_sends_no_request_while_the_holder_renews() {
     run::<Cluster>(async |place| {
         let [a, _] = place.sidecars();
         let (_file, candidate) = with_token(place, "ours");
-        let grant = take(&a, asks("e", "a", 1)).await.unwrap();
-        let mut waiting = waits(&candidate, asks("e", "c", 2));
+        let grant = take(&a, lease_request("e", "a", 1)).await.unwrap();
+        let mut waiting = waits(&candidate, lease_request("e", "c", 2));
         sleep(Duration::from_secs(1)).await;
-        let before = place.server.asked_with("ours");
+        let before = place.server.requests_with("ours");
         for _ in 0..6 {
             renew(&a, "e", &grant).await.unwrap();
             sleep(Duration::from_secs(1)).await;
         }
-        let requests = place.server.asked_with("ours") - before;
+        let requests = place.server.requests_with("ours") - before;
         assert!(requests <= 1, "{requests} requests in 6 seconds");
         assert!(!waiting.has_ended());
         resign(&a, "e", &grant).await.unwrap();
@@ -631,14 +638,14 @@ fn reads_do_not_hide_that_leases_cannot_be_created() {
     run::<Cluster>(async |place| {
         place.server.fault(|faults| faults.no_create = true);
         let [a, _] = place.sidecars();
-        take(&a, asks("e", "a", 1)).await.unwrap_err();
+        take(&a, lease_request("e", "a", 1)).await.unwrap_err();
         a.read(&"e".into(), Consistency::Linearizable)
             .await
             .unwrap();
         let reason = a.ready().unwrap_err();
         assert!(reason.contains("cannot create"), "{reason}");
         place.server.fault(|faults| faults.no_create = false);
-        take(&a, asks("e", "a", 1)).await.unwrap();
+        take(&a, lease_request("e", "a", 1)).await.unwrap();
         assert_eq!(a.ready(), Ok(()));
     });
 }
@@ -655,7 +662,7 @@ fn a_lease_that_never_existed_was_seen_when_it_was_read() {
     });
 }
 
-/// Starts the program in automatic mode, as a candidate in elections `e-0` and so on.
+/// Starts the binary in automatic mode, as a candidate in elections `e-0` and so on.
 fn candidate(server: &ApiServer, elections: usize) -> Child {
     let [api, probe, admin] = std::array::from_fn(|_| free_address());
     let mut args = format!(

@@ -26,7 +26,7 @@ async fn cut_off(action: Action, margin: Duration) -> (Store, Sidecar) {
     (store, sidecar)
 }
 
-/// Receives a POST request and answers it.
+/// Receives a POST request and responds to it.
 pub(crate) async fn posted(listener: &TcpListener) -> Value {
     let take = async {
         let (stream, _) = listener.accept().await.unwrap();
@@ -47,8 +47,8 @@ pub(crate) async fn posted(listener: &TcpListener) -> Value {
         }
         let mut body = vec![0; length];
         stream.read_exact(&mut body).await.unwrap();
-        let answer = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n";
-        stream.write_all(answer).await.unwrap();
+        let response = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n";
+        stream.write_all(response).await.unwrap();
         serde_json::from_slice(&body).unwrap()
     };
     timeout(WAIT_MAX, take).await.unwrap()
@@ -61,7 +61,7 @@ pub(crate) async fn webhook() -> (TcpListener, Action) {
 }
 
 #[tokio::test]
-async fn a_webhook_is_told_of_the_loss() {
+async fn a_webhook_is_notified_of_the_loss() {
     let (listener, action) = webhook().await;
     let (_store, sidecar) = cut_off(action, Duration::ZERO).await;
     let notice = posted(&listener).await;
@@ -214,7 +214,7 @@ async fn liveness_fails_until_the_application_has_restarted() {
     wait_until("liveness fails", async || sidecar.agent.liveness().is_err()).await;
     let sick = sidecar.get("/healthz").await;
     assert_eq!((sick.status, sick.error().as_str()), (503, "not_live"));
-    // The application was restarted, because it asks for leadership. The answer does not matter.
+    // The application was restarted, because it requests leadership. The response does not matter.
     assert_eq!(sidecar.post("/becomeLeader", "").await.status, 503);
     assert_eq!(sidecar.get("/healthz").await.status, 200);
 }

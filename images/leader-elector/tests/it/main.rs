@@ -1,4 +1,4 @@
-//! Tests of the built program and of its larger parts.
+//! Tests of the binary and of its larger parts.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 

@@ -20,8 +20,8 @@ fn setup(directory: &Path, _: &str) -> Setup {
     let secret = directory.join("secret");
     let directory = directory.display();
     std::fs::write(&secret, CANARY).unwrap();
-    let ask = "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n";
-    let answer = "HTTP/1.1 200";
+    let request = "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    let response = "HTTP/1.1 200";
     Setup {
         args: format!(
             "--id a --peers a={peers} --peer-listen {peers} --http {api} --data-dir {directory}/state \
@@ -31,8 +31,8 @@ fn setup(directory: &Path, _: &str) -> Setup {
             Port {
                 name: "api",
                 at: api,
-                ask,
-                answer,
+                ask: request,
+                answer: response,
                 closes: false,
             },
             Port {
@@ -56,10 +56,10 @@ fn leads_again_after_a_drain_that_was_undone_at_once() {
     );
     let args: Vec<&str> = args.split_whitespace().collect();
     let _child = Child::start(child::command(env!("CARGO_BIN_EXE_leader-elector"), &args));
-    let lead = || http::post(api, "/becomeLeader", "").is_ok_and(|answer| answer.status == 200);
+    let lead = || http::post(api, "/becomeLeader", "").is_ok_and(|response| response.status == 200);
     let change = |path| {
         http::post(admin, path, "")
-            .expect("the admin port answers")
+            .expect("the admin port responds")
             .status
     };
     wait::until("it leads", lead);
@@ -85,8 +85,8 @@ fn the_token_of_the_api_follows_its_file() {
     let is_accepted = |token: &str| {
         let bearer = format!("Bearer {token}");
         let headers = [("Authorization", &*bearer)];
-        let answer = http::call(api, "GET", "/v1/elections/default", &headers, "");
-        answer.is_ok_and(|answer| answer.status != 401)
+        let response = http::call(api, "GET", "/v1/elections/default", &headers, "");
+        response.is_ok_and(|response| response.status != 401)
     };
     wait::until("the old token is accepted", || is_accepted(TOKENS[0]));
 
@@ -103,7 +103,7 @@ fn ends_although_a_client_waits_for_the_next_leader() {
     let args: Vec<&str> = args.split_whitespace().collect();
     let mut child = Child::start(child::command(env!("CARGO_BIN_EXE_leader-elector"), &args));
     wait::until("it is ready", || {
-        http::get(probe, "/readyz").is_ok_and(|answer| answer.status == 200)
+        http::get(probe, "/readyz").is_ok_and(|response| response.status == 200)
     });
 
     let path = "/v1/elections/default/watch?since=0&wait_ms=300000";
@@ -128,9 +128,9 @@ fn each_chart_names_a_metric_that_exists() {
     let group = Group::start(2, &[]);
     let member = group.member(0);
     let metrics = http::get(member.probe, "/metrics").unwrap().text();
-    let (_, answer) = member.get(member.admin, "/mgmt/v1/charts");
+    let (_, response) = member.get(member.admin, "/mgmt/v1/charts");
 
-    let charts = answer["charts"].as_array().unwrap();
+    let charts = response["charts"].as_array().unwrap();
     assert_eq!(charts[0]["metric"], "leader_elector_leases_held");
     for chart in charts {
         let name = chart["metric"].as_str().unwrap();
@@ -139,22 +139,22 @@ fn each_chart_names_a_metric_that_exists() {
 }
 
 #[test]
-fn a_request_for_the_state_is_told_why_there_is_none() {
+fn the_state_endpoint_explains_why_there_is_no_state() {
     let group = Group::start(2, &[]);
-    let answer = http::get(group.member(0).admin, "/mgmt/v1/state").unwrap();
-    assert_eq!(answer.status, 501);
-    assert!(answer.text().contains("reuse fencing tokens"));
+    let response = http::get(group.member(0).admin, "/mgmt/v1/state").unwrap();
+    assert_eq!(response.status, 501);
+    assert!(response.text().contains("reuse fencing tokens"));
 }
 
 #[test]
-fn new_clients_are_refused_while_the_last_requests_are_answered() {
+fn new_clients_are_refused_while_the_last_requests_are_served() {
     let [api, probe, admin] = std::array::from_fn(|_| free_address());
     let args =
         format!("--backend single --id a --http {api} --probe-addr {probe} --admin-addr {admin}");
     let args: Vec<&str> = args.split_whitespace().collect();
     let mut child = Child::start(child::command(env!("CARGO_BIN_EXE_leader-elector"), &args));
     wait::until("it is ready", || {
-        http::get(probe, "/readyz").is_ok_and(|answer| answer.status == 200)
+        http::get(probe, "/readyz").is_ok_and(|response| response.status == 200)
     });
 
     let request = http::request(
@@ -172,7 +172,7 @@ fn new_clients_are_refused_while_the_last_requests_are_answered() {
     });
 
     client.write_all(last_byte).unwrap();
-    let answer = std::io::read_to_string(client).unwrap();
-    assert!(answer.starts_with("HTTP/1.1 409"), "{answer}");
+    let response = std::io::read_to_string(client).unwrap();
+    assert!(response.starts_with("HTTP/1.1 409"), "{response}");
     assert_eq!(child.end().code(), Some(0));
 }

@@ -3,11 +3,11 @@
 use testing::offered::Offered;
 use testing::{Child, child, free_address, http, wait};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_leader-elector");
+const BINARY: &str = env!("CARGO_BIN_EXE_leader-elector");
 
 #[test]
-fn answers_offered_by_released_versions() {
-    let mut offered = Offered::new(PROGRAM);
+fn responses_offered_by_released_versions() {
+    let mut offered = Offered::new(BINARY);
     offered.add_openapi("leader-elector");
     offered.add_exit(
         "the configuration file is missing",
@@ -27,9 +27,9 @@ fn answers_offered_by_released_versions() {
         "--backend single --id a --election jobs --http {api} --probe-addr {probe} --admin-addr {admin}"
     );
     let args: Vec<&str> = args.split_whitespace().collect();
-    let _child = Child::start(child::command(PROGRAM, &args));
+    let _child = Child::start(child::command(BINARY, &args));
     wait::until("the sidecar can lead", || {
-        http::get(api, "/readyz").is_ok_and(|answer| answer.status == 200)
+        http::get(api, "/readyz").is_ok_and(|response| response.status == 200)
     });
 
     let acquired = http::post(api, "/v1/elections/jobs/acquire", "{\"metadata\": {}}").unwrap();
@@ -60,9 +60,9 @@ fn answers_offered_by_released_versions() {
     ];
     offered.add_json("POST /v1/elections/jobs/acquire", &lease);
     for (method, path, body) in calls {
-        let answer = http::call(api, method, path, &[], body).unwrap();
-        offered.add(format!("status {} of {method} {path}", answer.status));
-        if let Ok(document) = serde_json::from_slice(&answer.body) {
+        let response = http::call(api, method, path, &[], body).unwrap();
+        offered.add(format!("status {} of {method} {path}", response.status));
+        if let Ok(document) = serde_json::from_slice(&response.body) {
             offered.add_json(&format!("{method} {path}"), &document);
         }
     }

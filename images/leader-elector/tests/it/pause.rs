@@ -10,8 +10,8 @@ const LONG_LEASE: &str = r#"{"ttl_ms":600000}"#;
 const ACQUIRE: &str = "/v1/elections/jobs/acquire";
 
 fn change_lifecycle(member: &Member, request: &str) {
-    let answer = http::post(member.admin, &format!("/mgmt/v1/lifecycle/{request}"), "").unwrap();
-    assert!(matches!(answer.status, 200 | 202), "{}", answer.text());
+    let response = http::post(member.admin, &format!("/mgmt/v1/lifecycle/{request}"), "").unwrap();
+    assert!(matches!(response.status, 200 | 202), "{}", response.text());
 }
 
 fn leads(member: &Member) -> bool {
@@ -19,7 +19,7 @@ fn leads(member: &Member) -> bool {
 }
 
 #[test]
-fn a_paused_sidecar_gives_up_its_lease_and_still_votes() {
+fn a_paused_sidecar_releases_its_lease_and_still_votes() {
     let mut group = Group::start(3, &[]);
     let first_lease = group.member(0).acquire(LONG_LEASE);
     change_lifecycle(group.member(0), "pause?for=10m");

@@ -6,7 +6,7 @@ use serde_json::Value;
 use testing::wait::{until, until_some};
 use testing::{Signal, child};
 
-use crate::support::{Group, Member, PROGRAM};
+use crate::support::{BINARY, Group, Member};
 
 const FOLLOW: &[&str] = &["--follow-pods"];
 /// A busy machine does not change the leader of a group with this flag.
@@ -59,7 +59,7 @@ fn membership_error(member: &Member) -> String {
 fn ctl(group: &Group, at: usize, words: &[&str]) -> Output {
     let url = group.member(at).admin.to_string();
     let args = [&["ctl", "--url", &url], words].concat();
-    child::command(PROGRAM, &args).output().unwrap()
+    child::command(BINARY, &args).output().unwrap()
 }
 
 /// Replaces a file at once, as the kubelet does.
@@ -146,9 +146,9 @@ fn a_member_without_a_vote_reports_the_loss_of_the_majority() {
         let mut members = cluster["members"].as_array().unwrap().iter();
         cluster["quorum"] == false && members.all(|member| member["leads"] == false)
     });
-    let (status, answer) = group.member(3).post("/v1/elections/jobs/acquire", "{}");
-    assert_eq!(status, 503, "{answer}");
-    assert!(answer.to_string().contains("only 1 of 3"), "{answer}");
+    let (status, response) = group.member(3).post("/v1/elections/jobs/acquire", "{}");
+    assert_eq!(status, 503, "{response}");
+    assert!(response.to_string().contains("only 1 of 3"), "{response}");
 }
 
 #[test]

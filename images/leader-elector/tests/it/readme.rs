@@ -6,7 +6,7 @@ use testing::{Child, child, free_address, free_ports, http};
 
 use crate::support::Group;
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_leader-elector");
+const BINARY: &str = env!("CARGO_BIN_EXE_leader-elector");
 
 /// Runs an example after replacing texts of its commands. The manual uses fixed ports, which other
 /// programs on this machine may use as well.
@@ -14,7 +14,7 @@ fn run(example: &Example, replacements: &[(&str, String)]) -> Result<(), String>
     let mut example = example.clone();
     example.replace(replacements);
     let directory = tempfile::tempdir().unwrap();
-    example.run(PROGRAM, directory.path())
+    example.run(BINARY, directory.path())
 }
 
 /// The arguments of leader-elector in the first `docker run` line.
@@ -34,9 +34,9 @@ fn arguments_in_container(examples: &[Example]) -> Vec<String> {
         .collect()
 }
 
-/// The examples of each page. A page either starts the program itself, or needs a running sidecar.
+/// The examples of each page. A page either starts the binary itself, or needs a running sidecar.
 fn pages() -> Vec<Vec<Example>> {
-    examples(PROGRAM)
+    examples(BINARY)
         .chunk_by(|one, next| one.page == next.page)
         .map(<[Example]>::to_vec)
         .collect()
@@ -45,14 +45,14 @@ fn pages() -> Vec<Vec<Example>> {
 #[test]
 fn commands_for_one_sidecar() {
     let [api, probe, admin] = std::array::from_fn(|_| free_address());
-    let mut arguments = arguments_in_container(&examples(PROGRAM));
+    let mut arguments = arguments_in_container(&examples(BINARY));
     arguments.push(format!("--http={api}"));
     arguments.push(format!("--probe-addr={probe}"));
     arguments.push(format!("--admin-addr={admin}"));
-    let _sidecar = Child::start(child::command(PROGRAM, &arguments));
-    until("the sidecar answers", || http::get(api, "/readyz").is_ok());
+    let _sidecar = Child::start(child::command(BINARY, &arguments));
+    until("the sidecar responds", || http::get(api, "/readyz").is_ok());
 
-    for page in pages().iter().filter(|page| !starts_program(page)) {
+    for page in pages().iter().filter(|page| !starts_binary(page)) {
         for example in page {
             if !example.needs_container() && !operates_group(example) {
                 run(example, &[("localhost:4040", api.to_string())]).unwrap();
@@ -64,8 +64,8 @@ fn commands_for_one_sidecar() {
 }
 
 #[test]
-fn commands_that_start_the_program() {
-    for mut page in pages().into_iter().filter(|page| starts_program(page)) {
+fn commands_that_start_the_binary() {
+    for mut page in pages().into_iter().filter(|page| starts_binary(page)) {
         use_free_ports(&mut page);
         // The processes that a page starts must end with the test, also when a command has failed.
         let end_processes =
@@ -73,7 +73,7 @@ fn commands_that_start_the_program() {
         page[0].commands.insert_str(0, end_processes);
 
         let directory = tempfile::tempdir().unwrap();
-        run_in_one_shell(&page, PROGRAM, directory.path()).unwrap();
+        run_in_one_shell(&page, BINARY, directory.path()).unwrap();
     }
 }
 
@@ -106,7 +106,7 @@ fn use_free_ports(page: &mut [Example]) {
 fn commands_for_a_group_with_lost_members() {
     let mut group = Group::start(3, &[]);
     let mut lost = 3;
-    for example in examples(PROGRAM)
+    for example in examples(BINARY)
         .iter()
         .filter(|example| operates_group(example))
     {
@@ -124,7 +124,7 @@ fn commands_for_a_group_with_lost_members() {
     }
 }
 
-fn starts_program(page: &[Example]) -> bool {
+fn starts_binary(page: &[Example]) -> bool {
     page.iter()
         .any(|example| example.commands.contains("leader-elector --"))
 }

@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 use testing::server::Server;
 use testing::{Child, child, free_address, wait};
 
-use crate::support::PROGRAM;
+use crate::support::BINARY;
 
-/// Starts the program with free ports and a JSON log.
+/// Starts the binary with free ports and a JSON log.
 fn start(flags: &str) -> Child {
     let common = "--id=a --log-format=json --http=127.0.0.1:0 --probe-addr=127.0.0.1:0";
     let flags = format!("{common} --admin-addr=127.0.0.1:0 {flags}");
     let flags: Vec<&str> = flags.split_whitespace().collect();
-    Child::start(child::command(PROGRAM, &flags))
+    Child::start(child::command(BINARY, &flags))
 }
 
 /// All warnings so far, without their times.
@@ -44,11 +44,11 @@ fn assert_no_repetition(child: &Child) {
     }
 }
 
-/// Runs the program with a server that answers requests for one of two `reasons`.
-fn alternate(flags: &str, reasons: [&str; 2], answer: fn(usize) -> (u16, String)) {
+/// Runs the binary with a server that refuses requests for one of two `reasons`.
+fn alternate(flags: &str, reasons: [&str; 2], respond: fn(usize) -> (u16, String)) {
     let reason = Arc::new(AtomicUsize::new(0));
     let current = Arc::clone(&reason);
-    let server = Server::start(move |_| answer(current.load(Ordering::Relaxed)));
+    let server = Server::start(move |_| respond(current.load(Ordering::Relaxed)));
     let child = start(&flags.replace("SERVER", &server.address.to_string()));
     for turn in 0..4 {
         reason.store(turn % 2, Ordering::Relaxed);
@@ -64,17 +64,17 @@ const REFUSALS: [&str; 2] = ["the first reason", "another reason"];
 
 #[test]
 fn each_failure_of_etcd_is_logged_once() {
-    let answer = |reason: usize| {
+    let respond = |reason: usize| {
         let refusal = json!({ "code": 7, "message": REFUSALS[reason] });
         (403, refusal.to_string())
     };
     let flags = "--backend=etcd --mode=auto --etcd-endpoints=http://SERVER";
-    alternate(flags, REFUSALS, answer);
+    alternate(flags, REFUSALS, respond);
 }
 
 #[test]
 fn each_failure_of_kubernetes_is_logged_once() {
-    let answer = |reason: usize| {
+    let respond = |reason: usize| {
         let status = json!({
             "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
             "message": REFUSALS[reason], "reason": "Forbidden", "code": 403,
@@ -82,15 +82,15 @@ fn each_failure_of_kubernetes_is_logged_once() {
         (403, status.to_string())
     };
     let flags = "--backend=kubernetes --mode=auto --kubernetes-url=http://SERVER";
-    alternate(flags, REFUSALS, answer);
+    alternate(flags, REFUSALS, respond);
 }
 
 #[test]
 fn each_failure_of_the_applications_health_check_is_logged_once() {
-    let answer = |reason: usize| ([500, 404][reason], String::new());
+    let respond = |reason: usize| ([500, 404][reason], String::new());
     let flags = "--backend=single --mode=auto --app-health-interval=50ms \
                  --app-health-url=http://SERVER/";
-    alternate(flags, ["Internal Server Error", "Not Found"], answer);
+    alternate(flags, ["Internal Server Error", "Not Found"], respond);
 }
 
 #[test]

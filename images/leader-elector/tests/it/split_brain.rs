@@ -23,9 +23,9 @@ fn is_fenced(member: &Member) -> bool {
 }
 
 /// Adds a member of another group to the peer list.
-fn add_to_list(group: &Group, stranger: &Member) {
+fn add_to_list(group: &Group, outsider: &Member) {
     let list = std::fs::read_to_string(group.path("peers")).unwrap();
-    let list = format!("{list}stranger={}\n", stranger.peer);
+    let list = format!("{list}stranger={}\n", outsider.peer);
     std::fs::write(group.path("new"), list).unwrap();
     std::fs::rename(group.path("new"), group.path("peers")).unwrap();
 }

@@ -18,10 +18,10 @@ use management::Listener;
 use serde_json::Value;
 use tokio::task::JoinSet;
 
-use crate::conformance::asks;
+use crate::conformance::lease_request;
 pub(crate) use client::{Connection, Event, Reply};
 pub(crate) use faulty::{Fault, Faulty};
-pub(crate) use group::{Group, Member, PROGRAM, answered};
+pub(crate) use group::{BINARY, Group, Member, status_and_json};
 
 /// Time limit for every condition. Only a failing test reaches it.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(20);
@@ -146,7 +146,7 @@ impl Sidecar {
         connection
     }
 
-    /// Acquires a lease. Returns the answer, and the body for renewals.
+    /// Acquires a lease. Returns the response, and the body for renewals.
     pub(crate) async fn lead(&self, election: &str, body: &str) -> (Value, String) {
         let reply = self
             .post(&format!("/v1/elections/{election}/acquire"), body)
@@ -173,7 +173,7 @@ pub(crate) async fn two_wait(store: &Store) -> JoinSet<Result<Grant, Failure>> {
     let mut waiting = JoinSet::new();
     for (name, session) in [("b", 1), ("c", 2)] {
         let single = store.single.clone();
-        let acquire = asks("jobs", name, session);
+        let acquire = lease_request("jobs", name, session);
         waiting.spawn(async move { single.acquire(acquire, WAIT_MAX).await });
         // The candidate is in the queue after its first turn.
         tokio::task::yield_now().await;

@@ -1,5 +1,5 @@
-//! Tests of transfers: the old leader is told first, the successor waits for its deadline, and a
-//! refused transfer changes nothing.
+//! Tests of transfers: the old leader is notified first, the successor waits for its deadline, and a refused transfer
+//! changes nothing.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +13,7 @@ use raft_leases::Boottime;
 use serde_json::Value;
 
 use crate::admin::{call, management_of};
-use crate::conformance::{BackgroundRequest, asks, waits};
+use crate::conformance::{BackgroundRequest, lease_request, waits};
 use crate::lost::{posted, webhook};
 use crate::support::{Fault, Faulty, Reply, Sidecar, Store, config, wait_until};
 
@@ -58,7 +58,7 @@ impl Holder {
         name: &str,
         session: u64,
     ) -> BackgroundRequest<Result<Grant, Failure>> {
-        let candidate = waits(&self.backend, asks("jobs", name, session));
+        let candidate = waits(&self.backend, lease_request("jobs", name, session));
         wait_until("the candidate waits", async || self.is_waiting(name).await).await;
         candidate
     }
@@ -146,7 +146,7 @@ async fn in_automatic_mode_the_action_runs_once_and_the_old_leader_waits_again()
     let mut events = [posted(&listener).await, posted(&listener).await];
     events.sort_by_key(|notice| notice["event"].to_string());
     assert_eq!(events.map(|it| it["event"].clone()), ["lost", "stopping"]);
-    // A third call of the webhook would stay in flight, because it gets no answer.
+    // A third call of the webhook would stay in flight, because it gets no response.
     wait_until("a waits, and no action is in progress", async || {
         holder.is_waiting("a").await && holder.sidecar.agent.in_flight() == 0
     })
@@ -166,7 +166,7 @@ async fn a_transfer_fails_the_liveness_check_if_that_is_the_action() {
 }
 
 #[tokio::test]
-async fn an_application_that_leads_by_a_connection_is_told() {
+async fn an_application_that_leads_by_a_connection_is_notified() {
     let holder = Holder::start(config("a")).await;
     let mut events = holder.sidecar.connect().await;
     let accept = [("Accept", "text/event-stream")];
@@ -279,7 +279,7 @@ async fn a_refused_transfer_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_lease_that_a_pause_gives_up_cannot_be_transferred() {
+async fn a_lease_that_a_pause_releases_cannot_be_transferred() {
     let holder = Holder::start(with_action(Action::Liveness, Duration::from_secs(100))).await;
     holder.sidecar.lead("jobs", LONG_LEASE).await;
     let _candidates = holder.two_wait().await;

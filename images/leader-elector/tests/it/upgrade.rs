@@ -19,15 +19,15 @@ use serde_json::{Value, json};
 use testing::{Child, http, wait};
 
 use crate::support::etcd::Server;
-use crate::support::{Group, PROGRAM, answered};
+use crate::support::{BINARY, Group, status_and_json};
 
 /// Pause between two requests of a client, which leaves the CPU to the members.
 const PAUSE: Duration = Duration::from_millis(10);
-/// How long the leases last. A client that gets no answer for this time has lost its lease.
+/// How long the leases last. A client that gets no response for this time has lost its lease.
 const TTL: Duration = Duration::from_secs(4);
 
 /// The binary of the first released version.
-fn old_program() -> PathBuf {
+fn old_binary() -> PathBuf {
     let path = std::env::var_os("OLD_LEADER_ELECTOR");
     path.expect("OLD_LEADER_ELECTOR must be the path of the old binary")
         .into()
@@ -63,12 +63,12 @@ impl Clients {
 
     /// Sends a request to one member after the other until one of them decides about it. A client then gets a lease, or
     /// hears that another one has it.
-    fn ask(&self, first: usize, path: &str, body: &Value) -> Option<(u16, Value)> {
+    fn request(&self, first: usize, path: &str, body: &Value) -> Option<(u16, Value)> {
         for number in (first..).take(3) {
             let member = self.members.lock().unwrap()[number % 3];
-            let (status, answer) = answered(http::post(member, path, &body.to_string()));
+            let (status, response) = status_and_json(http::post(member, path, &body.to_string()));
             if matches!(status, 200 | 409) {
-                return Some((status, answer));
+                return Some((status, response));
             }
         }
         thread::park_timeout(PAUSE);
@@ -79,7 +79,7 @@ impl Clients {
     fn hold(&self) {
         let body = json!({ "holder": "steady", "ttl_ms": TTL.as_millis() });
         let (status, lease) = wait::until_some("the lease is acquired", || {
-            self.ask(0, "/v1/elections/steady/acquire", &body)
+            self.request(0, "/v1/elections/steady/acquire", &body)
         });
         assert_eq!(status, 200, "{lease}");
 
@@ -87,8 +87,8 @@ impl Clients {
         let mut last_renewal = Instant::now();
         while !self.is_over.load(Ordering::Relaxed) {
             let sent = Instant::now();
-            let answer = self.ask(0, "/v1/elections/steady/renew", &claim);
-            let Some((status, renewed)) = answer else {
+            let response = self.request(0, "/v1/elections/steady/renew", &claim);
+            let Some((status, renewed)) = response else {
                 continue;
             };
             assert_eq!(status, 200, "the lease was lost: {renewed}");
@@ -107,8 +107,8 @@ impl Clients {
         let body = json!({ "holder": holder, "ttl_ms": TTL.as_millis(), "wait_ms": 500 });
         while !self.is_over.load(Ordering::Relaxed) {
             let sent = Instant::now();
-            let answer = self.ask(number, "/v1/elections/turns/acquire", &body);
-            let Some((200, lease)) = answer else {
+            let response = self.request(number, "/v1/elections/turns/acquire", &body);
+            let Some((200, lease)) = response else {
                 continue;
             };
             let claim = claim(&lease);
@@ -117,7 +117,7 @@ impl Clients {
                 "two clients lead"
             );
             // Some time passes in which no other client may lead.
-            let renewed = self.ask(number, "/v1/elections/turns/renew", &claim);
+            let renewed = self.request(number, "/v1/elections/turns/renew", &claim);
             let is_in_time = sent.elapsed() < TTL;
             self.is_led.store(false, Ordering::Relaxed);
             if is_in_time && let Some((200, lease)) = renewed {
@@ -128,7 +128,7 @@ impl Clients {
                 tokens.push(token);
             }
             wait::until("the lease is resigned", || {
-                self.ask(number, "/v1/elections/turns/resign", &claim)
+                self.request(number, "/v1/elections/turns/resign", &claim)
                     .is_some()
             });
         }
@@ -152,10 +152,10 @@ fn addresses(group: &Group) -> [SocketAddr; 3] {
 
 #[test]
 fn a_group_is_upgraded_member_by_member_and_back() {
-    let old = old_program();
+    let old = old_binary();
     let mut group = Group::prepare(3, &[]);
     for number in 0..3 {
-        group.launch_program(&old, number);
+        group.launch_binary(&old, number);
     }
     group.introduce();
     (0..3).for_each(|number| group.await_ready(number));
@@ -171,10 +171,10 @@ fn a_group_is_upgraded_member_by_member_and_back() {
         }
         clients.wait_for_progress();
 
-        for program in [Path::new(PROGRAM), &old] {
+        for program in [Path::new(BINARY), &old] {
             for number in 0..3 {
                 group.kill(number);
-                group.launch_program(program, number);
+                group.launch_binary(program, number);
                 group.introduce();
                 group.await_ready(number);
                 *clients.members.lock().unwrap() = addresses(&group);
@@ -228,19 +228,20 @@ impl Sidecar {
     }
 
     /// Sends a request until it is granted.
-    fn ask(&self, call: &str, body: &Value) -> Value {
+    fn request(&self, call: &str, body: &Value) -> Value {
         let path = format!("/v1/elections/jobs/{call}");
         wait::until_some(call, || {
-            let (status, answer) = answered(http::post(self.http, &path, &body.to_string()));
-            (status == 200).then_some(answer)
+            let (status, response) =
+                status_and_json(http::post(self.http, &path, &body.to_string()));
+            (status == 200).then_some(response)
         })
     }
 
     /// Lets several clients lead, one after the other. Returns their tokens.
     fn turns(&self) -> Vec<u64> {
         let turn = |_| {
-            let lease = self.ask("acquire", &json!({ "ttl_ms": 60_000 }));
-            self.ask("resign", &claim(&lease));
+            let lease = self.request("acquire", &json!({ "ttl_ms": 60_000 }));
+            self.request("resign", &claim(&lease));
             lease["token"].as_u64().unwrap()
         };
         (0..5).map(turn).collect()
@@ -254,16 +255,16 @@ fn claim(lease: &Value) -> Value {
 #[tokio::test]
 async fn leases_in_etcd_survive_an_upgrade_of_all_sidecars() {
     let etcd = Server::start().await;
-    let old = ["a", "b"].map(|id| Sidecar::start(&old_program(), &etcd, id));
+    let old = ["a", "b"].map(|id| Sidecar::start(&old_binary(), &etcd, id));
     let mut tokens: Vec<u64> = old.iter().flat_map(Sidecar::turns).collect();
-    let lease = old[0].ask("acquire", &json!({ "ttl_ms": 60_000 }));
+    let lease = old[0].request("acquire", &json!({ "ttl_ms": 60_000 }));
     tokens.push(lease["token"].as_u64().unwrap());
     drop(old);
 
-    let new = ["a", "b"].map(|id| Sidecar::start(PROGRAM.as_ref(), &etcd, id));
-    let renewed = new[0].ask("renew", &claim(&lease));
+    let new = ["a", "b"].map(|id| Sidecar::start(BINARY.as_ref(), &etcd, id));
+    let renewed = new[0].request("renew", &claim(&lease));
     assert_eq!(renewed["token"], lease["token"], "{renewed}");
-    new[0].ask("resign", &claim(&lease));
+    new[0].request("resign", &claim(&lease));
     tokens.extend(new.iter().flat_map(Sidecar::turns));
     println!("tokens: {tokens:?}");
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");

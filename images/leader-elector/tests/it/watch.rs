@@ -90,14 +90,14 @@ async fn a_client_that_knows_a_lost_group_sees_the_current_one() {
     sidecar.lead("jobs", "").await;
     let mut events = sidecar.events(WATCH, &[("Last-Event-ID", "1000000")]).await;
     assert_eq!(holder(&events.event().await.unwrap()).as_deref(), Some("a"));
-    // A sidecar that cannot ask the group cannot tell whether it knows less than the client.
+    // A sidecar that cannot query the group cannot determine whether it knows less than the client.
     faulty.set(Fault::NoQuorum);
     let reply = sidecar.get(&format!("{WATCH}?since=1000000")).await;
     assert_eq!((reply.status, reply.error().as_str()), (503, "no_quorum"));
 }
 
 #[tokio::test]
-async fn a_long_poll_answers_at_the_next_change() {
+async fn a_long_poll_returns_at_the_next_change() {
     let (_store, sidecar) = one().await;
     let now = sidecar.get(&format!("{WATCH}?wait_ms=60000")).await.json();
     assert!(

@@ -120,7 +120,7 @@ pub struct FencingState {
 /// The part of a hello that lets a group follow its pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PodState {
-    /// Whether the member is about to end, and wants to give up its vote.
+    /// Whether the member is about to exit, and wants to hand over its vote.
     pub is_stopping: bool,
     /// Whether the member knows a leader, reaches a majority and is not fenced, so that new members may join its group.
     pub has_quorum: bool,

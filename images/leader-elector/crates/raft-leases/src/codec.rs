@@ -25,7 +25,7 @@ pub enum CodecError {
     /// A tag that this version does not know.
     #[error("the type {0} is unknown to this version")]
     Tag(u64),
-    /// Data in a format of another version of this program.
+    /// Data in a format of another version of leader-elector.
     #[error(
         "the data has format {found}, and this version reads format {known}; use a version that reads format {found}"
     )]

@@ -84,7 +84,7 @@ pub enum Command {
         /// Token of the lease, or 0 for a place in the queue.
         token: u64,
     },
-    /// Gives up a lease, or leaves the queue.
+    /// Releases a lease, or leaves the queue.
     Resign {
         /// Name of the election.
         election: Arc<str>,
@@ -212,6 +212,17 @@ pub struct LiveSession {
 }
 
 impl Election {
+    /// The current state of the election `name`, as watchers get it.
+    #[must_use]
+    pub fn to_change(&self, name: &Arc<str>) -> Change {
+        Change {
+            election: Arc::clone(name),
+            version: self.version,
+            token: self.token,
+            lease: self.held.as_ref().map(|held| held.lease.clone()),
+        }
+    }
+
     /// The sessions of the holder and of all waiting candidates.
     pub fn sessions(&self) -> impl Iterator<Item = LiveSession> {
         let holder = self.held.iter().map(|held| LiveSession {
@@ -520,12 +531,7 @@ impl Table {
             }
             None => {
                 election.version = index;
-                changes.push(Change {
-                    election: Arc::clone(name),
-                    version: index,
-                    token: election.token,
-                    lease: None,
-                });
+                changes.push(election.to_change(name));
             }
         }
         if let Some(session) = ended_session {
@@ -545,20 +551,12 @@ impl Table {
             .token_last
             .checked_add(1)
             .expect("tokens stay below 2^53");
-        let Acquire {
-            holder,
-            session,
-            ttl,
-            metadata,
-            request_id,
-            ..
-        } = acquire;
         let lease = Lease {
-            holder,
-            session,
+            holder: acquire.holder,
+            session: acquire.session,
             token: self.token_last,
-            ttl,
-            metadata,
+            ttl: acquire.ttl,
+            metadata: acquire.metadata,
         };
         let election = self.elections.entry(Arc::clone(name)).or_default();
         debug_assert!(
@@ -570,14 +568,9 @@ impl Table {
         election.held = Some(Held {
             lease: lease.clone(),
             sequence: 0,
-            request_id,
+            request_id: acquire.request_id,
         });
-        changes.push(Change {
-            election: Arc::clone(name),
-            version: index,
-            token: lease.token,
-            lease: Some(lease.clone()),
-        });
+        changes.push(election.to_change(name));
         lease
     }
 

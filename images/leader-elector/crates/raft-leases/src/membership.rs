@@ -20,7 +20,7 @@
 //!
 //! In a group that follows its pods, the rules of [`departures`] apply after rule 2.
 //!
-//! A member that is removed while it runs asks to join again. So stop it first.
+//! A member that is removed while it runs sends a join request again. So stop it first.
 
 mod departures;
 #[cfg(test)]
@@ -201,7 +201,9 @@ impl View {
             if let Some(old_id) = self.silent_namesake(join.id, &join.name, now)
                 && !self.members.contains_key(&join.id)
             {
-                return Some(self.readmission(join, old_id));
+                // An old id that votes stays until the new one has the log.
+                let replaced_id = Some(old_id).filter(|id| !self.voters.contains(id));
+                return Some(add_learner(join, replaced_id));
             }
         }
 
@@ -209,21 +211,6 @@ impl View {
             let old_id = self.silent_namesake(id, &member.name, now)?;
             self.succession(id, old_id, now)
         })
-    }
-
-    /// Adds a member that has lost its disk.
-    fn readmission(&self, join: &Join, old_id: u64) -> ConfChangeV2 {
-        let newcomer = Member {
-            name: Arc::clone(&join.name),
-            witness: join.witness,
-        };
-        let context = [(join.id, newcomer)];
-        let add = single(join.id, ConfChangeType::AddLearnerNode);
-        if self.voters.contains(&old_id) {
-            change(&[add], &context)
-        } else {
-            change(&[remove(old_id), add], &context)
-        }
     }
 
     /// Replaces the old id of a member that has lost its disk by its new one.
@@ -278,12 +265,7 @@ impl View {
             !self.members.contains_key(&join.id)
                 && self.members.values().all(|member| member.name != join.name)
         })?;
-        let newcomer = Member {
-            name: Arc::clone(&join.name),
-            witness: join.witness,
-        };
-        let add = single(join.id, ConfChangeType::AddLearnerNode);
-        Some(change(&[add], &[(join.id, newcomer)]))
+        Some(add_learner(join, None))
     }
 
     /// Rule 5: gives votes to members that have kept up with the log.
@@ -320,7 +302,7 @@ impl View {
     }
 
     /// Whether a change can rely on this member. A pod that has just ended still counts as alive, but is not connected.
-    fn answers(&self, id: u64, now: Boottime) -> bool {
+    fn is_reachable(&self, id: u64, now: Boottime) -> bool {
         let pods = self.pods.as_ref();
         self.is_live(id, now) && pods.is_none_or(|pods| pods.is_connected(id))
     }
@@ -342,7 +324,7 @@ impl View {
         let mut candidates: Vec<_> = self
             .learners
             .iter()
-            .filter(|id| self.answers(**id, now) && !self.shares_name_with_voter(**id))
+            .filter(|id| self.is_reachable(**id, now) && !self.shares_name_with_voter(**id))
             .filter(|id| !self.is_stopping(**id))
             .filter_map(|id| Some((*id, self.caught_up_since(*id)?)))
             .filter(|(_, since)| now.since(*since) >= time)
@@ -376,7 +358,7 @@ impl View {
         let remaining_voters = || self.voters.iter().filter(|id| !removed.contains(id));
         let voter_count = remaining_voters().count() + added;
         let live_count = remaining_voters()
-            .filter(|id| self.answers(**id, now))
+            .filter(|id| self.is_reachable(**id, now))
             .count();
         live_count > voter_count / 2
     }
@@ -389,6 +371,17 @@ fn single(id: u64, kind: ConfChangeType) -> ConfChangeSingle {
     };
     single.set_change_type(kind);
     single
+}
+
+/// Adds a member without a vote, after removing the one that it replaces.
+fn add_learner(join: &Join, replaced_id: Option<u64>) -> ConfChangeV2 {
+    let mut changes = Vec::from_iter(replaced_id.map(remove));
+    changes.push(single(join.id, ConfChangeType::AddLearnerNode));
+    let newcomer = Member {
+        name: Arc::clone(&join.name),
+        witness: join.witness,
+    };
+    change(&changes, &[(join.id, newcomer)])
 }
 
 fn promote(id: u64) -> ConfChangeSingle {

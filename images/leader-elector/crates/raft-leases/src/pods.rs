@@ -22,7 +22,7 @@ pub struct Pods {
 /// Why a member without a vote is about to get one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AwaitedVote {
-    /// A voter is stopping or does not answer.
+    /// A voter is stopping or does not respond.
     Replacement,
     /// The group can have more voters.
     Growth,
@@ -42,7 +42,7 @@ impl Pods {
         connected_voters.count() > status.voters.len() / 2
     }
 
-    /// Whether the member `own` should delay its end, because the group can take over its vote, or would lose its
+    /// Whether the member `own` should delay its exit, because the group can take over its vote, or would lose its
     /// majority and may get new pods soon.
     #[must_use]
     pub fn needs_vote_of(&self, own: u64, status: &Status, min_voters: usize) -> bool {

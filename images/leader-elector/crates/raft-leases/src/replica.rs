@@ -49,7 +49,7 @@ use bootstrap::first_write;
 pub use bugs::InjectedBugs;
 use lease_clock::LeaseClock;
 use log::Log;
-pub use logger::logger;
+use logger::logger;
 use members::MembershipManager;
 pub use messages::{Completed, Ready, StepResults};
 pub use options::Options;
@@ -62,9 +62,9 @@ use state::ReplicatedState;
 /// Maximum number of commands from other members that wait for the next log entry. Further ones are
 /// dropped, and their members send them again.
 const INCOMING_MAX: usize = 50_000;
-/// Maximum number of members that ask to join at the same time.
+/// Maximum number of pending join requests.
 const JOINS_MAX: usize = 100;
-/// A request without an answer is given up after this time. Its caller has stopped waiting long before.
+/// A request without a response times out after this time. Its caller has stopped waiting long before.
 const REQUEST_AGE_MAX: Duration = Duration::from_secs(10);
 /// Maximum number of Raft ticks that one call of [`Replica::tick`] makes up for if it comes late.
 const TICKS_AT_ONCE: u32 = 3;
@@ -130,7 +130,7 @@ enum Pending {
     FirstWrite(Write),
     /// The write of a [`Ready`] that the Raft library does not know of.
     OwnReady,
-    /// The write that the Raft library has asked for.
+    /// The write that the Raft library has requested.
     RaftReady(Box<raft::Ready>),
 }
 
@@ -148,36 +148,12 @@ impl Replica {
     pub fn new(
         options: Options,
         group: &Group,
-        saved_state: SavedState,
-        now: Boottime,
-    ) -> anyhow::Result<Self> {
-        Self::logged(
-            options,
-            group,
-            saved_state,
-            now,
-            &slog::Logger::root(slog::Discard, slog::o!()),
-        )
-    }
-
-    /// Like [`Replica::new`], with a logger for messages of the Raft library.
-    ///
-    /// # Errors
-    /// See [`Replica::new`].
-    pub fn logged(
-        options: Options,
-        group: &Group,
         mut saved_state: SavedState,
         now: Boottime,
-        logger: &slog::Logger,
     ) -> anyhow::Result<Self> {
         let mut pending = Pending::Nothing;
         let has_no_state = saved_state == SavedState::default();
-        let is_founder = group
-            .founders
-            .iter()
-            .any(|founder| founder.id == options.id);
-        if has_no_state && is_founder {
+        if has_no_state && group.has_founder(options.id) {
             let write = first_write(group);
             saved_state.snapshot = write.snapshot.clone().unwrap_or_default();
             saved_state.hard_state = write.hard_state.clone().unwrap_or_default();
@@ -194,7 +170,7 @@ impl Replica {
         let applied_index = metadata.index;
         let config = raft_config(&options, applied_index);
         config.validate()?;
-        let node = RawNode::new(&config, Log::new(saved_state), logger)?;
+        let node = RawNode::new(&config, Log::new(saved_state), &logger())?;
 
         let mut rng = SplitMix64(options.seed);
         let first_request = rng.next() >> 8;
@@ -262,18 +238,15 @@ impl Replica {
             leads: raft.state == StateRole::Leader,
             term: raft.term,
             applied: self.applied_index,
-            committed: raft.raft_log.committed,
             log_entries: self.node.store().len(),
             voters,
             learners: conf.learners.clone(),
             members: self.state.members.clone(),
-            active: self.active(),
         }
     }
 
-    /// Whether this member must ask the group to let it join: it is not a member yet, or it hears from
-    /// no leader. The second case is needed because a member that was removed while it was cut off still
-    /// finds itself among the members.
+    /// Whether this member must send a join request: it is not a member yet, or it hears from no leader. The second
+    /// case is needed because a member that was removed while it was cut off still finds itself among the members.
     #[must_use]
     pub fn must_join(&self, now: Boottime) -> bool {
         let silence = now.since(self.last_contact);
@@ -417,8 +390,8 @@ impl Replica {
         let elapsed = now.since(self.last_tick);
         let elapsed_ticks = u32::try_from(elapsed.as_nanos() / tick.as_nanos()).unwrap_or(u32::MAX);
         if elapsed >= self.election_timeout() {
-            // This member was paused, so the others may not have been silent at all. A majority must answer
-            // before leases expire or members count as dead.
+            // This member was paused, so the others may not have been silent at all. A majority must respond before
+            // leases expire or members count as dead.
             if let Some(previous_barrier) = self.barrier.take() {
                 self.reads.forget(previous_barrier);
             }
@@ -439,7 +412,7 @@ impl Replica {
         self.last_check = self.last_tick;
         self.forget_silent_leader();
         self.check_role();
-        self.give_up_old_requests(now);
+        self.time_out_requests(now);
         self.propose_expirations(now);
         self.change_members(now);
         self.retry_snapshots(now);
@@ -453,11 +426,11 @@ impl Replica {
         }
     }
 
-    /// Repeats requests without an answer, and gives up those that are too old.
-    fn give_up_old_requests(&mut self, now: Boottime) {
+    /// Repeats requests without a response, and drops those that are too old.
+    fn time_out_requests(&mut self, now: Boottime) {
         let unsent_age_max = self.election_timeout() * 3;
         let mut dropped_requests = self.requests.tick(now, unsent_age_max);
-        dropped_requests.extend(self.reads.give_up(now, unsent_age_max * 2));
+        dropped_requests.extend(self.reads.time_out(now, unsent_age_max * 2));
         for request in dropped_requests {
             if self.barrier == Some(request) {
                 self.barrier = Some(self.start_read(now));
@@ -488,14 +461,8 @@ impl Replica {
     /// Sends a lost snapshot again, because its receiver would wait for it forever.
     fn retry_snapshots(&mut self, now: Boottime) {
         let repeat_after = self.election_timeout() * 4;
-        let late_receivers: Vec<u64> = self
-            .snapshots_sent
-            .iter()
-            .filter(|(_, sent_at)| now.since(**sent_at) >= repeat_after)
-            .map(|(&id, _)| id)
-            .collect();
-        for id in late_receivers {
-            self.snapshots_sent.remove(&id);
+        let is_late = |_: &u64, sent_at: &mut Boottime| now.since(*sent_at) >= repeat_after;
+        for (id, _) in self.snapshots_sent.extract_if(.., is_late) {
             self.node.report_snapshot(id, SnapshotStatus::Failure);
         }
     }
@@ -505,8 +472,8 @@ impl Replica {
         self.node.report_unreachable(id);
     }
 
-    /// Removes a member for good. Returns false if this member does not lead, or if the others would
-    /// not be a majority; the request must then go to the leader. The removal takes a while.
+    /// Removes a member permanently. Returns false if this member does not lead, or if the others would not be a
+    /// majority; the request must then go to the leader. The removal takes a while.
     pub fn remove(&mut self, name: &str) -> bool {
         let mut members = self.state.members.values();
         if !self.leads() || !members.any(|member| &*member.name == name) {
@@ -542,22 +509,6 @@ impl Replica {
         self.options.tick * u32::from(self.options.election_ticks)
     }
 
-    /// Ids of the members that this one has recently heard from.
-    fn active(&self) -> Vec<u64> {
-        let raft = &self.node.raft;
-        if !self.leads() {
-            return match raft.leader_id {
-                0 => Vec::new(),
-                leader => vec![leader],
-            };
-        }
-        raft.prs()
-            .iter()
-            .filter(|(id, progress)| **id == raft.id || progress.recent_active)
-            .map(|(&id, _)| id)
-            .collect()
-    }
-
     /// Reacts to a change of the term, the role or the leader.
     fn check_role(&mut self) {
         let raft = &self.node.raft;
@@ -573,7 +524,7 @@ impl Replica {
             if !self.leads() {
                 self.incoming.clear();
                 self.snapshots_sent.clear();
-                // A removal that an operator has asked for continues after an election.
+                // A removal that an operator has requested continues after an election.
                 let removals = self.membership_manager.clear(role.leader != 0);
                 let frames = removals
                     .into_iter()
@@ -600,8 +551,8 @@ impl Replica {
     }
 }
 
-/// Whether a frame proves that the leader regards the receiver as a member. A leader answers other
-/// frames for anyone.
+/// Whether a frame proves that the leader regards the receiver as a member. A leader sends other frames also to
+/// non-members.
 fn is_for_members(frame: &Frame) -> bool {
     let Frame::Raft(message) = frame else {
         return false;

@@ -1,18 +1,17 @@
 //! Simulates a group of sidecars with their applications, while everything fails. One seed decides
 //! about all events, so a failure can be replayed.
 //!
-//! Machines have clocks of different speeds and disks that are slow and lose data. Processes crash
-//! at any point or are paused. The network delays, loses, repeats and reorders frames, and is cut
-//! in every way. Applications acquire, renew, resign, die, and repeat requests that got no answer.
-//! An operator transfers leases to other candidates, and Kubernetes rolls out, scales and evicts pods.
-//! The simulation drives [`Replica`](crate::replica::Replica) as the driver does. There are no
-//! threads, no sleeps and no other random numbers.
+//! Machines have clocks of different speeds and disks that are slow and lose data. Processes crash at any point or are
+//! paused. The network delays, loses, repeats and reorders frames, and is cut in every way. Applications acquire,
+//! renew, resign, die, and repeat requests that got no response. An operator transfers leases to other candidates, and
+//! Kubernetes rolls out, scales and evicts pods. The simulation drives [`Replica`](crate::replica::Replica) as the
+//! driver does. There are no threads, no sleeps and no other random numbers.
 //!
 //! The simulation knows the true time, which no clock in it shows, and checks these promises:
 //!
 //! - Two applications never call themselves the leader of an election at the same time.
 //! - Tokens grow with the log, and each one belongs to one session.
-//! - The answers to clients are linearizable ([`linearizability`]).
+//! - The responses to clients are linearizable ([`linearizability`]).
 //! - A watch never goes back, and ends with the final state.
 //! - There is one group: a term has one Raft leader, and tables and voters are equal at equal log indexes.
 //! - After the last fault, every election has a leader within [`RECOVERY_TIME_MAX`].
@@ -78,7 +77,7 @@ pub struct Setup {
     pub wall_seconds: u64,
     /// Known mistakes of the replicas, which the simulation should find.
     pub bugs: InjectedBugs,
-    /// A known mistake of the clients: they count a lease from the answer instead of the request.
+    /// A known bug of the clients: they count a lease from the response instead of the request.
     pub deadline_after_send: bool,
     /// Whether all events are kept as text.
     pub whole_trace: bool,
@@ -152,11 +151,11 @@ enum Event {
         client: usize,
         generation: u64,
     },
-    Ask {
+    Request {
         node: usize,
         attempt: usize,
     },
-    Answer {
+    Response {
         attempt: usize,
         outcome: Outcome,
     },
@@ -366,7 +365,7 @@ impl World {
             self.schedule(delay, Event::Start { node });
         }
         let faults_duration = self.rng.between(FAULTS_DURATION.0, FAULTS_DURATION.1);
-        if self.setup.pods != PodChanges::Orderly {
+        if self.setup.pods != PodChanges::Graceful {
             self.schedule(3 * SECOND, Event::Fault);
         }
         if self.setup.pods != PodChanges::Never {
@@ -423,14 +422,14 @@ impl World {
                 }
                 _ => self.act(client, generation),
             },
-            Event::Ask { node, attempt } => self.input(node, Input::Ask(attempt)),
-            Event::Answer { attempt, outcome } => {
+            Event::Request { node, attempt } => self.input(node, Input::Request(attempt)),
+            Event::Response { attempt, outcome } => {
                 let client = self.history.attempts[attempt].client;
                 match self.clients[client].paused_until {
                     until if until > self.now => {
-                        self.schedule(until - self.now, Event::Answer { attempt, outcome });
+                        self.schedule(until - self.now, Event::Response { attempt, outcome });
                     }
-                    _ => self.answer(attempt, &outcome),
+                    _ => self.handle_response(attempt, &outcome),
                 }
             }
             Event::Read => self.read(),

@@ -23,8 +23,6 @@ pub struct Status {
     pub term: u64,
     /// Index of the last applied log entry.
     pub applied: u64,
-    /// Index of the last entry that is known to be committed.
-    pub committed: u64,
     /// Number of log entries in memory and on disk.
     pub log_entries: u64,
     /// Ids of the members that vote.
@@ -33,7 +31,4 @@ pub struct Status {
     pub learners: Vec<u64>,
     /// All members, by id.
     pub members: BTreeMap<u64, Member>,
-    /// Ids of the members that the leader has recently heard from. Other members know only the leader
-    /// here.
-    pub active: Vec<u64>,
 }

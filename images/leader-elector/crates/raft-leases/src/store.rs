@@ -1,4 +1,4 @@
-//! Stores the state of a replica, so that it survives the end of the process.
+//! Stores the state of a replica, so that it survives a restart.
 //!
 //! Both stores check each write before anything is written: a gap in the log would be a bug of the
 //! caller.
@@ -73,7 +73,7 @@ pub trait Store: Send {
     /// Saves a change completely or not at all.
     ///
     /// # Errors
-    /// The store cannot be written. The process must end, because it does not know what is on the disk.
+    /// The store cannot be written. The process must exit, because it does not know what is on the disk.
     fn save(&mut self, write: &Write) -> anyhow::Result<()>;
 
     /// Deletes everything. The store is empty for the next process.

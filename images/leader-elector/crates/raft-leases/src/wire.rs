@@ -22,7 +22,7 @@ pub use raft_types::{
 /// Maximum size of a frame, with its header and authentication code.
 pub const FRAME_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// The newest version of the peer protocol that this program speaks.
+/// The newest version of the peer protocol that this release supports.
 ///
 /// Two members use the newest version that both speak. Before a release raises this number, three things are needed:
 ///
@@ -35,7 +35,7 @@ pub const FRAME_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// [`Hello::fencing`](crate::bootstrap::Hello::fencing).
 pub const PROTOCOL_VERSION: u16 = 3;
 
-/// The oldest version of the peer protocol that this program speaks.
+/// The oldest version of the peer protocol that this release supports.
 pub const PROTOCOL_VERSION_OLDEST: u16 = 1;
 
 /// Maximum number of proposals in a frame or a log entry. A larger batch is divided.
@@ -52,9 +52,9 @@ pub enum Frame {
     /// Commands for the leader of the group. They are passed on at most once, and are lost if there is
     /// no leader.
     Propose(Vec<Proposal>),
-    /// A member without a vote asks the leader to let it join.
+    /// A request of a new member to join the group.
     Join(Join),
-    /// Asks the leader to remove the member with this name.
+    /// A request to the leader to remove the member with this name.
     Remove(Arc<str>),
 }
 
@@ -84,13 +84,13 @@ pub struct Join {
 // === impl Frame ===
 
 impl Frame {
-    /// Whether a leader can leave this frame unread until its next heartbeat. This holds for plain
-    /// answers to heartbeats. They only matter when a lost frame must be sent again, and a leader with
-    /// open requests wakes at every tick anyway.
+    /// Whether a leader can leave this frame unread until its next heartbeat. This holds for plain responses to
+    /// heartbeats. They only matter when a lost frame must be sent again, and a leader with open requests wakes at
+    /// every tick anyway.
     #[must_use]
     pub fn can_wait(&self) -> bool {
-        let answer = MessageType::MsgHeartbeatResponse;
-        matches!(self, Self::Raft(it) if it.msg_type == answer && it.context.is_empty())
+        let heartbeat_response = MessageType::MsgHeartbeatResponse;
+        matches!(self, Self::Raft(it) if it.msg_type == heartbeat_response && it.context.is_empty())
     }
 }
 

@@ -31,7 +31,7 @@ fn grant(session: u64, token: u64, since: u64) -> Grant {
 #[test]
 fn the_deadline_counts_from_before_the_request_was_sent() {
     let mut leases = Leases::default();
-    // Sent at 1000, answered at 4000.
+    // Sent at 1000, confirmed at 4000.
     let confirmation = leases.confirm(at(4000), &election(), grant(1, 7, 1000));
     assert_eq!(confirmation.held_lease.unwrap().deadline, at(10_000));
     assert!(confirmation.is_new);
@@ -57,7 +57,7 @@ fn a_grant_that_arrives_after_its_deadline_is_ignored() {
 }
 
 #[test]
-fn answers_out_of_order_do_not_shorten_the_deadline() {
+fn responses_out_of_order_do_not_shorten_the_deadline() {
     let mut leases = Leases::default();
     leases.confirm(at(0), &election(), grant(1, 7, 0));
     leases.confirm(at(3000), &election(), grant(1, 7, 3000));
@@ -73,7 +73,7 @@ fn answers_out_of_order_do_not_shorten_the_deadline() {
 }
 
 #[test]
-fn a_renewal_answered_after_a_resignation_does_not_restore_the_lease() {
+fn a_renewal_confirmed_after_a_resignation_does_not_restore_the_lease() {
     let mut leases = Leases::default();
     leases.confirm(at(0), &election(), grant(1, 7, 0));
     assert!(leases.resign("e", Session(1), 7).is_some());
@@ -215,7 +215,7 @@ fn a_view_ends_a_lease_only_if_it_is_newer_than_the_grant() {
 }
 
 #[test]
-fn an_answer_that_arrives_after_the_end_does_not_restore_the_lease() {
+fn a_response_that_arrives_after_the_end_does_not_restore_the_lease() {
     let mut leases = Leases::default();
     leases.confirm(at(0), &election(), grant(1, 7, 0));
     assert!(leases.end_lease(at(100), "e", Session(1), 7).is_some());
@@ -223,7 +223,7 @@ fn an_answer_that_arrives_after_the_end_does_not_restore_the_lease() {
         leases.confirm(at(120), &election(), grant(1, 7, 50)),
         Confirmation::default()
     );
-    // The answer to a later request is newer.
+    // The response to a later request is newer.
     assert!(
         leases
             .confirm(at(150), &election(), grant(1, 7, 130))
@@ -261,7 +261,7 @@ fn a_withdrawn_lease_keeps_its_deadline_and_is_announced_once() {
     assert!(!withdrawal.was_announced);
     assert_eq!(leases.withdraw(&election(), Session(1), 7), None);
 
-    // The answer to a renewal that was sent before the withdrawal.
+    // The response to a renewal that was sent before the withdrawal.
     let late = leases.confirm(at(3500), &election(), grant(1, 7, 3000));
     assert_eq!(late, Confirmation::default());
     assert_eq!(leases.expire(at(8999), TTL), []);

@@ -12,8 +12,8 @@ use super::expiry::Expiry;
 use super::gateway::Error;
 use super::message::{Event, EventKind, KeyValue};
 use super::table::{ElectionState, GrantedTokens, Keys, Record};
+use crate::backend::Session;
 use crate::backend::views::{Observation, Views};
-use crate::backend::{Session, View};
 
 /// A copy of all elections in etcd.
 #[derive(Debug)]
@@ -117,7 +117,7 @@ impl Cache {
         may_lead.then(|| removed.clone())
     }
 
-    /// The holders about whose etcd leases etcd should be asked, with their elections.
+    /// The holders whose etcd leases are due for a query, with their elections.
     pub(super) fn holders_to_poll(&self) -> Vec<(Arc<str>, Record)> {
         let now = Boottime::now();
         let mut holders = Vec::new();
@@ -131,7 +131,8 @@ impl Cache {
         holders
     }
 
-    /// Stores how long the etcd lease of a holder lasts, as the answer to a request of `sent_at` says.
+    /// Stores how long the etcd lease of a holder lasts, according to the response to a request that was sent at
+    /// `sent_at`.
     pub(super) fn note_remaining(
         &self,
         election: &str,
@@ -159,7 +160,7 @@ impl Cache {
         records
     }
 
-    /// Looks for a removed holder in the answer to a read, which may be ahead of the watch.
+    /// Looks for a removed holder in the response to a read, which may be ahead of the watch.
     pub(super) fn note_removal(&self, election: &str, state: &ElectionState) {
         let mut inner = lock(&self.inner);
         // With other tokens, the copy may be the newer one.
@@ -174,36 +175,26 @@ impl Cache {
 
     pub(super) fn queue_place(&self, election: &str, session: Session) -> QueuePlace {
         let inner = lock(&self.inner);
-        let Some(state) = inner
-            .elections
-            .get(election)
-            .map(|election| &election.state)
-        else {
+        let Some(CachedElection { state, .. }) = inner.elections.get(election) else {
             return QueuePlace::Unknown;
         };
-        if let Some(leader) = state
-            .leader
-            .as_ref()
-            .filter(|leader| leader.belongs_to(session))
+        if let Some(leader) = &state.leader
+            && leader.belongs_to(session)
         {
             return QueuePlace::Leads(leader.clone(), state.tokens);
         }
-        let Some(position) = state
-            .queue
-            .iter()
-            .position(|record| record.belongs_to(session))
-        else {
-            return QueuePlace::Unknown;
-        };
-        match state.leader {
-            None if position == 0 && state.check_format().is_ok() => {
-                QueuePlace::Next(state.queue[0].clone(), state.tokens)
+        let is_own = |record: &Record| record.belongs_to(session);
+        let may_grant = state.leader.is_none() && state.check_format().is_ok();
+        match state.queue.first() {
+            Some(first) if may_grant && is_own(first) => {
+                QueuePlace::Next(first.clone(), state.tokens)
             }
-            _ => QueuePlace::Waits,
+            _ if state.queue.iter().any(is_own) => QueuePlace::Waits,
+            _ => QueuePlace::Unknown,
         }
     }
 
-    /// Publishes the leader of an election. `is_response` says whether this is the answer to a request.
+    /// Publishes the leader of an election. `is_response` says whether this is the response to a request.
     pub(super) fn publish_leader(
         &self,
         election: &Arc<str>,
@@ -211,7 +202,7 @@ impl Cache {
         leader: Option<&Record>,
         observed: Boottime,
         is_response: bool,
-    ) -> View {
+    ) {
         let version = leader.map_or(revision, |record| record.revision);
         let lease = leader.map(|record| self.keys.lease(record));
         self.views.update(
@@ -224,7 +215,6 @@ impl Cache {
                 is_response,
             },
         );
-        self.views.get(election).unwrap_or_default()
     }
 
     /// Stores the changes that the watch has reported.
@@ -255,7 +245,8 @@ impl Cache {
         let mut changed_elections = BTreeMap::new();
         for (name, election) in &mut inner.elections {
             let state = new_copy.elections.remove(name).unwrap_or_default().state;
-            election.set_state(state, complete_at);
+            let previous_state = std::mem::replace(&mut election.state, state);
+            election.note_holder(previous_state.leader, complete_at);
             changed_elections.insert(Arc::clone(name), revision);
         }
         for (name, election) in new_copy.elections {
@@ -305,12 +296,6 @@ impl Cache {
 // === impl CachedElection ===
 
 impl CachedElection {
-    /// Replaces the state, and notes if the holder has changed.
-    fn set_state(&mut self, state: ElectionState, complete_at: Boottime) {
-        let previous_leader = std::mem::replace(&mut self.state, state).leader;
-        self.note_holder(previous_leader, complete_at);
-    }
-
     /// Compares the holder with the one before the last change of the state, which happened after
     /// `complete_at`.
     fn note_holder(&mut self, previous_leader: Option<Record>, complete_at: Boottime) {

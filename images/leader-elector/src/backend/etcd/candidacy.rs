@@ -6,16 +6,14 @@ use std::time::Duration;
 use raft_leases::Boottime;
 use raft_leases::election::{ELECTIONS_MAX, QUEUE_MAX};
 use tokio::time::{Instant, sleep, sleep_until};
-use tokio_util::task::TaskTracker;
 
 use super::cache::QueuePlace;
 use super::client::EtcdClient;
 use super::gateway::{Error, Repeat};
 use super::lease_id::LeaseId;
-use super::message::Txn;
 use super::table::{ElectionState, Key, Record, RecordValue};
 use super::{ATTEMPTS_MAX, change_failure, contended, no_effect, read_failure};
-use crate::backend::{Acquire, Claim, Failure, Grant, Session};
+use crate::backend::{Acquire, Claim, Failure, Grant, Session, spawn_release};
 use serde_json::json;
 
 /// Shortest pause between two renewals of a place in the queue.
@@ -25,10 +23,9 @@ const DELETED_LEASE_PAUSE: Duration = Duration::from_millis(250);
 
 /// Ends the etcd lease of a candidate when this is dropped, so that no lease is granted to a client
 /// that has disconnected.
-struct QueueGuard {
-    client: Arc<EtcdClient>,
-    tasks: TaskTracker,
-    election: Arc<str>,
+struct QueueGuard<'a> {
+    client: &'a Arc<EtcdClient>,
+    election: &'a Arc<str>,
     session: Option<Session>,
 }
 
@@ -55,27 +52,24 @@ impl EtcdClient {
     /// Acquires a lease, or waits for it until `until`.
     pub(super) async fn acquire(
         self: &Arc<Self>,
-        tasks: &TaskTracker,
         acquire: &Acquire,
         until: Instant,
     ) -> Result<Grant, Failure> {
-        if self.cache.elections() >= ELECTIONS_MAX
-            && self.cache.views.get(&acquire.election).is_none()
-        {
+        let election = &acquire.election;
+        if self.cache.elections() >= ELECTIONS_MAX && self.cache.views.get(election).is_none() {
             return Err(Failure::Limit(
                 "etcd already has the maximum of 10000 elections; use one of them",
             ));
         }
         let mut guard = QueueGuard {
-            client: Arc::clone(self),
-            tasks: tasks.clone(),
-            election: Arc::clone(&acquire.election),
+            client: self,
+            election,
             session: None,
         };
         let mut may_be_done = false;
         for _ in 0..ATTEMPTS_MAX {
             let state = self
-                .state(&acquire.election)
+                .state(election)
                 .await
                 .map_err(|error| read_failure(may_be_done, error))?;
             if let Some(leader) = state.leader.as_ref().filter(|leader| leader.is_of(acquire)) {
@@ -86,14 +80,15 @@ impl EtcdClient {
                     leader.session
                 };
                 if state.tokens.needs_repair(leader, session) {
-                    self.repair_leader(&acquire.election, leader, session, state.tokens)
-                        .await
-                        .map_err(change_failure)?;
+                    let repair = self
+                        .keys
+                        .repair_leader(election, leader, session, state.tokens);
+                    self.change(repair).await.map_err(change_failure)?;
                     continue;
                 }
                 let token = leader.token;
                 let claim = Claim {
-                    election: &acquire.election,
+                    election,
                     session,
                     token,
                 };
@@ -104,9 +99,8 @@ impl EtcdClient {
 
             let queue_record = state.queue.iter().find(|record| record.is_of(acquire));
             if state.leader.is_none() && queue_record.is_none() {
-                self.cache.note_removal(&acquire.election, &state);
-                self.wait_for_deleted_lease(&acquire.election, until)
-                    .await?;
+                self.cache.note_removal(election, &state);
+                self.wait_for_deleted_lease(election, until).await?;
             }
             let session = match queue_record {
                 Some(record) => record.session,
@@ -130,7 +124,7 @@ impl EtcdClient {
                 WaitResult::Gone => {}
                 WaitResult::TimeIsUp => {
                     // This also ends the lease, if it was granted in the last moment.
-                    self.leave(&acquire.election, session)
+                    self.leave(election, session)
                         .await
                         .map_err(change_failure)?;
                     guard.session = None;
@@ -178,7 +172,7 @@ impl EtcdClient {
         &self,
         acquire: &Acquire,
         state: &ElectionState,
-        guard: &mut QueueGuard,
+        guard: &mut QueueGuard<'_>,
     ) -> Result<EnterResult, Failure> {
         match (&state.leader, state.queue.first()) {
             (Some(leader), _) if !acquire.wait => {
@@ -203,12 +197,8 @@ impl EtcdClient {
         self.grant_lease(acquire).await?;
         guard.session = Some(acquire.session);
         let value = RecordValue::new(acquire, self.keys.token_after(state.tokens));
-        let request = self.keys.enter(acquire, &value, state.tokens, acquire.wait);
-        match self
-            .gateway
-            .call::<Txn>("/v3/kv/txn", &request, Repeat::No)
-            .await
-        {
+        let request = self.keys.enter(acquire, &value, state.tokens);
+        match self.transaction(&request).await {
             Ok(txn) if txn.succeeded => {
                 let session = acquire.session;
                 let revision = txn.header.revision;
@@ -272,44 +262,35 @@ impl EtcdClient {
         session: Session,
         until: Instant,
     ) -> WaitResult {
-        let mut changes = self.cache.changes(&acquire.election);
+        let election = &acquire.election;
+        let mut changes = self.cache.changes(election);
         let keep_alive_pause = (acquire.ttl / 3).max(KEEP_ALIVE_PAUSE_MIN);
         let mut next_keep_alive = Instant::now() + keep_alive_pause;
         loop {
             changes.mark_unchanged();
             let mut awaits_deleted_lease = false;
-            match self.cache.queue_place(&acquire.election, session) {
+            match self.cache.queue_place(election, session) {
                 QueuePlace::Leads(record, tokens) if tokens.needs_repair(&record, session) => {
-                    // If the store does not answer, the next keep-alive is followed by another try.
-                    let result = self
-                        .repair_leader(&acquire.election, &record, session, tokens)
-                        .await;
-                    self.log_failed_change(&acquire.election, result);
+                    // If the store does not respond, the next keep-alive is followed by another try.
+                    let repair = self.keys.repair_leader(election, &record, session, tokens);
+                    self.log_failed_change(election, self.change(repair).await);
                 }
                 QueuePlace::Leads(record, _) => {
-                    let election = &acquire.election;
-                    let token = record.token;
-                    match self
-                        .confirm(Claim {
-                            election,
-                            session,
-                            token,
-                        })
-                        .await
-                    {
+                    // A record that needs no repair has the session of this candidate.
+                    let claim = Claim::of(election, &self.keys.lease(&record));
+                    match self.confirm(claim).await {
                         Ok(grant) => return WaitResult::Granted(grant),
                         Err(Failure::Lost(_)) => return WaitResult::Gone,
                         Err(failure) => self.acquire_log.note_failure(election, &failure),
                     }
                 }
                 QueuePlace::Next(record, tokens) => {
-                    awaits_deleted_lease =
-                        self.check_deleted_lease(&acquire.election).await.is_err();
+                    awaits_deleted_lease = self.check_deleted_lease(election).await.is_err();
                     if !awaits_deleted_lease {
                         // If this fails, another attempt follows after the next renewal.
                         let next = Some(&record);
-                        let result = self.hand_over(&acquire.election, None, next, tokens).await;
-                        self.log_failed_change(&acquire.election, result);
+                        let result = self.hand_over(election, None, next, tokens).await;
+                        self.log_failed_change(election, result);
                     }
                 }
                 QueuePlace::Waits | QueuePlace::Unknown => {}
@@ -322,10 +303,10 @@ impl EtcdClient {
                     next_keep_alive = Instant::now() + keep_alive_pause;
                     match self.keep_session(session).await {
                         Ok(live_ids) if live_ids.is_empty() => return WaitResult::Gone,
-                        Ok(_) if self.has_lost_place(&acquire.election, session).await => return WaitResult::Gone,
+                        Ok(_) if self.has_lost_place(election, session).await => return WaitResult::Gone,
                         Ok(_) => {}
                         Err(error) => {
-                            self.acquire_log.note_failure(&acquire.election, &no_effect(error));
+                            self.acquire_log.note_failure(election, &no_effect(error));
                         }
                     }
                 }
@@ -346,8 +327,7 @@ impl EtcdClient {
         !records.any(|record| record.belongs_to(session))
     }
 
-    /// Logs why a change for a waiting candidate has failed. Its client is not told, and goes on
-    /// waiting.
+    /// Logs why a change for a waiting candidate has failed. Its client is not notified, and keeps waiting.
     fn log_failed_change(&self, election: &Arc<str>, result: Result<bool, Error>) {
         if let Err(error) = result {
             self.acquire_log
@@ -373,6 +353,24 @@ impl EtcdClient {
         }
     }
 
+    /// Ends an etcd lease without waiting for the response. If this fails, the etcd lease expires by itself.
+    /// `election` is the election in which the session may still be a candidate.
+    pub(super) fn revoke_later(self: &Arc<Self>, election: Option<Arc<str>>, session: Session) {
+        let client = Arc::clone(self);
+        spawn_release(&self.tasks, async move {
+            let result = match election {
+                Some(election) => client.leave(&election, session).await,
+                None => client.revoke(session).await,
+            };
+            if let Err(error) = result {
+                tracing::debug!(
+                    error = error.to_string(),
+                    "revoking an unused etcd lease failed; it will expire by itself"
+                );
+            }
+        });
+    }
+
     /// The failure for a candidate while another one leads.
     async fn held_failure(&self, leader: &Record, acquire: &Acquire) -> Failure {
         let lease_id = leader.lease_id;
@@ -381,7 +379,7 @@ impl EtcdClient {
             return Failure::DuplicateId(leader);
         }
         let remaining = match self.time_to_live(lease_id).await {
-            Ok(answer) => Duration::from_secs(answer.ttl),
+            Ok(response) => Duration::from_secs(response.ttl),
             Err(_) => leader.ttl,
         };
         let retry_after = remaining.min(leader.ttl);
@@ -394,40 +392,11 @@ impl EtcdClient {
 
 // === impl QueueGuard ===
 
-impl Drop for QueueGuard {
+impl Drop for QueueGuard<'_> {
     fn drop(&mut self) {
         if let Some(session) = self.session {
-            let election = Arc::clone(&self.election);
-            revoke_later(&self.client, &self.tasks, Some(election), session);
+            self.client
+                .revoke_later(Some(Arc::clone(self.election)), session);
         }
-    }
-}
-
-/// Ends an etcd lease without waiting for the answer. If this fails, the etcd lease expires by
-/// itself. `election` is the election in which the session may still be a candidate.
-pub(super) fn revoke_later(
-    client: &Arc<EtcdClient>,
-    tasks: &TaskTracker,
-    election: Option<Arc<str>>,
-    session: Session,
-) {
-    let client = Arc::clone(client);
-    // Without a runtime the process is ending, and the etcd lease expires by itself.
-    if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-        tasks.spawn_on(
-            async move {
-                let result = match election {
-                    Some(election) => client.leave(&election, session).await,
-                    None => client.revoke(session).await,
-                };
-                if let Err(error) = result {
-                    tracing::debug!(
-                        error = error.to_string(),
-                        "revoking an unused etcd lease failed; it will expire by itself"
-                    );
-                }
-            },
-            &runtime,
-        );
     }
 }

@@ -4,8 +4,10 @@ use std::sync::{Arc, Mutex};
 
 use management::lock;
 use raft_leases::Boottime;
-use serde_json::json;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use tokio::sync::{Notify, watch};
+use tokio_util::task::TaskTracker;
 
 use super::cache::Cache;
 use super::change_failure;
@@ -28,6 +30,7 @@ pub(super) struct EtcdClient {
     pub(super) health: Mutex<Result<(), String>>,
     /// Restarts the watch, because it has missed changes.
     pub(super) list_again: Notify,
+    pub(super) tasks: TaskTracker,
 }
 
 impl EtcdClient {
@@ -40,6 +43,7 @@ impl EtcdClient {
             is_synced: watch::Sender::new(false),
             health: Mutex::new(Err("no request to etcd has succeeded yet".to_owned())),
             list_again: Notify::new(),
+            tasks: TaskTracker::new(),
         }
     }
 
@@ -48,30 +52,27 @@ impl EtcdClient {
     }
 
     /// Reads a key or a range of keys.
-    pub(super) async fn range(&self, request: &serde_json::Value) -> Result<Range, Error> {
+    pub(super) async fn range(&self, request: &Value) -> Result<Range, Error> {
         self.gateway
             .call("/v3/kv/range", request, Repeat::Yes)
             .await
     }
 
-    /// Renews a lease. This extends the etcd lease and then checks whether the session still leads. The
-    /// check is needed, because the etcd lease continues after a transfer, and the answer to the
-    /// extension may come from an etcd member that is cut off.
+    /// Renews a lease. This extends the etcd lease and then checks whether the session still leads. The check is
+    /// needed, because the etcd lease continues after a transfer, and the response to the extension may come from an
+    /// etcd member that is cut off.
     pub(super) async fn confirm(&self, claim: Claim<'_>) -> Result<Grant, Failure> {
-        let Claim {
-            election,
-            session,
-            token,
-        } = claim;
         let since = Boottime::now();
-        let live_ids = self.keep_session(session).await.map_err(change_failure)?;
-        let Some(leader) = self.leader(election).await.map_err(change_failure)? else {
+        let live_ids = self
+            .keep_session(claim.session)
+            .await
+            .map_err(change_failure)?;
+        let Some(leader) = self.leader(claim.election).await.map_err(change_failure)? else {
             return Err(Failure::Lost(None));
         };
 
         let lease = self.keys.lease(&leader);
-        let is_own = lease.session == session && [0, lease.token].contains(&token);
-        if is_own && live_ids.contains(&leader.lease_id) {
+        if claim.matches(&lease) && live_ids.contains(&leader.lease_id) {
             Ok(Grant { lease, since })
         } else {
             Err(Failure::Lost(Some(lease)))
@@ -89,14 +90,20 @@ impl EtcdClient {
         Ok(live_ids)
     }
 
+    /// Sends a request that names one etcd lease and can be repeated.
+    async fn lease_request<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        id: LeaseId,
+    ) -> Result<T, Error> {
+        let request = json!({ "ID": id.to_string() });
+        self.gateway.call(path, &request, Repeat::Yes).await
+    }
+
     /// Extends an etcd lease. Returns its remaining seconds, or `None` if it does not exist.
     pub(super) async fn keep_alive(&self, id: LeaseId) -> Result<Option<u64>, Error> {
-        let request = json!({ "ID": id.to_string() });
-        let call =
-            self.gateway
-                .call::<KeepAliveResponse>("/v3/lease/keepalive", &request, Repeat::Yes);
-        match call.await {
-            Ok(message) => Ok(Some(message.result.ttl).filter(|seconds| *seconds > 0)),
+        match self.lease_request("/v3/lease/keepalive", id).await {
+            Ok(KeepAliveResponse { result }) => Ok(Some(result.ttl).filter(|seconds| *seconds > 0)),
             Err(Error::NoLease) => Ok(None),
             Err(error) => Err(error),
         }
@@ -104,10 +111,7 @@ impl EtcdClient {
 
     /// Reads how long an etcd lease lasts, without extending it.
     pub(super) async fn time_to_live(&self, id: LeaseId) -> Result<TimeToLive, Error> {
-        let request = json!({ "ID": id.to_string() });
-        self.gateway
-            .call("/v3/lease/timetolive", &request, Repeat::Yes)
-            .await
+        self.lease_request("/v3/lease/timetolive", id).await
     }
 
     /// Whether etcd knows a lease.
@@ -122,11 +126,7 @@ impl EtcdClient {
     /// Ends the etcd leases of a session. etcd then deletes all their keys.
     pub(super) async fn revoke(&self, session: Session) -> Result<(), Error> {
         for id in LeaseId::all_of(session) {
-            let request = json!({ "ID": id.to_string() });
-            let call =
-                self.gateway
-                    .call::<serde_json::Value>("/v3/lease/revoke", &request, Repeat::Yes);
-            match call.await {
+            match self.lease_request::<Value>("/v3/lease/revoke", id).await {
                 Ok(_) | Err(Error::NoLease) => {}
                 Err(error) => return Err(error),
             }
@@ -172,7 +172,7 @@ impl EtcdClient {
         Ok(state)
     }
 
-    /// Reads the leader of an election, and publishes the answer.
+    /// Reads the leader of an election, and publishes the response.
     pub(super) async fn leader(&self, election: &Arc<str>) -> Result<Option<Record>, Error> {
         let sent_at = Boottime::now();
         let (from, _) = self.keys.election(election);
@@ -212,26 +212,14 @@ impl EtcdClient {
             .await
     }
 
-    /// Writes the record of a holder anew, with its session and a new token. Returns false if the
-    /// election was changed in the meantime.
-    pub(super) async fn repair_leader(
-        &self,
-        election: &Arc<str>,
-        leader: &Record,
-        session: Session,
-        tokens: GrantedTokens,
-    ) -> Result<bool, Error> {
-        self.change(self.keys.repair_leader(election, leader, session, tokens))
-            .await
+    /// Sends a transaction once, because a second copy could find the effect of the first one.
+    pub(super) async fn transaction(&self, request: &Value) -> Result<Txn, Error> {
+        self.gateway.call("/v3/kv/txn", request, Repeat::No).await
     }
 
     /// Sends a transaction. Returns false if a compared value has changed.
-    pub(super) async fn change(&self, request: serde_json::Value) -> Result<bool, Error> {
-        match self
-            .gateway
-            .call::<Txn>("/v3/kv/txn", &request, Repeat::No)
-            .await
-        {
+    pub(super) async fn change(&self, request: Value) -> Result<bool, Error> {
+        match self.transaction(&request).await {
             Ok(txn) => Ok(txn.succeeded),
             // The candidate or holder that the transaction names is gone.
             Err(Error::NoLease) => Ok(false),

@@ -1,9 +1,8 @@
-//! Tells an etcd lease that has expired from one that an operator has revoked.
+//! Distinguishes an etcd lease that has expired from one that an operator has revoked.
 //!
-//! A watch shows both as a deleted key, but the holder of a revoked lease still relies on its
-//! deadline. So each sidecar asks etcd now and then how long the lease of each holder lasts. A lease
-//! that ends earlier was revoked. The answers only give a lower bound, so an expiry is not taken for a
-//! revocation, however late they come.
+//! A watch shows both as a deleted key, but the holder of a revoked lease still relies on its deadline. So each sidecar
+//! regularly queries etcd for the remaining time of each holder's lease. A lease that ends earlier was revoked. The
+//! responses only give a lower bound, so an expiry is not taken for a revocation, however late they come.
 
 use std::time::Duration;
 
@@ -15,11 +14,11 @@ const RESOLUTION: Duration = Duration::from_secs(1);
 /// The earliest time at which the etcd lease of a holder can expire, as far as this sidecar knows.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Expiry {
-    /// The lease does not expire before this time, as etcd has said.
+    /// The lease does not expire before this time, according to etcd.
     earliest: Option<Boottime>,
-    /// Stands for `earliest` until etcd has answered.
+    /// Stands for `earliest` until etcd has responded.
     assumed: Boottime,
-    /// When etcd first said that the lease does not exist. The watch may tell that later.
+    /// When etcd first reported that the lease does not exist. The watch may report that later.
     missing_since: Option<Boottime>,
 }
 
@@ -32,14 +31,14 @@ impl Expiry {
         }
     }
 
-    /// Whether etcd should be asked. Near the expiry it is asked in each round, which shows the expiry
-    /// more exactly than whole seconds do.
+    /// Whether a query to etcd is due. Near the expiry there is one in each round, which shows the expiry more exactly
+    /// than whole seconds do.
     pub(super) fn is_due(&self, now: Boottime) -> bool {
         let is_near = self.earliest.is_none_or(|it| it <= now + RESOLUTION);
         is_near && self.missing_since.is_none()
     }
 
-    /// Stores an answer of etcd: the remaining time of the lease, or `None` if it does not exist.
+    /// Stores a response of etcd: the remaining time of the lease, or `None` if it does not exist.
     pub(super) fn note(&mut self, sent_at: Boottime, now: Boottime, remaining: Option<Duration>) {
         match remaining {
             Some(remaining) => self.earliest = self.earliest.max(Some(sent_at + remaining)),

@@ -1,8 +1,8 @@
 //! Keeps the cache of all elections up to date, with a single watch.
 //!
-//! A watch can be cut off without an error. So etcd is asked every second for the number of keys
-//! and for the latest change. If these match the copy, all views are true at that time. If they
-//! differ repeatedly, all elections are read again.
+//! A watch can be cut off without an error. So etcd is queried every second for the number of keys and for the latest
+//! change. If these match the copy, all views are true at that time. If they differ repeatedly, all elections are read
+//! again.
 
 use std::time::Duration;
 
@@ -24,13 +24,13 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 const DIFFERENCES_MAX: u32 = 3;
 /// Pause before a failed read or watch is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// Maximum number of keys in one answer.
+/// Maximum number of keys in one response.
 const PAGE: u64 = 500;
 /// Longest wait until etcd has confirmed a watch.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
-/// Shortest pause between two questions about one lease.
+/// Shortest pause between two queries about one lease.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
-/// Pause after each question, which limits the load on etcd.
+/// Pause after each query, which limits the load on etcd.
 const POLL_PAUSE: Duration = Duration::from_millis(5);
 
 impl EtcdClient {
@@ -182,7 +182,7 @@ impl EtcdClient {
         Ok(*self.is_synced.borrow() && self.cache.matches(range.count, latest))
     }
 
-    /// Asks etcd about the lease of each holder shortly before it could expire, again and again.
+    /// Queries etcd for the lease of each holder shortly before it could expire, again and again.
     pub(super) async fn follow_expiries(&self) {
         loop {
             sleep(ROUND_PAUSE).await;
@@ -193,7 +193,7 @@ impl EtcdClient {
                     Ok(lease) if lease.ttl > lease.granted_ttl => continue,
                     Ok(lease) if lease.granted_ttl > 0 => Some(Duration::from_secs(lease.ttl)),
                     Ok(_) | Err(Error::NoLease) => None,
-                    // The check of the copy reports that etcd does not answer.
+                    // The check of the copy reports that etcd does not respond.
                     Err(_) => break,
                 };
                 self.cache

@@ -1,7 +1,6 @@
 //! Sends requests to etcd's HTTP gateway: chooses the endpoint, limits the time, and interprets
 //! errors.
 
-use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -22,9 +21,9 @@ use super::message::{AuthResponse, ErrorResponse};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause between two TCP keepalives, which find streams whose connection is dead.
 const KEEPALIVE: Duration = Duration::from_secs(5);
-/// Longest wait for the answer of one endpoint.
+/// Longest wait for the response of one endpoint.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1500);
-/// Longest wait for an answer of any endpoint.
+/// Longest wait for a response of any endpoint.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// Pause before all endpoints are tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -38,7 +37,7 @@ const UNAVAILABLE: u32 = 14;
 const UNAUTHENTICATED: u32 = 16;
 /// Part of the message with which etcd refuses writes while it is out of space.
 const NO_SPACE: &str = "database space exceeded";
-/// Maximum length of an unexpected answer in an error message.
+/// Maximum length of an unexpected response in an error message.
 const TEXT_CHARS_MAX: usize = 200;
 /// Shortest pause between two reads of the certificates while connections fail.
 const CERTIFICATES_READ_PAUSE: Duration = Duration::from_secs(1);
@@ -50,21 +49,12 @@ pub(super) struct Gateway {
     /// When the certificates were last read.
     last_read: Mutex<Instant>,
     config: EtcdConfig,
-    /// Index of the endpoint that has answered last.
+    /// Index of the endpoint that has responded last.
     preferred: AtomicUsize,
-    login: Option<Login>,
-    /// Whether etcd has refused a write for lack of space, and has not passed a test since.
-    is_out_of_space: AtomicBool,
-}
-
-/// Credentials for an etcd with authentication.
-#[derive(Debug)]
-struct Login {
-    user: String,
-    /// The file is read again for each login.
-    password_file: PathBuf,
     /// Token that etcd has returned for the last login.
     token: Mutex<Option<String>>,
+    /// Whether etcd has refused a write for lack of space, and has not passed a test since.
+    is_out_of_space: AtomicBool,
 }
 
 /// Whether a request can be sent twice.
@@ -113,15 +103,11 @@ impl Gateway {
             config: config.clone(),
             preferred: AtomicUsize::new(0),
             is_out_of_space: AtomicBool::new(false),
-            login: config.login.clone().map(|(user, password_file)| Login {
-                user,
-                password_file,
-                token: Mutex::default(),
-            }),
+            token: Mutex::default(),
         })
     }
 
-    /// Sends a request to one endpoint after the other, until one answers or the time is over.
+    /// Sends a request to one endpoint after the other, until one responds or the time is over.
     pub(super) async fn call<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -149,15 +135,12 @@ impl Gateway {
                     error => return Err(error),
                 }
                 self.prefer_next_endpoint(endpoint);
-                // An earlier attempt may have been carried out, whatever a later one says.
+                // An earlier attempt may have been carried out, whatever the result of a later one is.
                 if !matches!(last_error, Error::Unknown(_)) {
                     last_error = error;
                 }
             }
-            if have_all_refused {
-                return Err(last_error);
-            }
-            if Instant::now() + RETRY_PAUSE >= until {
+            if have_all_refused || Instant::now() + RETRY_PAUSE >= until {
                 return Err(last_error);
             }
             tokio::time::sleep(RETRY_PAUSE).await;
@@ -195,19 +178,24 @@ impl Gateway {
         body: &Value,
         until: Instant,
     ) -> Result<Vec<u8>, Error> {
-        let answer = self.exchange(endpoint, path, body, until).await;
-        let (Err(Error::Unauthenticated(_)), Some(login)) = (&answer, &self.login) else {
-            return answer;
+        let result = self.exchange(endpoint, path, body, until).await;
+        let Some((user, password_file)) = &self.config.login else {
+            return result;
         };
-        let password = Secret::read(&login.password_file).map_err(|error| {
-            let file = login.password_file.display();
+        if !matches!(result, Err(Error::Unauthenticated(_))) {
+            return result;
+        }
+
+        // The file is read again for each login.
+        let password = Secret::read(password_file).map_err(|error| {
+            let file = password_file.display();
             Error::Refused(format!(
                 "reading the password of etcd in {file} failed: {error}"
             ))
         })?;
-        let credentials = json!({ "name": login.user, "password": password.expose() });
+        let credentials = json!({ "name": user, "password": password.expose() });
         let bytes = self.exchange(endpoint, LOGIN, &credentials, until).await?;
-        *lock(&login.token) = Some(read::<AuthResponse>(&bytes)?.token);
+        *lock(&self.token) = Some(read::<AuthResponse>(&bytes)?.token);
         self.exchange(endpoint, path, body, until).await
     }
 
@@ -219,18 +207,13 @@ impl Gateway {
         until: Instant,
     ) -> Result<Vec<u8>, Error> {
         let until = until.min(Instant::now() + ATTEMPT_TIMEOUT);
-        let exchange = async {
-            let response = self.send(endpoint, path, body).await?;
-            let status = response.status();
-            let bytes = http_client::body(response, RESPONSE_BYTES_MAX).await?;
-            Ok::<_, http_client::Error>((status, bytes))
-        };
-        match timeout_at(until, exchange).await {
-            Ok(Ok((status, bytes))) if status.is_success() => Ok(bytes),
-            Ok(Ok((status, bytes))) => Err(refusal(status.as_u16(), &bytes)),
-            Ok(Err(error)) => Err(error.into()),
-            Err(_) => Err(Error::Unknown("the request to etcd timed out".to_owned())),
+        let response = within(until, self.send(endpoint, path, body)).await?;
+        let status = response.status();
+        let bytes = within(until, http_client::body(response, RESPONSE_BYTES_MAX)).await?;
+        if !status.is_success() {
+            return Err(refusal(status.as_u16(), &bytes));
         }
+        Ok(bytes)
     }
 
     async fn send(
@@ -239,14 +222,12 @@ impl Gateway {
         path: &str,
         body: &Value,
     ) -> Result<Response, http_client::Error> {
-        let url = format!(
-            "{}{path}",
-            self.config.endpoints[endpoint % self.config.endpoints.len()]
-        );
+        let url = format!("{}{path}", self.config.endpoints[endpoint]);
         let mut request = lock(&self.client).post(url).json(body);
         // etcd refuses a login that shows an expired token.
-        let login = self.login.as_ref().filter(|_| path != LOGIN);
-        if let Some(token) = login.and_then(|login| lock(&login.token).clone()) {
+        if path != LOGIN
+            && let Some(token) = lock(&self.token).clone()
+        {
             request = request.header(AUTHORIZATION, token);
         }
         let response = request.send().await;
@@ -281,20 +262,24 @@ impl Gateway {
 
     async fn open_stream(&self, endpoint: usize, path: &str, body: &Value) -> Result<Lines, Error> {
         let until = Instant::now() + ATTEMPT_TIMEOUT;
-        match timeout_at(until, self.send(endpoint, path, body)).await {
-            Ok(Ok(response)) if response.status().is_success() => Ok(Lines::new(response)),
-            Ok(Ok(response)) => {
-                let status = response.status().as_u16();
-                let body = http_client::body(response, RESPONSE_BYTES_MAX);
-                let bytes = timeout_at(until, body).await;
-                Err(refusal(
-                    status,
-                    &bytes.unwrap_or(Ok(Vec::new())).unwrap_or_default(),
-                ))
-            }
-            Ok(Err(error)) => Err(error.into()),
-            Err(_) => Err(Error::Unknown("the request to etcd timed out".to_owned())),
+        let response = within(until, self.send(endpoint, path, body)).await?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(Lines::new(response));
         }
+        let bytes = within(until, http_client::body(response, RESPONSE_BYTES_MAX)).await;
+        Err(refusal(status.as_u16(), &bytes.unwrap_or_default()))
+    }
+}
+
+/// Waits for a step of a request, but not longer than `until`.
+async fn within<T>(
+    until: Instant,
+    step: impl Future<Output = Result<T, http_client::Error>>,
+) -> Result<T, Error> {
+    match timeout_at(until, step).await {
+        Ok(result) => Ok(result?),
+        Err(_) => Err(Error::Unknown("the request to etcd timed out".to_owned())),
     }
 }
 
@@ -319,7 +304,7 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
         .map_err(|error| Error::Unknown(format!("failed to parse the response of etcd: {error}")))
 }
 
-/// Interprets an answer that is not a success.
+/// Interprets a response that is not a success.
 fn refusal(status: u16, bytes: &[u8]) -> Error {
     let Ok(refusal) = serde_json::from_slice::<ErrorResponse>(bytes) else {
         let text = String::from_utf8_lossy(bytes);
@@ -332,7 +317,7 @@ fn refusal(status: u16, bytes: &[u8]) -> Error {
         NOT_FOUND if message.contains("lease not found") => Error::NoLease,
         FAILED_PRECONDITION if message.contains("lease already exists") => Error::LeaseExists,
         UNAUTHENTICATED => Error::Unauthenticated(message),
-        // etcd also says this after a change of the user's permissions.
+        // etcd also returns this error after a change of the user's permissions.
         _ if message.contains("user name is empty") || message.contains("auth store is old") => {
             Error::Unauthenticated(message)
         }

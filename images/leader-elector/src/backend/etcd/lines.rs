@@ -1,9 +1,9 @@
-//! Reads an endless answer of etcd line by line.
+//! Reads a streaming response of etcd line by line.
 
 use http_client::Error;
 use reqwest::Response;
 
-/// Maximum size of an answer, and of a line in a stream.
+/// Maximum size of a response, and of a line in a stream.
 pub(super) const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A stream of JSON values, one in each line.

@@ -4,52 +4,50 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Deserializer};
 
-/// Answer to `/v3/auth/authenticate`.
+/// Response to `/v3/auth/authenticate`.
 #[derive(Deserialize)]
 pub(super) struct AuthResponse {
     pub(super) token: String,
 }
 
-/// Header of every answer.
+/// Header of every response.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 pub(super) struct Header {
-    /// Revision of the store at the time of the answer.
+    /// Revision of the store at the time of the response.
     #[serde(default, deserialize_with = "number")]
     pub(super) revision: u64,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
 pub(super) struct KeyValue {
-    #[serde(default, deserialize_with = "bytes")]
+    #[serde(deserialize_with = "bytes")]
     pub(super) key: Vec<u8>,
-    #[serde(default, deserialize_with = "bytes")]
+    #[serde(deserialize_with = "bytes")]
     pub(super) value: Vec<u8>,
-    #[serde(default, deserialize_with = "number")]
+    #[serde(deserialize_with = "number")]
     pub(super) mod_revision: u64,
     /// Id of the etcd lease to which the key belongs, or 0. Negative ids have the same bits.
-    #[serde(default, deserialize_with = "number")]
+    #[serde(deserialize_with = "number")]
     pub(super) lease: u64,
 }
 
-/// Answer to `/v3/kv/range`.
+/// Response to `/v3/kv/range`.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
 pub(super) struct Range {
-    #[serde(default)]
     pub(super) header: Header,
-    #[serde(default)]
     pub(super) kvs: Vec<KeyValue>,
-    #[serde(default)]
     pub(super) more: bool,
-    #[serde(default, deserialize_with = "number")]
+    #[serde(deserialize_with = "number")]
     pub(super) count: u64,
 }
 
-/// Answer to `/v3/kv/txn`.
+/// Response to `/v3/kv/txn`.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
 pub(super) struct Txn {
-    #[serde(default)]
     pub(super) header: Header,
-    #[serde(default)]
     pub(super) succeeded: bool,
 }
 
@@ -59,34 +57,32 @@ pub(super) struct KeepAliveResponse {
     pub(super) result: TimeToLive,
 }
 
-/// Remaining time of an etcd lease, also in answers to `/v3/lease/timetolive`.
+/// Remaining time of an etcd lease, also in responses to `/v3/lease/timetolive`.
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub(super) struct TimeToLive {
     /// Remaining seconds, or 0 if the etcd lease does not exist.
     #[serde(default, rename = "TTL", deserialize_with = "number")]
     pub(super) ttl: u64,
-    /// Seconds for which the etcd lease was granted, or 0 if it does not exist. Only
-    /// `/v3/lease/timetolive` tells this.
+    /// Seconds for which the etcd lease was granted, or 0 if it does not exist. Only `/v3/lease/timetolive` returns
+    /// this.
     #[serde(default, rename = "grantedTTL", deserialize_with = "number")]
     pub(super) granted_ttl: u64,
 }
 
 /// One message of the stream of `/v3/watch`.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
 pub(super) struct WatchResponse {
-    #[serde(default)]
     pub(super) result: WatchResult,
     /// Present if the stream has failed.
-    #[serde(default)]
     pub(super) error: Option<serde_json::Value>,
 }
 
 /// Content of a message of a watch.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
 pub(super) struct WatchResult {
-    #[serde(default)]
     pub(super) canceled: bool,
-    #[serde(default)]
     pub(super) events: Vec<Event>,
 }
 
@@ -109,13 +105,12 @@ pub(super) enum EventKind {
     Delete,
 }
 
-/// Answer to a request that has failed.
+/// Response to a request that has failed.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
 pub(super) struct ErrorResponse {
     /// Error code of gRPC.
-    #[serde(default)]
     pub(super) code: u32,
-    #[serde(default)]
     pub(super) message: String,
 }
 

@@ -7,7 +7,7 @@
 //! - `token` is the token of the last grant. Every grant compares its revision and writes it, so that two
 //!   sidecars never grant the election at once.
 //! - `highest-token` is the highest token.
-//! - `resigned` is written when a holder gives up its lease without a successor. Only its revision matters: a holder
+//! - `resigned` is written when a holder releases its lease without a successor. Only its revision matters: a holder
 //!   whose key vanishes without this mark may still rely on its lease.
 //!
 //! Values are JSON. The member `format` is the number of their format. Values without it have format 1, such as
@@ -202,23 +202,21 @@ impl Keys {
     }
 
     /// Acquires a free election with an empty queue, if no lease was granted since `tokens` was read.
-    /// Otherwise enters the queue, if the candidate may `wait`.
+    /// Otherwise enters the queue, if the candidate may wait.
     pub(super) fn enter(
         &self,
         acquire: &Acquire,
         value: &RecordValue,
         tokens: GrantedTokens,
-        wait: bool,
     ) -> Value {
         let election = &*acquire.election;
         let lease_id = LeaseId::of(acquire.session);
-        let queue = self.of(election, QUEUE);
         let compare = [
-            compare_absent(&self.of(election, LEADER), None),
-            compare_absent(&queue, Some(&end_of(&queue))),
+            compare_absent(&self.of(election, LEADER)),
+            self.compare_empty_queue(election),
             compare_revision(&self.of(election, TOKEN), tokens.revision),
         ];
-        let failure_steps = if wait {
+        let failure_steps = if acquire.wait {
             let key = self.name(election, &Key::Queue(lease_id));
             vec![put(&key, value, lease_id)]
         } else {
@@ -259,8 +257,7 @@ impl Keys {
                 steps
             }
             None => {
-                let queue = self.of(election, QUEUE);
-                compare.push(compare_absent(&queue, Some(&end_of(&queue))));
+                compare.push(self.compare_empty_queue(election));
                 vec![self.put_resigned(election), delete(&leader)]
             }
         };
@@ -325,6 +322,14 @@ impl Keys {
         })
     }
 
+    /// The condition that no candidate waits for an election.
+    fn compare_empty_queue(&self, election: &str) -> Value {
+        let queue = self.of(election, QUEUE);
+        let mut compare = compare_absent(&queue);
+        compare["range_end"] = encode(end_of(&queue).as_bytes()).into();
+        compare
+    }
+
     fn put_resigned(&self, election: &str) -> Value {
         json!({ "request_put": { "key": encode(self.of(election, RESIGNED).as_bytes()) } })
     }
@@ -359,18 +364,14 @@ fn compare_revision(key: &str, revision: u64) -> Value {
     })
 }
 
-/// The condition that a key does not exist. With `end`, none of the keys between them may exist.
-fn compare_absent(key: &str, end: Option<&str>) -> Value {
-    let mut compare = json!({
+/// The condition that a key does not exist.
+fn compare_absent(key: &str) -> Value {
+    json!({
         "key": encode(key.as_bytes()),
         "target": "CREATE",
         "result": "EQUAL",
         "create_revision": "0",
-    });
-    if let Some(end) = end {
-        compare["range_end"] = encode(end.as_bytes()).into();
-    }
-    compare
+    })
 }
 
 fn put(key: &str, value: &RecordValue, lease_id: LeaseId) -> Value {
@@ -387,7 +388,7 @@ fn delete(key: &str) -> Value {
     json!({ "request_delete_range": { "key": encode(key.as_bytes()) } })
 }
 
-/// The session for the value of a key, or `None` if the id of its etcd lease tells the session.
+/// The session for the value of a key, or `None` if the id of its etcd lease equals the session.
 fn session_to_store(session: Session, lease_id: LeaseId) -> Option<u64> {
     (session.0 != lease_id.bits()).then_some(session.0)
 }
@@ -543,7 +544,7 @@ impl ElectionState {
         self.newer_keys.values().next().cloned().map_or(Ok(()), Err)
     }
 
-    /// Whether a holder has given up its lease.
+    /// Whether a holder has released its lease.
     pub(super) fn has_resigned(&self, holder: &Record) -> bool {
         self.resigned_revision > holder.revision
     }

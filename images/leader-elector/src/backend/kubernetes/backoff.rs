@@ -2,27 +2,18 @@
 
 use std::time::Duration;
 
-use retry_policy::RetryPolicy;
+use retry_policy::{Backoff, RetryPolicy};
 
 /// Pauses between two attempts to reach the API server.
 pub(super) const RETRY: RetryPolicy = RetryPolicy {
     first_pause: Duration::from_millis(250),
     pause_max: Duration::from_secs(2),
 };
-/// Pauses of a task that tries again after failures. They grow, and tasks that failed at the same
-/// time do not try again at the same time.
-#[derive(Debug, Default)]
-pub(super) struct Backoff {
-    failures: u32,
-}
 
-impl Backoff {
-    /// The pause after one more failure.
-    pub(super) fn next(&mut self) -> Duration {
-        let pause = RETRY.pause(self.failures);
-        self.failures = self.failures.saturating_add(1);
-        pause + jitter(pause / 2)
-    }
+/// The pause after one more failure. It has jitter, so that tasks that failed together do not retry together.
+pub(super) fn next_pause(backoff: &mut Backoff) -> Duration {
+    let pause = backoff.next_pause();
+    pause + jitter(pause / 2)
 }
 
 /// A random pause up to `max`, so that sidecars that have seen the same event do not act at the

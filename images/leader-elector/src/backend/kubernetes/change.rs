@@ -7,13 +7,12 @@ use std::time::Duration;
 use raft_leases::{Boottime, token_base};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
-use tokio_util::task::TaskTracker;
 
-use super::backoff::{Backoff, jitter};
-use super::error::{Error, change_failure, no_effect};
+use super::backoff::{RETRY, jitter, next_pause};
+use super::error::{Error, change_failure};
 use super::object::Object;
 use super::observe::{LeaseObjects, ObservedLease, SLEEP_MAX};
-use crate::backend::{Acquire, Claim, Failure, Grant, Session, View};
+use crate::backend::{Acquire, Claim, Failure, Grant, Session, View, no_effect, spawn_release};
 
 /// How often a change is repeated if another client has changed the object first.
 const ATTEMPTS_MAX: usize = 16;
@@ -26,11 +25,10 @@ const FORMER_RETRY_EVERY: Duration = Duration::from_millis(500);
 /// Longest random pause of waiting candidates when a Lease becomes free.
 const FREE_JITTER: Duration = Duration::from_millis(20);
 
-/// Gives up a lease that was granted to a client that has disconnected.
-struct LeaseGuard {
-    objects: Arc<LeaseObjects>,
-    tasks: TaskTracker,
-    election: Arc<str>,
+/// Releases a lease that was granted to a client that has disconnected.
+struct LeaseGuard<'a> {
+    objects: &'a Arc<LeaseObjects>,
+    election: &'a Arc<str>,
     session: Option<Session>,
 }
 
@@ -39,16 +37,14 @@ impl LeaseObjects {
     /// the Lease object.
     pub(super) async fn acquire(
         self: &Arc<Self>,
-        tasks: &TaskTracker,
         acquire: &Acquire,
-        floor: u64,
         until: Instant,
         is_followed: bool,
     ) -> Result<Grant, Failure> {
         let mut changes = self.views.subscribe(&acquire.election, 0);
-        let mut backoff = Backoff::default();
+        let mut backoff = RETRY.backoff();
         loop {
-            let failure = match self.take(tasks, acquire, floor).await {
+            let failure = match self.take(acquire).await {
                 Ok(grant) => return Ok(grant),
                 Err(failure) => failure,
             };
@@ -59,7 +55,7 @@ impl LeaseObjects {
             self.acquire_log.note_failure(&acquire.election, &failure);
             match failure {
                 Failure::Held { .. } => {
-                    backoff = Backoff::default();
+                    backoff.reset();
                     let retry = if is_followed {
                         until
                     } else {
@@ -72,7 +68,7 @@ impl LeaseObjects {
                     sleep_until(until.min(now + FORMER_RETRY_EVERY)).await;
                 }
                 Failure::NoQuorum(_) | Failure::Unknown(_) => {
-                    sleep_until(until.min(now + backoff.next())).await;
+                    sleep_until(until.min(now + next_pause(&mut backoff))).await;
                 }
                 _ => return Err(failure),
             }
@@ -113,19 +109,13 @@ impl LeaseObjects {
     }
 
     /// Acquires a lease if it is free or has expired.
-    async fn take(
-        self: &Arc<Self>,
-        tasks: &TaskTracker,
-        acquire: &Acquire,
-        floor: u64,
-    ) -> Result<Grant, Failure> {
+    async fn take(self: &Arc<Self>, acquire: &Acquire) -> Result<Grant, Failure> {
         if let Some(former_namespace) = &self.former_namespace {
             former_namespace.allow_acquire(&acquire.election).await?;
         }
         let mut guard = LeaseGuard {
-            objects: Arc::clone(self),
-            tasks: tasks.clone(),
-            election: Arc::clone(&acquire.election),
+            objects: self,
+            election: &acquire.election,
             session: None,
         };
         for _ in 0..ATTEMPTS_MAX {
@@ -133,7 +123,7 @@ impl LeaseObjects {
                 .read_for(&acquire.election, Some(acquire.ttl))
                 .await
                 .map_err(no_effect)?;
-            let new = self.grant_if_free(acquire, floor, &last_seen)?;
+            let new = self.grant_if_free(acquire, &last_seen)?;
 
             let since = Boottime::now();
             guard.session = Some(acquire.session);
@@ -162,12 +152,11 @@ impl LeaseObjects {
     fn grant_if_free(
         &self,
         acquire: &Acquire,
-        floor: u64,
         last_seen: &ObservedLease,
     ) -> Result<Object, Failure> {
         // Tokens are above the wall clock, because the last token is missing after the Lease was deleted or
         // a backup was restored.
-        let token_after = |last_token: u64| last_token.max(floor).max(token_base()) + 1;
+        let token_after = |last_token: u64| last_token.max(self.token_floor).max(token_base()) + 1;
         if let Some(object) = last_seen.object.as_ref().filter(|it| it.is_of(acquire)) {
             return Ok(object.renewed());
         }
@@ -200,28 +189,20 @@ impl LeaseObjects {
 
     /// Renews a lease. The first attempt relies on the last known version of the object.
     pub(super) async fn renew(&self, claim: Claim<'_>) -> Result<Grant, Failure> {
-        let Claim {
-            election,
-            session,
-            token,
-        } = claim;
+        let election = claim.election;
+        let is_own = |object: &Object| object.is_held_by(claim.session, claim.token);
         if let Some(former_namespace) = &self.former_namespace {
             former_namespace.allow_renewal(election).await?;
         }
         let mut last_seen = self.last_seen(election);
         let mut is_repeated = false;
         for _ in 0..ATTEMPTS_MAX {
-            let Some(object) = last_seen.object.filter(|it| it.is_held_by(session, token)) else {
+            let Some(object) = last_seen.object.filter(is_own) else {
                 last_seen = self.read(election).await.map_err(no_effect)?;
-                let lease = last_seen.object.as_ref().and_then(Object::lease);
-                if last_seen
-                    .object
-                    .as_ref()
-                    .is_some_and(|it| it.is_held_by(session, token))
-                {
+                if last_seen.object.as_ref().is_some_and(is_own) {
                     continue;
                 }
-                return Err(Failure::Lost(lease));
+                return Err(Failure::Lost(last_seen.lease()));
             };
             let since = Boottime::now();
             let new = object.renewed();
@@ -231,8 +212,8 @@ impl LeaseObjects {
                 Err(Error::Conflict | Error::Absent) => {
                     last_seen = self.read(election).await.map_err(no_effect)?;
                 }
-                // The API server answers again, and the renewal has not arrived. The lease may
-                // expire before the application asks for another one.
+                // The API server responds again, and the renewal has not arrived. The lease may expire before the
+                // application sends another one.
                 Err(Error::Unknown(_)) if !is_repeated && self.server.health().is_ok() => {
                     is_repeated = true;
                     last_seen = self.last_seen(election);
@@ -243,18 +224,14 @@ impl LeaseObjects {
         Err(contended())
     }
 
-    /// Gives up a lease.
+    /// Releases a lease.
     pub(super) async fn resign(&self, claim: Claim<'_>) -> Result<(), Failure> {
-        let Claim {
-            election,
-            session,
-            token,
-        } = claim;
+        let election = claim.election;
         for _ in 0..ATTEMPTS_MAX {
             let last_seen = self.read(election).await.map_err(no_effect)?;
-            let object = match last_seen.object {
-                Some(object) if object.is_held_by(session, token) => object,
-                other => return Err(Failure::Lost(other.as_ref().and_then(Object::lease))),
+            let object = match &last_seen.object {
+                Some(object) if object.is_held_by(claim.session, claim.token) => object,
+                _ => return Err(Failure::Lost(last_seen.lease())),
             };
             let since = Boottime::now();
             let new = object.freed();
@@ -278,17 +255,15 @@ impl LeaseObjects {
     ) -> Result<ObservedLease, Error> {
         match result {
             Ok(object) => Ok(self.store_object(election, object, Some(sent_at))),
-            Err(Error::Unknown(text)) => match self.read(election).await {
-                Ok(last_seen)
-                    if last_seen
-                        .object
-                        .as_ref()
-                        .is_some_and(|it| it.renewal_marks() == new.renewal_marks()) =>
+            Err(Error::Unknown(text)) => {
+                if let Ok(last_seen) = self.read(election).await
+                    && let Some(object) = &last_seen.object
+                    && object.renewal_marks() == new.renewal_marks()
                 {
-                    Ok(last_seen)
+                    return Ok(last_seen);
                 }
-                _ => Err(Error::Unknown(text)),
-            },
+                Err(Error::Unknown(text))
+            }
             Err(error) => Err(error),
         }
     }
@@ -296,10 +271,8 @@ impl LeaseObjects {
 
 /// The grant of the lease that an object shows after a successful write.
 fn to_grant(last_seen: &ObservedLease, since: Boottime) -> Result<Grant, Failure> {
-    match last_seen.object.as_ref().and_then(Object::lease) {
-        Some(lease) => Ok(Grant { lease, since }),
-        None => Err(Failure::Lost(None)),
-    }
+    let lease = last_seen.lease().ok_or(Failure::Lost(None))?;
+    Ok(Grant { lease, since })
 }
 
 fn contended() -> Failure {
@@ -311,20 +284,13 @@ fn contended() -> Failure {
 
 // === impl LeaseGuard ===
 
-impl Drop for LeaseGuard {
+impl Drop for LeaseGuard<'_> {
     fn drop(&mut self) {
         let Some(session) = self.session else { return };
-        let objects = Arc::clone(&self.objects);
-        let election = Arc::clone(&self.election);
-        // Without a runtime the process is ending, and the lease expires by itself.
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            self.tasks.spawn_on(
-                async move {
-                    let claim = Claim::of_session(&election, session);
-                    let _ = objects.resign(claim).await;
-                },
-                &runtime,
-            );
-        }
+        let objects = Arc::clone(self.objects);
+        let election = Arc::clone(self.election);
+        spawn_release(&self.objects.tasks, async move {
+            let _ = objects.resign(Claim::of_session(&election, session)).await;
+        });
     }
 }

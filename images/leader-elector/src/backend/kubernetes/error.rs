@@ -2,7 +2,7 @@
 
 use hyper_util::client::legacy;
 
-use crate::backend::Failure;
+use crate::backend::{Failure, no_effect};
 
 /// Why a request has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,11 +68,6 @@ impl From<kube::Error> for Error {
             _ => Self::Unknown(text),
         }
     }
-}
-
-/// The failure of a read, or of a change that was certainly not carried out.
-pub(super) fn no_effect(error: Error) -> Failure {
-    Failure::NoQuorum(error.to_string())
 }
 
 /// The failure of a change, which may have been carried out.

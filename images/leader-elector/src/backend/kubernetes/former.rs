@@ -14,10 +14,10 @@ use raft_leases::election::ELECTIONS_MAX;
 use tracing::warn;
 
 use super::KubernetesConfig;
-use super::error::{Error, no_effect};
+use super::error::Error;
 use super::object::Object;
 use super::server::Server;
-use crate::backend::{Failure, Lease};
+use crate::backend::{Failure, Lease, no_effect};
 
 /// How long a Lease counts as held after its holder has resigned. Another sidecar of the old version
 /// takes it within this time, if one waits.
@@ -110,7 +110,7 @@ impl FormerNamespace {
         Ok(observation)
     }
 
-    /// Says why this sidecar does not lead, and logs that once.
+    /// Explains why this sidecar does not lead, and logs that once.
     fn explain(&self, election: &str, leader: &Lease) -> String {
         let holder = &leader.holder;
         let former = self.server.namespace();
@@ -134,8 +134,8 @@ impl FormerNamespace {
 // === impl LastObservation ===
 
 impl LastObservation {
-    /// Combines the answer to a read with the previous observation. The times in the object come from
-    /// another clock, so a lease counts from the moment at which this sidecar saw it change.
+    /// Combines the response to a read with the previous observation. The times in the object come from another clock,
+    /// so a lease counts from the moment at which this sidecar saw it change.
     fn new(previous: Option<Self>, object: Option<Object>, now: Boottime) -> Self {
         let current_lease = object
             .as_ref()

@@ -10,6 +10,7 @@ use std::time::Duration;
 use k8s_openapi::api::coordination::v1::{Lease as KubernetesLease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use k8s_openapi::jiff::{Timestamp, Unit};
+use kube::ResourceExt;
 
 use super::error::Error;
 use crate::backend::{Acquire, Lease, Session};
@@ -130,15 +131,9 @@ impl Object {
         Some(Lease {
             holder,
             session: session.unwrap_or_default(),
-            token: if session.is_some() {
-                self.token().unwrap_or(0)
-            } else {
-                0
-            },
+            token: session.and(self.token()).unwrap_or(0),
             ttl: self.ttl(),
-            metadata: session
-                .and_then(|_| self.annotation(METADATA))
-                .map(Into::into),
+            metadata: session.and(self.annotation(METADATA)).map(Into::into),
         })
     }
 
@@ -224,12 +219,7 @@ impl Object {
     }
 
     fn annotation(&self, name: &str) -> Option<&str> {
-        self.0
-            .metadata
-            .annotations
-            .as_ref()?
-            .get(name)
-            .map(String::as_str)
+        self.0.annotations().get(name).map(String::as_str)
     }
 
     fn annotate(&mut self, name: &str, value: Option<&str>) {

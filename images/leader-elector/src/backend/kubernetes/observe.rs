@@ -16,19 +16,21 @@ use raft_leases::Boottime;
 use raft_leases::election::ELECTIONS_MAX;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::task::TaskTracker;
 use tracing::instrument::WithSubscriber;
 use tracing::{Dispatch, debug, info};
 
 use futures_util::StreamExt;
 use kube::api::WatchEvent;
 
-use super::backoff::{Backoff, jitter};
+use super::KubernetesConfig;
+use super::backoff::{RETRY, jitter, next_pause};
 use super::error::Error;
 use super::former::FormerNamespace;
 use super::object::Object;
 use super::server::{Events, Server};
 use crate::backend::views::{Observation, Views};
-use crate::backend::{AcquireLog, Lease, View};
+use crate::backend::{AcquireLog, Lease};
 
 /// Longest pause before a Lease is read while its watch is silent, in case that the connection hangs.
 const READ_PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -62,6 +64,9 @@ pub(super) struct LeaseObjects {
     pub(super) former_namespace: Option<FormerNamespace>,
     pub(super) views: Views,
     pub(super) acquire_log: Arc<AcquireLog>,
+    /// Lowest token that may be given.
+    pub(super) token_floor: u64,
+    pub(super) tasks: TaskTracker,
     leases: Mutex<BTreeMap<Arc<str>, ObservedLease>>,
 }
 
@@ -76,8 +81,8 @@ pub(super) struct ObservedLease {
     pub(super) object: Option<Object>,
     /// When this sidecar has last seen a renewal.
     last_renewal: Boottime,
-    /// Number of states that were stored. If it grows while a request is in progress, a newer state may
-    /// be known than the answer.
+    /// Number of states that were stored. If it grows while a request is in progress, a newer state may be known than
+    /// the response.
     count: u64,
     /// The lease that an earlier object of this name had when it was deleted.
     deleted: Option<DeletedLease>,
@@ -125,6 +130,19 @@ impl ObservedLease {
         }
     }
 
+    /// The lease that the object shows, even if it has expired.
+    pub(super) fn lease(&self) -> Option<Lease> {
+        self.object.as_ref()?.lease()
+    }
+
+    /// When the lease of `object` was last renewed: `now`, unless this sidecar has seen the same renewal before.
+    fn renewal_time(&self, object: &Object, now: Boottime) -> Boottime {
+        match &self.object {
+            Some(last) if last.renewal_marks() == object.renewal_marks() => self.last_renewal,
+            _ => now,
+        }
+    }
+
     /// Version of the object, if there is one.
     fn version(&self) -> Option<u64> {
         self.object.as_ref().map(Object::version)
@@ -139,14 +157,16 @@ impl ObservedLease {
 // === impl LeaseObjects ===
 
 impl LeaseObjects {
-    pub(super) fn new(server: Server, former_namespace: Option<FormerNamespace>) -> Self {
-        Self {
-            server,
-            former_namespace,
+    pub(super) fn new(config: &KubernetesConfig) -> anyhow::Result<Self> {
+        Ok(Self {
+            former_namespace: FormerNamespace::new(config)?,
+            server: Server::new(config)?,
             views: Views::default(),
             acquire_log: Arc::default(),
+            token_floor: config.token_floor,
+            tasks: TaskTracker::new(),
             leases: Mutex::default(),
-        }
+        })
     }
 
     /// The last known state of a Lease object.
@@ -157,8 +177,8 @@ impl LeaseObjects {
             .unwrap_or_default()
     }
 
-    /// Stores an object that the API server has sent, as an answer or as an event. `sent_at` is the time
-    /// of the request, if this is an answer.
+    /// Stores an object that the API server has sent, as a response or as an event. `sent_at` is the time of the
+    /// request, if this is a response.
     pub(super) fn store_object(
         &self,
         election: &Arc<str>,
@@ -170,21 +190,13 @@ impl LeaseObjects {
         evict_if_full(&mut leases, election);
         let last_seen = leases.entry(Arc::clone(election)).or_default();
         last_seen.count += 1;
-        let is_renewed = match &last_seen.object {
-            Some(last_object) => last_object.renewal_marks() != object.renewal_marks(),
-            None => true,
-        };
-        let last_renewal = if is_renewed {
-            now
-        } else {
-            last_seen.last_renewal
-        };
+
         let replaced_object = last_seen
             .object
             .as_ref()
             .filter(|last| last.uid() != object.uid());
         let mut next = ObservedLease {
-            last_renewal,
+            last_renewal: last_seen.renewal_time(&object, now),
             count: last_seen.count,
             object: Some(object),
             deleted: last_seen.deleted.clone(),
@@ -242,20 +254,15 @@ impl LeaseObjects {
                 (0, *sent_at)
             }
             Absence::Deleted(object) => {
-                let last_marks = last_seen.object.as_ref().map(Object::renewal_marks);
-                let last_renewal = if last_marks == Some(object.renewal_marks()) {
-                    last_seen.last_renewal
-                } else {
-                    now
-                };
+                let last_renewal = last_seen.renewal_time(object, now);
                 last_seen.note_deletion(object, last_renewal);
                 (object.version(), now)
             }
         };
         last_seen.count += 1;
         let last_version = last_seen.object.take().map_or(0, |object| object.version());
-        // The answer that an object does not exist has no version. Without the highest known version, the
-        // store would seem to have gone back to an older state.
+        // A 404 response has no resource version. Without the highest known version, the store would seem to have gone
+        // back to an older state.
         let revision = version.max(last_version).max(self.views.revision(election));
         let observation = Observation {
             revision,
@@ -268,9 +275,9 @@ impl LeaseObjects {
         last_seen.clone()
     }
 
-    /// Reads a Lease object, and stores the answer.
+    /// Reads a Lease object, and stores the response.
     pub(super) async fn read(&self, election: &Arc<str>) -> Result<ObservedLease, Error> {
-        let lease = self.last_seen(election).object.and_then(|it| it.lease());
+        let lease = self.last_seen(election).lease();
         self.read_for(election, lease.map(|lease| lease.ttl)).await
     }
 
@@ -311,11 +318,6 @@ impl LeaseObjects {
         }
     }
 
-    /// The view of an election for clients.
-    pub(super) fn view(&self, election: &Arc<str>) -> View {
-        self.views.get(election).unwrap_or_default()
-    }
-
     // === following ===
 
     /// Watches a Lease object, again and again. `first_read` gets the result of the first read.
@@ -323,17 +325,17 @@ impl LeaseObjects {
         // Creates the entry, so that changes can be published.
         lock(&self.leases).entry(Arc::clone(election)).or_default();
         let mut version = None;
-        let mut backoff = Backoff::default();
+        let mut backoff = RETRY.backoff();
         loop {
             let start = Instant::now();
             let result = self.follow_once(election, first_read, &mut version).await;
             if start.elapsed() >= WATCH_MIN {
-                backoff = Backoff::default();
+                backoff.reset();
             }
             match result {
                 Ok(()) => {
                     if start.elapsed() < WATCH_MIN {
-                        sleep(backoff.next()).await;
+                        sleep(next_pause(&mut backoff)).await;
                     }
                 }
                 Err(Error::Gone) => {
@@ -353,7 +355,7 @@ impl LeaseObjects {
                     if let Error::Refused(reason) = error {
                         first_read.send_replace(Some(Err(reason)));
                     }
-                    sleep(backoff.next()).await;
+                    sleep(next_pause(&mut backoff)).await;
                     self.expire_if_due(election).await;
                 }
             }

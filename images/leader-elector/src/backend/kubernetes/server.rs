@@ -1,7 +1,7 @@
 //! Sends requests to the API server with the `kube` crate, and repeats those that can be repeated.
 //!
-//! A request without an answer is sent again on a new connection, because a proxy or a firewall may
-//! have forgotten the old one. Credentials are read again after an answer 401 and after a failed connection.
+//! A request without a response is sent again on a new connection, because a proxy or a firewall may have forgotten the
+//! old one. Credentials are read again after a 401 response and after a failed connection.
 
 use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
@@ -30,23 +30,23 @@ use super::error::Error;
 use super::object::Object;
 use super::traffic::Traffic;
 
-/// A read without an answer is repeated on a new connection after this time.
+/// A read without a response is repeated on a new connection after this time.
 const READ_HEDGE_DELAY: Duration = Duration::from_millis(500);
-/// A write without an answer is repeated on a new connection after a fifth of the lease's time to live,
-/// within these limits.
+/// A write without a response is repeated on a new connection after a fifth of the lease's time to live, within these
+/// limits.
 const WRITE_HEDGE_DELAY_MIN: Duration = Duration::from_millis(200);
 const WRITE_HEDGE_DELAY_MAX: Duration = Duration::from_secs(1);
 /// Pause before a request is repeated that was refused with status 429.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
-/// Pause of all requests if the API server asks for a longer pause than [`REFUSED_PAUSE`]. Then the next request tests
+/// Pause of all requests if the API server requests a longer pause than [`REFUSED_PAUSE`]. Then the next request tests
 /// whether it accepts requests again, because leases would be lost during the whole pause.
 const TEST_PAUSE: Duration = Duration::from_secs(1);
 /// After a write that is forbidden or finds no namespace, leases count as unavailable for this time.
 /// Candidates try again sooner.
 const FORBIDDEN_FOR: Duration = Duration::from_secs(30);
-/// How long the API server is asked to keep a watch open.
+/// The `timeoutSeconds` of a watch request.
 const WATCH_SECONDS: u32 = 290;
-/// Maximum number of objects in one answer, and of answers to one list.
+/// Maximum number of objects in one response, and of responses to one list.
 const PAGE: u32 = 500;
 const PAGES_MAX: usize = 20;
 
@@ -57,7 +57,7 @@ pub(super) struct Server {
     /// Counts how often connections have hung. Watches are then started again.
     hangs: watch::Sender<u64>,
     traffic: Arc<Traffic>,
-    /// When the API server has last answered, or sent an event.
+    /// When the API server has last responded, or sent an event.
     last_heard: Mutex<Instant>,
     health: Mutex<Health>,
 }
@@ -66,8 +66,8 @@ pub(super) struct Server {
 struct Health {
     /// Result of the last request.
     last_result: Result<(), String>,
-    /// The last refusal of each kind of write for lack of a right or of the namespace. Reads succeed
-    /// in the meantime, and do not prove that leases can be acquired.
+    /// The last refusal of each kind of write because a permission or the namespace is missing. Reads succeed in the
+    /// meantime, and do not prove that leases can be acquired.
     forbidden: BTreeMap<Write, (Instant, String)>,
 }
 
@@ -90,7 +90,7 @@ struct Client {
     leases: Api<Lease>,
     /// Changes when `leases` is replaced.
     number: u64,
-    /// A client with new connections, while requests of `leases` get no answer.
+    /// A client with new connections, while requests of `leases` get no response.
     spare: Option<Api<Lease>>,
 }
 
@@ -143,7 +143,7 @@ impl Server {
         Ok(())
     }
 
-    /// Stores that the API server has just answered, or sent an event.
+    /// Stores that the API server has just responded, or sent an event.
     pub(super) fn record_contact(&self) {
         *lock(&self.last_heard) = Instant::now();
     }
@@ -307,14 +307,14 @@ impl Server {
         let mut has_new_token = false;
         loop {
             let permit = self.traffic.admit(until).await?;
-            let Ok(answer) = timeout_at(until, self.send(timeouts.hedge, &operation)).await else {
-                // The connections of the spare client got no answer either, so they are not used again.
+            let Ok(result) = timeout_at(until, self.send(timeouts.hedge, &operation)).await else {
+                // The connections of the spare client got no response either, so they are not used again.
                 lock(&self.client).spare = None;
                 return Err(Error::Unknown(
                     "the request to the Kubernetes API server timed out".to_owned(),
                 ));
             };
-            match answer {
+            match result {
                 Ok(_) | Err(kube::Error::Api(_)) => {}
                 Err(error) => {
                     let has_connection_failed = matches!(error, kube::Error::Service(_));
@@ -326,10 +326,10 @@ impl Server {
                     return Err(error);
                 }
             }
-            self.traffic.answered();
+            self.traffic.note_response();
             self.record_contact();
-            match answer {
-                Ok(answer) => return Ok(answer),
+            match result {
+                Ok(result) => return Ok(result),
                 Err(kube::Error::Api(status)) if status.code == 401 && !has_new_token => {
                     has_new_token = true;
                     self.read_credentials_again();
@@ -358,8 +358,8 @@ impl Server {
         }
     }
 
-    /// Sends a request, and once more on a new connection if there is no answer for `hedge_delay`. The
-    /// first answer counts.
+    /// Sends a request, and once more on a new connection if there is no response for `hedge_delay`. The first response
+    /// counts.
     async fn send<T, F>(
         &self,
         hedge_delay: Duration,
@@ -375,26 +375,26 @@ impl Server {
             (client.leases.clone(), client.number)
         };
         let mut first = pin!(operation(leases));
-        if let Ok(answer) = timeout(hedge_delay, &mut first).await {
-            return answer;
+        if let Ok(result) = timeout(hedge_delay, &mut first).await {
+            return result;
         }
         let Some(leases) = self.other_client(number) else {
             return first.await;
         };
         let mut second = pin!(operation(leases));
-        let (answer, is_second) = tokio::select! {
-            answer = &mut first => match answer {
+        let (result, is_second) = tokio::select! {
+            result = &mut first => match result {
                 Err(kube::Error::Service(_)) => (second.await, true),
-                answer => (answer, false),
+                result => (result, false),
             },
-            answer = &mut second => match answer {
+            result = &mut second => match result {
                 Err(kube::Error::Service(_)) => (first.await, false),
-                answer => (answer, true),
+                result => (result, true),
             },
         };
-        let is_answered = !matches!(answer, Err(kube::Error::Service(_)));
-        self.replace_client(number, is_second && is_answered);
-        answer
+        let has_response = !matches!(result, Err(kube::Error::Service(_)));
+        self.replace_client(number, is_second && has_response);
+        result
     }
 
     /// Returns a client with other connections than those of the client with this number.

@@ -1,8 +1,7 @@
 //! Decides when a request may be sent to the API server.
 //!
-//! All elections of a sidecar share these limits. While the API server cannot be reached, one
-//! request at a time tests it, after pauses that grow. After an answer 429 (too many requests),
-//! fewer requests are sent at the same time.
+//! All elections of a sidecar share these limits. While the API server cannot be reached, one request at a time tests
+//! it, after pauses that grow. After a 429 response (too many requests), fewer requests are sent at the same time.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -17,8 +16,8 @@ use super::error::Error;
 /// The pause is this part of the time that the outage has lasted. So a short outage ends soon enough
 /// to renew leases, and a long one causes few attempts.
 const PAUSE_PARTS: u32 = 5;
-/// One more request may be in progress after this number of answers for each one that already may.
-const ANSWERS_PER_PLACE: usize = 20;
+/// The concurrency limit grows by one after this number of responses per allowed request.
+const RESPONSES_PER_SLOT: usize = 20;
 /// Waiting requests are sent over this time once the API server accepts requests again.
 const SPREAD: Duration = Duration::from_millis(300);
 
@@ -26,7 +25,7 @@ const SPREAD: Duration = Duration::from_millis(300);
 #[derive(Debug)]
 pub(super) struct Traffic {
     state: Mutex<State>,
-    /// Wakes all waiting requests, because the API server answers again or its next test may begin.
+    /// Wakes all waiting requests, because the API server responds again or its next test may begin.
     changed: Notify,
     /// Wakes one waiting request, because another one has ended.
     ended: Notify,
@@ -39,10 +38,10 @@ struct State {
     /// `None` while the API server can be reached.
     outage: Option<Outage>,
     in_flight: usize,
-    /// Maximum number of requests at the same time. There is no limit before the first answer 429.
+    /// Maximum number of requests at the same time. There is no limit before the first 429 response.
     limit: usize,
-    /// Answers since the limit has changed.
-    answers: usize,
+    /// Responses since the limit has changed.
+    responses: usize,
 }
 
 #[derive(Debug)]
@@ -69,7 +68,7 @@ impl Traffic {
             outage: None,
             in_flight: 0,
             limit: usize::MAX,
-            answers: 0,
+            responses: 0,
         };
         Self {
             state: Mutex::new(state),
@@ -127,21 +126,21 @@ impl Traffic {
         }
     }
 
-    /// Ends an outage, because the API server has answered a request.
-    pub(super) fn answered(&self) {
+    /// Ends an outage, because the API server has responded to a request.
+    pub(super) fn note_response(&self) {
         let mut state = lock(&self.state);
         if state.outage.take().is_some() {
-            // The answer may have asked for a longer pause.
+            // The response may have requested a longer pause.
             state.opens_at = state.opens_at.max(Some(Instant::now()));
             self.changed.notify_waiters();
         }
         if state.limit == usize::MAX {
             return;
         }
-        state.answers += 1;
-        if state.answers >= ANSWERS_PER_PLACE * state.limit {
+        state.responses += 1;
+        if state.responses >= RESPONSES_PER_SLOT * state.limit {
             state.limit += 1;
-            state.answers = 0;
+            state.responses = 0;
             self.ended.notify_one();
         }
     }
@@ -151,10 +150,10 @@ impl Traffic {
     pub(super) fn refused(&self) {
         let mut state = lock(&self.state);
         state.limit = (state.limit.min(state.in_flight) / 2).max(1);
-        state.answers = 0;
+        state.responses = 0;
     }
 
-    /// Sends no requests for some time, as the API server has asked.
+    /// Sends no requests for some time, as the API server has requested.
     pub(super) fn pause(&self, pause: Duration) {
         let mut state = lock(&self.state);
         state.opens_at = state.opens_at.max(Some(Instant::now() + pause));
@@ -243,12 +242,12 @@ mod tests {
         assert!(pauses[99] >= 2_000, "{pauses:?}");
         assert!(pauses.iter().all(|&pause| pause <= 2_501), "{pauses:?}");
 
-        traffic.answered();
+        traffic.note_response();
         assert!(admit(&traffic).await.1.as_millis() <= 301);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn requests_go_on_soon_after_the_pause_that_the_server_has_asked_for() {
+    async fn requests_resume_soon_after_the_pause_that_the_server_has_requested() {
         let traffic = Traffic::new();
         traffic.pause(Duration::from_secs(1));
         let (_, waited) = admit(&traffic).await;

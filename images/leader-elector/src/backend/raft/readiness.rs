@@ -63,8 +63,8 @@ impl Raft {
     /// group needs from it.
     async fn check_joined(&self) -> Result<(), String> {
         self.ready()?;
-        // An old disk may show a vote that this member has given up. The second read ends in a later turn of the driver,
-        // so the state after the first one is published by then.
+        // An old disk may show a vote that this member has handed over. The second read ends in a later turn of the
+        // driver, so the state after the first one is published by then.
         for _ in 0..2 {
             self.refresh().await.map_err(|_| self.why_not_ready())?;
         }

@@ -18,9 +18,8 @@ struct QueueGuard<'r> {
     raft: &'r Raft,
     election: Arc<str>,
     session: Session,
-    /// Token for the resignation when this is dropped. 0 also gives up a lease that was granted in the
-    /// meantime. [`TOKEN_NONE`] keeps it, because the same request
-    /// may have got it elsewhere.
+    /// Token for the resignation when this is dropped. 0 also releases a lease that was granted in the meantime.
+    /// [`TOKEN_NONE`] keeps it, because the same request may have got it elsewhere.
     token: u64,
     /// Whether the candidate has got the lease, or is not in the queue any longer.
     is_settled: bool,
@@ -145,7 +144,7 @@ impl Raft {
 // === impl QueueGuard ===
 
 impl QueueGuard<'_> {
-    /// The caller gets the lease, so the lease is not given up when this is dropped.
+    /// The caller gets the lease, so the lease is not released when this is dropped.
     fn keep_lease(&mut self, grant: Grant) -> Grant {
         self.is_settled = true;
         grant

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use raft_leases::Boottime;
-use raft_leases::election::{Change, Command, Outcome, Table};
+use raft_leases::election::{Command, Outcome, Table};
 use tokio::sync::watch;
 
 use crate::backend::{Lease, Session, View};
@@ -168,17 +168,11 @@ impl Core {
         let mut changes = Vec::new();
         let outcome = self.table.apply(self.index, command, &mut changes);
         self.update_renewals(now, &election);
-        for Change {
-            election,
-            version,
-            lease,
-            ..
-        } in changes
-        {
-            if let Some(sender) = self.watchers.get(&election) {
+        for change in changes {
+            if let Some(sender) = self.watchers.get(&change.election) {
                 sender.send_replace(View {
-                    lease,
-                    version,
+                    lease: change.lease,
+                    version: change.version,
                     observed: now,
                 });
             }
@@ -191,17 +185,11 @@ impl Core {
     fn update_renewals(&mut self, now: Boottime, name: &Arc<str>) {
         let from = (Arc::clone(name), Session(0));
         let to = (Arc::clone(name), Session(u64::MAX));
-        let keys: Vec<_> = self
+        let previous_renewals: HashMap<Session, Renewal> = self
             .renewals
-            .range(from..=to)
-            .map(|(key, _)| key.clone())
+            .extract_if(from..=to, |_, _| true)
+            .map(|((_, session), renewal)| (session, renewal))
             .collect();
-        let mut previous_renewals: HashMap<Session, Renewal> = HashMap::new();
-        for key in keys {
-            if let Some(renewal) = self.renewals.remove(&key) {
-                previous_renewals.insert(key.1, renewal);
-            }
-        }
 
         let Some(election) = self.table.election(name) else {
             return;

@@ -37,7 +37,7 @@ fn a_slow_renewal_is_followed_by_the_next_one_sooner() {
     let mut campaign = candidate();
     campaign.elected(at(0), at(1000));
     assert_eq!(campaign.next(at(1000)), Step::Wait(Some(at(2000))));
-    // Each answer takes longer than the usual pause.
+    // Each response takes longer than the usual pause.
     campaign.elected(at(2000), at(5000));
     assert_eq!(campaign.next(at(5000)), Step::Wait(Some(at(5600))));
 }

@@ -7,7 +7,7 @@ use super::*;
 
 /// An authority with a directory for its files.
 struct Authority {
-    folder: TempDir,
+    directory: TempDir,
     issuer: Issuer<'static, KeyPair>,
 }
 
@@ -16,11 +16,11 @@ impl Authority {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let authority = params.self_signed(&key).unwrap();
-        std::fs::write(folder.path().join("ca.pem"), authority.pem()).unwrap();
+        std::fs::write(directory.path().join("ca.pem"), authority.pem()).unwrap();
         Self {
-            folder,
+            directory,
             issuer: Issuer::new(params, key),
         }
     }
@@ -30,13 +30,13 @@ impl Authority {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         let cert = params.signed_by(&key, &self.issuer).unwrap();
-        let file = |kind: &str| self.folder.path().join(format!("{name}-{kind}.pem"));
+        let file = |kind: &str| self.directory.path().join(format!("{name}-{kind}.pem"));
         std::fs::write(file("cert"), cert.pem()).unwrap();
         std::fs::write(file("key"), key.serialize_pem()).unwrap();
         TlsFiles {
             cert: file("cert"),
             key: file("key"),
-            ca: self.folder.path().join("ca.pem"),
+            ca: self.directory.path().join("ca.pem"),
         }
     }
 }
@@ -68,7 +68,7 @@ async fn certificates_of_another_authority_are_refused() {
     a.refuses(Refused::Auth).await;
     a.find(&[b.address]);
     b.refuses(Refused::Auth).await;
-    a.knows(|known| known.unanswered == 1).await;
+    a.knows(|known| known.unreachable_count == 1).await;
     assert!(a.known.borrow().hellos.is_empty() && b.known.borrow().hellos.is_empty());
 }
 

@@ -39,16 +39,16 @@ async fn a_group_is_upgraded_member_by_member() {
 }
 
 #[tokio::test]
-async fn members_without_a_common_version_say_which_ones_they_speak() {
+async fn members_without_a_common_version_report_their_versions() {
     let mut old = node(1, "old", versions(1, 2)).await;
     let new = node(2, "new", versions(3, 4)).await;
     old.find(&[new.address]);
     old.refuses(Refused::Version).await;
     new.refuses(Refused::Version).await;
-    old.knows(|known| known.hellos.is_empty() && known.unanswered == 1)
+    old.knows(|known| known.hellos.is_empty() && known.unreachable_count == 1)
         .await;
 
-    let failure = handshake::Failure::Version {
+    let failure = Failure::Version {
         ours: versions(1, 2),
         theirs: versions(3, 4),
     };

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use crate::support::{Connection, Fault, Sidecar, one, one_faulty, one_with};
 
 #[tokio::test]
-async fn unknown_paths_are_answered_with_an_error_in_json() {
+async fn unknown_paths_get_an_error_in_json() {
     let (_store, sidecar) = one().await;
     for path in [
         "/v2",
@@ -57,7 +57,7 @@ async fn unknown_paths_are_answered_with_an_error_in_json() {
 }
 
 #[tokio::test]
-async fn an_invalid_header_gets_an_answer() {
+async fn an_invalid_header_gets_a_response() {
     let (_store, sidecar) = one().await;
     let long = format!("GET / HTTP/1.1\r\nX: {}", "a".repeat(16 * 1024));
     let table = [
@@ -68,12 +68,12 @@ async fn an_invalid_header_gets_an_answer() {
     for (request, status) in table {
         let mut stream = TcpStream::connect(sidecar.addr).await.unwrap();
         stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
+        let mut response = String::new();
         // The client gets an error before the server closes the connection.
-        let _ = stream.read_to_string(&mut answer).await;
+        let _ = stream.read_to_string(&mut response).await;
         assert!(
-            answer.starts_with(&format!("HTTP/1.1 {status} ")),
-            "{status}: {answer}"
+            response.starts_with(&format!("HTTP/1.1 {status} ")),
+            "{status}: {response}"
         );
     }
 }
@@ -331,7 +331,7 @@ async fn health_checks_cover_the_whole_process() {
 }
 
 #[tokio::test]
-async fn requests_sent_without_waiting_are_answered_in_order() {
+async fn pipelined_requests_get_their_responses_in_order() {
     let (_store, sidecar) = one().await;
     let (_, renewal) = sidecar.lead("jobs", "").await;
     let mut connection: Connection = sidecar.connect().await;

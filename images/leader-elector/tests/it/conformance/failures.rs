@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use leader_elector::backend::{Consistency, Failure};
 
-use super::{Deployment, asks, renew, take, wait_until};
+use super::{Deployment, lease_request, renew, take, wait_until};
 
-/// Whether a failure is a true statement if no answer was received.
+/// Whether a failure is a true statement if no response was received.
 fn is_outage_failure(failure: &Failure) -> bool {
     matches!(failure, Failure::NoQuorum(_) | Failure::Unknown(_))
 }
@@ -17,27 +17,27 @@ pub(crate) async fn an_outage_is_reported_and_survived<P: Deployment>(place: &mu
     }
     let [a, b] = place.sidecars();
     let name: Arc<str> = "e".into();
-    let grant = take(&a, asks("e", "a", 1)).await.unwrap();
+    let grant = take(&a, lease_request("e", "a", 1)).await.unwrap();
     wait_until("it is ready", async || {
         a.ready().is_ok() && b.ready().is_ok()
     })
     .await;
     a.watch(&name).await.unwrap();
     place.cut(true).await;
-    let failure = take(&b, asks("free", "b", 2)).await.unwrap_err();
+    let failure = take(&b, lease_request("free", "b", 2)).await.unwrap_err();
     assert!(is_outage_failure(&failure), "{failure:?}");
     let renewed = renew(&a, "e", &grant).await.unwrap_err();
     assert!(is_outage_failure(&renewed), "{renewed:?}");
     let read = a.read(&name, Consistency::Linearizable).await.unwrap_err();
     assert!(
         matches!(read, Failure::NoQuorum(_)),
-        "a question changes nothing: {read:?}"
+        "a read changes nothing: {read:?}"
     );
     wait_until("it is not ready", async || a.ready().is_err()).await;
     let local = a.read(&name, Consistency::Local).await.unwrap();
     assert!(
         local.observed >= grant.since,
-        "what was known is told, with its age"
+        "a local read returns the last known state, with its age"
     );
     place.cut(false).await;
     wait_until("it is ready again", async || {
@@ -45,7 +45,7 @@ pub(crate) async fn an_outage_is_reported_and_survived<P: Deployment>(place: &mu
     })
     .await;
     wait_until("elections can be taken", async || {
-        take(&b, asks("after", "b", 3)).await.is_ok()
+        take(&b, lease_request("after", "b", 3)).await.is_ok()
     })
     .await;
     let mut watch = a.watch(&"after".into()).await.unwrap();
@@ -57,7 +57,7 @@ pub(crate) async fn a_lease_survives_a_short_outage<P: Deployment>(place: &mut P
         return;
     }
     let [a, b] = place.sidecars();
-    let grant = take(&a, asks("e", "a", 1)).await.unwrap();
+    let grant = take(&a, lease_request("e", "a", 1)).await.unwrap();
     place.cut(true).await;
     assert!(is_outage_failure(
         &renew(&b, "e", &grant).await.unwrap_err()

@@ -8,14 +8,16 @@ use leader_elector::backend::{Consistency, Failure};
 use raft_leases::Boottime;
 use tokio::time::sleep;
 
-use super::{Deployment, LOOK_EVERY, SHORT, asks, renew, resign, short_request, take, wait_until};
+use super::{
+    Deployment, LOOK_EVERY, SHORT, lease_request, renew, resign, short_request, take, wait_until,
+};
 
 pub(crate) async fn exclusivity<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
     let mut all = tokio::task::JoinSet::new();
     for session in 1..=12 {
         let backend = Arc::clone(if session % 2 == 0 { &a } else { &b });
-        let acquire = asks("e", &format!("candidate-{session}"), session);
+        let acquire = lease_request("e", &format!("candidate-{session}"), session);
         all.spawn(async move { take(&backend, acquire).await });
     }
     let results = all.join_all().await;
@@ -41,7 +43,9 @@ pub(crate) async fn tokens_grow<P: Deployment>(place: &mut P) {
     for round in 0..8 {
         let backend = &sidecars[round % 2];
         let session = 100 + round as u64;
-        let grant = take(backend, asks("e", "a", session)).await.unwrap();
+        let grant = take(backend, lease_request("e", "a", session))
+            .await
+            .unwrap();
         assert!(
             grant.lease.token > last,
             "{} after {last}",
@@ -83,7 +87,7 @@ pub(crate) async fn renewals_keep_a_lease<P: Deployment>(place: &mut P) {
                     continue 'tries;
                 }
             }
-            let other = take(&b, asks("e", "b", 2)).await;
+            let other = take(&b, lease_request("e", "b", 2)).await;
             if Boottime::now() >= last + SHORT {
                 continue 'tries;
             }
@@ -100,7 +104,7 @@ pub(crate) async fn a_lease_runs_out_on_time<P: Deployment>(place: &mut P) {
     let first = take(&a, acquire).await.unwrap();
     let mut second = None;
     wait_until("the lease runs out", async || {
-        second = take(&b, asks("e", "b", 2)).await.ok();
+        second = take(&b, lease_request("e", "b", 2)).await.ok();
         second.is_some()
     })
     .await;
@@ -118,13 +122,13 @@ pub(crate) async fn a_lease_runs_out_on_time<P: Deployment>(place: &mut P) {
 
 pub(crate) async fn a_resignation_frees_at_once<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
-    let first = take(&a, asks("e", "a", 1)).await.unwrap();
+    let first = take(&a, lease_request("e", "a", 1)).await.unwrap();
     assert!(matches!(
-        take(&b, asks("e", "b", 2)).await,
+        take(&b, lease_request("e", "b", 2)).await,
         Err(Failure::Held { .. })
     ));
     resign(&a, "e", &first).await.unwrap();
-    let second = take(&b, asks("e", "b", 2)).await.unwrap();
+    let second = take(&b, lease_request("e", "b", 2)).await.unwrap();
     assert!(matches!(
         resign(&a, "e", &first).await,
         Err(Failure::Lost(_))
@@ -134,7 +138,7 @@ pub(crate) async fn a_resignation_frees_at_once<P: Deployment>(place: &mut P) {
 
 pub(crate) async fn a_session_is_resumed_elsewhere<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
-    let mut acquire = asks("e", "a", 0xfedc_ba98_7654_3210);
+    let mut acquire = lease_request("e", "a", 0xfedc_ba98_7654_3210);
     acquire.metadata = Some(r#"{"url":"http://a"}"#.into());
     let first = take(&a, acquire).await.unwrap();
     let renewed_grant = renew(&b, "e", &first).await.unwrap();
@@ -156,7 +160,7 @@ pub(crate) async fn a_session_is_resumed_elsewhere<P: Deployment>(place: &mut P)
 
 pub(crate) async fn a_request_sent_again_finds_its_lease<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
-    let mut acquire = asks("e", "a", 1);
+    let mut acquire = lease_request("e", "a", 1);
     acquire.request_id = Some("request".into());
     let first = take(&a, acquire.clone()).await.unwrap();
     assert_eq!(
@@ -213,7 +217,7 @@ pub(crate) async fn a_lost_lease_stays_lost<P: Deployment>(place: &mut P) {
         resign(&a, "e", &first).await,
         Err(Failure::Lost(None))
     ));
-    let second = take(&b, asks("e", "b", 2)).await.unwrap();
+    let second = take(&b, lease_request("e", "b", 2)).await.unwrap();
     let Err(Failure::Lost(Some(leader))) = renew(&a, "e", &first).await else {
         panic!()
     };
@@ -224,8 +228,8 @@ pub(crate) async fn a_refusal_has_the_remaining_time_of_the_lease<P: Deployment>
     let [a, b] = place.sidecars();
     let holder = short_request("e", "a", 1);
     take(&a, holder).await.unwrap();
-    // A candidate that asks for a longer lease does not have to wait longer.
-    match take(&b, asks("e", "b", 2)).await {
+    // A candidate that requests a longer lease does not have to wait longer.
+    match take(&b, lease_request("e", "b", 2)).await {
         Err(Failure::Held { retry_after, .. }) => assert!(retry_after <= SHORT, "{retry_after:?}"),
         // On a slow machine, the lease has expired.
         other => assert!(other.is_ok(), "{other:?}"),
@@ -234,8 +238,8 @@ pub(crate) async fn a_refusal_has_the_remaining_time_of_the_lease<P: Deployment>
 
 pub(crate) async fn a_duplicate_holder_name_is_refused<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
-    let first = take(&a, asks("e", "a", 1)).await.unwrap();
-    let Err(Failure::DuplicateId(leader)) = take(&b, asks("e", "a", 2)).await else {
+    let first = take(&a, lease_request("e", "a", 1)).await.unwrap();
+    let Err(Failure::DuplicateId(leader)) = take(&b, lease_request("e", "a", 2)).await else {
         panic!()
     };
     assert_eq!(leader.token, first.lease.token);
@@ -248,7 +252,7 @@ pub(crate) async fn many_elections<P: Deployment>(place: &mut P) {
         let backend = Arc::clone(&sidecars[number as usize % 2]);
         all.spawn(async move {
             let name = format!("e-{number}");
-            let grant = take(&backend, asks(&name, "a", 1000 + number))
+            let grant = take(&backend, lease_request(&name, "a", 1000 + number))
                 .await
                 .unwrap();
             renew(&backend, &name, &grant).await.unwrap();

@@ -8,15 +8,15 @@ use raft_leases::Boottime;
 use tokio::time::sleep;
 
 use super::{
-    BackgroundRequest, Deployment, SHORT, asks, renew, resign, short_request, take, until_waiting,
-    wait_until, waits,
+    BackgroundRequest, Deployment, SHORT, lease_request, renew, resign, short_request, take,
+    until_waiting, wait_until, waits,
 };
 use crate::support::config;
 
 pub(crate) async fn a_waiting_candidate_gets_a_resigned_lease<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
-    let first = take(&a, asks("e", "a", 1)).await.unwrap();
-    let waiting = waits(&b, asks("e", "b", 2));
+    let first = take(&a, lease_request("e", "a", 1)).await.unwrap();
+    let waiting = waits(&b, lease_request("e", "b", 2));
     until_waiting(place, "e", 1).await;
     resign(&a, "e", &first).await.unwrap();
     let second = waiting.end().await.unwrap();
@@ -29,7 +29,7 @@ pub(crate) async fn a_waiting_candidate_gets_an_expired_lease<P: Deployment>(pla
     let [a, b] = place.sidecars();
     let acquire = short_request("e", "a", 1);
     let first = take(&a, acquire).await.unwrap();
-    let mut waiting = asks("e", "b", 2);
+    let mut waiting = lease_request("e", "b", 2);
     // The candidate stays in the queue for longer than its time to live.
     waiting.ttl = SHORT;
     let mut waiting = waits(&b, waiting);
@@ -54,23 +54,23 @@ pub(crate) async fn a_waiting_candidate_gets_an_expired_lease<P: Deployment>(pla
 
 pub(crate) async fn a_candidate_that_stops_waiting_gets_no_lease<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
-    let first = take(&a, asks("e", "a", 1)).await.unwrap();
-    let waiting = waits(&b, asks("e", "b", 2));
+    let first = take(&a, lease_request("e", "a", 1)).await.unwrap();
+    let waiting = waits(&b, lease_request("e", "b", 2));
     until_waiting(place, "e", 1).await;
     drop(waiting);
     until_waiting(place, "e", 0).await;
     resign(&a, "e", &first).await.unwrap();
     wait_until("another candidate gets the lease", async || {
-        take(&a, asks("e", "c", 3)).await.is_ok()
+        take(&a, lease_request("e", "c", 3)).await.is_ok()
     })
     .await;
 }
 
 pub(crate) async fn waiting_ends_in_time<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
-    let first = take(&a, asks("e", "a", 1)).await.unwrap();
+    let first = take(&a, lease_request("e", "a", 1)).await.unwrap();
     let result = b
-        .acquire(asks("e", "b", 2), Duration::from_millis(300))
+        .acquire(lease_request("e", "b", 2), Duration::from_millis(300))
         .await;
     let Err(Failure::Held { leader, .. }) = result else {
         panic!("{result:?}")
@@ -78,7 +78,7 @@ pub(crate) async fn waiting_ends_in_time<P: Deployment>(place: &mut P) {
     assert_eq!(leader.token, first.lease.token);
     resign(&a, "e", &first).await.unwrap();
     wait_until("the next candidate gets the lease", async || {
-        take(&a, asks("e", "c", 3)).await.is_ok()
+        take(&a, lease_request("e", "c", 3)).await.is_ok()
     })
     .await;
 }
@@ -92,7 +92,7 @@ async fn three_wait<P: Deployment>(
     let mut started = Vec::new();
     for (index, priority) in priorities.into_iter().enumerate() {
         let name = ["b", "c", "d"][index];
-        let mut acquire = asks("e", name, 2 + index as u64);
+        let mut acquire = lease_request("e", name, 2 + index as u64);
         acquire.priority = priority;
         started.push(waits(if index == 1 { &b } else { &a }, acquire));
         until_waiting(place, "e", index + 1).await;
@@ -105,7 +105,7 @@ pub(crate) async fn the_first_goes_first<P: Deployment>(place: &mut P) {
         return;
     }
     let [a, _] = place.sidecars();
-    let mut holder = take(&a, asks("e", "a", 1)).await.unwrap();
+    let mut holder = take(&a, lease_request("e", "a", 1)).await.unwrap();
     for waiting in three_wait(place, [0; 3]).await {
         resign(&a, "e", &holder).await.unwrap();
         let next = waiting.end().await.unwrap();
@@ -119,7 +119,7 @@ pub(crate) async fn priority_goes_before_waiting_time<P: Deployment>(place: &mut
         return;
     }
     let [a, _] = place.sidecars();
-    let mut holder = take(&a, asks("e", "a", 1)).await.unwrap();
+    let mut holder = take(&a, lease_request("e", "a", 1)).await.unwrap();
     let [b, c, d] = three_wait(place, [-1, 7, 0]).await;
     for (waiting, name) in [(c, "c"), (d, "d"), (b, "b")] {
         resign(&a, "e", &holder).await.unwrap();
@@ -133,7 +133,7 @@ pub(crate) async fn a_successor_is_chosen<P: Deployment>(place: &mut P) {
         return;
     }
     let [a, b] = place.sidecars();
-    let first = take(&a, asks("e", "a", 1)).await.unwrap();
+    let first = take(&a, lease_request("e", "a", 1)).await.unwrap();
     let [before, chosen, _after] = three_wait(place, [0; 3]).await;
     a.resign(Claim::of(&"e".into(), &first.lease), Some("c".into()))
         .await
@@ -167,7 +167,7 @@ pub(crate) async fn a_transfer_reaches_its_successor_or_changes_nothing<P: Deplo
 
     let mut candidates = Vec::new();
     for (name, session) in [("b", 2), ("c", 3)] {
-        candidates.push(waits(&b, asks("e", name, session)));
+        candidates.push(waits(&b, lease_request("e", name, session)));
         wait_until("the candidate waits", async || {
             b.is_waiting(&election, &name.into()).await == Ok(true)
         })

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use leader_elector::backend::{Consistency, View};
 use raft_leases::Boottime;
 
-use super::{BackgroundRequest, Deployment, asks, renew, resign, take, wait_until};
+use super::{BackgroundRequest, Deployment, lease_request, renew, resign, take, wait_until};
 
 pub(crate) async fn reads_see_writes<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
@@ -16,13 +16,16 @@ pub(crate) async fn reads_see_writes<P: Deployment>(place: &mut P) {
         .unwrap()
         .version;
     for session in 1..=5 {
-        let grant = take(&a, asks("e", "a", session)).await.unwrap();
+        let grant = take(&a, lease_request("e", "a", session)).await.unwrap();
         let before = Boottime::now();
         let view = b.read(&name, Consistency::Linearizable).await.unwrap();
         let lease = view.lease.expect("it is seen");
         assert_eq!((lease.token, &*lease.holder), (grant.lease.token, "a"));
         assert!(view.version > version, "{} after {version}", view.version);
-        assert!(view.observed >= before, "it was so after the question");
+        assert!(
+            view.observed >= before,
+            "the view is not older than the read"
+        );
         version = view.version;
         renew(&a, "e", &grant).await.unwrap();
         let same = b.read(&name, Consistency::Linearizable).await.unwrap();
@@ -70,10 +73,10 @@ pub(crate) async fn a_watch_never_goes_back<P: Deployment>(place: &mut P) {
         last
     });
     for session in 1..=20 {
-        let grant = take(&a, asks("e", "a", session)).await.unwrap();
+        let grant = take(&a, lease_request("e", "a", session)).await.unwrap();
         resign(&a, "e", &grant).await.unwrap();
     }
-    let mut acquire = asks("e", "a", 21);
+    let mut acquire = lease_request("e", "a", 21);
     acquire.metadata = Some("\"last\"".into());
     let grant = take(&a, acquire).await.unwrap();
     let last = watcher.end().await;
@@ -90,7 +93,7 @@ pub(crate) async fn a_watch_never_goes_back<P: Deployment>(place: &mut P) {
 pub(crate) async fn elections_are_listed<P: Deployment>(place: &mut P) {
     let [a, b] = place.sidecars();
     for number in 1..=3 {
-        take(&a, asks(&format!("e-{number}"), "a", number))
+        take(&a, lease_request(&format!("e-{number}"), "a", number))
             .await
             .unwrap();
     }

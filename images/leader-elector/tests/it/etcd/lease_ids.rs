@@ -9,7 +9,9 @@ use serde_json::json;
 
 use super::Store;
 use super::upgrade::{OldVersion, leader_key, queue_key};
-use crate::conformance::{Deployment, asks, renew, resign, run, take, until_waiting, waits};
+use crate::conformance::{
+    Deployment, lease_request, renew, resign, run, take, until_waiting, waits,
+};
 use crate::support::etcd::{Server, base64};
 
 /// The bit of a session that makes an id negative.
@@ -17,8 +19,8 @@ const SIGN: u64 = 1 << 63;
 
 /// The ids of all leases in etcd.
 fn lease_ids(server: &Server) -> Vec<i64> {
-    let answer = server.ask("/v3/lease/leases", &json!({})).unwrap();
-    let leases = answer["leases"].as_array().unwrap().iter();
+    let response = server.request("/v3/lease/leases", &json!({})).unwrap();
+    let leases = response["leases"].as_array().unwrap().iter();
     leases
         .map(|lease| lease["ID"].as_str().unwrap().parse().unwrap())
         .collect()
@@ -28,7 +30,7 @@ fn lease_ids(server: &Server) -> Vec<i64> {
 fn put_orphan(server: &Server, key: &str, holder: &str, ttl_ms: u64) {
     let value = json!({ "holder": holder, "ttl_ms": ttl_ms }).to_string();
     let request = json!({ "key": base64(key.as_bytes()), "value": base64(value.as_bytes()) });
-    server.ask("/v3/kv/put", &request).unwrap();
+    server.request("/v3/kv/put", &request).unwrap();
 }
 
 #[test]
@@ -39,7 +41,9 @@ fn every_session_gets_a_positive_id_of_its_own() {
         let mut grants = Vec::new();
         for session in sessions {
             let election = format!("e{session}");
-            let grant = take(&a, asks(&election, "a", session)).await.unwrap();
+            let grant = take(&a, lease_request(&election, "a", session))
+                .await
+                .unwrap();
             assert_eq!(grant.lease.session, Session(session));
             grants.push((election, grant));
         }
@@ -69,7 +73,7 @@ fn leases_with_negative_ids_go_on_beside_the_old_version() {
         old.take("e", "a", SIGN | 1);
         old.wait("e", "b", SIGN | 2);
         let chosen_session = SIGN | 3;
-        let third = waits(&b, asks("e", "c", chosen_session));
+        let third = waits(&b, lease_request("e", "c", chosen_session));
         until_waiting(place, "e", 2).await;
 
         let claim = |session| Claim {
@@ -106,16 +110,16 @@ fn keys_without_a_lease_are_deleted_when_their_holder_has_stopped_leading() {
         put_orphan(&place.server, &leader_key("e"), "gone", 1500);
         put_orphan(&place.server, &queue_key("e", SIGN | 2), "gone-too", 1500);
 
-        let grant = waits(&a, asks("e", "a", 3)).end().await.unwrap();
+        let grant = waits(&a, lease_request("e", "a", 3)).end().await.unwrap();
         let earliest = written_at + Duration::from_millis(1500);
         assert!(grant.since >= earliest, "two leaders at once");
-        let result = take(&b, asks("alive", "b", 4)).await;
+        let result = take(&b, lease_request("alive", "b", 4)).await;
         assert!(matches!(result, Err(Failure::Held { .. })), "{result:?}");
 
         // A place in the queue without a lease neither counts as waiting nor gets the lease.
         put_orphan(&place.server, &queue_key("e", SIGN | 5), "ghost", 1500);
         assert_eq!(a.is_waiting(&"e".into(), &"ghost".into()).await, Ok(false));
         resign(&a, "e", &grant).await.unwrap();
-        take(&b, asks("e", "b", 6)).await.unwrap();
+        take(&b, lease_request("e", "b", 6)).await.unwrap();
     });
 }

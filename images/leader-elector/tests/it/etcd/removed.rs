@@ -8,7 +8,7 @@ use raft_leases::Boottime;
 use serde_json::json;
 
 use super::Store;
-use crate::conformance::{Deployment, asks, resign, run, take, until_waiting, waits};
+use crate::conformance::{Deployment, lease_request, resign, run, take, until_waiting, waits};
 use crate::support::etcd::base64;
 use crate::support::wait_until;
 
@@ -22,7 +22,7 @@ async fn lead(store: &Store, election: &str, session: u64, ttl: Duration) -> Gra
         &a,
         Acquire {
             ttl,
-            ..asks(election, "a", session)
+            ..lease_request(election, "a", session)
         },
     )
     .await
@@ -33,17 +33,17 @@ async fn lead(store: &Store, election: &str, session: u64, ttl: Duration) -> Gra
 
 fn revoke(store: &Store, session: u64) {
     let lease = json!({ "ID": session.to_string() });
-    store.server.ask("/v3/lease/revoke", &lease).unwrap();
+    store.server.request("/v3/lease/revoke", &lease).unwrap();
 }
 
 fn delete(store: &Store, from: &str, to: &str) {
     let [from, to] = [from, to].map(|key| base64(format!("/leader-elector/{key}").as_bytes()));
     let range = json!({ "key": from, "range_end": to });
-    store.server.ask("/v3/kv/deleterange", &range).unwrap();
+    store.server.request("/v3/kv/deleterange", &range).unwrap();
 }
 
 async fn assert_held(sidecar: &Arc<dyn Backend>, election: &str) {
-    let result = take(sidecar, asks(election, "c", 99)).await;
+    let result = take(sidecar, lease_request(election, "c", 99)).await;
     assert!(matches!(result, Err(Failure::Held { .. })), "{result:?}");
 }
 
@@ -53,7 +53,7 @@ fn a_waiting_candidate_gets_a_revoked_lease_when_it_would_have_expired() {
         let [_, b] = store.sidecars();
         let ttl = Duration::from_secs(8);
         let first = lead(store, "e", 1, ttl).await;
-        let waiting = waits(&b, asks("e", "b", 2));
+        let waiting = waits(&b, lease_request("e", "b", 2));
         until_waiting(store, "e", 1).await;
 
         revoke(store, 1);
@@ -83,7 +83,7 @@ fn without_a_queue_a_removed_lease_is_held_until_its_holder_resigns() {
                 resign(&a, election, &grant).await,
                 Err(Failure::Lost(_))
             ));
-            waits(&b, asks(election, "b", session + 10))
+            waits(&b, lease_request(election, "b", session + 10))
                 .end()
                 .await
                 .unwrap();
@@ -113,7 +113,7 @@ fn a_candidate_whose_key_was_deleted_enters_the_queue_again() {
             &b,
             Acquire {
                 ttl,
-                ..asks("e", "b", 2)
+                ..lease_request("e", "b", 2)
             },
         );
         until_waiting(store, "e", 1).await;
@@ -129,13 +129,13 @@ fn a_resigned_or_expired_lease_is_free_at_the_first_request() {
         let [a, b] = store.sidecars();
         let grant = lead(store, "resigned", 1, HOUR).await;
         resign(&a, "resigned", &grant).await.unwrap();
-        take(&b, asks("resigned", "b", 2)).await.unwrap();
+        take(&b, lease_request("resigned", "b", 2)).await.unwrap();
 
         lead(store, "expired", 3, Duration::from_secs(4)).await;
         wait_until("etcd has ended the lease", async || {
             store.server.count("/leader-elector/expired/leader") == 0
         })
         .await;
-        take(&b, asks("expired", "b", 4)).await.unwrap();
+        take(&b, lease_request("expired", "b", 4)).await.unwrap();
     });
 }

@@ -10,7 +10,7 @@ use leader_elector::backend::{Backend, Claim, Consistency, Failure, Session};
 use serde_json::{Value, json};
 
 use super::Store;
-use crate::conformance::{Deployment, asks, renew, resign, run, take, waits};
+use crate::conformance::{Deployment, lease_request, renew, resign, run, take, waits};
 use crate::support::etcd::{Server, base64};
 use crate::support::wait_until;
 
@@ -43,7 +43,7 @@ impl OldVersion<'_> {
     fn resign(&self, election: &str, session: u64) {
         self.change(vec![delete(&leader_key(election))]);
         self.server
-            .ask("/v3/lease/revoke", &json!({ "ID": lease_id(session) }))
+            .request("/v3/lease/revoke", &json!({ "ID": lease_id(session) }))
             .unwrap();
     }
 
@@ -60,7 +60,7 @@ impl OldVersion<'_> {
 
     fn grant_lease(&self, session: u64) {
         let request = json!({ "ID": lease_id(session), "TTL": "20" });
-        self.server.ask("/v3/lease/grant", &request).unwrap();
+        self.server.request("/v3/lease/grant", &request).unwrap();
     }
 
     fn grant(&self, election: &str, value: &Value, session: u64, more: Vec<Value>) -> u64 {
@@ -77,7 +77,7 @@ impl OldVersion<'_> {
     fn change(&self, changes: Vec<Value>) -> u64 {
         let done = self
             .server
-            .ask("/v3/kv/txn", &json!({ "success": changes }))
+            .request("/v3/kv/txn", &json!({ "success": changes }))
             .unwrap();
         assert_eq!(done["succeeded"], true, "{done}");
         done["header"]["revision"]
@@ -100,7 +100,7 @@ fn value(holder: &str) -> Value {
 /// The JSON value of a key in etcd.
 fn stored(server: &Server, key: &str) -> Value {
     let request = json!({ "key": base64(key.as_bytes()) });
-    let found = server.ask("/v3/kv/range", &request).unwrap();
+    let found = server.request("/v3/kv/range", &request).unwrap();
     let bytes = BASE64_STANDARD.decode(found["kvs"][0]["value"].as_str().unwrap());
     serde_json::from_slice(&bytes.unwrap()).unwrap()
 }
@@ -154,7 +154,7 @@ fn leases_of_the_old_version_go_on() {
             let lease = view.lease.expect("the lease is known");
             assert_eq!((&*lease.holder, lease.token), ("a", token));
             assert_eq!(sidecar.token_highest(&name).await, Ok(token));
-            let held = take(&sidecar, asks(election, "b", session + 1)).await;
+            let held = take(&sidecar, lease_request(election, "b", session + 1)).await;
             assert!(matches!(held, Err(Failure::Held { .. })), "{held:?}");
 
             let claim = Claim {
@@ -165,7 +165,7 @@ fn leases_of_the_old_version_go_on() {
             let renewed_grant = sidecar.renew(claim).await.unwrap();
             assert_eq!(renewed_grant.lease, lease);
             sidecar.resign(claim, None).await.unwrap();
-            let next = take(&sidecar, asks(election, "b", session + 1))
+            let next = take(&sidecar, lease_request(election, "b", session + 1))
                 .await
                 .unwrap();
             assert!(next.lease.token > token, "{next:?} after {token}");
@@ -183,7 +183,7 @@ fn candidates_of_the_old_version_are_served_in_turn() {
         let token = old.take("e", "a", 1);
         old.wait("e", "b", 2);
         let sidecar = sidecar(&place.server, HIGH_FLOOR);
-        let third = waits(&sidecar, asks("e", "c", 3));
+        let third = waits(&sidecar, lease_request("e", "c", 3));
         wait_until("both wait", async || place.waiting("e").await == Some(2)).await;
 
         let name: Arc<str> = "e".into();
@@ -230,7 +230,9 @@ fn tokens_grow_whatever_the_floor_and_the_order_of_versions() {
             let sidecar = sidecar(&place.server, token_floor);
             for _ in 0..10 {
                 session += 1;
-                let grant = take(&sidecar, asks("e", "new", session)).await.unwrap();
+                let grant = take(&sidecar, lease_request("e", "new", session))
+                    .await
+                    .unwrap();
                 let token = grant.lease.token;
                 assert!(token > highest, "{token} after {highest}");
                 assert_eq!(sidecar.token_highest(&name).await, Ok(token));
@@ -251,11 +253,11 @@ fn a_candidate_that_the_old_version_grants_the_lease_gets_a_higher_token() {
             token_floor: 0,
         };
         let sidecar = sidecar(&place.server, 0);
-        let first = take(&sidecar, asks("e", "a", 1)).await.unwrap();
+        let first = take(&sidecar, lease_request("e", "a", 1)).await.unwrap();
         resign(&sidecar, "e", &first).await.unwrap();
 
         old.take("e", "b", 2);
-        let waiting = waits(&sidecar, asks("e", "c", 3));
+        let waiting = waits(&sidecar, lease_request("e", "c", 3));
         wait_until("it waits", async || place.waiting("e").await == Some(1)).await;
         let low = old.hand_over("e", 3);
         assert!(
@@ -279,7 +281,7 @@ fn a_request_sent_again_gets_a_higher_token_than_the_old_version_gave() {
             token_floor: 0,
         };
         let sidecar = sidecar(&place.server, 0);
-        let first = take(&sidecar, asks("e", "a", 1)).await.unwrap();
+        let first = take(&sidecar, lease_request("e", "a", 1)).await.unwrap();
         resign(&sidecar, "e", &first).await.unwrap();
 
         let low = old.take("e", "b", 2);
@@ -287,7 +289,7 @@ fn a_request_sent_again_gets_a_higher_token_than_the_old_version_gave() {
             low < first.lease.token,
             "the old version does not know the token"
         );
-        let again = take(&sidecar, asks("e", "b", 2)).await.unwrap();
+        let again = take(&sidecar, lease_request("e", "b", 2)).await.unwrap();
         assert!(
             again.lease.token > first.lease.token,
             "{again:?} after {first:?}"
@@ -309,7 +311,7 @@ fn an_election_of_a_newer_version_is_refused_by_name() {
             let value = json!({ "format": 2, "holder": "a", "ttl_ms": 20_000 }).to_string();
             let written =
                 json!({ "key": base64(key.as_bytes()), "value": base64(value.as_bytes()) });
-            place.server.ask("/v3/kv/put", &written).unwrap();
+            place.server.request("/v3/kv/put", &written).unwrap();
 
             let refused = |result: Result<(), Failure>, call: &str| {
                 let text = result.expect_err(call).to_string();
@@ -317,7 +319,7 @@ fn an_election_of_a_newer_version_is_refused_by_name() {
                 let is_complete = parts.iter().all(|part| text.contains(part));
                 assert!(is_complete, "{call}: {text}");
             };
-            let acquired = take(&sidecar, asks(&election, "b", number)).await;
+            let acquired = take(&sidecar, lease_request(&election, "b", number)).await;
             refused(acquired.map(drop), "acquire");
             let claim = Claim {
                 election: &election,
@@ -340,8 +342,10 @@ fn an_election_of_a_newer_version_is_refused_by_name() {
             // The key is still there, so nothing has replaced or removed it.
             place
                 .server
-                .ask("/v3/kv/txn", &json!({ "success": [delete(&key)] }));
-            take(&sidecar, asks(&election, "b", number)).await.unwrap();
+                .request("/v3/kv/txn", &json!({ "success": [delete(&key)] }));
+            take(&sidecar, lease_request(&election, "b", number))
+                .await
+                .unwrap();
         }
     });
 }
@@ -350,13 +354,13 @@ fn an_election_of_a_newer_version_is_refused_by_name() {
 fn a_leader_of_a_newer_version_is_not_taken_for_a_free_election() {
     run::<Store>(async |place| {
         let [sidecar, _] = place.sidecars();
-        let grant = take(&sidecar, asks("e", "a", 1)).await.unwrap();
+        let grant = take(&sidecar, lease_request("e", "a", 1)).await.unwrap();
         assert_eq!(stored(&place.server, &leader_key("e"))["format"], 1);
 
         let newer = put(&leader_key("e"), &json!({ "format": 2 }), 1);
         place
             .server
-            .ask("/v3/kv/txn", &json!({ "success": [newer] }))
+            .request("/v3/kv/txn", &json!({ "success": [newer] }))
             .unwrap();
         let failure = renew(&sidecar, "e", &grant).await.unwrap_err();
         assert!(failure.to_string().contains("in format 2"), "{failure}");
@@ -373,14 +377,14 @@ fn a_leader_of_a_newer_version_is_not_taken_for_a_free_election() {
 fn an_election_whose_token_was_deleted_is_granted_again() {
     run::<Store>(async |place| {
         let sidecar = sidecar(&place.server, 0);
-        let first = take(&sidecar, asks("e", "a", 1)).await.unwrap();
-        let waiting = waits(&sidecar, asks("e", "b", 2));
+        let first = take(&sidecar, lease_request("e", "a", 1)).await.unwrap();
+        let waiting = waits(&sidecar, lease_request("e", "b", 2));
         wait_until("it waits", async || place.waiting("e").await == Some(1)).await;
 
         let leader = delete(&leader_key("e"));
         let token = delete("/leader-elector/e/token");
         let request = json!({ "success": [token, leader] });
-        place.server.ask("/v3/kv/txn", &request).unwrap();
+        place.server.request("/v3/kv/txn", &request).unwrap();
         let second = waiting.end().await.unwrap();
         assert!(
             second.lease.token > first.lease.token,
@@ -398,11 +402,13 @@ fn a_non_numeric_token_is_ignored() {
         {
             let key = base64(format!("/leader-elector/e{session}/token").as_bytes());
             let request = json!({ "key": key, "value": base64(value.as_bytes()) });
-            place.server.ask("/v3/kv/put", &request).unwrap();
+            place.server.request("/v3/kv/put", &request).unwrap();
             let sidecar = sidecar(&place.server, HIGH_FLOOR);
             let election = format!("e{session}");
             let session = u64::try_from(session).unwrap() + 1;
-            let grant = take(&sidecar, asks(&election, "a", session)).await.unwrap();
+            let grant = take(&sidecar, lease_request(&election, "a", session))
+                .await
+                .unwrap();
             assert!(grant.lease.token > HIGH_FLOOR, "{value:?}: {grant:?}");
         }
     });

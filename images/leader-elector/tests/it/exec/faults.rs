@@ -115,14 +115,14 @@ fn a_sidecar_is_paused_and_another_one_is_stopped() {
     let mut instances = Instances::start();
     instances.fail_over(|instances, leader| {
         let admin = instances.group.member(leader).admin;
-        let answer = http::call(
+        let response = http::call(
             admin,
             "POST",
             "/mgmt/v1/lifecycle/pause",
             &[("X-Mgmt", "1")],
             "",
         );
-        assert!(answer.unwrap().status < 300);
+        assert!(response.unwrap().status < 300);
     });
     instances.fail_over(|instances, leader| assert_eq!(instances.group.stop(leader), Some(0)));
 }

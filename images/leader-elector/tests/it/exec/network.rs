@@ -5,7 +5,7 @@ use std::process::Command;
 use testing::{Child, child, skip};
 
 use super::{exec_command, is_running, printed};
-use crate::support::PROGRAM;
+use crate::support::BINARY;
 
 /// The namespace belongs to this test alone, so the port is free.
 const ADDRESS: &str = "127.0.0.1:4040";
@@ -31,7 +31,7 @@ fn leader_and_follower_exit_after_network_loss_if_the_variable_is_set() {
         return skip::because("only root can create network interfaces, with iproute2");
     }
     let flags = ["--backend=single", "--ttl=1h", "--log-format=json"];
-    let sidecar = Child::start(in_new_network(&child::command(PROGRAM, &flags)));
+    let sidecar = Child::start(in_new_network(&child::command(BINARY, &flags)));
     sidecar.logged("listening");
 
     let start_exec = |election: &str, exits: &str| {

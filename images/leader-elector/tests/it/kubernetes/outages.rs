@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 use testing::wait::until;
 use testing::{Child, child, http};
 
-use crate::support::PROGRAM;
+use crate::support::BINARY;
 use crate::support::apiserver::{ApiServer, Faults};
 
 const OUTAGE: Duration = Duration::from_secs(10);
 
 fn start_sidecar(server: &ApiServer, flags: &[&str]) -> Child {
-    let mut command = child::command(PROGRAM, flags);
+    let mut command = child::command(BINARY, flags);
     command
         .env("POD_NAME", "app-0")
         .args(["--backend=kubernetes", "--kubernetes-default-ttl=30s"])
@@ -26,7 +26,7 @@ fn check_command_survives(set_outage: fn(&mut Faults, bool)) {
     let sidecar = start_sidecar(&server, &[]);
     let http = format!("--http={}", sidecar.address("http"));
     let arguments = ["exec", "--log-format=json", &http, "/bin/sleep", "600"];
-    let exec = Child::start(child::command(PROGRAM, &arguments));
+    let exec = Child::start(child::command(BINARY, &arguments));
     exec.logged("this instance leads; starting the command");
 
     server.fault(|faults| set_outage(faults, true));

@@ -25,30 +25,29 @@ const OTHER_PREFIX: &str = "/apis/coordination.k8s.io/v1/namespaces/default/leas
 /// The faults that are switched on.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
-    /// Requests are read but not answered, and watches have no events.
+    /// Requests are read but get no response, and watches have no events.
     pub(crate) silent: bool,
     /// Watches and lists are forbidden, as for a role that has only get, create and update.
     pub(crate) no_watch: bool,
     /// All requests are forbidden.
     pub(crate) forbidden: bool,
-    /// This number of writes is carried out, but answered with 504.
-    pub(crate) lost_answers: usize,
-    /// This number of requests is answered with 500 and not carried out.
+    /// This number of writes is carried out, but gets status 504.
+    pub(crate) lost_responses: usize,
+    /// This number of requests gets status 500 and is not carried out.
     pub(crate) errors: usize,
-    /// All requests are answered with 429. The value is that of `Retry-After` in seconds.
+    /// All requests get status 429. The value is that of `Retry-After` in seconds.
     pub(crate) busy: Option<u64>,
-    /// Requests with another token are answered with 401.
+    /// Requests with another token get status 401.
     pub(crate) token: Option<String>,
     /// The namespace does not exist.
     pub(crate) no_namespace: bool,
-    /// Connections are closed without an answer.
+    /// Connections are closed without a response.
     pub(crate) away: bool,
     /// Each request waits for this time before it is served.
     pub(crate) delay: Duration,
     /// Lease objects cannot be created.
     pub(crate) no_create: bool,
-    /// This number of requests is served at the same time, each for [`SERVICE_TIME`]. Further ones are
-    /// answered with 429.
+    /// This number of requests is served at the same time, each for [`SERVICE_TIME`]. Further ones get status 429.
     pub(crate) served_at_once: Option<usize>,
 }
 
@@ -73,16 +72,16 @@ struct State {
     store: Store,
     other_store: Store,
     faults: Faults,
-    /// Number of requests that are being served, and of those that were answered with 429.
+    /// Number of requests that are being served, and of those that got status 429.
     served: usize,
     refused: usize,
     /// Client addresses of all connections, and of those that hang.
     connections: HashSet<SocketAddr>,
     hanging: HashSet<SocketAddr>,
     /// Number of writes that came on a connection that hangs.
-    unanswered_writes: usize,
+    writes_without_response: usize,
     /// The header `Authorization` of each request.
-    asked: Vec<Option<String>>,
+    authorizations: Vec<Option<String>>,
 }
 
 // === impl ApiServer ===
@@ -107,16 +106,15 @@ impl ApiServer {
         self.shared.changed.notify_all();
     }
 
-    /// Lets all existing connections hang. Their requests are carried out, but not answered. New
-    /// connections work.
+    /// Lets all existing connections hang. Their requests are carried out, but get no response. New connections work.
     pub(crate) fn hang_connections(&self) {
         let mut state = self.shared.state.lock().unwrap();
         state.hanging = state.connections.clone();
     }
 
     /// Number of writes that came on a connection that hangs.
-    pub(crate) fn unanswered_writes(&self) -> usize {
-        self.shared.state.lock().unwrap().unanswered_writes
+    pub(crate) fn writes_without_response(&self) -> usize {
+        self.shared.state.lock().unwrap().writes_without_response
     }
 
     /// Number of received requests.
@@ -142,13 +140,13 @@ impl ApiServer {
     }
 
     /// Number of requests with this token.
-    pub(crate) fn asked_with(&self, token: &str) -> usize {
+    pub(crate) fn requests_with(&self, token: &str) -> usize {
         let shown = Some(format!("Bearer {token}"));
         self.shared
             .state
             .lock()
             .unwrap()
-            .asked
+            .authorizations
             .iter()
             .filter(|it| **it == shown)
             .count()
@@ -171,7 +169,7 @@ impl Shared {
         }
         state.connections.insert(client);
         state
-            .asked
+            .authorizations
             .push(request.header("authorization").map(str::to_owned));
         let refused = state.refuses(request);
         if refused.is_none() && query(request, "watch").is_some_and(|value| value == "true") {
@@ -190,12 +188,12 @@ impl Shared {
             state = served.unwrap().0;
             state.served -= 1;
         }
-        let (status, answer) = refused.unwrap_or_else(|| state.answer(request));
+        let (status, response) = refused.unwrap_or_else(|| state.handle(request));
         if request.method != "GET" {
             self.changed.notify_all();
         }
         if state.hanging.contains(&client) {
-            state.unanswered_writes += usize::from(request.method != "GET");
+            state.writes_without_response += usize::from(request.method != "GET");
             drop(self.changed.wait_while(state, |_| true).unwrap());
             return Ok(());
         }
@@ -204,10 +202,10 @@ impl Shared {
         let retry = busy
             .map(|after| format!("Retry-After: {after}\r\n"))
             .unwrap_or_default();
-        respond(stream, status, &retry, answer.to_string())
+        respond(stream, status, &retry, response.to_string())
     }
 
-    /// Sends the events of a Lease object until the client disconnects or loses the right to watch.
+    /// Sends the events of a Lease object until the client disconnects or loses the permission to watch.
     fn watch(
         &self,
         mut state: MutexGuard<'_, State>,
@@ -223,8 +221,8 @@ impl Shared {
             .as_ref()
             .map_or(state.store.version(), |text| text.parse().unwrap());
         if let Err(gone) = state.store.since(at, name) {
-            let (status, answer) = refusal(gone);
-            return respond(stream, status, "", answer.to_string());
+            let (status, response) = refusal(gone);
+            return respond(stream, status, "", response.to_string());
         }
         let there = state.store.get(name).filter(|_| from.is_none());
         let there = there.map(|lease| json!({ "type": "ADDED", "object": lease }));
@@ -301,7 +299,7 @@ impl State {
         None
     }
 
-    fn answer(&mut self, request: &Request) -> (u16, Value) {
+    fn handle(&mut self, request: &Request) -> (u16, Value) {
         let path = request.path.split('?').next().unwrap();
         let (store, rest) = match path.strip_prefix(OTHER_PREFIX) {
             Some(rest) => (&mut self.other_store, Some(rest)),
@@ -320,14 +318,14 @@ impl State {
             ("PUT", Some(name)) => store.replace(name, body()),
             _ => Err(Refusal::Absent),
         };
-        if request.method != "GET" && result.is_ok() && self.faults.lost_answers > 0 {
-            self.faults.lost_answers -= 1;
+        if request.method != "GET" && result.is_ok() && self.faults.lost_responses > 0 {
+            self.faults.lost_responses -= 1;
             return (
                 504,
                 status(504, "request did not complete within the allowed duration"),
             );
         }
-        result.map_or_else(refusal, |answer| (200, answer))
+        result.map_or_else(refusal, |response| (200, response))
     }
 }
 

@@ -116,7 +116,7 @@ impl Connection {
             }
             assert!(
                 !line.is_empty(),
-                "the connection was closed before an answer"
+                "the connection was closed before a response"
             );
             head += &line;
         }

@@ -24,7 +24,7 @@ pub(crate) struct Server {
 // === impl Server ===
 
 impl Server {
-    /// Starts an empty etcd and waits until it answers.
+    /// Starts an empty etcd and waits until it responds.
     pub(crate) async fn start() -> Self {
         Self::with_flags(Vec::new()).await
     }
@@ -63,7 +63,7 @@ impl Server {
         format!("http://{}", self.address)
     }
 
-    /// Pauses or continues etcd. The kernel still accepts connections, but no request is answered.
+    /// Pauses or continues etcd. The kernel still accepts connections, but no request gets a response.
     pub(crate) fn freeze(&self, on: bool) {
         if on {
             self.child.freeze()
@@ -101,8 +101,8 @@ impl Server {
         *end.last_mut().unwrap() += 1;
         let request = json!({ "key": base64(prefix.as_bytes()), "range_end": base64(&end),
             "count_only": true });
-        let answer = self.ask("/v3/kv/range", &request).unwrap();
-        answer["count"]
+        let response = self.request("/v3/kv/range", &request).unwrap();
+        response["count"]
             .as_str()
             .map_or(0, |count| count.parse().unwrap())
     }
@@ -111,12 +111,12 @@ impl Server {
     pub(crate) fn accepts_token(&self, token: &str) -> bool {
         let headers = [("Authorization", token)];
         let key = r#"{"key":"AA=="}"#;
-        let answer = http::call(self.address, "POST", "/v3/kv/range", &headers, key);
-        answer.unwrap().status == 200
+        let response = http::call(self.address, "POST", "/v3/kv/range", &headers, key);
+        response.unwrap().status == 200
     }
 
     /// Sends a request directly to etcd.
-    pub(crate) fn ask(&self, path: &str, body: &Value) -> Option<Value> {
+    pub(crate) fn request(&self, path: &str, body: &Value) -> Option<Value> {
         Some(
             http::post(self.address, path, &body.to_string())
                 .ok()?
@@ -125,9 +125,9 @@ impl Server {
     }
 
     async fn until_up(&self) {
-        wait_until("etcd answers", async || {
+        wait_until("etcd responds", async || {
             assert!(!self.child.log_ended(), "etcd ended");
-            self.ask("/v3/kv/range", &json!({ "key": "AA==" }))
+            self.request("/v3/kv/range", &json!({ "key": "AA==" }))
                 .is_some()
         })
         .await;

@@ -19,7 +19,7 @@ pub(crate) enum Fault {
     NoQuorum,
     /// The result of requests is unknown.
     Unknown,
-    /// Requests are carried out, but never answered.
+    /// Requests are carried out, but never get a response.
     Stuck,
 }
 
@@ -47,7 +47,7 @@ impl Faulty {
         match self.fault.lock().unwrap().0 {
             Fault::None | Fault::Stuck => Ok(()),
             Fault::NoQuorum => Err(Failure::NoQuorum("cut off".to_owned())),
-            Fault::Unknown => Err(Failure::Unknown("no answer came".to_owned())),
+            Fault::Unknown => Err(Failure::Unknown("the request timed out".to_owned())),
         }
     }
 

@@ -10,7 +10,7 @@ use testing::wait::until_some;
 use testing::{Child, Signal, http};
 
 /// The binary of this version.
-pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_leader-elector");
+pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_leader-elector");
 
 /// A group with its own directory. The processes end when this is dropped.
 pub(crate) struct Group {
@@ -30,7 +30,7 @@ pub(crate) struct Member {
 }
 
 /// The status and the JSON body of a response.
-pub(crate) type Answer = (u16, Value);
+pub(crate) type JsonResponse = (u16, Value);
 
 // === impl Group ===
 
@@ -66,13 +66,13 @@ impl Group {
     }
 
     pub(crate) fn launch(&mut self, number: usize) {
-        self.launch_program(PROGRAM.as_ref(), number);
+        self.launch_binary(BINARY.as_ref(), number);
     }
 
     /// Starts a member with the binary of another version.
-    pub(crate) fn launch_program(&mut self, program: &Path, number: usize) {
+    pub(crate) fn launch_binary(&mut self, program: &Path, number: usize) {
         let flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
-        let member = Member::launch_program(program, self.directory.path(), number, &flags);
+        let member = Member::launch_binary(program, self.directory.path(), number, &flags);
         if number >= self.members.len() {
             self.members.resize_with(number + 1, || None);
         }
@@ -126,7 +126,7 @@ impl Group {
         self.members[number] = None;
     }
 
-    /// Asks a member to end, and returns its exit code.
+    /// Sends a member a stop request, and returns its exit code.
     pub(crate) fn stop(&mut self, number: usize) -> Option<i32> {
         let mut member = self.members[number].take().unwrap();
         member.child.signal(Signal::SIGTERM);
@@ -159,10 +159,10 @@ impl Group {
 impl Member {
     /// Starts a member and waits until it has logged its addresses.
     pub(crate) fn launch(directory: &Path, number: usize, flags: &[&str]) -> Self {
-        Self::launch_program(PROGRAM.as_ref(), directory, number, flags)
+        Self::launch_binary(BINARY.as_ref(), directory, number, flags)
     }
 
-    fn launch_program(program: &Path, directory: &Path, number: usize, flags: &[&str]) -> Self {
+    fn launch_binary(program: &Path, directory: &Path, number: usize, flags: &[&str]) -> Self {
         let mut command = Command::new(program);
         command
             .args([
@@ -204,23 +204,23 @@ impl Member {
         }
     }
 
-    pub(crate) fn get(&self, at: SocketAddr, path: &str) -> Answer {
-        answered(http::get(at, path))
+    pub(crate) fn get(&self, at: SocketAddr, path: &str) -> JsonResponse {
+        status_and_json(http::get(at, path))
     }
 
-    pub(crate) fn post(&self, path: &str, body: &str) -> Answer {
-        answered(http::post(self.http, path, body))
+    pub(crate) fn post(&self, path: &str, body: &str) -> JsonResponse {
+        status_and_json(http::post(self.http, path, body))
     }
 
-    /// Repeats the request until the lease is granted, and returns the answer.
+    /// Repeats the request until the lease is granted, and returns the response.
     pub(crate) fn acquire(&self, body: &str) -> Value {
         until_some("a lease", || {
-            let (status, answer) = self.post("/v1/elections/jobs/acquire", body);
-            (status == 200).then_some(answer)
+            let (status, response) = self.post("/v1/elections/jobs/acquire", body);
+            (status == 200).then_some(response)
         })
     }
 
-    pub(crate) fn renew(&self, lease: &Value) -> Answer {
+    pub(crate) fn renew(&self, lease: &Value) -> JsonResponse {
         let body = format!(
             r#"{{"session":{},"token":{}}}"#,
             lease["session"], lease["token"]
@@ -229,13 +229,13 @@ impl Member {
     }
 }
 
-/// Returns the status and the JSON body, or status 0 if there was no answer.
-pub(crate) fn answered(answer: io::Result<http::Answer>) -> Answer {
+/// Returns the status and the JSON body, or status 0 if there was no response.
+pub(crate) fn status_and_json(response: io::Result<http::Answer>) -> JsonResponse {
     let whole = |it: http::Answer| {
         (
             it.status,
             serde_json::from_slice(&it.body).unwrap_or_default(),
         )
     };
-    answer.map(whole).unwrap_or_default()
+    response.map(whole).unwrap_or_default()
 }

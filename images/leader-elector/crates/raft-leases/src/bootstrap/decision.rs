@@ -15,7 +15,7 @@ pub enum Decision {
     Found(Group),
     /// Take part in this group. Another founder has created it, and this member is one of its founders.
     Adopt(Group),
-    /// Ask this existing group to let the member join.
+    /// Send a join request to this existing group.
     Join(Group),
 }
 
@@ -88,7 +88,7 @@ fn new_group(own: &Hello, known: &KnownPeers) -> Result<Group, &'static str> {
         Err("too few members are reachable to bootstrap the group")
     } else if founders.len() > super::FOUNDERS_MAX {
         Err("more than 99 members are reachable, which is too many to bootstrap a group")
-    } else if known.unanswered > 0 {
+    } else if known.unreachable_count > 0 {
         Err("one of the configured members is unreachable")
     } else if founders.iter().all(|hello| hello.witness) {
         Err("all members are witnesses, and a group needs at least one other member")

@@ -13,9 +13,9 @@ pub struct KnownPeers {
     pub listed: BTreeSet<u64>,
     /// Whether the peer list gets every member, sooner or later. A template or a file may name only some.
     pub lists_everyone: bool,
-    /// Number of known addresses at which no member answers.
-    pub unanswered: usize,
-    /// For each of those addresses that DNS still knows: the member that last answered there, if any did.
+    /// Number of known addresses at which no member is reachable.
+    pub unreachable_count: usize,
+    /// For each of those addresses that DNS still knows: the member that was last reached there, if any.
     pub silent: Vec<Option<u64>>,
     /// Number of addresses at which the last attempt to connect failed in the authentication.
     pub refusing: usize,

@@ -104,7 +104,7 @@ fn all_listed_members_bootstrap_the_same_group() {
 fn a_silent_address_restarts_the_delay_of_a_bootstrap() {
     let all = agreeing_founders();
     let mut bootstrap = Bootstrap::new(Duration::from_secs(8));
-    for (time, unanswered, is_founded) in [
+    for (time, unreachable_count, is_founded) in [
         (0, 0, false),
         (8, 1, false),
         (9, 0, false),
@@ -112,7 +112,7 @@ fn a_silent_address_restarts_the_delay_of_a_bootstrap() {
         (17, 0, true),
     ] {
         let known = KnownPeers {
-            unanswered,
+            unreachable_count,
             ..listed(&all)
         };
         let decision = bootstrap.decide(at(time), &mut all[0].clone(), &known);

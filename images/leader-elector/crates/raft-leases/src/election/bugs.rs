@@ -1,10 +1,10 @@
-//! Mistakes that the simulation switches on in the table, to show that it finds them.
+//! Bugs that the simulation injects in the table, to show that it finds them.
 //!
-//! Real systems have made each of these mistakes. The product does not contain them.
+//! Real systems have had each of these bugs. The product does not contain them.
 
 use super::Table;
 
-/// The mistakes that a table makes.
+/// The bugs that are injected into a table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TableBugs {
     /// End a lease although it was renewed after the decision to end it.
@@ -14,7 +14,7 @@ pub struct TableBugs {
 }
 
 impl Table {
-    /// Lets the table make these mistakes from now on.
+    /// Lets the table have these bugs from now on.
     pub(crate) fn set_bugs(&mut self, bugs: TableBugs) {
         self.bugs = bugs;
     }

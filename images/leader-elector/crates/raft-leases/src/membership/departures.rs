@@ -8,8 +8,8 @@
 //!    silent and has left DNS. While a voter waits to stop, silence is enough, because DNS may lag.
 //! 4. A member without a vote that is silent and has left DNS is removed.
 //!
-//! A voter first becomes a member without a vote. So it still gets the log, learns that it may end, and can give up its
-//! leases.
+//! A voter first becomes a member without a vote. So it still gets the log, learns that it may exit, and can release
+//! its leases.
 
 #[cfg(test)]
 mod tests;
@@ -30,7 +30,7 @@ impl View {
     /// The next step for members that stop or are gone.
     pub(super) fn departure(&self, now: Boottime) -> Option<Step> {
         let pods = self.pods.as_ref()?;
-        let stays = |id: &u64| !self.is_stopping(*id) && self.answers(*id, now);
+        let stays = |id: &u64| !self.is_stopping(*id) && self.is_reachable(*id, now);
         if self.is_stopping(self.leader) && self.voters.iter().any(stays) {
             return Some(Step::TransferLeadership);
         }

@@ -68,7 +68,7 @@ pub(super) fn kept_up_for(view: &mut View, id: u64, seconds: u64) {
     );
 }
 
-fn asks(view: &mut View, id: u64, name: &str) {
+fn lease_request(view: &mut View, id: u64, name: &str) {
     view.joins.push((
         Join {
             id,
@@ -119,7 +119,7 @@ fn short(change: &ConfChangeV2) -> String {
 fn a_stable_group_is_not_changed() {
     assert_eq!(step(&group(&[1, 2, 3])), "nothing");
     let mut view = group(&[1, 2, 3]);
-    asks(&mut view, 2, "m2");
+    lease_request(&mut view, 2, "m2");
     assert_eq!(
         step(&view),
         "nothing",
@@ -152,7 +152,7 @@ fn a_new_name_becomes_a_learner_and_is_named_in_the_context() {
 #[test]
 fn an_expired_join_request_is_ignored() {
     let mut view = group(&[1, 2, 3]);
-    asks(&mut view, 9, "new");
+    lease_request(&mut view, 9, "new");
     view.joins[0].1 = ago(JOIN_VALID.as_secs());
     assert_eq!(step(&view), "nothing");
 }
@@ -164,7 +164,7 @@ fn a_full_group_admits_no_member() {
         learner(&mut view, 100 + id, &format!("l{id}"));
         kept_up_for(&mut view, 100 + id, 1);
     }
-    asks(&mut view, 9, "new");
+    lease_request(&mut view, 9, "new");
     assert_eq!(step(&view), "nothing");
 }
 
@@ -245,7 +245,7 @@ fn witnesses_come_first_then_those_that_kept_up_longest() {
 fn a_wiped_voter_is_let_in_and_then_replaces_its_old_id() {
     let mut view = group(&[1, 2, 3]);
     silent(&mut view, 3, 3);
-    asks(&mut view, 33, "m3");
+    lease_request(&mut view, 33, "m3");
     assert_eq!(step(&view), "l33");
     learner(&mut view, 33, "m3");
     view.progress.insert(33, Progress::new(NOW));
@@ -261,16 +261,16 @@ fn a_wiped_learner_is_exchanged_at_once() {
     let mut view = group(&[1, 2, 3]);
     learner(&mut view, 4, "m4");
     silent(&mut view, 4, 5);
-    asks(&mut view, 44, "m4");
+    lease_request(&mut view, 44, "m4");
     assert_eq!(step(&view), "r4 l44");
 }
 
 #[test]
 fn a_join_with_the_name_of_a_live_member_is_ignored() {
     let mut view = group(&[1, 2, 3]);
-    asks(&mut view, 33, "m3");
+    lease_request(&mut view, 33, "m3");
     assert_eq!(step(&view), "nothing");
-    asks(&mut view, 11, "m1");
+    lease_request(&mut view, 11, "m1");
     assert_eq!(step(&view), "nothing", "the leader's own name");
 }
 
@@ -306,7 +306,7 @@ fn dead_voters_are_replaced_or_removed() {
     silent(&mut view, 4, 60);
     assert_eq!(step(&view), "r4", "three of four");
     silent(&mut view, 3, 60);
-    assert_eq!(step(&view), "nothing", "two of five lead nobody");
+    assert_eq!(step(&view), "nothing", "two of five are not a quorum");
 }
 
 #[test]
@@ -351,7 +351,7 @@ fn the_operator_removes_by_name() {
     assert_eq!(step(&view), "r4");
     view.learners.clear();
     view.members.remove(&4);
-    asks(&mut view, 4, "m4");
+    lease_request(&mut view, 4, "m4");
     assert_eq!(
         step(&view),
         "nothing",
@@ -406,7 +406,7 @@ prop_compose! {
             view.progress.insert(id, Progress { last_contact: ago(silence.saturating_sub(60) * 3), caught_up_since });
         }
         for (id, name) in joins {
-            asks(&mut view, id, &format!("m{name}"));
+            lease_request(&mut view, id, &format!("m{name}"));
         }
         view.removals = removed.into_iter().map(|name| format!("m{name}").into()).collect();
         view

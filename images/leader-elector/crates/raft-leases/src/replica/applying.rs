@@ -106,7 +106,7 @@ impl Replica {
     }
 
     /// Lets a leader step down when it has lost its vote. After a removal, the library would otherwise panic when the
-    /// next member answers, because it looks for the leader among the members.
+    /// next member responds, because it looks for the leader among the members.
     fn step_down_if_removed(&mut self, now: Boottime, results: &mut StepResults) {
         let raft = &mut self.node.raft;
         if raft.state != StateRole::Leader || raft.promotable() {
@@ -158,12 +158,7 @@ impl Replica {
         }
         for (name, election) in self.state.table.elections() {
             if previous_state.table.version(name) != election.version {
-                results.changes.push(Change {
-                    election: name.clone(),
-                    version: election.version,
-                    token: election.token,
-                    lease: election.held.as_ref().map(|held| held.lease.clone()),
-                });
+                results.changes.push(election.to_change(name));
             }
         }
     }
@@ -176,12 +171,7 @@ impl Replica {
         let Ok(term) = self.node.raft.raft_log.term(index) else {
             return write;
         };
-        let mut snapshot = Snapshot::default();
-        snapshot.set_data(self.state.to_bytes().into());
-        let metadata = snapshot.mut_metadata();
-        metadata.index = index;
-        metadata.term = term;
-        *metadata.mut_conf_state() = self.conf_state.clone();
+        let snapshot = self.state.to_snapshot(index, term, self.conf_state.clone());
         self.node.mut_store().compact(snapshot.clone());
         write.snapshot = Some(snapshot);
         write.hard_state = Some(self.node.raft.hard_state());
@@ -190,7 +180,7 @@ impl Replica {
     }
 }
 
-/// Ends the process: without this entry, the member would differ from the others.
+/// Panics, because without this entry the member would differ from the others.
 fn unreadable(index: u64, error: impl Display) -> ! {
     panic!("cannot read log entry {index}: {error}; is this member older than the others?")
 }

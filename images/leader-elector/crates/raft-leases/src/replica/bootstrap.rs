@@ -1,6 +1,6 @@
-//! Computes the first state of a new group, and the state of a member that goes on alone.
+//! Computes the first state of a new group, and the state of a member that continues alone.
 
-use raft::eraftpb::{HardState, Snapshot};
+use raft::eraftpb::{ConfState, HardState, Snapshot};
 
 use super::state::ReplicatedState;
 use super::{Member, Options, Replica};
@@ -30,17 +30,16 @@ fn voters_and_learners(group: &Group) -> (Vec<u64>, Vec<u64>) {
 /// The state with which all founders begin: the same members at the same index.
 pub(super) fn first_write(group: &Group) -> Write {
     let state = ReplicatedState::of_new_group(group);
-    let mut snapshot = Snapshot::default();
-    snapshot.set_data(state.to_bytes().into());
-    let metadata = snapshot.mut_metadata();
-    metadata.index = FIRST_INDEX;
-    metadata.term = FIRST_INDEX;
-    let (voters, learners) = voters_and_learners(group);
-    metadata.mut_conf_state().voters = voters;
-    metadata.mut_conf_state().learners = learners;
+    let conf_state = ConfState::from(voters_and_learners(group));
+    start_from(state.to_snapshot(FIRST_INDEX, FIRST_INDEX, conf_state))
+}
+
+/// The write that lets the log begin with this snapshot, which counts as committed.
+fn start_from(snapshot: Snapshot) -> Write {
+    let metadata = snapshot.get_metadata();
     let hard_state = HardState {
-        term: FIRST_INDEX,
-        commit: FIRST_INDEX,
+        term: metadata.term,
+        commit: metadata.index,
         ..HardState::default()
     };
     Write {
@@ -52,10 +51,9 @@ pub(super) fn first_write(group: &Group) -> Write {
 }
 
 impl Replica {
-    /// The state with which this member goes on alone after the majority was lost for good. It has
-    /// everything that this member has applied. New tokens are above `token_base`, because the lost
-    /// members may have given tokens that are unknown here. Other members get this state when they join
-    /// again.
+    /// The state with which this member continues alone after a permanent loss of quorum. It has everything that this
+    /// member has applied. New tokens are above `token_base`, because the lost members may have given tokens that are
+    /// unknown here. Other members get this state when they join again.
     #[must_use]
     pub fn recovered_state(&self, token_base: u64) -> Write {
         let Options {
@@ -74,22 +72,7 @@ impl Replica {
         state
             .table
             .apply(index, Command::Init { token_base }, &mut Vec::new());
-        let mut snapshot = Snapshot::default();
-        snapshot.set_data(state.to_bytes().into());
-        let metadata = snapshot.mut_metadata();
-        metadata.index = index;
-        metadata.term = raft.term;
-        metadata.mut_conf_state().voters = vec![*id];
-        let hard_state = HardState {
-            term: raft.term,
-            commit: index,
-            ..HardState::default()
-        };
-        Write {
-            snapshot: Some(snapshot),
-            hard_state: Some(hard_state),
-            sync: true,
-            ..Write::default()
-        }
+        let conf_state = ConfState::from(([*id], []));
+        start_from(state.to_snapshot(index, raft.term, conf_state))
     }
 }

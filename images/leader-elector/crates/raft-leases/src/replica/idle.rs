@@ -1,10 +1,9 @@
 //! Computes how long a replica has nothing to do, so that its thread can sleep.
 //!
-//! Raft counts time in ticks. The ticks during which the thread sleeps have no effect. They are
-//! counted when the thread wakes, before it reads new frames, so that Raft knows the real time since
-//! the last heartbeat when it answers a request for a vote. The first tick that can start an election
-//! comes after the new frames, so a thread that wakes late does not mistake unread heartbeats for
-//! silence.
+//! Raft counts time in ticks. The ticks during which the thread sleeps have no effect. They are counted when the thread
+//! wakes, before it reads new frames, so that Raft knows the real time since the last heartbeat when it responds to a
+//! request for a vote. The first tick that can start an election comes after the new frames, so a thread that wakes
+//! late does not mistake unread heartbeats for silence.
 
 use std::time::Duration;
 
@@ -47,7 +46,7 @@ impl Replica {
         }
     }
 
-    /// Whether something must soon be repeated or given up.
+    /// Whether something must soon be repeated or will time out.
     fn is_waiting(&self, now: Boottime) -> bool {
         self.node.raft.leader_id == 0
             || self.barrier.is_some()

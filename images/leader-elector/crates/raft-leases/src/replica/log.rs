@@ -66,7 +66,7 @@ impl Log {
         self.entries.len() as u64
     }
 
-    /// Whether a newer snapshot was asked for since the last call.
+    /// Whether a newer snapshot was requested since the last call.
     pub(super) fn take_snapshot_request(&self) -> bool {
         self.is_snapshot_requested.take()
     }

@@ -1,4 +1,4 @@
-//! The Raft library's log lines as our events.
+//! Forwards the log lines of the Raft library to `tracing`.
 
 use slog::{Drain, Level, Logger, OwnedKVList, Record};
 
@@ -28,6 +28,6 @@ impl Drain for Events {
 }
 
 /// A logger for the Raft library.
-pub fn logger() -> Logger {
+pub(super) fn logger() -> Logger {
     Logger::root(Events.fuse(), slog::o!())
 }

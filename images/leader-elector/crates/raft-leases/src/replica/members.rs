@@ -23,8 +23,8 @@ const CONTEXT_BYTES_MAX: usize = 8 * 1024;
 /// Facts about members that only the leader knows, because they are not replicated. A new leader starts without them.
 #[derive(Default)]
 pub(super) struct MembershipManager {
-    /// Requests to join, by name. A member that has lost its disk asks with a new id, and its old
-    /// request must not bring back the old id.
+    /// Requests to join, by name. A member that has lost its disk sends one with a new id, and its old request must not
+    /// bring back the old id.
     joins: BTreeMap<Arc<str>, (Join, Boottime)>,
     removals: BTreeSet<Arc<str>>,
     progress: BTreeMap<u64, Progress>,

@@ -50,13 +50,3 @@ pub enum Completed {
         request: u64,
     },
 }
-
-// === impl StepResults ===
-
-impl StepResults {
-    /// Whether the step had no results.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.frames.is_empty() && self.changes.is_empty() && self.completed_requests.is_empty()
-    }
-}

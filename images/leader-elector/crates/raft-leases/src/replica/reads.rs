@@ -1,11 +1,10 @@
 //! Linearizable reads with Raft's ReadIndex.
 //!
-//! A majority confirms that the leader still leads. The read is complete when this member has
-//! applied all entries that were committed at the time of the question.
+//! A majority confirms that the leader still leads. The read is complete when this member has applied all entries that
+//! were committed at the time of the query.
 //!
-//! Raft may drop a question silently, for example if a message is lost, so the question is
-//! repeated. A read that arrives while a question is in progress waits for the next question,
-//! because the current answer would be too old.
+//! Raft may drop a query silently, for example if a message is lost, so the query is repeated. A read that arrives
+//! while a query is in progress waits for the next query, because the current response would be too old.
 
 use std::time::Duration;
 
@@ -15,32 +14,30 @@ use crate::Boottime;
 #[derive(Default)]
 pub(super) struct Reads {
     waiting: Vec<Read>,
-    /// Number of the last question, and when it was sent. `None` if it was answered.
-    question: Option<(u64, Boottime)>,
+    /// Number of the last query, and when it was sent. `None` after its response.
+    query: Option<(u64, Boottime)>,
     /// Reads that are complete when this index is applied.
     confirmed_reads: Vec<(u64, Vec<Read>)>,
-    last_question: u64,
+    last_query: u64,
 }
 
 #[derive(Clone, Copy)]
 struct Read {
     request: u64,
     start: Boottime,
-    /// The first question that was sent after the read. Only the answer to this or a later question is
-    /// new enough.
-    first_question: u64,
+    /// The first query that was sent after the read. Only the response to this or a later query is new enough.
+    first_query: u64,
 }
 
 // === impl Reads ===
 
 impl Reads {
-    /// Questions are numbered from `first`, which is random. The leader confuses questions with the
-    /// same number, even from different members, and an answer to an earlier process must not count for
-    /// this one.
+    /// Queries are numbered from `first`, which is random. The leader confuses queries with the same number, even from
+    /// different members, and a response to an earlier process must not count for this one.
     pub(super) fn new(first: u64) -> Self {
         // The first number is in the lower half of all numbers, so there are always enough larger ones.
         Self {
-            last_question: first >> 1,
+            last_query: first >> 1,
             ..Self::default()
         }
     }
@@ -53,39 +50,33 @@ impl Reads {
         self.waiting.push(Read {
             request,
             start: now,
-            first_question: self.last_question + 1,
+            first_query: self.last_query + 1,
         });
     }
 
-    /// Returns the number of a question that must be sent now. Without an answer, a question is
-    /// repeated after `repeat_after`.
-    pub(super) fn ask(&mut self, now: Boottime, repeat_after: Duration) -> Option<u64> {
-        let is_unanswered = self
-            .question
+    /// Returns the number of a query that must be sent now. Without a response, a query is repeated after
+    /// `repeat_after`.
+    pub(super) fn next_query(&mut self, now: Boottime, repeat_after: Duration) -> Option<u64> {
+        let is_pending = self
+            .query
             .is_some_and(|(_, sent_at)| now.since(sent_at) <= repeat_after);
-        if is_unanswered || self.waiting.is_empty() {
+        if is_pending || self.waiting.is_empty() {
             return None;
         }
-        self.last_question += 1;
-        self.question = Some((self.last_question, now));
-        Some(self.last_question)
+        self.last_query += 1;
+        self.query = Some((self.last_query, now));
+        Some(self.last_query)
     }
 
-    /// Stores that a majority has confirmed a question, which need not be the last one. `index` was committed
-    /// when the question was sent.
+    /// Stores that a majority has confirmed a query, which need not be the last one. `index` was committed when the
+    /// query was sent.
     pub(super) fn confirm(&mut self, context: u64, index: u64) {
-        if context > self.last_question {
+        if context > self.last_query {
             return;
         }
-        self.question.take_if(|(number, _)| *number == context);
-        let mut reads = Vec::new();
-        self.waiting.retain(|read| {
-            let is_later = read.first_question > context;
-            if !is_later {
-                reads.push(*read);
-            }
-            is_later
-        });
+        self.query.take_if(|(number, _)| *number == context);
+        let is_confirmed = |read: &mut Read| read.first_query <= context;
+        let reads: Vec<Read> = self.waiting.extract_if(.., is_confirmed).collect();
         if !reads.is_empty() {
             self.confirmed_reads.push((index, reads));
         }
@@ -93,19 +84,15 @@ impl Reads {
 
     /// Returns the reads that are complete.
     pub(super) fn complete(&mut self, applied: u64) -> Vec<u64> {
-        let mut completed_reads = Vec::new();
-        self.confirmed_reads.retain(|(index, reads)| {
-            let is_complete = *index <= applied;
-            if is_complete {
-                completed_reads.extend(reads.iter().map(|read| read.request));
-            }
-            !is_complete
-        });
-        completed_reads
+        self.confirmed_reads
+            .extract_if(.., |(index, _)| *index <= applied)
+            .flat_map(|(_, reads)| reads)
+            .map(|read| read.request)
+            .collect()
     }
 
     /// Returns the reads that have waited too long, and forgets them.
-    pub(super) fn give_up(&mut self, now: Boottime, age_max: Duration) -> Vec<u64> {
+    pub(super) fn time_out(&mut self, now: Boottime, age_max: Duration) -> Vec<u64> {
         let mut old_reads = Vec::new();
         self.retain(|read| {
             let is_old = now.since(read.start) > age_max;

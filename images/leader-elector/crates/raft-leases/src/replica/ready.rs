@@ -135,7 +135,7 @@ impl Replica {
         if leader == 0 {
             return;
         }
-        if let Some(context) = self.reads.ask(now, self.options.tick * 4) {
+        if let Some(context) = self.reads.next_query(now, self.options.tick * 4) {
             self.node.read_index(context.to_be_bytes().to_vec());
         }
 

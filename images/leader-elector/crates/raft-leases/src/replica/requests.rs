@@ -1,7 +1,7 @@
 //! Commands of this member that wait for a result.
 //!
-//! A command is sent again when the leader changes or does not answer, and is complete when its log
-//! entry is applied. So a command may be in the log twice, and [`crate::election`] allows this.
+//! A command is sent again when the leader changes or does not respond, and is complete when its log entry is applied.
+//! So a command may be in the log twice, and [`crate::election`] allows this.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +22,7 @@ struct Request {
     start: Boottime,
     /// When the command was last sent to a leader.
     last_send: Option<Boottime>,
-    /// How often the command was repeated without an answer.
+    /// How often the command was repeated without a response.
     repeats: u32,
     /// Whether the command may be in the log twice.
     has_copies: bool,
@@ -110,8 +110,8 @@ impl Requests {
         self.unsent = self.requests.keys().copied().collect();
     }
 
-    /// Repeats commands without an answer, and gives up those that are too old. Returns the numbers of
-    /// the given-up commands that were never sent, and so have had no effect.
+    /// Repeats commands without a response, and drops those that are too old. Returns the numbers of the dropped
+    /// commands that were never sent, and so have had no effect.
     pub(super) fn tick(&mut self, now: Boottime, unsent_age_max: Duration) -> Vec<u64> {
         let mut never_sent = Vec::new();
         let repeat_after = self.repeat_after;

@@ -1,6 +1,6 @@
-//! Random numbers that a seed gives again.
+//! Deterministic random numbers from a seed.
 
-/// SplitMix64: enough chance for timeouts, and the same on every machine.
+/// SplitMix64: random enough for timeouts, and the same on every machine.
 pub(crate) struct SplitMix64(pub(crate) u64);
 
 // === impl SplitMix64 ===

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use raft::eraftpb::{ConfState, Snapshot};
+
 use super::Member;
 use crate::bootstrap::Group;
 use crate::codec::{CodecError, Reader, Writer};
@@ -38,6 +40,17 @@ impl ReplicatedState {
             table: Table::default(),
             members: members.collect(),
         }
+    }
+
+    /// A snapshot of this state after the log entry with this index and term.
+    pub(super) fn to_snapshot(&self, index: u64, term: u64, conf_state: ConfState) -> Snapshot {
+        let mut snapshot = Snapshot::default();
+        snapshot.set_data(self.to_bytes().into());
+        let metadata = snapshot.mut_metadata();
+        metadata.index = index;
+        metadata.term = term;
+        metadata.set_conf_state(conf_state);
+        snapshot
     }
 
     pub(super) fn to_bytes(&self) -> Vec<u8> {

@@ -152,7 +152,7 @@ impl World {
             .expect("a replica leads")
     }
 
-    fn ask(&mut self, at: u64, command: Command) -> Outcome {
+    fn execute(&mut self, at: u64, command: Command) -> Outcome {
         let now = self.now;
         let number = self
             .replicas
@@ -202,20 +202,26 @@ fn token(outcome: &Outcome) -> u64 {
 #[test]
 fn a_group_founds_itself_grants_and_expires() {
     let mut world = World::new(3);
-    let first = token(&world.ask(1, acquire(10, false)));
+    let first = token(&world.execute(1, acquire(10, false)));
     assert!(first > 1_700_000_000 << 20);
-    assert!(matches!(world.ask(2, acquire(11, false)), Outcome::Held(_)));
     assert!(matches!(
-        world.ask(3, acquire(12, true)),
+        world.execute(2, acquire(11, false)),
+        Outcome::Held(_)
+    ));
+    assert!(matches!(
+        world.execute(3, acquire(12, true)),
         Outcome::Queued(Session(12))
     ));
     for _ in 0..4 {
         world.pass(Duration::from_secs(1));
-        assert!(matches!(world.ask(2, renew(10, first)), Outcome::Holds(_)));
-        assert!(matches!(world.ask(3, renew(12, 0)), Outcome::Queued(_)));
+        assert!(matches!(
+            world.execute(2, renew(10, first)),
+            Outcome::Holds(_)
+        ));
+        assert!(matches!(world.execute(3, renew(12, 0)), Outcome::Queued(_)));
     }
     world.pass(Duration::from_millis(1_500));
-    assert!(matches!(world.ask(3, renew(12, 0)), Outcome::Queued(_)));
+    assert!(matches!(world.execute(3, renew(12, 0)), Outcome::Queued(_)));
     world.pass(Duration::from_millis(800));
     for replica in world.replicas.values() {
         let lease = replica.table().lease("e").expect("the next holds it");
@@ -230,7 +236,7 @@ fn an_idle_group_wakes_only_for_heartbeats_and_misses_no_deadline() {
     let turns = world.rest(Duration::from_secs(10));
     assert!(turns <= 101, "{turns} turns with ten heartbeats a second");
     assert_eq!(world.leader(), leader);
-    token(&world.ask(1, acquire(10, false)));
+    token(&world.execute(1, acquire(10, false)));
     world.rest(Duration::from_millis(1_975));
     assert!(world.replicas[&leader].table().lease("e").is_some());
     world.rest(Duration::from_millis(50));
@@ -243,7 +249,7 @@ fn an_idle_group_wakes_only_for_heartbeats_and_misses_no_deadline() {
 #[test]
 fn a_partitioned_leader_is_replaced_and_catches_up_later() {
     let mut world = World::new(3);
-    let first = token(&world.ask(1, acquire(10, false)));
+    let first = token(&world.execute(1, acquire(10, false)));
     let old = world.leader();
     world.cut = vec![old];
     world.pass(Duration::from_millis(1_500));
@@ -255,7 +261,7 @@ fn a_partitioned_leader_is_replaced_and_catches_up_later() {
     assert_eq!(world.replicas[&new].table().lease("e"), None);
     assert!(!world.replicas[&old].status().leads, "check-quorum");
     let other = (1..=3).find(|id| ![old, new].contains(id)).expect("three");
-    assert_eq!(token(&world.ask(other, acquire(20, false))), first + 1);
+    assert_eq!(token(&world.execute(other, acquire(20, false))), first + 1);
     world.cut.clear();
     world.pass(Duration::from_secs(1));
     assert_eq!(world.replicas[&old].table(), world.replicas[&new].table());
@@ -264,9 +270,12 @@ fn a_partitioned_leader_is_replaced_and_catches_up_later() {
 #[test]
 fn the_log_stays_short_and_a_restart_finds_everything() {
     let mut world = World::new(3);
-    let first = token(&world.ask(1, acquire(10, false)));
+    let first = token(&world.execute(1, acquire(10, false)));
     for _ in 0..500 {
-        assert!(matches!(world.ask(2, renew(10, first)), Outcome::Holds(_)));
+        assert!(matches!(
+            world.execute(2, renew(10, first)),
+            Outcome::Holds(_)
+        ));
     }
     for (id, replica) in &world.replicas {
         assert!(
@@ -278,14 +287,17 @@ fn the_log_stays_short_and_a_restart_finds_everything() {
     }
     (1..=3).for_each(|id| world.start(id));
     world.pass(Duration::from_secs(1));
-    assert!(matches!(world.ask(3, renew(10, first)), Outcome::Holds(_)));
+    assert!(matches!(
+        world.execute(3, renew(10, first)),
+        Outcome::Holds(_)
+    ));
     assert_eq!(world.replicas[&1].table(), world.replicas[&2].table());
 }
 
 #[test]
 fn a_wiped_disk_comes_back_as_a_new_member() {
     let mut world = World::new(3);
-    token(&world.ask(1, acquire(10, false)));
+    token(&world.execute(1, acquire(10, false)));
     world.replicas.remove(&3);
     world.pass(Duration::from_secs(4));
     world.start(13);
@@ -311,17 +323,17 @@ fn a_wiped_disk_comes_back_as_a_new_member() {
     );
     assert_eq!(world.replicas[&13].table(), world.replicas[&1].table());
     assert!(matches!(
-        world.ask(13, acquire(30, false)),
+        world.execute(13, acquire(30, false)),
         Outcome::Holds(_) | Outcome::Held(_)
     ));
 }
 
 #[test]
-fn a_resignation_succeeds_although_its_answer_was_lost() {
+fn a_resignation_succeeds_although_its_response_was_lost() {
     let mut world = World::new(3);
     let leader = world.leader();
     let other = (1..=3).find(|id| *id != leader).expect("three");
-    token(&world.ask(other, acquire(10, false)));
+    token(&world.execute(other, acquire(10, false)));
     let now = world.now;
     let session = Session(10);
     let resign = Command::Resign {
@@ -344,7 +356,7 @@ fn a_resignation_succeeds_although_its_answer_was_lost() {
     // The member gets a snapshot, which has no results of commands.
     world.cut = vec![other];
     for session in 100..700 {
-        world.ask(leader, acquire(session, false));
+        world.execute(leader, acquire(session, false));
     }
     world.cut.clear();
     world.pass(Duration::from_secs(3));

@@ -46,7 +46,7 @@ pub(super) struct Client {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     Idle,
-    Asking,
+    Acquiring,
     Queued,
     Holding,
     /// The process has ended.
@@ -90,8 +90,8 @@ impl Client {
         (renewed_session == session).then_some(time)
     }
 
-    fn is_asking(&self) -> bool {
-        matches!(self.state, State::Asking | State::Queued)
+    fn is_acquiring(&self) -> bool {
+        matches!(self.state, State::Acquiring | State::Queued)
     }
 
     fn forget(&mut self, state: State) {
@@ -136,10 +136,10 @@ impl World {
         }
         match self.clients[client].state {
             State::Dead | State::Idle => self.start_candidacy(client),
-            State::Asking => self.ask_again(client),
+            State::Acquiring => self.repeat_request(client),
             State::Queued => {
                 if !self.have_faults_ended && self.rng.permille(60) {
-                    return self.give_up(client);
+                    return self.abandon(client);
                 }
                 self.renew(client, 0);
             }
@@ -147,7 +147,7 @@ impl World {
                 let is_expired = !self.clients[client].is_valid(self.local(client));
                 let resign_permille = if is_expired { 500 } else { 120 };
                 if (is_expired || !self.have_faults_ended) && self.rng.permille(resign_permille) {
-                    return self.give_up(client);
+                    return self.abandon(client);
                 }
                 self.renew(client, self.clients[client].token);
             }
@@ -174,18 +174,18 @@ impl World {
             request_id,
         };
         let candidate = &mut self.clients[client];
-        candidate.forget(State::Asking);
+        candidate.forget(State::Acquiring);
         candidate.sessions.push(session);
         candidate.request = Some(request.clone());
-        self.ask(client, session, Command::Acquire(request));
+        self.send_request(client, session, Command::Acquire(request));
         self.wake_within(client, 200, 1_500);
     }
 
-    /// Repeats a request that got no answer, which must do no harm.
-    fn ask_again(&mut self, client: usize) {
+    /// Repeats a request that got no response, which must do no harm.
+    fn repeat_request(&mut self, client: usize) {
         self.clients[client].tries += 1;
         if self.clients[client].tries > 4 && self.rng.permille(500) {
-            return self.give_up(client);
+            return self.abandon(client);
         }
         let Some(mut request) = self.clients[client].request.clone() else {
             return;
@@ -195,7 +195,7 @@ impl World {
             self.clients[client].sessions.push(request.session);
             self.clients[client].request = Some(request.clone());
         }
-        self.ask(client, request.session, Command::Acquire(request));
+        self.send_request(client, request.session, Command::Acquire(request));
         self.wake_within(client, 200, 1_500);
     }
 
@@ -206,7 +206,7 @@ impl World {
         };
         let pause = request.ttl / 3;
         let election = Arc::clone(&request.election);
-        self.ask(
+        self.send_request(
             client,
             session,
             Command::Renew {
@@ -219,7 +219,7 @@ impl World {
     }
 
     /// Resigns. The client stops relying on the lease before it sends the request.
-    fn give_up(&mut self, client: usize) {
+    fn abandon(&mut self, client: usize) {
         let sessions = std::mem::take(&mut self.clients[client].sessions);
         let election = Arc::clone(&self.elections[self.clients[client].election]);
         let successor_of_transfer = self.successor_of(client);
@@ -231,7 +231,7 @@ impl World {
             });
             let successor = successor_of_transfer.clone().or(own_choice);
             let election = Arc::clone(&election);
-            self.ask(
+            self.send_request(
                 client,
                 session,
                 Command::Resign {
@@ -248,13 +248,13 @@ impl World {
     /// Ends an application. With `is_noticed`, its sidecar notices that and resigns.
     pub(super) fn kill_client(&mut self, client: usize, is_noticed: bool) {
         if is_noticed {
-            self.give_up(client);
+            self.abandon(client);
         }
         self.clients[client].forget(State::Dead);
         self.wake_within(client, 500, 4_000);
     }
 
-    pub(super) fn ask(&mut self, client: usize, session: Session, command: Command) {
+    pub(super) fn send_request(&mut self, client: usize, session: Session, command: Command) {
         let what = match &command {
             Command::Acquire(_) => "acquire",
             Command::Renew { .. } => "renew",
@@ -263,7 +263,7 @@ impl World {
         let node = self.clients[client].node;
         let election = self.clients[client].election;
         let attempt = self.history.attempts.len();
-        let note = TraceEvent::Ask {
+        let note = TraceEvent::Request {
             client,
             node,
             attempt,
@@ -282,11 +282,11 @@ impl World {
             dropped: false,
         });
         let delay = self.rng.between(MS / 100, MS / 2);
-        self.schedule(delay, Event::Ask { node, attempt });
+        self.schedule(delay, Event::Request { node, attempt });
     }
 
     /// Passes the result of a command to the client.
-    pub(super) fn answer(&mut self, attempt: usize, outcome: &Outcome) {
+    pub(super) fn handle_response(&mut self, attempt: usize, outcome: &Outcome) {
         let Attempt {
             client,
             session,
@@ -304,7 +304,7 @@ impl World {
         };
         self.trace.note(
             self.now,
-            TraceEvent::Answer {
+            TraceEvent::Response {
                 client,
                 attempt,
                 what,
@@ -326,7 +326,7 @@ impl World {
                 self.clients[client].forget(State::Idle);
                 self.wake_within(client, 50, 1_000);
             }
-            Outcome::Gone(_) => self.give_up(client),
+            Outcome::Gone(_) => self.abandon(client),
             Outcome::Done => {}
         }
     }
@@ -345,7 +345,7 @@ impl World {
                 let deadline = since + request.ttl * 9 / 10;
                 self.extend_deadline(client, deadline);
             }
-            State::Asking => {
+            State::Acquiring => {
                 candidate.state = State::Queued;
                 use_session(candidate, session);
                 let ttl = candidate
@@ -358,7 +358,7 @@ impl World {
         }
     }
 
-    /// Tells a client that it holds a lease, as an answer or the table shows. Without `since`, the lease counts
+    /// Notifies a client that it holds a lease, as a response or the table shows. Without `since`, the lease counts
     /// from the last renewal.
     fn get_lease(&mut self, client: usize, lease: &Lease, since: Option<Boottime>) {
         let candidate = &mut self.clients[client];
@@ -429,7 +429,7 @@ impl World {
         for client in 0..self.clients.len() {
             let candidate = &self.clients[client];
             let is_own_lease = candidate.node == node
-                && candidate.is_asking()
+                && candidate.is_acquiring()
                 && candidate.sessions.contains(&lease.session);
             if is_own_lease && candidate.paused_until <= self.now {
                 self.get_lease(client, lease, None);

@@ -206,8 +206,8 @@ impl World {
 // === impl World: the membership ===
 
 impl World {
-    /// Lets a member without a vote ask to join, as the driver does.
-    pub(super) fn ask_to_join(&mut self, node: usize) {
+    /// Lets a member without a vote send a join request, as the driver does.
+    pub(super) fn request_join(&mut self, node: usize) {
         let id = self.nodes[node].id;
         let name = Arc::clone(&self.nodes[node].name);
         let frames = self
@@ -277,7 +277,7 @@ impl World {
         self.start(node);
     }
 
-    /// Removes a member. The member asks to join again at once.
+    /// Removes a member. The member sends a join request again at once.
     fn remove_member(&mut self) {
         let receiver = self.rng.index(self.nodes.len());
         let removed_node = self.rng.index(self.nodes.len());

@@ -1,12 +1,11 @@
-//! Records the requests and answers of simulated clients, for the check of linearizability.
+//! Records the requests and responses of simulated clients, for the check of linearizability.
 //!
-//! An election changes when a lease begins or ends. The tokens give the order of the leases, but
-//! not the times. A lease may expire, at the earliest one time to live after its last renewal,
-//! measured with the fastest clock. Or it ends by a resignation, at the earliest when that was
-//! sent. The answer to a resignation may be lost, or may belong to a second copy of the request
-//! that had nothing left to do. Each client that has seen a lease narrows both of its ends. The
-//! check then decides whether the other observations fit: that an election was free, or that
-//! another session held it.
+//! An election changes when a lease begins or ends. The tokens give the order of the leases, but not the times. A lease
+//! may expire, at the earliest one time to live after its last renewal, measured with the fastest clock. Or it ends by
+//! a resignation, at the earliest when that was sent. The response to a resignation may be lost, or may belong to a
+//! second copy of the request that had nothing left to do. Each client that has seen a lease narrows both of its ends.
+//! The check then decides whether the other observations fit: that an election was free, or that another session held
+//! it.
 
 use std::collections::BTreeMap;
 
@@ -28,9 +27,9 @@ pub(super) struct Attempt {
     pub(super) sent: u64,
     /// The same time on the clock of the client's machine.
     pub(super) sent_local: Boottime,
-    /// When the asked member knew the result, and the result.
+    /// When the member that got the request knew the result, and the result.
     pub(super) done: Option<(u64, Outcome)>,
-    /// Whether the member said that the command was not and will not be carried out.
+    /// Whether the member reported that the command was not and will not be carried out.
     pub(super) dropped: bool,
 }
 
@@ -125,7 +124,7 @@ impl History {
                     let lease = leases.iter_mut().find(|lease| lease.holder == holder);
                     let Some(lease) = lease else {
                         return Err(format!(
-                            "a client is told of {holder:?}, which never had a lease"
+                            "a client is notified of {holder:?}, which never had a lease"
                         ));
                     };
                     lease.begins.1 = lease.begins.1.min(at);
@@ -157,7 +156,7 @@ impl History {
         let acquisitions = own_attempts().filter(|it| matches!(it.command, Command::Acquire(_)));
         let Some(first) = acquisitions.map(|attempt| attempt.sent).min() else {
             return Err(format!(
-                "a lease for {session:?}, which no client has asked for: {granted_lease:?}"
+                "a lease for {session:?}, which no client has requested: {granted_lease:?}"
             ));
         };
         let renewals = self.attempts.iter().filter(|attempt| match &attempt.done {

@@ -16,8 +16,7 @@ use std::collections::HashSet;
 use std::fmt::Debug;
 use std::hash::Hash;
 
-/// The search is given up after this number of configurations. No history here needs nearly as
-/// many.
+/// The search is abandoned after this number of configurations. No history here needs nearly as many.
 const CONFIGURATIONS_MAX: usize = 3_000_000;
 
 /// An object that carries out one operation at a time.

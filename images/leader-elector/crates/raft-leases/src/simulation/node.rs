@@ -54,7 +54,7 @@ pub(super) struct Node {
     pub(super) views: Vec<ElectionView>,
     /// The last state of each election that a watcher has seen, if the watcher continues after a restart.
     pub(super) watched: Vec<ElectionView>,
-    /// When the node has last asked to join.
+    /// When the node last sent a join request.
     last_join: Boottime,
 }
 
@@ -70,7 +70,7 @@ pub(super) enum CrashPoint {
 #[derive(Debug)]
 pub(super) enum Input {
     Frame(u64, Frame),
-    Ask(usize),
+    Request(usize),
     Read(usize),
     Remove(Arc<str>),
 }
@@ -227,7 +227,7 @@ impl World {
                         frames_to_leader.push((replica.status().leader, Frame::Remove(name)));
                     }
                 }
-                Input::Ask(attempt) => {
+                Input::Request(attempt) => {
                     let command = self.history.attempts[attempt].command.clone();
                     let request = replica.request(local, command);
                     machine
@@ -253,7 +253,7 @@ impl World {
         );
         if replica.must_join(local) && local.since(machine.last_join) >= JOIN_PAUSE {
             machine.last_join = local;
-            self.ask_to_join(node);
+            self.request_join(node);
         }
         self.send(node, frames_to_leader);
         if self.settle(node) {

@@ -130,7 +130,7 @@ impl World {
                 self.history.attempts[attempt].done = Some((self.now, outcome.clone()));
                 self.summary.commands += 1;
                 let delay = self.rng.between(MS / 100, MS / 2);
-                self.schedule(delay, Event::Answer { attempt, outcome });
+                self.schedule(delay, Event::Response { attempt, outcome });
             }
             (RequestSource::Attempt(attempt), Completed::Dropped { .. }) => {
                 self.summary.dropped += 1;
@@ -153,7 +153,7 @@ impl World {
             }
             (RequestSource::Read(_), Completed::Dropped { .. }) => {}
             (source, completed) => {
-                self.report_violation(format!("{source:?} is answered with {completed:?}"));
+                self.report_violation(format!("{source:?} completed with {completed:?}"));
             }
         }
     }

@@ -22,11 +22,11 @@ pub enum PodChanges {
     /// The group does not follow its pods.
     Never,
     /// There are no faults, Kubernetes waits for each pod, and the group must keep a leader all the time.
-    Orderly,
+    Graceful,
     /// All faults happen too. Kubernetes does not always wait, pods are killed, and DNS is wrong. At the end, all pods
     /// that ever existed come back with their old disks.
     WithFaults,
-    /// Like `WithFaults`, with a known mistake: a member drops voters that have left DNS without asking a majority.
+    /// Like `WithFaults`, with a known bug: a member drops voters that have left DNS without the consent of a majority.
     WithoutMajority,
 }
 
@@ -75,7 +75,7 @@ impl World {
                 self.drop_voters_without_majority(node);
             }
         }
-        if self.setup.pods == PodChanges::Orderly {
+        if self.setup.pods == PodChanges::Graceful {
             self.check_gap();
         }
 
@@ -93,12 +93,12 @@ impl World {
 
     /// Whether Kubernetes is in the middle of an operation that must be finished.
     pub(super) fn is_changing_pods(&self) -> bool {
-        self.setup.pods == PodChanges::Orderly && !self.controller.steps.is_empty()
+        self.setup.pods == PodChanges::Graceful && !self.controller.steps.is_empty()
     }
 
     /// Brings all pods back with their disks, if faults may have destroyed the majority.
     pub(super) fn restore_pods(&mut self) {
-        if self.setup.pods != PodChanges::Orderly {
+        if self.setup.pods != PodChanges::Graceful {
             self.controller.steps.clear();
             for node in &mut self.nodes {
                 node.pod = Pod::Running;
@@ -199,7 +199,7 @@ impl World {
             Step::AwaitReady => (0..self.nodes.len()).all(|node| self.is_ready_or_stopped(node)),
         };
 
-        if self.setup.pods != PodChanges::Orderly {
+        if self.setup.pods != PodChanges::Graceful {
             return is_done || self.rng.permille(20);
         }
         if !is_done && self.now - self.controller.last_step > STEP_TIME_MAX {
@@ -209,7 +209,7 @@ impl World {
     }
 
     fn stop_pod(&mut self, node: usize) {
-        let is_killed = self.setup.pods != PodChanges::Orderly && self.rng.permille(300);
+        let is_killed = self.setup.pods != PodChanges::Graceful && self.rng.permille(300);
         self.note_fault("stop of a pod", node, u64::from(is_killed));
         self.summary.stopped_pods += 1;
         self.applications_of(node, |world, client| world.kill_client(client, !is_killed));
@@ -226,7 +226,7 @@ impl World {
         self.nodes[node].pod = Pod::Deleted(self.now);
     }
 
-    /// Ends a stopping pod as the shutdown of the program does.
+    /// Ends a stopping pod as the shutdown of the binary does.
     fn end_if_stopped(&mut self, node: usize) {
         let machine = &self.nodes[node];
         let Pod::Stopping(since) = machine.pod else {

@@ -50,7 +50,7 @@ impl World {
             let mut expected: Vec<u64> = nodes.iter().map(|(_, machine)| machine.id).collect();
             expected.sort_unstable();
             let mut members: Vec<u64> = status.members.keys().copied().collect();
-            if self.setup.pods == PodChanges::Orderly {
+            if self.setup.pods == PodChanges::Graceful {
                 // DNS may list deleted pods forever. They stay members then, but must not vote.
                 members.retain(|id| expected.contains(id) || status.voters.contains(id));
             }

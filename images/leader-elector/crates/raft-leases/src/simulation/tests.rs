@@ -95,7 +95,7 @@ fn with_pods(pods: PodChanges) -> Setup {
 
 #[test]
 fn a_group_keeps_its_leader_through_rollouts_scaling_and_evictions() {
-    seeds("orderly pods", with_pods(PodChanges::Orderly), 10);
+    seeds("graceful pods", with_pods(PodChanges::Graceful), 10);
 }
 
 #[test]
@@ -124,12 +124,12 @@ fn seeds_that_once_failed_pass() {
         ..Setup::of(3)
     };
     for (seed, setup) in [
-        // The answer to a resignation was lost.
+        // The response to a resignation was lost.
         (3556, Setup::of(3)),
         (16_550, churn),
         // There were too many possible orders of the operations.
         (16_355, Setup::of(5)),
-        // The answer came under an older session of the same request.
+        // The response came under an older session of the same request.
         (227_211_226_260_448, Setup::of(5)),
         // A disk was lost twice within the time for which a request to join is valid.
         (227_211_226_268_531, churn),

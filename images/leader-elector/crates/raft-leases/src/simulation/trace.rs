@@ -52,14 +52,14 @@ pub(super) enum TraceEvent {
     /// The transfer of the lease of a client has begun.
     Transfer { client: usize, token: u64 },
     /// A client has sent a request.
-    Ask {
+    Request {
         client: usize,
         node: usize,
         attempt: usize,
         what: &'static str,
         session: u64,
     },
-    Answer {
+    Response {
         client: usize,
         attempt: usize,
         what: &'static str,

@@ -1,8 +1,8 @@
 //! An operator transfers leases, with the rules of `leader-elector`'s agent in a short form.
 //!
-//! The sidecar of the holder fixes the deadline of its application, keeps the lease alive, and
-//! resigns in favour of the successor at that deadline. The application is not told. Like one that
-//! sends no request, it relies on its deadline unless it resigns by itself.
+//! The sidecar of the holder fixes the deadline of its application, keeps the lease alive, and resigns in favour of the
+//! successor at that deadline. The application is not notified. Like one that sends no request, it relies on its
+//! deadline unless it resigns by itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use crate::election::{Command, Lease, Session};
 /// How sidecars carry out transfers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transfers {
-    /// The operator asks for no transfers.
+    /// The operator requests no transfers.
     Never,
     /// As `leader-elector` does.
     AtDeadline,
-    /// A known mistake: the sidecar resigns at once, as if the application had asked for it.
+    /// A known bug: the sidecar resigns at once, as if the application had requested it.
     AtOnce,
-    /// A known mistake: renewals during the transfer give the application a later deadline.
+    /// A known bug: renewals during the transfer give the application a later deadline.
     WithMovingDeadline,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct Transfer {
 }
 
 impl World {
-    /// The operator asks the sidecar of a random leader for a transfer to a random candidate.
+    /// The operator requests a transfer from a random leader to a random candidate.
     pub(super) fn request_transfer(&mut self) {
         if self.have_faults_ended {
             return;
@@ -119,7 +119,7 @@ impl World {
             token: holder.token,
             successor: Some(Arc::clone(&transfer.successor)),
         };
-        self.ask(client, session, resignation);
+        self.send_request(client, session, resignation);
     }
 
     /// The successor of a client whose lease is being transferred. A sidecar that restarts forgets a

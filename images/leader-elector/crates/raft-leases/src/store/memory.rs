@@ -6,7 +6,7 @@ use raft::eraftpb::Entry;
 use super::{Extent, SavedState, Store, Write};
 use crate::bootstrap::Identity;
 
-/// A store that ends with the process. Its member comes back as a new one.
+/// A store that is lost when the process exits. Its member comes back as a new one.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MemoryStore {
     identity: Option<Identity>,

@@ -68,8 +68,7 @@ fn linearizable_histories_are_accepted() {
         call(RegisterOperation::Write(1), 1, 2),
         call(RegisterOperation::Read(1), 3, 4)
     ]));
-    // While the write is in progress, both answers are right, and the old one may come second in the
-    // list.
+    // While the write is in progress, both results are correct, and the old one may come second in the list.
     assert!(is_linearizable(&[
         call(RegisterOperation::Write(1), 1, 10),
         call(RegisterOperation::Read(0), 2, 4),

@@ -166,7 +166,7 @@ impl Network {
             .retain(|id, _| connected.iter().any(|(_, it)| it == id));
         known.listed = BTreeSet::from_iter(listed.map(|(_, id)| *id));
         known.lists_everyone = workload == Workload::Deployment;
-        known.unanswered = list.iter().filter(|entry| !responds(**entry)).count();
+        known.unreachable_count = list.iter().filter(|entry| !responds(**entry)).count();
         pods[own].member = Some(member);
     }
 }
