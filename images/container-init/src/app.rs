@@ -64,7 +64,7 @@ fn dispatch(mut loaded: Loaded<Args>) -> Result<ExitCode> {
             },
             "install" => {
                 let dir: &PathBuf = matches
-                    .get_one("folder")
+                    .get_one("directory")
                     .context("missing argument DIR: the directory to copy container-init to")?;
                 return Ok(exit_code(install::run(dir).map(|()| 0)));
             }
@@ -100,7 +100,7 @@ fn run_idle(loaded: &Loaded<Args>) -> Result<u8> {
     Ok(supervisor.run())
 }
 
-/// Carries out the flags of all images that need no port, in a process that has no management interface.
+/// Applies the shared flags that need no port, in a process that has no management interface.
 fn apply_shared_flags(loaded: &Loaded<Args>, supervisor: &mut Supervisor) {
     let shared = &loaded.shared;
     let wants_log = ["log", "log-format"]
@@ -189,7 +189,7 @@ fn finish_output(supervisor: &mut Supervisor, tee: &Tee) {
     }
 }
 
-/// Prints what the configuration says, and looks for the program if one is given.
+/// Prints the configuration, and looks for the program if one is given.
 fn check(loaded: &Loaded<Args>) -> Result<ExitCode> {
     let args = &loaded.args;
     let words = match &loaded.subcommand {
@@ -241,7 +241,7 @@ fn tables(text: &str) -> Result<String, docs::MarkerError> {
     )
 }
 
-/// A failure of this process has a code of its own, so that it is not taken for a failure of the program.
+/// A failure of this process has a dedicated exit code, so that it is not mistaken for a failure of the program.
 fn exit_code(result: Result<u8>) -> ExitCode {
     let exit_code = result.unwrap_or_else(|error| {
         crate::error(&format!("{error:#}"));

@@ -31,13 +31,13 @@ const LIMIT_FOR_RESERVE: u64 = 16;
 pub(crate) struct Commands {
     /// The commands that are running, with the channel for the exit code of each.
     running: Mutex<HashMap<Pid, oneshot::Sender<u8>>>,
-    /// Room for the processes of a hook, which the program cannot use up. `None` while a hook has it.
+    /// Reserved PIDs for the processes of a hook, which the program cannot use up. `None` while a hook has it.
     reserve: Mutex<Option<Reserve>>,
-    /// Whether a hook has the reserve and hardly any other process is free. A check must not take that room.
+    /// Whether a hook has the reserve and hardly any other process is free. A check must not use those PIDs.
     is_reserved_for_hook: AtomicBool,
 }
 
-/// Fills the reserve again when the hook that has used it ends.
+/// Fills the reserve again when the hook that has used it exits.
 struct RefillGuard<'c>(&'c Commands);
 
 /// Kills a command with its children if its result is not awaited any more, as after a timeout.
@@ -47,7 +47,7 @@ struct KillGuard<'c> {
 }
 
 impl Commands {
-    /// Keeps room for the processes of one hook, so that the hook can run when the program has reached the limit.
+    /// Reserves PIDs for the processes of one hook, so that the hook can run when the program has reached the limit.
     pub(crate) fn reserve_for_hooks(&self, runtime: &tokio::runtime::Handle) {
         if limits::processes_max() >= LIMIT_FOR_RESERVE {
             self.fill_reserve();
@@ -69,7 +69,7 @@ impl Commands {
         self.run(line, None, None).await
     }
 
-    /// Runs the command of a hook, as [`Commands::run`] does, with the room that is reserved for hooks.
+    /// Runs the command of a hook, as [`Commands::run`] does, with the PIDs that are reserved for hooks.
     pub(crate) async fn run_hook(
         &self,
         line: &str,
@@ -119,7 +119,7 @@ impl Commands {
 
         let (sender, exit_code) = oneshot::channel();
         let _guard = {
-            // The lock keeps the supervisor from reporting the end of the command before its id is known here.
+            // The lock keeps the supervisor from reporting the exit of the command before its id is known here.
             let mut running = lock(&self.running);
             let pid = child.start().map_err(|error| error.to_string())?;
             running.insert(pid, sender);
@@ -145,8 +145,8 @@ impl Commands {
         reap()
     }
 
-    /// Reports the end of a child. Returns whether the child was a command.
-    pub(crate) fn ended(&self, pid: Pid, exit_code: u8) -> bool {
+    /// Reports the exit of a child. Returns whether the child was a command.
+    pub(crate) fn exited(&self, pid: Pid, exit_code: u8) -> bool {
         let Some(sender) = lock(&self.running).remove(&pid) else {
             return false;
         };
@@ -155,10 +155,10 @@ impl Commands {
         true
     }
 
-    /// Kills all running commands with their children, because this process is about to end.
+    /// Kills all running commands with their children, because this process is about to exit.
     pub(crate) fn kill_all(&self) {
         for group in lock(&self.running).keys() {
-            // The command may have ended at this moment.
+            // The command may have exited at this moment.
             let _ = kill_process_group(*group, Signal::KILL);
         }
     }
@@ -172,7 +172,7 @@ impl Commands {
 impl Drop for KillGuard<'_> {
     fn drop(&mut self) {
         if self.commands.has_group(self.pid) {
-            // The command may have ended at this moment.
+            // The command may have exited at this moment.
             let _ = kill_process_group(self.pid, Signal::KILL);
         }
     }

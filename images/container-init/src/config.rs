@@ -47,7 +47,7 @@ pub(crate) struct Config {
     /// Whether a new size of the terminal is kept from the program.
     pub(crate) ignores_resize: bool,
     /// Whether this process must receive Ctrl-C itself: to run the hooks and `--stop`, and so that `--restart` does not
-    /// take the end of the program for a crash.
+    /// mistake the exit of the program for a crash.
     pub(crate) handles_interrupt: bool,
     pub(crate) job_control: JobControl,
     /// Whether the program gets the default effect of signals that were ignored when this process started.
@@ -56,7 +56,7 @@ pub(crate) struct Config {
     pub(crate) grace: Option<Duration>,
     /// How long a stop waits before its first signal, if there is no management interface to do that.
     pub(crate) pre_drain: Duration,
-    /// The signals of a stop. If it is empty, the signal that has asked for the stop is sent.
+    /// The signals of a stop. If it is empty, the signal that requested the stop is sent.
     pub(crate) stop: Vec<StopStep>,
     pub(crate) exit_map: Vec<(u8, u8)>,
     /// The exit code if the program cannot be started, in place of 126 and 127.
@@ -64,7 +64,7 @@ pub(crate) struct Config {
     pub(crate) restart: Restart,
     /// Whether orphans become children of this process even if it is not PID 1.
     pub(crate) adopts_orphans: bool,
-    /// The signal that this process gets when its parent ends.
+    /// The signal that this process gets when its parent exits.
     pub(crate) parent_death_signal: Option<Signal>,
     pub(crate) verbosity: Verbosity,
 }
@@ -99,7 +99,7 @@ pub(crate) enum Verbosity {
     Quiet,
     /// Each orphan that is reaped.
     Orphans,
-    /// Also the start and the end of the program, and each signal.
+    /// Also the start and the exit of the program, and each signal.
     Everything,
 }
 
@@ -108,7 +108,7 @@ pub(crate) fn command() -> Command {
     let install = Command::new("install")
         .about("Copy this binary into a directory, such as a volume shared with another container")
         .arg(
-            Arg::new("folder")
+            Arg::new("directory")
                 .value_name("DIR")
                 .required(true)
                 .value_parser(value_parser!(PathBuf))
@@ -242,7 +242,7 @@ impl Config {
 
     /// Whether the signals of the terminal must come to this process first, because some are changed or dropped.
     pub(crate) fn keeps_terminal(&self) -> bool {
-        // dumb-init gives the terminal away even if it rewrites such a signal.
+        // dumb-init hands the terminal to the program even if it rewrites such a signal.
         if self.tool.is_some() {
             return false;
         }
@@ -268,11 +268,9 @@ fn is_stopped_by_resize(target: &Target) -> bool {
         return false;
     };
     // The second word counts too, because images put a script such as `docker-php-entrypoint` in front.
-    let names = words
+    let mut names = words
         .iter()
         .take(2)
         .filter_map(|word| Path::new(word).file_name());
-    names
-        .into_iter()
-        .any(|name| STOPPED_BY_RESIZE.iter().any(|known| name == *known))
+    names.any(|name| STOPPED_BY_RESIZE.iter().any(|known| name == *known))
 }

@@ -82,7 +82,7 @@ impl Program {
     }
 
     /// Runs a hook once. `input` is the standard input of a command or the body of a request, and `output` gets the
-    /// standard output or the body of the answer.
+    /// standard output or the body of the response.
     pub(crate) async fn run_hook(
         &self,
         hook: &Hook,
@@ -133,7 +133,7 @@ async fn post(url: &str, input: Option<&File>, mut output: Option<&File>) -> Res
     if !response.status().is_success() {
         return Err(Failure {
             reason: format!("status {}", response.status()),
-            // A proxy in front of a program that does not listen yet answers with 502.
+            // A proxy in front of a program that does not listen yet responds with 502.
             is_too_early: matches!(response.status().as_u16(), 502 | 503),
         });
     }

@@ -1,4 +1,4 @@
-//! Keeps room for the program and its hooks below the limits of processes and of open files.
+//! Reserves PIDs and file descriptors for the program and its hooks, so that they can start near the limits.
 
 use std::fs::{self, File};
 use std::io;
@@ -48,8 +48,8 @@ pub(crate) fn can_spawn(processes: usize) -> bool {
     Reserve::new(processes, 0).threads.len() == processes
 }
 
-/// Starts all threads that the runtime may use for blocking calls. A thread that started later could take the room
-/// that a hook has just got from the reserve.
+/// Starts all threads that the runtime may use for blocking calls. A thread that started later could take the PIDs that
+/// a hook has just got from the reserve.
 pub(crate) fn start_blocking_threads(runtime: &tokio::runtime::Handle) {
     // Each call holds a thread until its sender is dropped, so the next call needs a new one.
     let mut senders = Vec::new();

@@ -1,4 +1,4 @@
-//! Starts the program; all other code is in the library.
+//! The entry point of the binary; all other code is in the library.
 //!
 //! This image uses the allocator of the C library, because it allocates little and must start in microseconds.
 

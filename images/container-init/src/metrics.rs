@@ -14,7 +14,7 @@ use crate::probe;
 use crate::process_tree::Process;
 use crate::program::Program;
 
-/// Time limit for the program's own metrics. Prometheus gives up after 10 seconds by default.
+/// Time limit for the program's own metrics. Prometheus times out after 10 seconds by default.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
@@ -31,7 +31,7 @@ pub(crate) struct Metrics {
     /// The value of `--metrics-from`.
     url: Option<String>,
     runtime: tokio::runtime::Handle,
-    /// The highest CPU time so far, in clock ticks. A sum over processes that end meanwhile can be too low.
+    /// The highest CPU time so far, in clock ticks. A sum over processes that exit meanwhile can be too low.
     cpu_ticks: AtomicU64,
     /// The program of a sidecar to which `cpu_ticks` belongs.
     counted_pid: AtomicI32,
@@ -182,8 +182,8 @@ impl Metrics {
         if !response.status().is_success() {
             return Err(format!("status {}", response.status()));
         }
-        let page = http_client::body(response, RESPONSE_BYTES_MAX).await;
-        Ok(String::from_utf8_lossy(&page.map_err(|error| error.to_string())?).into_owned())
+        let body = http_client::body(response, RESPONSE_BYTES_MAX).await;
+        Ok(String::from_utf8_lossy(&body.map_err(|error| error.to_string())?).into_owned())
     }
 }
 
@@ -195,12 +195,12 @@ impl Wrapped for Metrics {
             .collect()
     }
 
-    fn merge_metrics(&self, mut page: String) -> String {
+    fn merge_metrics(&self, mut text: String) -> String {
         let Some(url) = &self.url else {
-            return page;
+            return text;
         };
         let fetched = self.runtime.block_on(self.fetch(url));
-        let merged = fetched.and_then(|own| merge::join(&page, &own));
+        let merged = fetched.and_then(|own| merge::join(&text, &own));
 
         let mut families = Families::default();
         add_fetch_result(merged.is_ok(), &mut families);
@@ -210,7 +210,7 @@ impl Wrapped for Metrics {
         match merged {
             Ok(merged) => {
                 logged.clear();
-                page = merged;
+                text = merged;
             }
             Err(error) if logged.is_new(&error) => {
                 tracing::warn!(
@@ -220,6 +220,6 @@ impl Wrapped for Metrics {
             }
             Err(_) => {}
         }
-        format!("{page}# HELP {name} {help}\n# TYPE {name} gauge\n{name} {is_up}\n")
+        format!("{text}# HELP {name} {help}\n# TYPE {name} gauge\n{name} {is_up}\n")
     }
 }

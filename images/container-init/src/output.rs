@@ -101,8 +101,8 @@ impl Tee {
         let state = self.state.lock();
         state.routes.iter().filter_map(Weak::upgrade).any(|route| {
             let mut sources = [PollFd::new(&route.source, PollFlags::empty())];
-            let has_answered = poll(&mut sources, Some(&Timespec::default())).is_ok();
-            has_answered && sources[0].revents().contains(PollFlags::HUP)
+            let poll_succeeded = poll(&mut sources, Some(&Timespec::default())).is_ok();
+            poll_succeeded && sources[0].revents().contains(PollFlags::HUP)
         })
     }
 

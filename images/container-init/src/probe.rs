@@ -16,7 +16,7 @@ const EXPECTED: &str =
 /// The beginnings of checks.
 const KINDS: [&str; 5] = ["http://", "https://", "tcp://", "exec:", "file:"];
 
-/// A way to ask whether something works.
+/// A way to check whether something works.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Probe {
     /// A `GET` request gets a status from 200 to 399.
@@ -123,7 +123,7 @@ impl fmt::Display for Probe {
 }
 
 impl Program {
-    /// Runs a probe once. An error names the probe and says what is wrong.
+    /// Runs a probe once. An error names the probe and describes the failure.
     pub(crate) async fn check(&self, probe: &Probe, timeout: Duration) -> Result<(), String> {
         let result = tokio::time::timeout(timeout, self.run_probe(probe)).await;
         let result = result
@@ -136,7 +136,7 @@ impl Program {
             Probe::Http(url) => {
                 let response = send(check_client(url)?.get(url)).await?;
                 let status = response.status();
-                // A server may log an error if its client leaves before the end of the answer.
+                // A server may log an error if its client disconnects before the end of the response.
                 let _ = http_client::body(response, 64 * 1024).await;
                 if status.is_success() || status.is_redirection() {
                     Ok(())
@@ -166,7 +166,7 @@ impl Program {
 }
 
 /// A client for a hook or for the program's metrics. It verifies the certificate of another machine. A certificate
-/// seldom names a loopback address, where no other machine can answer.
+/// seldom names a loopback address, where no other machine can respond.
 pub(crate) fn client(url: &str) -> Result<reqwest::Client, String> {
     build_client(url, is_loopback(url))
 }

@@ -67,7 +67,7 @@ impl Process {
         set.is_some_and(|set| (set >> (signal.as_raw() - 1)) & 1 == 1)
     }
 
-    /// Sends a signal. A process that has ended, or that this user may not signal, is skipped.
+    /// Sends a signal. A process that has exited, or that this user may not signal, is skipped.
     pub(crate) fn signal(&self, signal: Signal) {
         let _ = kill_process(self.pid, signal);
     }

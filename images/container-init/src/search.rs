@@ -41,7 +41,7 @@ struct Entry {
     parent: Option<Pid>,
     /// The name in `/proc/PID/comm`, and the file name in the first word of the command line.
     names: [String; 2],
-    /// False for a moment while a process starts its program, and while it ends.
+    /// False for a moment while a process starts its program, and while it exits.
     has_command_line: bool,
     /// Whether an argument is `exec`. With that, leader-elector runs the application instead of being a sidecar.
     has_exec_argument: bool,
@@ -170,7 +170,7 @@ impl Table {
 
     /// A process, its parent, and so on.
     fn lineage<'t>(&'t self, entry: &'t Entry) -> impl Iterator<Item = &'t Entry> {
-        // An id that was used again while the table was read could make a circle.
+        // An id that was used again while the table was read could make a cycle.
         std::iter::successors(Some(entry), |child| self.get(child.parent?)).take(self.entries.len())
     }
 

@@ -43,23 +43,11 @@ pub(crate) struct Received {
 pub(crate) fn parse(text: &str) -> Result<Signal, String> {
     let upper = text.trim().to_ascii_uppercase();
     let name = upper.strip_prefix("SIG").unwrap_or(&upper);
-    let offset = |text: &str| {
-        if text.is_empty() {
-            Some(0)
-        } else {
-            text.parse::<i8>().ok().map(i32::from)
-        }
-    };
-    let real_time = Signal::rt_min().as_raw()..=Signal::rt_max().as_raw();
 
     let number = if let Some(rest) = name.strip_prefix("RTMIN") {
-        offset(rest)
-            .map(|offset| real_time.start() + offset)
-            .filter(|it| real_time.contains(it))
+        real_time_number(Signal::rt_min(), rest)
     } else if let Some(rest) = name.strip_prefix("RTMAX") {
-        offset(rest)
-            .map(|offset| real_time.end() + offset)
-            .filter(|it| real_time.contains(it))
+        real_time_number(Signal::rt_max(), rest)
     } else {
         let named = format!("SIG{name}").parse::<signal::Signal>();
         named.ok().map(|it| it as i32).or(name.parse().ok())
@@ -67,6 +55,17 @@ pub(crate) fn parse(text: &str) -> Result<Signal, String> {
     number
         .and_then(from_number)
         .ok_or_else(|| "expected a signal such as TERM, SIGQUIT, 15 or RTMIN+3".to_owned())
+}
+
+/// The number of the real-time signal at an offset such as `+3` from `base`. An empty offset means `base` itself.
+fn real_time_number(base: Signal, offset: &str) -> Option<i32> {
+    let offset: i8 = match offset {
+        "" => 0,
+        text => text.parse().ok()?,
+    };
+    let number = base.as_raw() + i32::from(offset);
+    let real_time = Signal::rt_min().as_raw()..=Signal::rt_max().as_raw();
+    real_time.contains(&number).then_some(number)
 }
 
 pub(crate) fn from_number(number: i32) -> Option<Signal> {
@@ -104,7 +103,7 @@ impl Signals {
         }
     }
 
-    /// The descriptor that is readable while signals wait. Without one, the caller must ask again and again.
+    /// The descriptor that is readable while signals wait. Without one, the caller must poll.
     pub(crate) fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         match self {
             Self::Descriptor(descriptor) => Some(descriptor.as_fd()),

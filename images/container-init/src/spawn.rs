@@ -19,7 +19,7 @@ use crate::{environment, limits};
 /// The shell that runs the commands of checks and hooks.
 pub(crate) const SHELL: &str = "/bin/sh";
 
-/// Whether a process may ask for a signal at the end of its parent. Some sandboxes refuse that.
+/// Whether a process may request a signal for when its parent exits. Some sandboxes refuse that.
 static HAS_DEATH_SIGNAL: LazyLock<bool> = LazyLock::new(|| {
     let unchanged = parent_process_death_signal().and_then(set_parent_process_death_signal);
     unchanged.is_ok()
@@ -197,7 +197,7 @@ impl NotStarted {
     }
 }
 
-/// Why the system says "no such file" about a file that exists.
+/// Explains why the system reports "no such file" about a file that exists.
 fn missing_interpreter(start: &[u8]) -> String {
     let Some(line) = start.strip_prefix(b"#!") else {
         return "its dynamic linker is missing; it may be built for another C library, such as glibc instead of musl".to_owned();

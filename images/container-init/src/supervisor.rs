@@ -35,7 +35,7 @@ use stop::Stop;
 
 /// The exit code after a failure of this process itself.
 pub(crate) const OWN_FAILURE: u8 = 125;
-/// How long killed processes are waited for. One that waits for a broken disk never ends.
+/// How long killed processes are waited for. One that waits for a broken disk never exits.
 const KILL_TIME: Duration = Duration::from_secs(1);
 /// Pauses before restarts. A program that has run for as long as the longest pause gets the first one again.
 const RESTARTS: RetryPolicy = RetryPolicy {
@@ -50,15 +50,15 @@ const POLLING: RetryPolicy = RetryPolicy {
 
 /// The management interface, as the supervisor sees it.
 pub(crate) trait Observer {
-    /// The program has started or ended.
+    /// The program has started or exited.
     fn set_running(&self, is_running: bool);
     /// The first process of the program has exited with this exit code.
     fn exited(&self, exit_code: u8);
-    /// A sidecar has searched its program in vain.
+    /// A sidecar has not found its program.
     fn explain_missing_program(&self, reason: &str);
     /// The program is about to be restarted. Returns true if that must wait for [`Event::Start`].
     fn prepare_restart(&self) -> bool;
-    /// A signal has asked for a stop. The interface saves and drains, and then sends [`Event::Stop`].
+    /// A signal has requested a stop. The interface saves and drains, and then sends [`Event::Stop`].
     fn request_stop(&self, signal: Signal);
     /// Whether a shutdown has begun.
     fn is_shutting_down(&self) -> bool;
@@ -66,7 +66,7 @@ pub(crate) trait Observer {
     fn beat(&self) -> Duration;
 }
 
-/// Looks after the program until it has ended for good.
+/// Supervises the program until it has exited for good.
 pub(crate) struct Supervisor {
     config: Config,
     signals: Signals,
@@ -85,7 +85,7 @@ pub(crate) struct Supervisor {
     network: Option<NetworkWatch>,
     phase: Phase,
     last_exit: Option<Exit>,
-    /// The first signal that has asked for a stop.
+    /// The first signal that has requested a stop.
     stop_signal: Option<Signal>,
     stop: Option<Stop>,
     /// The last stop signal that was sent to the whole process group of the program.
@@ -101,7 +101,7 @@ enum Phase {
         pid: Pid,
         since: Instant,
     },
-    /// The first process has exited, and the others were asked to end. They are killed at `until`.
+    /// The first process has exited, and the others were signalled to exit. They are killed at `until`.
     Leftovers {
         exit_code: u8,
         until: Instant,
@@ -192,18 +192,15 @@ impl Supervisor {
         self.observer.is_some()
     }
 
-    /// The exit code, if the program could not be started.
-    pub(crate) fn early_exit_code(&self) -> Option<u8> {
-        match self.phase {
-            Phase::Finished(exit_code) => Some(exit_code),
-            _ => None,
-        }
+    /// Whether this process is about to exit, for example because the program could not be started.
+    pub(crate) fn is_finished(&self) -> bool {
+        matches!(self.phase, Phase::Finished(_))
     }
 
     /// Runs until the program has exited for good, and returns the exit code of this process.
     pub(crate) fn run(&mut self) -> u8 {
         loop {
-            // Ends come first, so that no signal goes to a program that has ended already.
+            // Children are reaped first, so that no signal goes to a program that has exited already.
             let has_children = self.reap();
             self.advance(has_children);
             self.advance_search(Instant::now());
@@ -228,7 +225,7 @@ impl Supervisor {
         }
     }
 
-    /// Waits after the end of the program while `is_busy` is true, and reaps children meanwhile. During a stop, waits
+    /// Waits after the exit of the program while `is_busy` is true, and reaps children meanwhile. During a stop, waits
     /// at most for `time_in_stop`, and returns false if that was not enough.
     pub(crate) fn wait_while(
         &mut self,
@@ -247,7 +244,7 @@ impl Supervisor {
             while let Some(received) = self.signals.next() {
                 self.on_signal(received);
             }
-            // All events are about the program, which has ended.
+            // All events are about the program, which has exited.
             while self.events.next().is_some() {}
             self.reap();
         }
@@ -284,12 +281,12 @@ impl Supervisor {
         // After an interruption, the loop just looks at everything once more.
         let _ = poll(&mut sources, timeout.as_ref());
 
-        if self.external.as_ref().is_some_and(External::has_ended) {
+        if self.external.as_ref().is_some_and(External::has_exited) {
             self.on_external_exit();
         }
     }
 
-    /// Collects the exit codes of all children that have ended. Returns whether children are left.
+    /// Collects the exit codes of all children that have exited. Returns whether children are left.
     fn reap(&mut self) -> bool {
         loop {
             let mut options = WaitOptions::NOHANG;
@@ -320,7 +317,7 @@ impl Supervisor {
                     pid: program,
                     since,
                 } if program == pid => self.on_exit(pid, exit_code, since),
-                _ if self.program.commands.ended(pid, exit_code) => {}
+                _ if self.program.commands.exited(pid, exit_code) => {}
                 _ if management::was_helper(pid) => {}
                 _ => {
                     self.program.orphans_reaped.fetch_add(1, Ordering::Relaxed);
@@ -445,6 +442,13 @@ impl Supervisor {
             .as_ref()
             .is_some_and(|it| it.is_shutting_down());
         is_shutting_down || self.stop_signal.is_some() || self.stop.is_some()
+    }
+
+    /// Records that the program was started or found.
+    fn set_running(&mut self, pid: Pid, since: Instant) {
+        self.phase = Phase::Running { pid, since };
+        self.report(&format!("the program runs as process {pid}"));
+        self.set_pid(Some(pid));
     }
 
     fn set_pid(&self, pid: Option<Pid>) {

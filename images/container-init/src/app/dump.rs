@@ -89,8 +89,8 @@ async fn dump(State(dumper): State<Dumper>) -> Result<Json<Value>, Problem> {
     Ok(Json(json!({"signal": name, "output": output})))
 }
 
-/// Chooses a process that has a handler for the signal. A shell is never chosen: it has no stacks to print,
-/// and bash with a trap for `EXIT` has handlers that end the script.
+/// Chooses a process that has a handler for the signal. A shell is never chosen: it has no stacks to print, and bash
+/// with a trap for `EXIT` has handlers that terminate the script.
 fn receiver(program: &Program, first: Pid, signal: Signal) -> Option<Pid> {
     if !process_tree::are_visible() {
         return Some(first);

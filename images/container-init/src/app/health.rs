@@ -15,7 +15,7 @@ use crate::config::Args;
 use crate::probe::Probe;
 use crate::program::Program;
 
-/// Failures of `--live` in a row after which `/livez` fails. One slow answer must not restart a container.
+/// Failures of `--live` in a row after which `/livez` fails. One slow response must not restart a container.
 const LIVE_FAILURES_MAX: u32 = 3;
 /// Longest time between two checks of a program that is starting.
 const STARTUP_PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -40,7 +40,7 @@ pub(super) struct Health {
 }
 
 impl Health {
-    /// Starts the checks. `running` tells of each start and end of the program. `state` is restored after each
+    /// Starts the checks. `running` reports each start and exit of the program. `state` is restored after each
     /// start. `work` drains a program that starts during a drain.
     pub(super) fn start(
         handle: &Handle,
@@ -78,7 +78,7 @@ impl Health {
         let liveness_health = Arc::clone(&health);
         handle.set_liveness(move || liveness_health.liveness());
 
-        // A sidecar that cannot identify the program knows nothing against it, unless it has a check or a restore to
+        // A sidecar that cannot identify the program reports the pod as ready, unless it has a check or a restore to
         // run.
         let has_conditions =
             args.startup.is_some() || args.ready.is_some() || args.restore.is_some();
@@ -180,7 +180,7 @@ impl Health {
         if self.program.is_paused() {
             return Some(Ok(()));
         }
-        // Clients of the probe port can use up our descriptors, and that says nothing about the program.
+        // Clients of the probe port can use up our descriptors, which is not a failure of the program.
         if has_passed && lacks_descriptors() {
             return Some(Ok(()));
         }
@@ -200,7 +200,7 @@ impl Health {
                 self.set_has_passed_check();
             }
             let was_ready = self.was_ready.fetch_or(result.is_ok(), Ordering::Relaxed);
-            // A program that has just started is asked more often, so that it gets work as soon as it can.
+            // A program that has just started is probed more often, so that it gets work as soon as it can.
             if result.is_ok() || was_ready || start.elapsed() >= self.every {
                 return result;
             }

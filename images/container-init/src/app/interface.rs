@@ -34,7 +34,7 @@ use crate::supervisor::{Event, OWN_FAILURE, Observer, Sender, Supervisor};
 const NO_STATE: &str =
     "container-init does not know the state of the program; set --save and --restore";
 
-/// The exit codes that look like a clean stop: success, and the end by SIGINT or SIGTERM.
+/// The exit codes that look like a clean stop: success, and termination by SIGINT or SIGTERM.
 const CLEAN_CODES: [u8; 3] = [0, 130, 143];
 
 /// The running management interface.
@@ -61,7 +61,7 @@ struct InterfaceObserver {
     events: Sender,
     program: Arc<Program>,
     save_dir: Option<PathBuf>,
-    /// The marks of a sidecar's program, which are removed when it ends.
+    /// The marks of a sidecar's program, which are removed when it exits.
     marks: Cell<Marks>,
 }
 
@@ -214,10 +214,10 @@ impl Interface {
         }
 
         self.handle.set_exit_code(exit_code);
-        // The hook --save may still be uploading, or may itself have ended the program.
+        // The hook --save may still be uploading, or may itself have terminated the program.
         supervisor.wait_while(self.grace, || self.is_saving());
 
-        // Without a file or a termination message, only the exit code can tell of a failed save when the log is gone.
+        // Without a file or a termination message, only the exit code can report a failed save when the log is gone.
         let is_unrecorded = self
             .state
             .as_ref()
@@ -251,7 +251,7 @@ impl Interface {
         is_saved.get() == Some(&true)
     }
 
-    /// Whether a hook is saving the state, and a shutdown has not given it up.
+    /// Whether a hook is saving the state, and a shutdown has not abandoned it.
     fn is_saving(&self) -> bool {
         let is_running = |state: &Arc<State>| state.is_saving();
         self.state.as_ref().is_some_and(is_running) && !has_ended(self.handle.state())
@@ -262,7 +262,7 @@ impl Interface {
     pub(super) fn finish(self, exit_code: u8) -> u8 {
         self.handle.finish_now();
         match self.handle.run(self.work) {
-            // The management thread may end the process first, and the code must be the same then.
+            // The management thread may exit the process first, and the code must be the same then.
             reason @ ExitReason::Aborted => reason.code(),
             _ => exit_code,
         }
@@ -276,19 +276,19 @@ fn has_ended(state: management::State) -> bool {
     )
 }
 
-/// Lets the program go on after a panic in another thread.
+/// Lets the program keep running after a panic in another thread.
 fn outlive_panics(events: Sender) {
     panics::contain(move |thread| match thread {
         "management" => events.send(Event::InterfaceFailed),
         prepare::THREAD => events.send(Event::Fail(
             "failed to prepare the program's start".to_owned(),
         )),
-        // Only one request or one check stays without an answer.
+        // Only one request or one check gets no response.
         _ => {}
     });
 }
 
-/// A forced shutdown ends this process at once, and must not leave the program behind.
+/// A forced shutdown terminates this process at once, and must not leave the program behind.
 fn kill_on_abort(handle: &Handle, events: Sender, program: Arc<Program>) {
     let mut states = handle.states();
     handle.runtime().spawn(async move {
@@ -297,7 +297,7 @@ fn kill_on_abort(handle: &Handle, events: Sender, program: Arc<Program>) {
         }
         events.send(Event::Kill);
 
-        // The management thread ends the process without waiting for the supervisor. It cannot do so during this task.
+        // The management thread exits the process without waiting for the supervisor. It cannot do so during this task.
         program.commands.kill_all();
         if program.is_external() {
             program.set_paused(false);
@@ -352,7 +352,7 @@ impl Observer for InterfaceObserver {
         if is_running {
             self.status.started();
         } else if let Some(state) = &self.state {
-            state.program_has_ended();
+            state.program_has_exited();
         }
         self.running.send_replace(is_running);
     }

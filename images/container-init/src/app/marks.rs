@@ -12,7 +12,7 @@ use crate::program::Program;
 /// A fact about a running program.
 #[derive(Clone, Copy)]
 pub(super) enum Mark {
-    /// A sidecar has seen the program start, and owes it the saved state.
+    /// A sidecar has seen the program start, and has not restored its state yet.
     AwaitsState,
     /// The program has the newest state, which a restore would overwrite.
     HasState,
@@ -81,7 +81,7 @@ impl Marks {
         }
     }
 
-    /// Removes the marks of a program that has ended.
+    /// Removes the marks of a program that has exited.
     pub(super) fn remove_all(&self) {
         for mark in [Mark::AwaitsState, Mark::HasState, Mark::Drained] {
             self.remove(mark);

@@ -1,4 +1,4 @@
-//! Keeps a panic in the management interface from ending this process, and with it the program.
+//! Keeps a panic in the management interface from terminating this process, and with it the program.
 
 use std::{panic, thread};
 

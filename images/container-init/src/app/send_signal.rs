@@ -50,7 +50,7 @@ async fn send(State(receiver): State<Receiver>, body: Bytes) -> Result<Json<Valu
         ));
     }
 
-    // The members are listed first, because the signal may end the process that connects them.
+    // The members are listed first, because the signal may terminate the process that connects them.
     let members = if receiver.is_group {
         program.other_group_members()
     } else {

@@ -1,7 +1,7 @@
 //! Starts the management interface and the program, in the order that the settings need.
 //!
-//! A program that runs is never ended because of the interface. So everything that must fail the start, such as a port
-//! that the user has named, is tried before the program.
+//! A program that runs is never terminated because of the interface. So everything that must fail the start, such as a
+//! port that the user has named, is tried before the program.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ const LOW_PROCESS_LIMIT: u64 = 1000;
 /// Maximum number of descriptors that the start of the program needs.
 const DESCRIPTORS_OF_START: usize = 5;
 
-/// Starts to copy the program's output, if the settings ask for that.
+/// Starts to copy the program's output, if the settings require it.
 pub(super) fn tee(args: &Args, supervisor: &mut Supervisor) -> Option<Arc<Tee>> {
     if args.logs == Logs::Inherit && args.dump_signal.is_none() {
         return None;
@@ -57,7 +57,7 @@ pub(super) fn interface_and_program(
 
     if !is_interface_first(&loaded) {
         supervisor.start();
-        if supervisor.early_exit_code().is_some() {
+        if supervisor.is_finished() {
             return Ok(None);
         }
         let started = Interface::start(loaded, supervisor, tee);

@@ -22,8 +22,8 @@ use crate::scratch;
 use crate::supervisor::{Event, Sender};
 use failure::SaveFailure;
 
-/// Time within which the supervisor notices the end of a program whose connection has just broken.
-const END_NOTICED_WITHIN: Duration = Duration::from_millis(500);
+/// Time within which the supervisor notices the exit of a program whose connection has just broken.
+const EXIT_NOTICED_WITHIN: Duration = Duration::from_millis(500);
 
 /// The state of the program.
 pub(super) struct State {
@@ -34,7 +34,7 @@ pub(super) struct State {
     /// Whether `--restore` has run for the present start of the program. An earlier save would replace a good state
     /// by that of an empty program.
     pub(super) is_restored: AtomicBool,
-    /// Whether the program had its state when it ended.
+    /// Whether the program had its state when it exited.
     was_restored: AtomicBool,
     /// Whether the program has exited for good, so that a save runs `--save-after-exit` in place of `--save`.
     is_after_exit: AtomicBool,
@@ -104,8 +104,8 @@ impl State {
         }))
     }
 
-    /// Notes that a sidecar owes the state to a program that has just started, in case the sidecar is restarted before
-    /// the program can take it.
+    /// Notes that a program that has just started still needs its state, in case the sidecar is restarted before the
+    /// program can take it.
     pub(super) fn program_has_started(&self) {
         if self.args.restore.is_some() && self.program.is_external() {
             let marks = self.marks();
@@ -116,7 +116,7 @@ impl State {
     }
 
     /// Restores the state for a start or a restart of the program, and from then on lets a shutdown save it. Blocks
-    /// until the hook has ended.
+    /// until the hook has finished.
     pub(super) fn restore_at_start(self: &Arc<Self>) {
         self.is_restored.store(false, Ordering::Relaxed);
         self.was_interrupted.store(false, Ordering::Relaxed);
@@ -202,7 +202,8 @@ impl State {
         self.failure.text().is_some()
     }
 
-    /// Records a save that is missing when this process exits. Returns whether a save has failed and no file says so.
+    /// Records a save that is missing when this process exits. Returns whether a save has failed and no file
+    /// records it.
     pub(super) fn record_last_failure(&self) -> bool {
         let has_failed_save =
             self.failure.is_open() || self.has_skipped_save.load(Ordering::Relaxed);
@@ -212,8 +213,8 @@ impl State {
         has_failed_save && self.failure.is_unrecorded()
     }
 
-    /// Is called when the program has exited. A further start needs a restore of its own.
-    pub(super) fn program_has_ended(&self) {
+    /// Called when the program has exited. A further start needs a restore of its own.
+    pub(super) fn program_has_exited(&self) {
         let was_restored = self.is_restored.swap(false, Ordering::Relaxed);
         self.was_restored.store(was_restored, Ordering::Relaxed);
     }
@@ -235,7 +236,7 @@ impl State {
             return skip("the program failed or was killed, so its files may be stale or corrupt");
         }
         if self.args.restore.is_none() {
-            // The program may have ended before its start was noticed.
+            // The program may have exited before its start was noticed.
             self.handle.keep_state(Arc::<Self>::clone(self));
         } else if !self.was_restored.load(Ordering::Relaxed) {
             return skip("the --restore hook has not succeeded since the program started");
@@ -289,7 +290,7 @@ impl State {
         }
     }
 
-    /// Says which save is missing. The management interface itself reports a save that runs or has failed.
+    /// Describes which save is missing. The management interface itself reports a save that runs or has failed.
     pub(super) fn loss(&self) -> Option<&'static str> {
         if self.has_saved_after_exit.load(Ordering::Relaxed) {
             return None;
@@ -331,11 +332,11 @@ impl State {
         Ok(hook)
     }
 
-    /// Whether the program has loaded its state, as far as the checks tell. A save during a slow start would replace
+    /// Whether the program has loaded its state, according to the checks. A save during a slow start would replace
     /// the state by a part of it.
     ///
     /// # Errors
-    /// `--startup` says that the program is still starting.
+    /// `--startup` reports that the program is still starting.
     fn has_loaded(&self) -> Result<bool> {
         let program = &self.program;
         if self.is_after_exit.load(Ordering::SeqCst)
@@ -453,10 +454,10 @@ impl SavedState for State {
         };
 
         if pid.is_some() {
-            std::thread::park_timeout(END_NOTICED_WITHIN);
+            std::thread::park_timeout(EXIT_NOTICED_WITHIN);
         }
-        let has_ended = program.pid() != pid || (needs_program && pid.is_none());
-        if !has_ended && !self.handle.is_shutting_down() {
+        let has_exited = program.pid() != pid || (needs_program && pid.is_none());
+        if !has_exited && !self.handle.is_shutting_down() {
             return Err(failure.into());
         }
         self.was_interrupted.store(true, Ordering::Relaxed);
@@ -488,7 +489,7 @@ fn keep_previous(file: &Path) -> Result<()> {
         copy = file.with_extension(format!("state.kept.{number}"));
     }
 
-    // A save replaces the file and never changes it, so a link is as good as a copy, and needs no room.
+    // A save replaces the file and never changes it, so a link is as good as a copy, and needs no disk space.
     fs::hard_link(file, &copy)
         .or_else(|_| fs::copy(file, &copy).and_then(|_| File::open(&copy)?.sync_all()))
         .with_context(|| {

@@ -1,4 +1,4 @@
-//! Pauses, drains and stops the program when the management interface asks for that.
+//! Pauses, drains and stops the program at the request of the management interface.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -14,14 +14,14 @@ use tokio::sync::{mpsc, oneshot};
 use super::marks::{Mark, Marks};
 use super::state::State;
 use crate::config::Args;
-use crate::hook::Failure;
+use crate::hook::{Failure, Hook};
 use crate::program::Program;
 use crate::supervisor::{Event, Sender};
 
 /// Time between two tries to drain a program that has just started.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// The program as work that must end before this process does.
+/// The program as work that must finish before this process exits.
 pub(super) struct Work {
     program: Arc<Program>,
     events: Sender,
@@ -50,7 +50,7 @@ enum Task {
     /// The program has started, and must be drained if a drain was requested before. A program that an earlier sidecar
     /// has left drained must take work again.
     Started,
-    /// Drain the program if an earlier drain has failed, and then say that all hooks have ended.
+    /// Drain the program if an earlier drain has failed, and then report that all hooks have finished.
     PrepareStop(oneshot::Sender<()>),
 }
 
@@ -131,7 +131,7 @@ impl Work {
         self.queue(Task::SetDrained(is_drained));
     }
 
-    /// The result of `--drain` or `--undrain`, once the hook has ended.
+    /// The result of `--drain` or `--undrain`, once the hook has finished.
     fn hook_outcome(&self, is_drain: bool) -> Poll<Result<(), String>> {
         let status = lock(&self.status);
         if status.is_drain_requested != is_drain || status.unfinished > 0 {
@@ -209,10 +209,7 @@ impl Hooks {
 
         self.marks().set(Mark::Drained);
         let is_last_try = self.handle.is_shutting_down();
-        let result = self
-            .program
-            .run_hook(hook, None, None, self.args.hook_timeout)
-            .await;
+        let result = self.run_hook(hook).await;
         if result.is_ok() || is_last_try {
             self.drained = pid;
         }
@@ -225,6 +222,11 @@ impl Hooks {
             self.drained = self.program.pid();
             self.undrain().await;
         }
+    }
+
+    async fn run_hook(&self, hook: &Hook) -> Result<(), Failure> {
+        let timeout = self.args.hook_timeout;
+        self.program.run_hook(hook, None, None, timeout).await
     }
 
     fn marks(&self) -> Marks {
@@ -240,10 +242,7 @@ impl Hooks {
         }
         let is_running = self.program.pid().is_some();
         if let Some(hook) = self.args.undrain.as_ref().filter(|_| is_running) {
-            let result = self
-                .program
-                .run_hook(hook, None, None, self.args.hook_timeout)
-                .await;
+            let result = self.run_hook(hook).await;
             if result.is_ok() {
                 self.marks().remove(Mark::Drained);
             }

@@ -59,20 +59,16 @@ const NEED_CHILD: [&str; 7] = [
 /// Flags that could kill a wrong process or lose the state if a sidecar chose its program by itself.
 const NEED_NAMED_PROGRAM: [&str; 3] = ["stop", "save", "restore"];
 
+/// Flags that add a periodic check.
+const WITH_CHECK: &[&str] = &["wait-for", "startup", "live", "ready", "drain", "undrain"];
 /// Flags that have an effect only together with one of the flags beside them.
 const ADJUST_OTHERS: [(&str, &[&str]); 7] = [
     ("replicate-max", &["replicate"]),
     ("replicate-api", &["replicate"]),
     ("replicate-secret-file", &["replicate"]),
     ("wait-timeout", &["wait-for"]),
-    (
-        "check-every",
-        &["wait-for", "startup", "live", "ready", "drain", "undrain"],
-    ),
-    (
-        "check-timeout",
-        &["wait-for", "startup", "live", "ready", "drain", "undrain"],
-    ),
+    ("check-every", WITH_CHECK),
+    ("check-timeout", WITH_CHECK),
     (
         "hook-timeout",
         &["drain", "undrain", "save", "save-after-exit", "restore"],
@@ -145,7 +141,7 @@ pub(super) fn check(loaded: &Loaded<Args>, target: &Target) -> Result<(), Config
     Ok(())
 }
 
-/// Says which flags have no effect, or less effect than the user may expect.
+/// Reports which flags have no effect, or less effect than the user may expect.
 pub(crate) fn warnings(loaded: &Loaded<Args>, target: &Target) -> Vec<String> {
     let args = &loaded.args;
     let mut warnings = Vec::new();
@@ -175,7 +171,7 @@ pub(crate) fn idle_warnings(loaded: &Loaded<Args>) -> Vec<String> {
         .collect()
 }
 
-/// Each flag that is set in vain, with the reason.
+/// Each flag that is set but has no effect, with the reason.
 fn flags_without_effect(loaded: &Loaded<Args>, target: &Target) -> Vec<(&'static str, String)> {
     let args = &loaded.args;
     let mut flags = Vec::new();

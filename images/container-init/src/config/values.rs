@@ -1,4 +1,4 @@
-//! Reads the values of flags. An error says what was expected.
+//! Reads the values of flags. An error describes what was expected.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use management::duration;
 
 use crate::signal::{self, Signal};
 
-/// A signal of a stop, and how long the program has to end before the next one.
+/// A signal of a stop, and how long the program has to exit before the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StopStep {
     pub(crate) signal: Signal,
@@ -22,7 +22,7 @@ pub(crate) struct StopSteps(pub(crate) Vec<StopStep>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Restart {
     Never,
-    /// At most so many times.
+    /// The program is restarted at most this many times.
     OnFailure(u64),
 }
 

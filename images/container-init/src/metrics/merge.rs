@@ -2,7 +2,7 @@
 //!
 //! The program's series keep their names and labels. Where we have a metric of the same name, such as
 //! `process_cpu_seconds_total`, they get the label `source="child"`. Timestamps are removed, and so are the series
-//! `…_created` with which client libraries tell when a counter, a histogram or a summary was made.
+//! `…_created` in which client libraries report when a counter, a histogram or a summary was created.
 
 use std::collections::HashMap;
 
@@ -27,27 +27,27 @@ struct Sample<'p> {
     is_marked: bool,
 }
 
-/// The metrics of a page, in their order.
+/// The metrics of a `/metrics` response, in their order.
 #[derive(Default)]
 struct Exposition<'p> {
     families: Vec<Family<'p>>,
     positions: HashMap<&'p str, usize>,
 }
 
-/// Returns the joined page.
+/// Returns the merged metrics in the text format.
 ///
 /// # Errors
-/// The program's page has a line that is not valid, which would make Prometheus refuse the whole page.
+/// The program's metrics have an invalid line, which would make Prometheus reject the whole scrape.
 pub(super) fn join(ours: &str, program: &str) -> Result<String, String> {
-    let mut page = Exposition::parse(ours)?;
+    let mut exposition = Exposition::parse(ours)?;
     let mut program = Exposition::parse(program.trim_start_matches('\u{feff}'))?;
     program.remove_creation_times();
     for mut family in program.families {
-        let Some(position) = page.positions.get(family.name) else {
-            page.families.push(family);
+        let Some(position) = exposition.positions.get(family.name) else {
+            exposition.families.push(family);
             continue;
         };
-        let own = &mut page.families[*position];
+        let own = &mut exposition.families[*position];
         // The series of a histogram or a summary would not fit below the type of our metric.
         family.samples.retain(|sample| sample.name == own.name);
         for sample in family.samples {
@@ -57,23 +57,23 @@ pub(super) fn join(ours: &str, program: &str) -> Result<String, String> {
             });
         }
     }
-    Ok(page.text())
+    Ok(exposition.text())
 }
 
 impl<'p> Exposition<'p> {
     fn parse(text: &'p str) -> Result<Self, String> {
-        let mut page = Self::default();
+        let mut exposition = Self::default();
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {
             if let Some(comment) = line.strip_prefix('#') {
-                page.add_comment(comment.trim_start());
+                exposition.add_comment(comment.trim_start());
             } else if !line.is_empty() {
                 let sample = Sample::parse(line)
                     .ok_or_else(|| format!("line {number} is not in Prometheus' text format"))?;
-                let name = page.family_of(sample.name);
-                page.family(name).samples.push(sample);
+                let name = exposition.family_of(sample.name);
+                exposition.family(name).samples.push(sample);
             }
         }
-        Ok(page)
+        Ok(exposition)
     }
 
     fn add_comment(&mut self, comment: &'p str) {
@@ -91,7 +91,7 @@ impl<'p> Exposition<'p> {
         }
     }
 
-    /// Removes the series that tell when another metric was made. The text format has them as metrics of their own,
+    /// Removes the series with the creation time of another metric. The text format has them as metrics of their own,
     /// which `OpenMetrics` forbids.
     fn remove_creation_times(&mut self) {
         for position in 0..self.families.len() {
@@ -226,10 +226,10 @@ mod tests {
 
     #[test]
     fn damaged_pages_never_give_a_page_that_cannot_be_read() {
-        let page = "# HELP a_b é\n# TYPE a summary\na{q=\"0.5\",t=\"\\\"}\"} 1\na_sum 2e3 5\nprocess_open_fds{a=\"b\"} 1\n";
+        let exposition = "# HELP a_b é\n# TYPE a summary\na{q=\"0.5\",t=\"\\\"}\"} 1\na_sum 2e3 5\nprocess_open_fds{a=\"b\"} 1\n";
         let mut rng = testing::Rng::from_environment();
         for _ in 0..5000 {
-            let mut characters: Vec<char> = page.chars().collect();
+            let mut characters: Vec<char> = exposition.chars().collect();
             for _ in 0..3 {
                 let position = rng.below(characters.len());
                 characters[position] = *rng.pick(&['{', '}', '"', '\\', ' ', '\n', '#', 'é', '1']);

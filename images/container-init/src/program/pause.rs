@@ -1,4 +1,4 @@
-//! Pauses the program with SIGSTOP, and says whether that has worked.
+//! Pauses the program with SIGSTOP, and reports whether that has worked.
 
 use std::task::Poll;
 
@@ -28,7 +28,7 @@ impl Program {
         self.change_pause(|pause| pause.is_wanted = is_paused);
     }
 
-    /// Lets a paused program run during `hook`, which needs its answer.
+    /// Lets a paused program run during `hook`, which needs a response from it.
     pub(crate) fn while_running<T>(&self, hook: impl FnOnce() -> T) -> T {
         self.change_pause(|pause| pause.exceptions += 1);
         let result = hook();

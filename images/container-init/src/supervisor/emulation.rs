@@ -1,4 +1,4 @@
-//! Does what tini, dumb-init and catatonit do with the terminal, with inherited files, and at the end of the program.
+//! Does what tini, dumb-init and catatonit do with the terminal, with inherited files, and when the program exits.
 
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::path::PathBuf;
@@ -47,7 +47,7 @@ pub(super) fn leave_working_dir(tool: Option<Tool>) -> Option<FormerWorkingDir> 
 }
 
 impl Supervisor {
-    /// Gives up what this process has inherited for the program, so that it keeps no volume busy and no pipe open.
+    /// Releases what this process has inherited for the program, so that it keeps no volume busy and no pipe open.
     pub(crate) fn release_inherited(&self) {
         if matches!(self.config.tool, Some(Tool::DumbInit | Tool::Catatonit)) {
             // The working directory is not used any further, so a failure does no harm.

@@ -1,4 +1,4 @@
-//! Acts on the end of the program: waits for its other processes, and decides between a restart and the exit.
+//! Handles the exit of the program: waits for its other processes, and decides between a restart and the exit.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -10,9 +10,9 @@ use super::{Phase, RESTARTS, Supervisor};
 use crate::config::values::Restart;
 use crate::warn;
 
-/// How long processes that the program has left behind get to end, if no stop sets a time.
+/// How long processes that the program has left behind get to exit, if no stop sets a time.
 const LEFTOVER_TIME: Duration = Duration::from_secs(2);
-/// Signals that end a program in the middle of its work.
+/// Signals that terminate a program in the middle of its work.
 const CRASH_SIGNALS: [Signal; 7] = [
     Signal::KILL,
     Signal::ABORT,
@@ -45,7 +45,7 @@ impl Exit {
 }
 
 impl Supervisor {
-    /// Whether the program has exited with success or in a stop, and was not killed. `None` if it has never ended.
+    /// Whether the program has exited with success or in a stop, and was not killed. `None` if it has never exited.
     pub(crate) fn has_exited_cleanly(&self) -> Option<bool> {
         self.last_exit.map(Exit::is_clean)
     }
@@ -100,7 +100,7 @@ impl Supervisor {
         // A shell that dies of a stop signal leaves its children behind, which need their time to finish.
         let grace = self.config.grace.filter(|_| self.stop_signal.is_some());
         let until = match &self.stop {
-            Some(stop) => stop.deadline(),
+            Some(stop) => stop.deadline,
             None => Instant::now() + grace.unwrap_or(LEFTOVER_TIME),
         };
         self.phase = Phase::Leftovers {
@@ -110,7 +110,7 @@ impl Supervisor {
         };
     }
 
-    /// Decides between a restart and the end.
+    /// Decides between restarting the program and exiting.
     pub(super) fn after_exit(&mut self, exit_code: u8) -> Phase {
         let restarts = self.program.restarts.load(Ordering::Relaxed);
         let may_restart = matches!(self.config.restart, Restart::OnFailure(max) if restarts < max);

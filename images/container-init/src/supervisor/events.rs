@@ -21,13 +21,13 @@ pub(crate) enum Event {
     InterfaceFailed,
 }
 
-/// The supervisor's end.
+/// The receiving end of the event channel, which the supervisor owns.
 pub(crate) struct Events {
     receiver: mpsc::Receiver<Event>,
     sender: Sender,
 }
 
-/// The end of the other threads.
+/// The sending end of the event channel, for the other threads.
 #[derive(Clone)]
 pub(crate) struct Sender {
     channel: mpsc::Sender<Event>,
@@ -58,14 +58,14 @@ impl Events {
         self.receiver.try_recv().ok()
     }
 
-    /// The descriptor that is readable while events wait. Without one, the caller must ask again and again.
+    /// The descriptor that is readable while events wait. Without one, the caller must poll.
     pub(super) fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         self.sender.wake_up.as_deref().map(AsFd::as_fd)
     }
 }
 
 impl Sender {
-    /// Sends an event. After the end of the program, it has no effect.
+    /// Sends an event. After the program has exited, it has no effect.
     pub(crate) fn send(&self, event: Event) {
         if self.channel.send(event).is_ok()
             && let Some(wake_up) = &self.wake_up

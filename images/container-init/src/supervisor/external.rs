@@ -1,4 +1,4 @@
-//! Notices the end of a program that another process has started, for `sidecar`.
+//! Notices the exit of a program that another process has started, for `sidecar`.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -13,10 +13,10 @@ use crate::process_tree::Process;
 pub(super) enum External {
     /// The descriptor becomes readable when the process exits.
     Descriptor(OwnedFd),
-    /// The kernel refuses `pidfd_open`, so the process is looked up again and again.
+    /// The kernel refuses `pidfd_open`, so the process is polled.
     LookedUp {
         pid: Pid,
-        /// The time of the start, which tells the process from a later one with the same id.
+        /// The start time, which distinguishes the process from a later one with the same id.
         start_ticks: Option<u64>,
     },
 }
@@ -46,7 +46,7 @@ impl External {
         }
     }
 
-    pub(super) fn has_ended(&self) -> bool {
+    pub(super) fn has_exited(&self) -> bool {
         match self {
             Self::Descriptor(descriptor) => {
                 let mut sources = [PollFd::new(descriptor, PollFlags::IN)];

@@ -57,7 +57,7 @@ impl Supervisor {
         }
     }
 
-    /// Acts on the end of a process that is not a child of this one.
+    /// Handles the exit of a process that is not a child of this one.
     pub(super) fn on_external_exit(&mut self) {
         self.report("the process exited");
         if self.follow.is_some() && self.stop.is_none() {
@@ -73,9 +73,7 @@ impl Supervisor {
             return;
         };
         self.external = Some(external);
-        self.phase = Phase::Running { pid, since: now };
-        self.report(&format!("the program runs as process {pid}"));
-        self.set_pid(Some(pid));
+        self.set_running(pid, now);
 
         if let Some(follow) = &mut self.follow {
             follow.logged.clear();
@@ -88,7 +86,7 @@ impl Supervisor {
         self.phase = Phase::Waiting;
         self.set_pid(None);
 
-        // The pause lets the engine kill the other processes of a container that has ended.
+        // The pause lets the engine kill the other processes of a container that has exited.
         if let Some(follow) = &mut self.follow {
             follow.next_search = Some(Instant::now() + SEARCH_PAUSE);
         }

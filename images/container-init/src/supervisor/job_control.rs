@@ -25,7 +25,7 @@ impl Supervisor {
         self.resume_program();
     }
 
-    /// Does for job control what a signal asks of this process itself.
+    /// Applies a job control signal: suspends this process, or resumes the program.
     pub(super) fn follow_signal(&mut self, signal: Signal) {
         let suspends = [Signal::TSTP, Signal::TTIN, Signal::TTOU].contains(&signal);
         // SIGSTOP cannot stop PID 1, but it would discard a SIGCONT that has just arrived.
@@ -49,7 +49,7 @@ impl Supervisor {
             terminal.give_to(group);
         }
         self.is_in_background = !terminal.is_with(group);
-        // The program may have ended meanwhile.
+        // The program may have exited meanwhile.
         let _ = process::kill_process_group(pid, Signal::CONT);
     }
 }

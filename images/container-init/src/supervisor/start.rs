@@ -21,14 +21,7 @@ impl Supervisor {
             return;
         };
         match self.spawn(&words) {
-            Ok(pid) => {
-                self.phase = Phase::Running {
-                    pid,
-                    since: Instant::now(),
-                };
-                self.report(&format!("the program runs as process {pid}"));
-                self.set_pid(Some(pid));
-            }
+            Ok(pid) => self.set_running(pid, Instant::now()),
             Err(error) => {
                 crate::error(&error.to_string());
                 if let Some(end) = self.last_exit.filter(|_| error.is_at_limit) {
@@ -57,10 +50,8 @@ impl Supervisor {
         // If this process is a shell's job, it must get Ctrl-Z itself, or the shell would not see it stop.
         let is_job = isolation == Isolation::Session && !leads_session();
         let has_own_terminal = self.streams.has_own_terminal();
-        if has_own_terminal {
-            isolation = Isolation::Session;
-            terminal = None;
-        } else if terminal.is_some() && (is_job || self.config.keeps_terminal()) {
+        let keeps_terminal = terminal.is_some() && (is_job || self.config.keeps_terminal());
+        if has_own_terminal || keeps_terminal {
             // In a session of its own, the program can read and write the terminal, but gets no signals from it.
             isolation = Isolation::Session;
             terminal = None;
@@ -108,12 +99,12 @@ impl Supervisor {
     }
 }
 
-/// Asks the kernel for the orphans of the program, and returns whether it has agreed. Some sandboxes refuse that.
+/// Becomes the subreaper of the program's orphans, and returns whether that worked. Some sandboxes refuse that.
 pub(super) fn adopt_orphans(config: &Config) -> bool {
     let Err(error) = set_child_subreaper(Some(getpid())) else {
         return true;
     };
-    // The original dumb-init never asks for orphans, so its users miss nothing.
+    // The original dumb-init never becomes a subreaper, so its users miss nothing.
     if config.tool != Some(Tool::DumbInit) {
         crate::warn(&format!(
             "orphans of the program go to PID 1, because the kernel refuses PR_SET_CHILD_SUBREAPER: {error}"

@@ -1,4 +1,4 @@
-//! Stops the program: the signals of `--stop`, and the end of all processes that are left.
+//! Stops the program: sends the signals of `--stop`, and terminates all processes that are left.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -18,17 +18,13 @@ pub(super) struct Stop {
     /// When the next step is due; `None` after the last one.
     next_step: Option<Instant>,
     /// When everything is killed.
-    deadline: Instant,
+    pub(super) deadline: Instant,
     /// Whether the program has got a signal of this stop.
     has_signalled: bool,
     has_killed: bool,
 }
 
 impl Stop {
-    pub(super) fn deadline(&self) -> Instant {
-        self.deadline
-    }
-
     pub(super) fn has_signalled(&self) -> bool {
         self.has_signalled
     }
@@ -91,7 +87,7 @@ impl Supervisor {
                 let as_if_signalled = u8::try_from(128 + requested.as_raw()).unwrap_or(OWN_FAILURE);
                 self.phase = Phase::Finished(self.config.mapped(as_if_signalled));
             }
-            // A sidecar leaves the end of the program to the engine, unless it was given signals to send.
+            // A sidecar leaves stopping the program to the engine, unless it was given signals to send.
             Phase::Running { .. } if self.program.is_external() && self.config.stop.is_empty() => {
                 self.phase = Phase::Finished(0);
             }
@@ -167,7 +163,7 @@ impl Supervisor {
         }
     }
 
-    /// Kills the program at once, and ends with this code.
+    /// Kills the program at once, and exits with this code.
     pub(crate) fn abandon(&mut self, exit_code: u8) {
         if !self.program.is_external() {
             self.kill_all();
@@ -175,7 +171,7 @@ impl Supervisor {
         self.phase = Phase::Finished(exit_code);
     }
 
-    /// Sends SIGTERM to all processes that are left after the end of the first one, whose id was `group`. Returns
+    /// Sends SIGTERM to all processes that are left after the exit of the first one, whose id was `group`. Returns
     /// whether any were seen.
     pub(super) fn terminate_leftovers(&self, group: Pid) -> bool {
         if !process_tree::are_visible() {
@@ -189,7 +185,7 @@ impl Supervisor {
         }
         let leftovers = self.program.processes();
         for process in &leftovers {
-            // A second stop signal may make a process give up its work. But the background jobs of a shell ignore
+            // A second stop signal may make a process abandon its work. But the background jobs of a shell ignore
             // SIGINT and SIGQUIT, and so have not noticed the first one.
             let sent_signal = self
                 .group_stop_signal
@@ -205,7 +201,7 @@ impl Supervisor {
     }
 
     pub(super) fn has_no_leftovers(&self) -> bool {
-        // An orphan that has just ended is reaped in the next turn, so it counts too.
+        // An orphan that has just exited is reaped in the next turn, so it counts too.
         process_tree::are_visible() && self.program.processes().is_empty()
     }
 

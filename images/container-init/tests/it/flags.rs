@@ -154,13 +154,13 @@ fn the_pre_drain_delays_the_stop_signal_without_the_interface() {
 }
 
 /// Starts container-init as the first process of a container, and waits until `healthcheck` finds it there.
-fn contained(args: &[&str], answer: &str) -> Option<(Child, Output)> {
+fn contained(args: &[&str], expected: &str) -> Option<(Child, Output)> {
     let init = Child::start_contained(&child::command(BINARY, args))?;
     let health = wait::until_some("healthcheck finds the process", || {
         let mut check = init.beside(&child::command(BINARY, &["healthcheck"]));
         let output = check.output().unwrap();
         String::from_utf8_lossy(&output.stdout)
-            .contains(answer)
+            .contains(expected)
             .then_some(output)
     });
     Some((init, health))

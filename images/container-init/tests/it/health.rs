@@ -41,8 +41,8 @@ fn assert_check_decides(check: &str, reason: &str, mut set_passing: impl FnMut(b
 #[test]
 fn check_by_http() {
     let status = Arc::new(AtomicU16::new(500));
-    let answered = Arc::clone(&status);
-    let server = Server::start(move |_| (answered.load(Ordering::Relaxed), String::new()));
+    let served_status = Arc::clone(&status);
+    let server = Server::start(move |_| (served_status.load(Ordering::Relaxed), String::new()));
     assert_check_decides(
         &format!("http://{}/health", server.address),
         "status 500",

@@ -29,7 +29,7 @@ fn start_script(dir: &Path, flags: &[&str], script: &str) -> Wrapped {
     wrapped
 }
 
-/// A server that answers `/save` with a state. Returns its URL, and its requests as lines of method, path and body.
+/// A server that responds to `/save` with a state. Returns its URL, and its requests as lines of method, path and body.
 fn hook_server() -> (String, Arc<Mutex<Vec<String>>>) {
     let requests = Arc::new(Mutex::new(Vec::new()));
     let received = Arc::clone(&requests);
@@ -162,7 +162,7 @@ fn redis_keeps_its_data_although_it_writes_no_file() {
         "0",
     ];
     let args = [&flags[..], &options].concat();
-    let ask = |words: &[&str]| {
+    let query = |words: &[&str]| {
         child::command("redis-cli", &["-p", &port])
             .args(words)
             .output()
@@ -171,12 +171,12 @@ fn redis_keeps_its_data_although_it_writes_no_file() {
     };
 
     let mut wrapped = Wrapped::ready(dir.path(), &args);
-    assert_eq!(ask(&["set", "orders", "42"]), b"OK\n");
+    assert_eq!(query(&["set", "orders", "42"]), b"OK\n");
     assert_eq!(wrapped.stop(), Some(0));
     assert!(!dir.path().join("dump.rdb").exists());
 
     let _restarted = Wrapped::ready(dir.path(), &args);
-    assert_eq!(ask(&["get", "orders"]), b"42\n");
+    assert_eq!(query(&["get", "orders"]), b"42\n");
 }
 
 #[test]
@@ -291,8 +291,8 @@ fn a_get_request_does_not_run_the_save_hook() {
     let dir = tempdir().unwrap();
     let wrapped = start_script(dir.path(), &NOTING_HOOKS, NOTES_ITS_STOP);
 
-    let answer = http::get(wrapped.admin, "/mgmt/v1/state/snapshot").unwrap();
-    assert_eq!(answer.status, 405);
+    let response = http::get(wrapped.admin, "/mgmt/v1/state/snapshot").unwrap();
+    assert_eq!(response.status, 405);
     assert_eq!(read(dir.path(), "events"), "");
     wrapped.ctl(&format!("state save {}", dir.path().join("copy").display()));
     assert_eq!(read(dir.path(), "events"), "save\n");

@@ -113,10 +113,10 @@ def suspended_often() -> None:
         os.wait()
         say("continued")
         return
-    # On one processor, this process often wakes up and runs before the init process has finished with the signal.
-    processor = {min(os.sched_getaffinity(0))}
+    # On one CPU, this process often wakes up and runs before the init process has finished with the signal.
+    one_cpu = {min(os.sched_getaffinity(0))}
     for pid in (INIT, program, 0):
-        os.sched_setaffinity(pid, processor)
+        os.sched_setaffinity(pid, one_cpu)
     for _ in range(300):
         os.kill(INIT, signal.SIGTSTP)
         while state(program) != "T":
@@ -181,7 +181,7 @@ def stubborn_leftover() -> None:
 
 
 def stop() -> None:
-    """Asks for a stop with SIGTERM, and prints each signal. Only SIGQUIT ends this program."""
+    """Requests a stop with SIGTERM, and prints each signal. Only SIGQUIT terminates this program."""
     block_signals()
     os.kill(INIT, signal.SIGTERM)
     number = 0
@@ -191,7 +191,7 @@ def stop() -> None:
 
 
 def kill_init() -> None:
-    """Kills the init process, and prints whether this program is told."""
+    """Kills the init process, and prints whether this program gets a signal."""
     block_signals()
     os.kill(INIT, signal.SIGKILL)
     while state(INIT):

@@ -170,7 +170,7 @@ fn a_slow_reader_gets_the_end_of_the_output() {
     wrapped.child.tell("");
     wrapped.child.logged("the program exited with code 0");
 
-    // During a stop, the output would be given up after 5 seconds.
+    // During a stop, the output would be abandoned after 5 seconds.
     let end = Instant::now();
     wait::until("6 seconds are over", || end.elapsed().as_secs() >= 6);
     assert!(wrapped.child.is_running());

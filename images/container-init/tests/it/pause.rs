@@ -41,7 +41,7 @@ fn a_pause_does_not_stop_what_docker_exec_has_started() {
     let mut visitor = Child::start(wrapped.child.beside(&child::command("cat", &["-"])));
     let mut assert_echoes = |line: &str| {
         visitor.tell(line);
-        wait::until("the visitor answers", || {
+        wait::until("the visitor responds", || {
             visitor.log().iter().any(|it| it == line)
         });
     };

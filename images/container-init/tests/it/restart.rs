@@ -83,7 +83,7 @@ fn has_run(container: &Child) -> bool {
 }
 
 #[test]
-fn the_program_starts_when_the_service_answers() {
+fn the_program_starts_when_the_service_responds() {
     if !inits::can_run() {
         return;
     }

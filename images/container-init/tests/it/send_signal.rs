@@ -48,8 +48,8 @@ fn a_sidecar_sends_the_signal_or_says_why_not() {
     let wrong_name = sidecar.ctl_command("signal RELOAD").output().unwrap();
     assert_eq!(wrong_name.status.code(), Some(2));
     for body in ["", r#"{"signal":"RELOAD"}"#, r#"{"signal":"HUP","pid":7}"#] {
-        let answer = http::post(sidecar.admin, "/mgmt/v1/signal", body).unwrap();
-        assert_eq!(answer.status, 400, "{body}");
+        let response = http::post(sidecar.admin, "/mgmt/v1/signal", body).unwrap();
+        assert_eq!(response.status, 400, "{body}");
     }
     sidecar.ctl("pause --for 10m");
     assert!(sidecar.ctl_refused("signal CONT").contains("paused"));

@@ -195,10 +195,10 @@ fn a_program_that_starts_more_slowly_than_the_hook_timeout_gets_its_state() {
 
 #[test]
 fn a_stop_during_a_slow_start_keeps_the_state() {
-    let never_answers = format!("--restore=http://{}/", testing::free_address());
+    let never_responds = format!("--restore=http://{}/", testing::free_address());
     for (flags, reason, kept_in) in [
         (
-            &[never_answers.as_str()][..],
+            &[never_responds.as_str()][..],
             "--restore has not succeeded yet",
             STATE,
         ),

@@ -62,7 +62,7 @@ fn native_stacks_of_redis_name_its_functions() {
     );
 }
 
-/// Asks a program twice for its dump, which must name `function`. The program must live on.
+/// Requests the dump of a program twice, which must name `function`. The program must live on.
 fn assert_dumps(signal: &str, port: u16, program: &[&str], function: &str) {
     let dir = tempdir().unwrap();
     let ready = format!("--ready=tcp://127.0.0.1:{port}");

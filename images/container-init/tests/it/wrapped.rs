@@ -25,7 +25,7 @@ pub(crate) struct Wrapped {
 }
 
 impl Wrapped {
-    /// Starts container-init with `dir` as its working directory, and waits until its interface answers.
+    /// Starts container-init with `dir` as its working directory, and waits until its interface responds.
     pub(crate) fn start(dir: &Path, args: &[&str]) -> Self {
         Self::start_by(dir, args, |command| Some(Child::start(command))).unwrap()
     }
@@ -52,7 +52,7 @@ impl Wrapped {
         command.args(args).current_dir(dir);
 
         let child = start(command)?;
-        wait::until("the interface answers", || {
+        wait::until("the interface responds", || {
             assert!(!child.log_ended(), "container-init has ended");
             http::get(probe, "/livez").is_ok()
         });
@@ -73,12 +73,12 @@ impl Wrapped {
         });
     }
 
-    /// Waits until a health check fails with this text in its answer.
+    /// Waits until a health check fails with this text in its response.
     pub(crate) fn until_failure(&self, path: &str, text: &str) {
         let mut last = None;
         let has_failed = wait::came(|| {
-            let answer = last.insert(http::get(self.probe, path).unwrap());
-            answer.status == 503 && answer.text().contains(text)
+            let response = last.insert(http::get(self.probe, path).unwrap());
+            response.status == 503 && response.text().contains(text)
         });
         assert!(
             has_failed,
@@ -128,7 +128,7 @@ impl Wrapped {
         threads
     }
 
-    /// Asks for a forced shutdown, and returns whether the interface has responded.
+    /// Requests a forced shutdown, and returns whether the interface has responded.
     pub(crate) fn force_shutdown(&self) -> bool {
         http::post(
             self.admin,

@@ -25,7 +25,7 @@ struct Status {
     text: Option<String>,
     /// Whether a save of this process has begun and has not succeeded.
     is_open: bool,
-    /// Whether the file says so.
+    /// Whether the file records the unfinished save.
     is_in_file: bool,
 }
 
@@ -83,7 +83,7 @@ impl SaveFailure {
         lock(&self.status).is_open
     }
 
-    /// Whether a save of this process has not succeeded, and no file says so.
+    /// Whether a save of this process has not succeeded, and no file records it.
     pub(super) fn is_unrecorded(&self) -> bool {
         let status = lock(&self.status);
         status.is_open && !status.is_in_file

@@ -1,4 +1,4 @@
-"""Answers every request with status 200 over TLS. The arguments are the port, and a file with certificate and key."""
+"""Responds to every request with status 200 over TLS. Arguments: the port, and a file with certificate and key."""
 
 import ssl
 import sys

@@ -1,4 +1,4 @@
-"""Answers every GET request with a page of metrics, on the port in its first argument."""
+"""Responds to every GET request with metrics, on the port in its first argument."""
 
 import faulthandler
 import signal
