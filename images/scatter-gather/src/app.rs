@@ -101,7 +101,7 @@ fn summary(routes: &[Route]) -> Result<String, ConfigError> {
     Ok(format!("ok, routes: {}", descriptions.join(", ")))
 }
 
-/// Handles requests until the process is asked to stop.
+/// Handles requests until shutdown is requested.
 fn run(loaded: &Loaded<Args>) -> Result<ExitCode> {
     let args = &loaded.args;
     let config = Config::load(loaded.shared.config.as_deref())?;

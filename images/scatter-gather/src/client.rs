@@ -1,6 +1,7 @@
 //! Connections to one address: reused while possible, and closed when the response is not needed.
 //!
-//! Not a general client: the caller chooses the address, and hears whether a request was sent at all.
+//! This is not a general HTTP client: the caller chooses the address, and an error shows whether a request was sent at
+//! all.
 
 use std::collections::VecDeque;
 use std::io;
@@ -24,7 +25,7 @@ use crate::config::{Protocol, Target};
 use crate::connection::Connection;
 use crate::srv;
 
-/// Connections that are kept while they have nothing to do.
+/// Maximum number of idle connections to one address.
 const IDLE_MAX: usize = 1024;
 /// An idle connection is used again only within this time. Some firewalls and load balancers drop older connections
 /// without a message to either side.
@@ -32,20 +33,20 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(45);
 /// A request that must not be sent twice gets only a connection that was used within this time. A leaf may close an
 /// older connection just when the request arrives. It is then unknown whether the leaf has read the request.
 const FRESH_FOR: Duration = Duration::from_secs(1);
-/// An HTTP/2 connection is tested so often while it has nothing to do.
+/// Interval between keepalive pings on an idle HTTP/2 connection.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
-/// If a connection takes longer, another copy is called. The system reports only after minutes that an address does
+/// If a connection takes longer, another replica is called. The system reports only after minutes that an address does
 /// not respond.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Many leaves respond at once: the bytes that one may send before they are read.
+/// Size of the buffer of an HTTP/1.1 connection. It is small, because many leaves respond at the same time.
 const BUFFER_BYTES: usize = 16 * 1024;
 /// Bytes that a leaf may send over HTTP/2 for one response before they are read.
 const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
-/// The same for all responses on a connection. It is large, so that responses that wait for memory do not stop the
-/// others.
+/// The HTTP/2 flow control window for all responses on a connection. It is large, so that responses that wait for
+/// memory do not stop the others.
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
-/// Errors of the system that say that this process cannot open more connections: it has no file descriptor (EMFILE),
-/// the machine has none (ENFILE), or no port is free (EADDRNOTAVAIL).
+/// OS errors that mean that this process cannot open more connections: it has no file descriptor (EMFILE), the machine
+/// has none (ENFILE), or no port is free (EADDRNOTAVAIL).
 const RESOURCES_EXHAUSTED: [i32; 3] = [24, 23, 99];
 
 static KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
@@ -65,11 +66,11 @@ pub(crate) struct Peer {
     pub(crate) counters: Counters,
 }
 
-/// A connection that has nothing to do.
+/// A connection in the pool that is waiting for its next request.
 struct IdleConnection {
     sender: http1::SendRequest<Body>,
     since: Instant,
-    /// The leaf may close it afterwards.
+    /// The leaf may close the connection after this time.
     until: Instant,
 }
 
@@ -93,10 +94,10 @@ pub(crate) enum Error {
     /// This process cannot open more connections.
     #[error("{0}")]
     Overloaded(String),
-    /// The request never left.
+    /// The request was not sent.
     #[error("{0}")]
     NotSent(String),
-    /// It may have been carried out.
+    /// The request was sent, so the leaf may have processed it.
     #[error("{0}")]
     Lost(String),
 }
@@ -134,7 +135,7 @@ impl Peer {
         protocol: Protocol,
         tls: Option<Tls>,
     ) -> Self {
-        // A name of letters, digits and a few signs, as the URL was checked.
+        // The URL was validated, so its host is a valid header value.
         let host = HeaderValue::try_from(target.host());
         Self {
             host: host.unwrap_or_else(|_| HeaderValue::from_static("")),
@@ -173,9 +174,9 @@ impl Peer {
         }
     }
 
-    /// Sends a request, which `make` makes, and waits for the head of the response. One that met a
-    /// connection as it was being closed is sent again on a new one, if it cannot have been carried out or
-    /// may be so twice. A new connection must be there after the time that `connect_within` returns.
+    /// Sends the request that `make` builds, and waits for the head of the response. If a pooled connection turns out
+    /// to be closed, the request is retried, provided that it was not sent or is idempotent. `connect_within` returns
+    /// the timeouts for a new connection.
     pub(crate) async fn send(
         &self,
         make: impl Fn() -> Request<Body>,
@@ -199,7 +200,7 @@ impl Peer {
         sent
     }
 
-    /// Connections that are kept.
+    /// The number of idle connections in the pool.
     pub(crate) fn open(&self) -> u64 {
         self.idle.lock().len() as u64
     }
@@ -243,7 +244,7 @@ impl Peer {
     /// Takes an idle connection that was used within `idle_for`. The one that was used last comes first.
     fn idle(&self, idle_for: Duration) -> Option<http1::SendRequest<Body>> {
         let mut idle = self.idle.lock();
-        // The first ones were unused for longest.
+        // The connections at the front have been idle the longest.
         let now = Instant::now();
         let is_over = |idle: &IdleConnection| idle.sender.is_closed() || idle.until <= now;
         while idle.front().is_some_and(is_over) {
@@ -251,7 +252,7 @@ impl Peer {
                 self.name.lose(self.address);
             }
         }
-        // One whose last response is still being put away is left for others.
+        // A connection that is still finishing its last response is skipped.
         let is_ready = |idle: &IdleConnection| {
             let is_fresh = now < idle.until && now.duration_since(idle.since) < idle_for;
             is_fresh && idle.sender.is_ready()
@@ -260,7 +261,7 @@ impl Peer {
         idle.remove(index).map(|idle| idle.sender)
     }
 
-    /// The body of a response was read to its end.
+    /// Returns a connection to the pool, after the body of its response was read completely.
     pub(crate) fn keep(&self, Lease(leased): Lease) {
         let mut idle = self.idle.lock();
         if let Some(leased) = leased.filter(|_| idle.len() < IDLE_MAX) {
@@ -374,7 +375,7 @@ impl Peer {
     }
 
     async fn encrypt(&self, stream: Connection) -> Result<Box<dyn Stream>, String> {
-        // Requests carry the client's credentials: without TLS none may leave for an `https:` URL.
+        // Requests carry the client's credentials: a request for an `https:` URL must never be sent without TLS.
         let tls = match &self.tls {
             Some(Ok(tls)) => tls,
             Some(Err(error)) => return Err(error.to_string()),
@@ -401,8 +402,9 @@ impl Peer {
     }
 }
 
-/// A response with its connection. Some leaves say how long they keep the connection, as in `Keep-Alive: timeout=5`.
-/// The connection is then used for one second less, because the next request needs time to reach the leaf.
+/// A response with its connection. Some leaves announce how long they keep the connection, as in
+/// `Keep-Alive: timeout=5`. The connection is then used for one second less, because the next request needs time to
+/// reach the leaf.
 fn leased(
     response: Response<Incoming>,
     sender: http1::SendRequest<Body>,
@@ -410,15 +412,15 @@ fn leased(
     if !is_kept_alive(&response) {
         return (response, Lease(None));
     }
-    let told = response.headers().get(&KEEP_ALIVE);
-    let told = told.and_then(|value| value.to_str().ok());
-    let seconds = told.and_then(|text| {
+    let keep_alive = response.headers().get(&KEEP_ALIVE);
+    let keep_alive = keep_alive.and_then(|value| value.to_str().ok());
+    let seconds = keep_alive.and_then(|text| {
         let mut parameters = text.split(',').map(str::trim);
         let timeout = parameters.find_map(|it| it.strip_prefix("timeout="))?;
         timeout.parse::<u64>().ok()
     });
-    let told = seconds.map(|seconds| Duration::from_secs(seconds.saturating_sub(1)));
-    let idle_for = told.unwrap_or(IDLE_TIMEOUT).min(IDLE_TIMEOUT);
+    let announced = seconds.map(|seconds| Duration::from_secs(seconds.saturating_sub(1)));
+    let idle_for = announced.unwrap_or(IDLE_TIMEOUT).min(IDLE_TIMEOUT);
     (response, Lease(Some(Leased { sender, idle_for })))
 }
 
@@ -430,8 +432,8 @@ fn is_kept_alive(response: &Response<Incoming>) -> bool {
     }
 }
 
-/// A connection moves its bytes in the background. It ends with its sender, and why is told to whoever waits
-/// for a response.
+/// Runs the I/O of a connection in the background until its sender is dropped. If the connection fails, the request
+/// that waits for a response gets the error.
 #[expect(
     clippy::disallowed_methods,
     reason = "the request that uses the connection notices its end"
@@ -444,7 +446,7 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-/// Whether only the end of the connection will say where the body ends: it may have been cut.
+/// Whether the body is delimited only by the closing of the connection, so that truncation cannot be detected.
 pub(crate) fn may_be_truncated(response: &Response<Incoming>) -> bool {
     let framed = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING];
     response.version() < Version::HTTP_2

@@ -10,16 +10,15 @@ use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// Load balancers and similar devices forget connections that carry nothing for some minutes. The kernel asks the
-/// other side sooner than that, which also shows when the leaf is gone.
+/// Load balancers and similar devices drop connections that are idle for some minutes. The kernel sends TCP
+/// keepalive probes sooner than that, which also detects a leaf that is gone.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(30);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A connection that confirms the head of a response at once.
+/// A connection that acknowledges the head of a response at once.
 ///
-/// Python's and Java's servers write head and body apart, and their system holds the body back until the head was
-/// confirmed (Nagle's algorithm). The system on this side would wait 40 ms with that, in the hope of something to
-/// send.
+/// Python's and Java's servers write the head and the body separately, and their kernel holds the body back until the
+/// head is acknowledged (Nagle's algorithm). Our kernel would delay that ACK by 40 ms.
 pub(crate) struct Connection(TcpStream);
 
 // === impl Connection ===
@@ -48,7 +47,7 @@ impl AsyncRead for Connection {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.0).poll_read(context, buffer))?;
         if buffer.filled()[before..].ends_with(b"\r\n\r\n") {
-            // Without this, the response only comes later.
+            // If this fails, the body only arrives later.
             let _ = sockopt::set_tcp_quickack(&self.0, true);
         }
         Poll::Ready(Ok(()))

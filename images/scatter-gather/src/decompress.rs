@@ -1,5 +1,4 @@
-//! Decompresses responses. A leaf may compress its response although the request did not ask for that (RFC 9110,
-//! 12.5.3).
+//! Decompresses responses. A leaf may compress its response although the request did not allow that (RFC 9110, 12.5.3).
 
 use std::io::{Cursor, Read};
 use std::sync::Arc;
@@ -17,11 +16,11 @@ const DECODER_BYTES: usize = 48 * 1024;
 
 /// Why a response cannot be read.
 pub(crate) enum DecodeError {
-    /// Decompressed, it is longer than allowed.
+    /// The decompressed body is longer than allowed.
     TooLong,
-    /// `--answers-max` leaves no memory for it.
+    /// `--answers-max` leaves no memory for the decompressed body.
     NoMemory(String),
-    /// The reason, for people.
+    /// The body is corrupt or has an unsupported coding, as the message explains.
     Other(String),
 }
 

@@ -1,4 +1,4 @@
-//! One call to a leaf, and what its response means.
+//! Makes one call to a leaf, and classifies its response.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -20,7 +20,7 @@ use crate::decompress::{DecodeError, codings, decompress};
 use crate::memory_budget::{RequestMemory, Reservation};
 use crate::problem;
 
-/// Bytes of a response that one turn to read allows.
+/// Bytes of a response that one read permit covers.
 pub(crate) const PERMIT_BYTES: u64 = 64 * 1024;
 /// Shorter pieces of a response are copied, so that they do not keep the connection's whole buffer in memory.
 const COPIED_BYTES_MAX: usize = 1024;
@@ -49,8 +49,8 @@ pub(crate) struct Limits<'a> {
     pub(crate) memory: &'a Arc<RequestMemory>,
     /// Bytes of all responses to this request.
     pub(crate) gathered: &'a AtomicU64,
-    /// Bodies that are read at the same time take so many of these as they have times [`PERMIT_BYTES`].
-    /// `None` if all bodies may be read at once.
+    /// Limits the bodies that are read at the same time. A body takes one permit per [`PERMIT_BYTES`]. `None` if all
+    /// bodies may be read at once.
     pub(crate) read_permits: Option<&'a Semaphore>,
     pub(crate) read_permits_max: u32,
 }
@@ -65,7 +65,7 @@ pub(crate) fn classify(status: StatusCode, headers: &HeaderMap) -> Outcome {
     };
     match status {
         status if status.is_success() => {
-            // A root below says that something is missing in the same words as we do.
+            // A leaf that is itself a root marks a partial response in the same way as this process.
             Outcome::Ok {
                 partial: status == StatusCode::PARTIAL_CONTENT
                     || is_set(&PARTIAL)
@@ -74,7 +74,7 @@ pub(crate) fn classify(status: StatusCode, headers: &HeaderMap) -> Outcome {
         }
         StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => Outcome::Busy,
         StatusCode::REQUEST_TIMEOUT => Outcome::Failed,
-        // Another copy would go the same way.
+        // Another replica would run into the same loop.
         StatusCode::LOOP_DETECTED => Outcome::NonRetryable(status.as_u16()),
         status if status.is_server_error() => Outcome::Failed,
         status => Outcome::NonRetryable(status.as_u16()),
@@ -111,8 +111,8 @@ impl Reply {
         }
     }
 
-    /// The client's URL became too long together with that of the leaf, which was not asked. If this is so
-    /// for all shards, the client gets it as the response.
+    /// The leaf was not called, because its URL combined with the client's is too long. If that holds for all shards,
+    /// the client gets this error as the response.
     pub(crate) fn uncallable(error: String) -> Self {
         let status = StatusCode::URI_TOO_LONG;
         let problem = problem::document(status, "url_too_long", &error);
@@ -124,7 +124,7 @@ impl Reply {
     }
 }
 
-/// Calls an endpoint. A new connection must be there after the time that `connect_within` returns.
+/// Calls an endpoint. `connect_within` returns the timeouts for a new connection.
 pub(crate) async fn call(
     peer: &Peer,
     make: impl Fn() -> Request<Body>,
@@ -208,7 +208,7 @@ pub(crate) async fn call(
         }
     }
 
-    // Of JSON only a number can be cut and still be whole.
+    // A number is the only JSON value that is still valid when it is truncated.
     let last = reply.body.trim_ascii_end().last();
     let shows_its_end = is_json && !last.is_some_and(u8::is_ascii_digit);
     if may_be_truncated && (!shows_its_end || is_json_lines(&reply.kind)) {
@@ -231,7 +231,7 @@ fn forbids_caching(headers: &HeaderMap) -> bool {
     })
 }
 
-/// Whether a response is JSON by its media type. Some small servers send none, and then the text tells.
+/// Whether a response is JSON by its media type. Some small servers send none, and then the body decides.
 fn is_json(kind: &str, body: &Bytes) -> bool {
     let media = essence(kind);
     if media.is_empty() {
@@ -266,7 +266,7 @@ async fn decompressed(
     }
 }
 
-/// The length that a response says it has.
+/// The length that a response declares.
 fn declared(response: &Response<Incoming>) -> u64 {
     let length = response.headers().get(header::CONTENT_LENGTH);
     length

@@ -33,14 +33,14 @@ const SPARE_SLOTS: usize = 64;
 
 /// The leaves of one route, or the replicas of a merge container.
 pub(crate) struct Leaves {
-    protocol: Protocol,
-    tls: Option<Tls>,
     state: NamedMutex<State>,
     /// Tasks that look up names or read the file of leaves. They end when this value is dropped.
     followers: Mutex<JoinSet<()>>,
 }
 
 struct State {
+    protocol: Protocol,
+    tls: Option<Tls>,
     balancer: Balancer,
     /// The connections to each endpoint, in the same order as [`Balancer::endpoints`].
     peers: Vec<Arc<Peer>>,
@@ -67,6 +67,8 @@ impl Leaves {
     ) -> Arc<Self> {
         let seed = getrandom::u64().unwrap_or(1);
         let state = State {
+            protocol: leaf.protocol,
+            tls,
             balancer: Balancer::new(shards, Hedging::new(hedge), seed),
             peers: Vec::new(),
             indices: HashMap::new(),
@@ -75,8 +77,6 @@ impl Leaves {
             names: BTreeMap::new(),
         };
         let leaves = Arc::new(Self {
-            protocol: leaf.protocol,
-            tls,
             state: NamedMutex::new("leaves", state),
             followers: Mutex::default(),
         });
@@ -105,7 +105,7 @@ impl Leaves {
         self.state.lock().peers.clone()
     }
 
-    /// Names of the parameters that tell a leaf its shard, such as `part` in `?part={shard}`.
+    /// Names of the parameters that select the shard at a leaf, such as `part` in `?part={shard}`.
     pub(crate) fn reserved_parameters(&self) -> Vec<String> {
         let state = self.state.lock();
         let targets = state.targets.iter().flatten();
@@ -185,7 +185,7 @@ impl Leaves {
         self.with(|balancer| balancer.shards.iter().position(Vec::is_empty))
     }
 
-    /// Says why a shard has no address, with the host names that the user has to check.
+    /// Explains why a shard has no address, with the host names that the user has to check.
     pub(crate) fn why_no_address(&self, shard: usize) -> String {
         let state = self.state.lock();
         let targets = state.targets.get(shard).into_iter().flatten();
@@ -232,12 +232,10 @@ impl Leaves {
             }
         }
         drop(followers);
-        self.state
-            .lock()
-            .update_shards(self.protocol, self.tls.as_ref());
+        self.state.lock().update_shards();
     }
 
-    /// Calls the present addresses of a name from now on.
+    /// Updates the endpoints to the current addresses of a name.
     fn update_addresses(&self, name: &Name) {
         let mut state = self.state.lock();
         let mut addresses = name.addresses();
@@ -253,7 +251,7 @@ impl Leaves {
             "found the addresses of a leaf or merge container"
         );
         state.addresses.insert(name.to_owned(), addresses);
-        state.update_shards(self.protocol, self.tls.as_ref());
+        state.update_shards();
     }
 }
 
@@ -282,7 +280,7 @@ impl State {
     }
 
     /// Assigns to each shard the endpoints of its replicas, by the addresses that are known.
-    fn update_shards(&mut self, protocol: Protocol, tls: Option<&Tls>) {
+    fn update_shards(&mut self) {
         let mut shards = Vec::with_capacity(self.targets.len());
         let mut assigned = BTreeSet::new();
         for replicas in std::mem::take(&mut self.targets) {
@@ -290,7 +288,7 @@ impl State {
             for target in &replicas {
                 let addresses = self.addresses.get(&target.authority).cloned();
                 for address in addresses.unwrap_or_default() {
-                    let index = self.index(target, address, protocol, tls, &assigned);
+                    let index = self.index(target, address, &assigned);
                     assigned.insert(index);
                     endpoints.push(index);
                 }
@@ -303,21 +301,14 @@ impl State {
 
     /// The index of an endpoint. A new endpoint gets a free index, or one at the end of the list. `assigned` are the
     /// indices that other endpoints of this update have.
-    fn index(
-        &mut self,
-        target: &Target,
-        address: SocketAddr,
-        protocol: Protocol,
-        tls: Option<&Tls>,
-        assigned: &BTreeSet<usize>,
-    ) -> usize {
+    fn index(&mut self, target: &Target, address: SocketAddr, assigned: &BTreeSet<usize>) -> usize {
         let key = (target.clone(), address);
         if let Some(&index) = self.indices.get(&key) {
             return index;
         }
 
-        let tls = tls.filter(|_| target.tls).cloned();
-        let peer = Arc::new(Peer::new(target.clone(), address, protocol, tls));
+        let tls = self.tls.clone().filter(|_| target.tls);
+        let peer = Arc::new(Peer::new(target.clone(), address, self.protocol, tls));
         let index = match self.free_index(assigned) {
             Some(index) => {
                 let disappeared = std::mem::replace(&mut self.peers[index], peer);
@@ -360,6 +351,8 @@ mod tests {
     fn replicas_with_new_addresses_get_distinct_endpoints() {
         let target = Target::parse("http://leaf:80/").unwrap();
         let mut state = State {
+            protocol: Protocol::Http1,
+            tls: None,
             balancer: Balancer::new(1, Hedging::default(), 1),
             peers: Vec::new(),
             indices: HashMap::new(),
@@ -373,7 +366,7 @@ mod tests {
             state
                 .addresses
                 .insert("leaf:80".to_owned(), addresses.to_vec());
-            state.update_shards(Protocol::Http1, None);
+            state.update_shards();
 
             let endpoints = state.balancer.shards[0].iter();
             let called: Vec<SocketAddr> = endpoints.map(|&it| state.peers[it].address).collect();

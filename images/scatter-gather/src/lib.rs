@@ -1,7 +1,7 @@
 //! Sends one request to many leaves, and merges their responses into one.
 //!
 //! A client calls the root. The root calls a leaf for each shard, and responds in time with what it has received. The
-//! response says which shards are missing.
+//! response reports which shards are missing.
 //!
 //! The modules, in the order in which they are easiest to read:
 //!

@@ -1,7 +1,7 @@
 //! Limits the calls to leaves and the memory for request bodies and responses, for all requests together.
 //!
-//! The number of requests says little about the load: one request can need a thousand calls. So each request reserves
-//! its calls. When they are used up, some requests wait, and the others are refused at once.
+//! The number of requests is a poor measure of the load: one request can need a thousand calls. So each request
+//! reserves its calls. When they are used up, some requests wait, and the others are refused at once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

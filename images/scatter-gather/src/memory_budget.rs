@@ -1,7 +1,7 @@
 //! Limits the memory for the bodies of clients' requests, and for reading, decompressing and merging the responses of
 //! leaves, for all requests together.
 //!
-//! Earlier requests do not tell how long the responses to a new one are. So a request reserves nothing for them, and
+//! Earlier requests do not predict how long the responses to a new one are. So a request reserves nothing for them, and
 //! their bytes are counted as they arrive. While memory is short, reading waits, and TCP makes the senders wait too.
 //!
 //! If all requests filled the memory at the same pace, none of them could finish. So some memory is kept free for the

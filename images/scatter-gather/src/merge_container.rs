@@ -149,8 +149,7 @@ impl NdjsonStream {
         }
     }
 
-    /// Sends the last line, which tells the merge container that the stream is complete. Returns whether the
-    /// container has read everything.
+    /// Sends the last line, which marks the stream as complete. Returns whether the container has read everything.
     pub(crate) async fn end(mut self, coverage: &Coverage) -> bool {
         let coverage = coverage.to_json();
         self.push(format!("{{\"end\":true,\"coverage\":{coverage}}}"));
@@ -160,8 +159,7 @@ impl NdjsonStream {
         !self.is_closed
     }
 
-    /// Breaks off the request to the merge container, so that it does not take the incomplete stream for a complete
-    /// one.
+    /// Aborts the request to the merge container, so that it does not mistake the incomplete stream for a complete one.
     pub(crate) async fn abort(self) {
         let error = io::Error::from(io::ErrorKind::Interrupted);
         // This fails only if the container has closed the stream itself.

@@ -36,7 +36,7 @@ use crate::trace::{Context, Exporter, Ids, Span};
 use cors::Cors;
 pub(crate) use counters::ShardCounters;
 pub(crate) use error_response::connection_limit_response;
-use error_response::{BUSY, ErrorResponse, LEAVES_BUSY};
+use error_response::{ErrorCode, ErrorResponse};
 use leaf_request::Plan;
 use merging::TimeLimit;
 pub(crate) use served_route::ServedRoute;
@@ -138,7 +138,8 @@ impl Root {
                 return ErrorResponse::paused().into_response();
             }
             let detail = format!("no route has the path {path}");
-            return ErrorResponse::new(StatusCode::NOT_FOUND, "no_route", detail).into_response();
+            return ErrorResponse::new(StatusCode::NOT_FOUND, ErrorCode::NoRoute, detail)
+                .into_response();
         };
 
         let cors = Cors::of(&served.route.cors, request.headers());
@@ -223,7 +224,7 @@ impl Root {
         trace: &Context,
     ) -> Result<Response<Body>, ErrorResponse> {
         let checked = match request::check(served, request, trace, &self.load_budget, begun).await {
-            Err(error) if error.kind == BUSY => return Err(self.refuse(error.detail)),
+            Err(error) if error.code == ErrorCode::Busy => return Err(self.refuse(error.detail)),
             checked => checked?,
         };
         self.bytes_in.fetch_add(checked.body_bytes, Relaxed);
@@ -256,12 +257,13 @@ impl Root {
             path: checked.path,
             trace,
             memory: &memory,
+            time,
         };
-        let merging = self.gather_and_merge(plan, checked.page_merger, time);
+        let merging = self.gather_and_merge(plan, checked.page_merger);
         let result = Box::pin(merging).await;
         memory.complete();
         let mut response = match result {
-            Err(error) if error.kind == LEAVES_BUSY && memory.lost_to_contention() => {
+            Err(error) if error.code == ErrorCode::LeavesBusy && memory.lost_to_contention() => {
                 return Err(self.refuse(error.detail));
             }
             result => result?,

@@ -1,7 +1,7 @@
 //! Looks up SRV records (RFC 2782), which list the hosts and ports of a service.
 //!
-//! The system's own lookup does not support SRV records. So this module asks the DNS servers of `/etc/resolv.conf`
-//! itself, over TCP, because responses over UDP may be cut.
+//! The system's own lookup does not support SRV records. So this module queries the DNS servers of `/etc/resolv.conf`
+//! itself, over TCP, because responses over UDP may be truncated.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -63,7 +63,7 @@ fn settings<'c>(configuration: &'c str, key: &'static str) -> impl Iterator<Item
     values.flat_map(str::split_whitespace)
 }
 
-/// Asks one DNS server for the SRV records of a name. Returns `host:port` for each record.
+/// Queries one DNS server for the SRV records of a name. Returns `host:port` for each record.
 async fn query(server: SocketAddr, name: &str) -> Result<Vec<String>> {
     let id = getrandom::u32()? as u16;
     let mut query = Packet::new_query(id);

@@ -13,15 +13,15 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tracing::warn;
 
-/// Spans that wait for the collector; more are dropped.
+/// Maximum number of spans that wait for the collector. Further spans are dropped.
 const QUEUE: usize = 10_000;
-/// Spans in one message, which is sent so often.
+/// Maximum number of spans in one export request.
 const BATCH: usize = 1_000;
 const SEND_INTERVAL: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Statuses after which OTLP wants a message to be sent again.
+/// Statuses that OTLP defines as retryable.
 const TRANSIENT: [u16; 4] = [429, 502, 503, 504];
-/// For how long a message is sent again.
+/// For how long an export request is retried.
 const RETRY_TIME: Duration = Duration::from_mins(5);
 const RETRY_POLICY: RetryPolicy = RetryPolicy {
     first_pause: Duration::from_secs(1),
@@ -36,7 +36,7 @@ const CLIENT: u8 = 3;
 /// The flag of a trace that is recorded.
 const SAMPLED: u8 = 1;
 
-/// Draws ids, none of them zero.
+/// Generates trace and span ids, which are never zero.
 pub(crate) struct Ids(AtomicU64);
 
 /// A request's place in a trace.
@@ -48,7 +48,7 @@ pub(crate) struct Context {
     /// The root's own span.
     pub(crate) span: u64,
     flags: u8,
-    /// Whether leaves are told of the trace.
+    /// Whether the trace context is propagated to the leaves.
     is_passed_on: bool,
 }
 
@@ -62,7 +62,7 @@ pub(crate) enum Attribute {
 /// Attributes of a span by their names in OpenTelemetry.
 pub(crate) type Attributes = Vec<(&'static str, Attribute)>;
 
-/// Something that took time.
+/// A finished span, for a client request or for a call to a leaf.
 #[derive(Debug)]
 pub(crate) struct Span {
     trace: String,
@@ -76,7 +76,7 @@ pub(crate) struct Span {
     failed: bool,
 }
 
-/// Takes spans for the collector.
+/// Queues spans for export to the collector.
 #[derive(Clone)]
 pub(crate) struct Exporter {
     queue: mpsc::Sender<Span>,
@@ -91,7 +91,7 @@ impl Ids {
         Self(AtomicU64::new(getrandom::u64().unwrap_or(1)))
     }
 
-    /// By splitmix64 (Steele, Lea and Flood, 2014).
+    /// Returns the next id, using splitmix64 (Steele, Lea and Flood, 2014).
     pub(crate) fn draw(&self) -> u64 {
         let mut z = self.0.fetch_add(0x9e37_79b9_7f4a_7c15, Relaxed);
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -103,8 +103,8 @@ impl Ids {
 // === impl Context ===
 
 impl Context {
-    /// Goes on with the trace of a request, or begins one. `is_recorded` says whether there is a collector: without
-    /// one, the leaves of a new trace decide themselves what they record.
+    /// Continues the trace of a request, or begins one. `is_recorded` is true if there is a collector: without one, the
+    /// leaves of a new trace decide themselves what they record.
     pub(crate) fn of(headers: &HeaderMap, ids: &Ids, is_recorded: bool) -> Self {
         let given = headers
             .get("traceparent")
@@ -249,7 +249,7 @@ impl Exporter {
     }
 }
 
-/// Sends a message, and again for a while if the collector cannot take it now. Returns whether it has arrived.
+/// Sends a message, and retries transient failures for up to [`RETRY_TIME`]. Returns whether it has arrived.
 async fn deliver(client: &reqwest::Client, url: &Url, message: &Value) -> bool {
     let delivered = http_client::deliver(
         || client.post(url.clone()).json(message),
@@ -273,10 +273,10 @@ async fn deliver(client: &reqwest::Client, url: &Url, message: &Value) -> bool {
     false
 }
 
-/// Where a collector takes spans: below the path of its URL, whose query stays.
+/// The collector's endpoint for spans: its URL with `/v1/traces` appended to the path.
 ///
 /// # Errors
-/// What was expected instead of this URL.
+/// The URL is invalid. The error describes what was expected.
 pub(crate) fn traces_url(collector: &str) -> Result<Url, String> {
     let expected = "expected a URL such as http://127.0.0.1:4318";
     let mut url = Url::parse(collector).map_err(|_| expected)?;

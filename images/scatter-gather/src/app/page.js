@@ -117,10 +117,10 @@ function withLatencies(shards, readings) {
 
   return shards.map((shard, index) => {
     const oldest = readings[0].totals[index];
-    const hasRecentAnswers = oldest !== undefined && shard.answers > oldest.answers;
-    const since = hasRecentAnswers ? oldest : { answers: 0, tookMs: 0 };
-    const answers = shard.answers - since.answers;
-    return { ...shard, ms: answers > 0 ? (shard.took_ms - since.tookMs) / answers : null };
+    const hasRecentResponses = oldest !== undefined && shard.answers > oldest.answers;
+    const since = hasRecentResponses ? oldest : { answers: 0, tookMs: 0 };
+    const responses = shard.answers - since.answers;
+    return { ...shard, ms: responses > 0 ? (shard.took_ms - since.tookMs) / responses : null };
   });
 }
 

@@ -23,11 +23,11 @@ pub(super) fn describe(root: &Root, facts: &mut Facts) {
     );
     for served in root.served_routes().iter() {
         let failing_before = shards.count(Level::Trouble);
-        let doubtful_before = shards.count(Level::Warning);
+        let warnings_before = shards.count(Level::Warning);
         add_shards(served, root.now_us(), &mut shards);
         let (level, state) = if shards.count(Level::Trouble) > failing_before {
             (Level::Trouble, "has failing shards")
-        } else if shards.count(Level::Warning) > doubtful_before {
+        } else if shards.count(Level::Warning) > warnings_before {
             (Level::Warning, "has shards with warnings")
         } else {
             (Level::Ok, "has no failing shard")
@@ -49,20 +49,16 @@ pub(super) fn describe(root: &Root, facts: &mut Facts) {
     }
 
     let all = shards.rows.len();
-    let doubtful = shards.count(Level::Warning);
-    match shards.count(Level::Trouble) {
-        0 if doubtful > 0 => facts.add(
+    let with_warnings = shards.count(Level::Warning);
+    let (level, summary) = match shards.count(Level::Trouble) {
+        0 if with_warnings > 0 => (
             Level::Warning,
-            "shards",
-            &format!("{doubtful} of {all} with warnings"),
+            format!("{with_warnings} of {all} with warnings"),
         ),
-        0 => facts.add(Level::Ok, "shards", &all.to_string()),
-        failing => facts.add(
-            Level::Trouble,
-            "shards",
-            &format!("{failing} of {all} failing"),
-        ),
-    }
+        0 => (Level::Ok, all.to_string()),
+        failing => (Level::Trouble, format!("{failing} of {all} failing")),
+    };
+    facts.add(level, "shards", &summary);
     facts.add_table(shards);
     facts.add_table(routes);
 }
@@ -76,10 +72,10 @@ fn add_shards(served: &ServedRoute, now_us: u64, table: &mut Table) {
 
     for (number, (indices, counters)) in shards.iter().zip(&served.counters.shards).enumerate() {
         let mut addresses = Vec::new();
-        let mut resting = 0;
+        let mut unavailable = 0;
         for &index in indices {
             addresses.push(peers[index].address.to_string());
-            resting += usize::from(!endpoints[index].is_available(now_us));
+            unavailable += usize::from(!endpoints[index].is_available(now_us));
         }
 
         let responses = counters.responses.load(Relaxed);
@@ -92,10 +88,10 @@ fn add_shards(served: &ServedRoute, now_us: u64, table: &mut Table) {
                 rough_duration(miss.at.elapsed())
             );
             (Level::Trouble, state)
-        } else if resting > 0 {
+        } else if unavailable > 0 {
             (
                 Level::Warning,
-                format!("{resting} of {} replicas failing", indices.len()),
+                format!("{unavailable} of {} replicas failing", indices.len()),
             )
         } else if responses == 0 {
             (Level::Warning, "no response yet".to_owned())

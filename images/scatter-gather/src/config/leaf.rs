@@ -65,7 +65,7 @@ pub(crate) struct Leaf {
     pub(crate) ca: Option<Arc<[CertificateDer<'static>]>>,
     /// Names of further request headers that leaves get.
     pub(crate) headers: Vec<HeaderName>,
-    /// Places in a leaf's response that say whether something is missing in it.
+    /// Pointers to the fields that mark a leaf's response as partial.
     pub(crate) partial: Vec<Pointer>,
 }
 

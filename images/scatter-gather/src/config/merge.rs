@@ -40,7 +40,7 @@ const N_MAX: usize = 1_000_000;
 pub(crate) enum MergeConfig {
     /// A merge container gets the responses in this format, and merges them.
     Remote(Target, Format),
-    /// A merger of this program merges the responses.
+    /// A built-in merger merges the responses.
     Builtin(Builtin),
     /// The client gets the results of all shards side by side.
     Raw,

@@ -165,7 +165,7 @@ pub(crate) struct Route {
     pub(crate) merge: MergeConfig,
     pub(crate) timeout: Duration,
     pub(crate) policy: Policy,
-    /// Smallest share of the shards that a client may ask for with the header `Scatter-Policy`. `None` if clients
+    /// Smallest share of the shards that a client may request with the header `Scatter-Policy`. `None` if clients
     /// cannot change the policy.
     pub(crate) relax: Option<f64>,
     /// Place of a list in the request's body. The list is divided among the shards.

@@ -1,8 +1,8 @@
 //! Reads the URLs of leaves and merge containers, and makes the URIs of requests to them.
 //!
-//! HTTP allows fewer characters in a URL than people write into a configuration file. A URL is escaped where HTTP
-//! needs that. If it could still mean something else than what was written, it is refused with an error that says
-//! how to write it.
+//! HTTP allows fewer characters in a URL than people write into a configuration file. A URL is escaped where HTTP needs
+//! that. If it could still mean something else than what was written, it is refused with an error that shows how to
+//! write it.
 
 use std::net::SocketAddrV6;
 
@@ -48,7 +48,7 @@ pub(crate) struct Target {
     pub(crate) path: String,
     /// The escaped query. The query of the client's request is added to it.
     pub(crate) query: String,
-    /// Names of parameters that clients cannot set, because they tell the leaf which shard is wanted.
+    /// Names of parameters that clients cannot set, because they select the shard at the leaf.
     pub(crate) reserved: Vec<String>,
 }
 

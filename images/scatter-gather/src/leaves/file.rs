@@ -10,7 +10,7 @@ use tracing::warn;
 use super::Leaves;
 use crate::config::leaves_file::parse;
 
-/// Pause between two looks at the file.
+/// Interval at which the file is polled.
 const READ_INTERVAL: Duration = Duration::from_secs(2);
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
@@ -45,7 +45,7 @@ fn update(
     // `read_file` would make each change of the list reload the whole configuration.
     let text = read_text(path, FILE_BYTES_MAX);
     let text = text.map_err(|error| format!("{}: reading the file: {error}", path.display()));
-    // An error is logged once, and not again with each look at the same file.
+    // An error is logged once, and not again each time that the unchanged file is polled.
     if known_text.as_ref() == Some(&text) {
         return;
     }

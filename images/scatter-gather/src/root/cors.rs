@@ -12,7 +12,7 @@ const EXPOSED: HeaderValue = HeaderValue::from_static(
 /// For how many seconds browsers remember what they may send.
 const PREFLIGHT_MAX_AGE: HeaderValue = HeaderValue::from_static("600");
 
-/// The origins whose pages may read the responses of a route, and the origin that asks.
+/// The CORS permission for a request from an origin that may read the responses of the route.
 pub(super) struct Cors {
     allowed: HeaderValue,
 }
@@ -35,7 +35,7 @@ impl Cors {
         Some(Self { allowed })
     }
 
-    /// The response if a browser only asks what it may send. Leaves are not called for that.
+    /// The response to a browser's preflight request. Leaves are not called for that.
     pub(super) fn preflight(&self, request: &Request<Body>) -> Option<Response<Body>> {
         let headers = request.headers();
         let method = headers.get(header::ACCESS_CONTROL_REQUEST_METHOD)?;

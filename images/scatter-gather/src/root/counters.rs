@@ -49,7 +49,7 @@ pub(crate) struct ShardCounters {
     /// Requests for which no replica of this shard gave a response that can be used.
     pub(crate) failures: AtomicU64,
     /// Whether the shard has responded to the last request that lacked any shard, or a later one. A request ends as
-    /// soon as it is hopeless, so the lack of a recorded failure does not show that a shard works.
+    /// soon as its policy cannot be met, so the lack of a recorded failure does not show that a shard works.
     pub(crate) is_confirmed: AtomicBool,
     last_miss: Mutex<Option<Miss>>,
 }

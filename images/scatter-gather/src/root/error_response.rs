@@ -7,6 +7,7 @@ use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use axum::response::IntoResponse;
 use gathering::policy::{Coverage, Status};
 use gathering::record::Record;
+use serde::Serialize;
 use serde_json::Value;
 
 use super::fan_out::Gathered;
@@ -15,16 +16,36 @@ use crate::problem;
 
 /// Highest number of shards whose errors are named in `detail`.
 const EXAMPLES_MAX: usize = 5;
-/// The error that this process has too much to do.
-pub(super) const BUSY: &str = "busy";
-/// The error that shards are missing because their leaves, or this process, had too much to do.
-pub(super) const LEAVES_BUSY: &str = "leaves_busy";
 
-/// Why there is no response.
+/// The `error` member of an error response. Clients match on these names, so a variant must not be renamed.
+#[derive(Clone, Copy, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum ErrorCode {
+    BadRequest,
+    /// This process is overloaded.
+    Busy,
+    CanaryFailed,
+    /// All leaves refused the request in the same way.
+    Declined,
+    /// The body of the request did not arrive in time.
+    Late,
+    /// Shards are missing because their leaves, or this process, were overloaded.
+    LeavesBusy,
+    LeavesFailed,
+    LeavesLate,
+    LeavesUnknown,
+    Loop,
+    MergeFailed,
+    MergeTimeout,
+    NoRoute,
+    Paused,
+    TooLarge,
+}
+
+/// The response to a request that has failed.
 pub(super) struct ErrorResponse {
     pub(super) status: StatusCode,
-    /// A word for programs.
-    pub(super) kind: &'static str,
+    pub(super) code: ErrorCode,
     pub(super) detail: String,
     pub(super) coverage: Option<Box<Coverage>>,
     /// The response of a leaf, if all of them refuse the request. The client gets it instead of ours.
@@ -34,10 +55,10 @@ pub(super) struct ErrorResponse {
 // === impl ErrorResponse ===
 
 impl ErrorResponse {
-    pub(super) fn new(status: StatusCode, kind: &'static str, detail: impl Into<String>) -> Self {
+    pub(super) fn new(status: StatusCode, code: ErrorCode, detail: impl Into<String>) -> Self {
         Self {
             status,
-            kind,
+            code,
             detail: detail.into(),
             coverage: None,
             leaf_response: None,
@@ -46,12 +67,12 @@ impl ErrorResponse {
 
     /// The client has to change its request.
     pub(super) fn bad_request(detail: impl Into<String>) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, "bad_request", detail)
+        Self::new(StatusCode::BAD_REQUEST, ErrorCode::BadRequest, detail)
     }
 
-    /// There is too much to do, and the client may try again.
+    /// This process is overloaded, and the client may try again.
     pub(super) fn busy(detail: impl Into<String>) -> Self {
-        Self::new(StatusCode::TOO_MANY_REQUESTS, BUSY, detail)
+        Self::new(StatusCode::TOO_MANY_REQUESTS, ErrorCode::Busy, detail)
     }
 
     /// The body of the request, or a copy of it, does not fit into the memory budget.
@@ -64,25 +85,25 @@ impl ErrorResponse {
     /// An operator has paused the process, and the client may try again.
     pub(super) fn paused() -> Self {
         let detail = "the process is paused; try again later";
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, "paused", detail)
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, ErrorCode::Paused, detail)
     }
 
     /// The responses of the leaves could not be merged.
     pub(super) fn merge_failed(error: &str, coverage: Coverage) -> Self {
         let detail = format!("merging the leaf responses failed: {error}");
-        let error = Self::new(StatusCode::BAD_GATEWAY, "merge_failed", detail);
+        let error = Self::new(StatusCode::BAD_GATEWAY, ErrorCode::MergeFailed, detail);
         error.with(coverage)
     }
 
     /// Merging took too long.
     pub(super) fn merge_timeout() -> Self {
         let late = "the timeout expired while merging the leaf responses";
-        Self::new(StatusCode::GATEWAY_TIMEOUT, "merge_timeout", late)
+        Self::new(StatusCode::GATEWAY_TIMEOUT, ErrorCode::MergeTimeout, late)
     }
 
     /// The body of the response.
     fn problem(&self) -> Value {
-        let mut problem = problem::document(self.status, self.kind, &self.detail);
+        let mut problem = problem::document(self.status, self.code, &self.detail);
         if let Some(coverage) = &self.coverage {
             problem["coverage"] = coverage.to_json();
         }
@@ -129,7 +150,7 @@ pub(crate) fn connection_limit_response() -> String {
     )
 }
 
-/// Adds the headers that say which shards are missing.
+/// Adds the headers that report which shards are missing.
 pub(super) fn add_coverage_headers(headers: &mut HeaderMap, coverage: &Coverage) {
     if let Ok(value) = HeaderValue::try_from(coverage.to_string()) {
         headers.insert("scatter-coverage", value);
@@ -172,7 +193,8 @@ impl Gathered {
             let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_REQUEST);
             let mut response = typed(&first.kind, first.body.clone());
             response.headers_mut().extend(first.headers.clone());
-            let error = ErrorResponse::new(status, "declined", "all leaves refused the request");
+            let detail = "all leaves refused the request";
+            let error = ErrorResponse::new(status, ErrorCode::Declined, detail);
             return Err(ErrorResponse {
                 leaf_response: Some(Box::new(response)),
                 ..error.with(self.coverage)
@@ -214,20 +236,20 @@ impl Gathered {
             |record: &&Record| record.status == Status::Rejected && record.attempts == 0;
         let unknown = self.records.iter().filter(is_unknown).count();
         let rejection = if 2 * unknown > count(Status::Rejected) {
-            "leaves_unknown"
+            ErrorCode::LeavesUnknown
         } else {
-            LEAVES_BUSY
+            ErrorCode::LeavesBusy
         };
         let causes = [
             (
                 count(Status::Failed) + count(Status::TooLarge),
                 StatusCode::BAD_GATEWAY,
-                "leaves_failed",
+                ErrorCode::LeavesFailed,
             ),
             (
                 count(Status::Timeout),
                 StatusCode::GATEWAY_TIMEOUT,
-                "leaves_late",
+                ErrorCode::LeavesLate,
             ),
             (
                 count(Status::Rejected),
@@ -237,10 +259,11 @@ impl Gathered {
         ];
         // The most frequent one, and of equal ones the first.
         let cause = causes.into_iter().rev().max_by_key(|(count, ..)| *count);
-        let (_, status, mut kind) = cause.unwrap_or((0, StatusCode::BAD_GATEWAY, "leaves_failed"));
+        let (_, status, mut code) =
+            cause.unwrap_or((0, StatusCode::BAD_GATEWAY, ErrorCode::LeavesFailed));
         let mut what = "too few shards responded for the policy of this route";
         if self.canary {
-            kind = "canary_failed";
+            code = ErrorCode::CanaryFailed;
             what = "the canary request to the first shard failed";
         }
 
@@ -258,6 +281,36 @@ impl Gathered {
                 ));
             }
         }
-        ErrorResponse::new(status, kind, detail).with(self.coverage)
+        ErrorResponse::new(status, code, detail).with(self.coverage)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_codes_keep_their_released_spelling() {
+        let codes = [
+            (ErrorCode::BadRequest, "bad_request"),
+            (ErrorCode::Busy, "busy"),
+            (ErrorCode::CanaryFailed, "canary_failed"),
+            (ErrorCode::Declined, "declined"),
+            (ErrorCode::Late, "late"),
+            (ErrorCode::LeavesBusy, "leaves_busy"),
+            (ErrorCode::LeavesFailed, "leaves_failed"),
+            (ErrorCode::LeavesLate, "leaves_late"),
+            (ErrorCode::LeavesUnknown, "leaves_unknown"),
+            (ErrorCode::Loop, "loop"),
+            (ErrorCode::MergeFailed, "merge_failed"),
+            (ErrorCode::MergeTimeout, "merge_timeout"),
+            (ErrorCode::NoRoute, "no_route"),
+            (ErrorCode::Paused, "paused"),
+            (ErrorCode::TooLarge, "too_large"),
+        ];
+        for (code, expected) in codes {
+            let error = ErrorResponse::new(StatusCode::BAD_GATEWAY, code, "");
+            assert_eq!(error.problem()["error"], expected);
+        }
     }
 }

@@ -24,7 +24,7 @@ use crate::config::{MergeConfig, micros};
 use crate::leaf::{Limits, PERMIT_BYTES};
 use crate::merge_container::NdjsonStream;
 
-/// Highest number of turns to read responses. One turn is for [`PERMIT_BYTES`].
+/// Maximum number of permits for reading responses. One permit covers [`PERMIT_BYTES`].
 const READ_PERMITS_MAX: u64 = 1 << 20;
 
 /// The responses to a request.
@@ -150,7 +150,7 @@ impl Root {
                 .is_none_or(NdjsonStream::has_capacity);
             tokio::select! {
                 Some(finished) = calls.next(), if may_read && !calls.is_empty() => {
-                    // An aborted call needs no further work, because `gather` has asked for the abort.
+                    // An aborted call needs no further work, because `gather` has requested the abort.
                     if let Ok(finished) = finished {
                         request.add_reply(finished);
                     }
@@ -316,7 +316,7 @@ impl<'a> OpenRequest<'a> {
         }
     }
 
-    /// Completes the records of the shards that were given up before they responded.
+    /// Completes the records of the shards that were cancelled before they responded.
     fn record_missing_shards(&mut self) {
         let now_us = self.root.now_us();
         for (record, shard) in self.records.iter_mut().zip(self.gather.shards()) {

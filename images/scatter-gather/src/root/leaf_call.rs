@@ -157,7 +157,7 @@ impl Caller<'_> {
         }
     }
 
-    /// This is no `async fn`, which would store its arguments once more in each open call.
+    /// Sends the request once. This is not an `async fn`, which would store its arguments once more in each open call.
     fn send(
         &self,
         attempt: &Attempt<'_>,
@@ -193,13 +193,13 @@ impl Caller<'_> {
     }
 
     /// Turns a successful response into a failed one if the merger of the route cannot use it. Also notices responses
-    /// whose JSON says that something is missing.
+    /// whose JSON marks them as partial.
     fn check_mergeable(&self, reply: &mut Reply) {
         let route = &self.plan.served.route;
         let Outcome::Ok { partial } = &mut reply.outcome else {
             return;
         };
-        if reply.json && says_partial(&route.leaf.partial, &reply.body) {
+        if reply.json && is_marked_partial(&route.leaf.partial, &reply.body) {
             *partial = true;
         }
         if matches!(route.merge, MergeConfig::Builtin(Builtin::Concat))
@@ -218,14 +218,14 @@ impl Caller<'_> {
 }
 
 /// Whether a response has a value such as `true` at one of the pointers that the route lists in `partial`.
-fn says_partial(indices: &[Pointer], body: &[u8]) -> bool {
-    if indices.is_empty() {
+fn is_marked_partial(pointers: &[Pointer], body: &[u8]) -> bool {
+    if pointers.is_empty() {
         return false;
     }
     let Ok(document) = serde_json::from_slice::<&RawValue>(body) else {
         return false;
     };
-    let mut values = indices.iter().filter_map(|index| index.of(document));
+    let mut values = pointers.iter().filter_map(|pointer| pointer.of(document));
     values.any(is_truthy)
 }
 

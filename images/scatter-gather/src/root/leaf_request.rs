@@ -12,6 +12,7 @@ use gathering::query;
 use gathering::record::ClientRequest;
 
 use super::ServedRoute;
+use super::merging::TimeLimit;
 use super::shard_headers::path_header;
 use crate::client::Peer;
 use crate::config::Target;
@@ -50,6 +51,7 @@ pub(super) struct Plan<'a> {
     pub(super) trace: &'a Context,
     /// Counts the memory that the responses of the leaves take.
     pub(super) memory: &'a Arc<RequestMemory>,
+    pub(super) time: TimeLimit,
 }
 
 /// One of the calls for a request.
@@ -141,7 +143,7 @@ impl Plan<'_> {
         request
     }
 
-    /// Adds the headers that tell a leaf which shard is wanted, and how long the root waits for the response.
+    /// Adds the headers that differ between calls, such as the shard and the remaining timeout.
     pub(super) fn add_call_headers(
         &self,
         request: &mut Request<Body>,

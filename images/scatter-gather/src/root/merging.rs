@@ -1,5 +1,5 @@
-//! Gathers the responses of the leaves for a request, and merges them into one: with a merger of this program, or in
-//! the merge container.
+//! Gathers the responses of the leaves for a request, and merges them into one: with a built-in merger, or in the
+//! merge container.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
@@ -31,6 +31,9 @@ const CONTAINER_SHARE: f64 = 0.2;
 /// that never responds would use up the timeout, and the responses of all other leaves would be lost.
 const BUILTIN_SHARE: f64 = 0.1;
 const BUILTIN_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// The merged response, or the error that the client gets instead.
+type MergeResult = Result<Response<Body>, ErrorResponse>;
 
 /// The time that a request may take.
 #[derive(Clone, Copy)]
@@ -73,36 +76,32 @@ impl TimeLimit {
 // === impl Root ===
 
 impl Root {
-    /// Calls the leaves, and merges their responses. `page_merger` replaces the merger of the route if the client asks
-    /// for a page of the result.
+    /// Calls the leaves, and merges their responses. `page_merger` replaces the merger of the route if the client
+    /// requests a page of the result.
     pub(super) async fn gather_and_merge(
         &self,
         plan: Plan<'_>,
         page_merger: Option<Builtin>,
-        time: TimeLimit,
-    ) -> Result<Response<Body>, ErrorResponse> {
+    ) -> MergeResult {
         let served = plan.served;
+        let time = plan.time;
         let Some(container) = &served.merge else {
-            return self.merge_here(plan, page_merger, time).await;
+            return self.merge_here(plan, page_merger).await;
         };
         if !matches!(served.route.merge, MergeConfig::Remote(_, Format::Ndjson)) {
-            return self.merge_in_container(plan, container, time).await;
+            return self.merge_in_container(plan, container).await;
         }
-        let streaming = self.stream_to_container(plan, container, time);
+        let streaming = self.stream_to_container(plan, container);
         match tokio::time::timeout_at(time.end().into(), streaming).await {
             Ok(response) => response,
             Err(_) => Err(ErrorResponse::merge_timeout()),
         }
     }
 
-    /// Merges with a merger of this program, or returns all responses side by side for `merge: raw`.
-    async fn merge_here(
-        &self,
-        plan: Plan<'_>,
-        page_merger: Option<Builtin>,
-        time: TimeLimit,
-    ) -> Result<Response<Body>, ErrorResponse> {
+    /// Merges with a built-in merger, or returns all responses side by side for `merge: raw`.
+    async fn merge_here(&self, plan: Plan<'_>, page_merger: Option<Builtin>) -> MergeResult {
         let served = plan.served;
+        let time = plan.time;
         let request = plan.request;
         let memory = plan.memory;
         let merge_time = time.timeout.mul_f64(BUILTIN_SHARE).min(BUILTIN_TIME_MAX);
@@ -141,13 +140,9 @@ impl Root {
     }
 
     /// Waits for the responses of the leaves, and sends all of them to the merge container in one document.
-    async fn merge_in_container(
-        &self,
-        plan: Plan<'_>,
-        container: &Leaves,
-        time: TimeLimit,
-    ) -> Result<Response<Body>, ErrorResponse> {
+    async fn merge_in_container(&self, plan: Plan<'_>, container: &Leaves) -> MergeResult {
         let served = plan.served;
+        let time = plan.time;
         let request = plan.request;
         let memory = plan.memory;
         let mut headers = container_headers(&plan);
@@ -175,13 +170,9 @@ impl Root {
 
     /// Streams each response to the merge container as soon as it arrives. The client gets the container's response
     /// only after all shards are finished, because until then the leaves may still turn out to be too few.
-    async fn stream_to_container(
-        &self,
-        plan: Plan<'_>,
-        container: &Leaves,
-        time: TimeLimit,
-    ) -> Result<Response<Body>, ErrorResponse> {
+    async fn stream_to_container(&self, plan: Plan<'_>, container: &Leaves) -> MergeResult {
         let served = plan.served;
+        let time = plan.time;
         let mut headers = container_headers(&plan);
         describe_request(&mut headers, "application/x-ndjson", time);
         let memory = plan.memory;
@@ -237,7 +228,7 @@ fn container_headers(plan: &Plan<'_>) -> HeaderMap {
     headers
 }
 
-/// Tells the merge container the type of the body, and how many milliseconds are left. A point in time would not work,
+/// Sets the content type and the remaining milliseconds for the merge container. An absolute deadline would not work,
 /// because the clocks of two machines differ.
 fn describe_request(headers: &mut HeaderMap, kind: &str, time: TimeLimit) {
     if let Ok(kind) = HeaderValue::try_from(kind) {
@@ -273,7 +264,7 @@ impl<'s> Summary<'s> {
         }
     }
 
-    /// Adds the headers that tell the client which shards are missing and how long each step took.
+    /// Adds the headers that report which shards are missing and how long each step took.
     fn finish(self, mut response: Response<Body>, records: &[Record]) -> Response<Body> {
         let merging_took = self.merging_begun.elapsed();
         self.served.counters.add_merging(merging_took);

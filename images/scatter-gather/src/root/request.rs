@@ -1,4 +1,4 @@
-//! Checks a client's request: its headers, its path, its body, and whether its route allows what it asks for.
+//! Checks a client's request: its headers, its path, its body, and whether its route allows it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use gathering::merge::builtin::Builtin;
 use gathering::policy::{Policy, Quorum};
 use gathering::record::ClientRequest;
 
-use super::error_response::{BUSY, ErrorResponse};
+use super::error_response::{ErrorCode, ErrorResponse};
 use super::upload::{Upload, reserve};
 use super::{ServedRoute, request_body, split};
 use crate::config::{MergeConfig, Route};
@@ -34,7 +34,7 @@ const PASSED_HEADERS: [HeaderName; 12] = [
     HeaderName::from_static("x-real-ip"),
 ];
 
-/// A valid request, with the client's wishes applied to the settings of the route.
+/// A valid request, with the client's overrides applied to the settings of the route.
 pub(super) struct CheckedRequest {
     pub(super) request: ClientRequest,
     pub(super) timeout: Duration,
@@ -47,7 +47,7 @@ pub(super) struct CheckedRequest {
     pub(super) bodies: Vec<Bytes>,
     /// The header `Scatter-Path`, which lists the roots that the request came through.
     pub(super) path: Option<String>,
-    /// Replaces the merger of the route if the client asks for a page of the result.
+    /// Replaces the merger of the route if the client requests a page of the result.
     pub(super) page_merger: Option<Builtin>,
     /// The query for the leaves.
     pub(super) query: String,
@@ -62,7 +62,7 @@ pub(super) struct CheckedRequest {
 /// Checks a request and reads its body.
 ///
 /// # Errors
-/// The request is not valid, its route does not allow what it asks for, or its body does not fit into the memory
+/// The request is not valid, its route does not allow it, or its body does not fit into the memory
 /// budget.
 pub(super) async fn check(
     served: &ServedRoute,
@@ -87,7 +87,7 @@ pub(super) async fn check(
     let policy = wanted_policy(route, header("scatter-policy"))?;
     let path = header("scatter-path");
     fields::path(path, 0, 1)
-        .map_err(|detail| ErrorResponse::new(StatusCode::LOOP_DETECTED, "loop", detail))?;
+        .map_err(|detail| ErrorResponse::new(StatusCode::LOOP_DETECTED, ErrorCode::Loop, detail))?;
 
     let (memory, body) = read_body(Upload::new(route, body), budget, begun, timeout).await?;
     let mut request = ClientRequest {
@@ -217,7 +217,7 @@ async fn read_body(
         },
         Err(detail) => ErrorResponse::busy(detail),
     };
-    if error.kind == BUSY {
+    if error.code == ErrorCode::Busy {
         upload
             .discard(timeout.saturating_sub(begun.elapsed()))
             .await;

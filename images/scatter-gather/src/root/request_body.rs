@@ -14,7 +14,7 @@ use gathering::{media, query};
 use serde_json::value::RawValue;
 
 use super::ServedRoute;
-use super::error_response::ErrorResponse;
+use super::error_response::{ErrorCode, ErrorResponse};
 use crate::decompress::{DecodeError, codings, decompress};
 use crate::memory_budget::RequestMemory;
 
@@ -39,7 +39,7 @@ pub(super) async fn decompressed(
                 "the decompressed body of the request is longer than {bytes_max} bytes, the \
                  `request-max` of this route"
             );
-            ErrorResponse::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
+            ErrorResponse::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::TooLarge, detail)
         }
         DecodeError::NoMemory(error) => ErrorResponse::no_memory_for_body(&error),
         DecodeError::Other(_) => ErrorResponse::bad_request(format!(

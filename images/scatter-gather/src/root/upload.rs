@@ -8,7 +8,7 @@ use axum::body::{Body, Bytes, HttpBody};
 use axum::http::StatusCode;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 
-use super::error_response::ErrorResponse;
+use super::error_response::{ErrorCode, ErrorResponse};
 use crate::config::Route;
 use crate::memory_budget::{RequestMemory, Reservation};
 
@@ -50,7 +50,7 @@ impl Upload {
             );
             Err(ErrorResponse::new(
                 StatusCode::REQUEST_TIMEOUT,
-                "late",
+                ErrorCode::Late,
                 detail,
             ))
         })
@@ -99,7 +99,7 @@ impl Upload {
             "the body of the request is longer than {} bytes, the `request-max` of this route",
             self.bytes_max
         );
-        ErrorResponse::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
+        ErrorResponse::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::TooLarge, detail)
     }
 }
 

@@ -1,4 +1,4 @@
-"""A leaf that answers with the request that it has got, and adds the method to the file `methods`."""
+"""A leaf that responds with the request that it received, and adds the method to the file `methods`."""
 
 import json
 import sys
@@ -8,7 +8,7 @@ HEADERS = ["scatter-shard", "scatter-shards", "authorization", "x-tenant", "trac
 
 
 class Leaf(BaseHTTPRequestHandler):
-    def answer(self):
+    def respond(self):
         with open("methods", "a") as methods:
             print(self.command, file=methods)
 
@@ -23,7 +23,7 @@ class Leaf(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(text)
 
-    do_GET = do_HEAD = do_POST = answer
+    do_GET = do_HEAD = do_POST = respond
 
 
 ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Leaf).serve_forever()

@@ -1,4 +1,4 @@
-//! What leaves are told, and what clients may ask for.
+//! The headers that leaves receive, and the options that clients may set.
 
 use std::process::Command;
 use std::sync::{Arc, Mutex};
@@ -17,12 +17,12 @@ fn unmodified_leaves_divide_the_work() {
     );
     let route = format!("path: /search, shards: 4, leaf: {{url: '{url}'}}, merge: object");
     let root = Root::start(&[&route]);
-    let answer = root.get("/search?q=x");
-    assert_eq!(answer.text(), r#"{"part":["0/4","1/4","2/4","3/4"]}"#);
+    let response = root.get("/search?q=x");
+    assert_eq!(response.text(), r#"{"part":["0/4","1/4","2/4","3/4"]}"#);
     let coverage = "total=4, ok=4, failed=0, timeout=0, rejected=0, skipped=0";
-    assert_eq!(answer.header("scatter-coverage"), Some(coverage));
-    assert_eq!(answer.header("scatter-degraded"), None);
-    let timing = answer.header("server-timing").unwrap();
+    assert_eq!(response.header("scatter-coverage"), Some(coverage));
+    assert_eq!(response.header("scatter-degraded"), None);
+    let timing = response.header("server-timing").unwrap();
     assert!(timing.contains("last;desc=\"shard "), "{timing}");
     let some = http::call(root.at, "GET", "/search", &[("Scatter-Only", "1,3")], "").unwrap();
     assert_eq!(some.text(), r#"{"part":["1/4","3/4"]}"#);
@@ -92,10 +92,10 @@ fn a_list_is_cut_into_parts() {
         leaf.address
     );
     let root = Root::start(&[&route]);
-    let answer = http::post(root.at, "/", r#"{"items": [1,2,3,4,5,6,7], "k": 1}"#)
+    let response = http::post(root.at, "/", r#"{"items": [1,2,3,4,5,6,7], "k": 1}"#)
         .unwrap()
         .json();
-    let parts: Vec<_> = answer["results"]
+    let parts: Vec<_> = response["results"]
         .as_array()
         .unwrap()
         .iter()
@@ -148,18 +148,18 @@ fn roots_can_be_nested_and_loops_are_refused() {
         "path: /, shards: 2, leaf: {{url: 'http://{}/'}}, merge: object",
         below.at
     )]);
-    let answer = above.get("/");
-    assert_eq!(answer.text(), r#"{"part":["0/2","1/2"]}"#);
-    let coverage = answer.header("scatter-coverage").unwrap();
+    let response = above.get("/");
+    assert_eq!(response.text(), r#"{"part":["0/2","1/2"]}"#);
+    let coverage = response.header("scatter-coverage").unwrap();
     assert!(coverage.starts_with("total=2, ok=2"), "{coverage}");
-    // One that asks itself.
+    // A root that calls itself.
     let circle = format!(
         "path: /, leaf: {{url: 'http://{}'}}, merge: first",
         above.at
     );
     above.reload(&[&circle]);
-    let answer = above.get("/");
-    assert_eq!(answer.status, 508, "{}", answer.text());
+    let response = above.get("/");
+    assert_eq!(response.status, 508, "{}", response.text());
 }
 
 #[test]
@@ -174,19 +174,19 @@ fn reload_and_shutdown_drop_no_request() {
     let mut root = Root::start(&[&route("old")]);
     leaf.set_open(false);
     std::thread::scope(|scope| {
-        let asked = scope.spawn(|| root.get("/").text());
-        wait::until("the leaf is asked", || leaf.requests() == 1);
+        let client = scope.spawn(|| root.get("/").text());
+        wait::until("the leaf gets a request", || leaf.requests() == 1);
         root.reload(&[&route("new")]);
         leaf.set_open(true);
-        assert_eq!(asked.join().unwrap(), "/old");
+        assert_eq!(client.join().unwrap(), "/old");
     });
     assert_eq!(root.get("/").text(), "/new");
     leaf.set_open(false);
     let (at, requests) = (root.at, leaf.requests());
     let last = std::thread::spawn(move || http::get(at, "/").unwrap().status);
-    wait::until("the leaf is asked", || leaf.requests() > requests);
+    wait::until("the leaf gets a request", || leaf.requests() > requests);
     root.child.signal(testing::Signal::SIGTERM);
-    wait::until("nobody else is let in", || {
+    wait::until("further requests are refused", || {
         http::connect(at, std::time::Duration::from_secs(1)).is_err()
     });
     leaf.set_open(true);
@@ -207,7 +207,7 @@ class Leaf(BaseHTTPRequestHandler):
 HTTPServer(('127.0.0.1', int(sys.argv[1])), Leaf).serve_forever()
 "]),
     ("node", &["-e", "
-require('http').createServer((request, answer) => answer.end('node ' + request.headers['scatter-shard'])).listen(process.argv[1], '127.0.0.1')
+require('http').createServer((request, response) => response.end('node ' + request.headers['scatter-shard'])).listen(process.argv[1], '127.0.0.1')
 "]),
     ("perl", &["-e", r#"
 use IO::Socket::INET;
@@ -237,7 +237,7 @@ fn leaves_in_python_node_and_perl_work() {
             "path: /, leaf: {{file: {}}}, merge: first",
             file.path().display()
         )]);
-        wait::until("it answers", || root.get("/").status == 200);
+        wait::until("the root responds", || root.get("/").status == 200);
         assert!(
             root.get("/").text().starts_with(&format!("{name} 0")),
             "{name}"

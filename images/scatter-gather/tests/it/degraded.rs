@@ -36,9 +36,9 @@ fn a_page_behind_the_limit_of_a_leaf_is_degraded() {
     );
     assert_eq!(root.get("/0").header("scatter-degraded"), None);
 
-    let answer = root.get("/0?from=2");
-    assert_eq!(answer.header("scatter-degraded"), Some("?1"));
-    assert_eq!(answer.header("cache-control"), Some("no-store"));
+    let response = root.get("/0?from=2");
+    assert_eq!(response.header("scatter-degraded"), Some("?1"));
+    assert_eq!(response.header("cache-control"), Some("no-store"));
     let warning = root.child.logged(WARNING).to_string();
     assert!(warning.contains("shard 0 sent 2 entries"), "{warning}");
 
@@ -68,9 +68,9 @@ fn count_and_set_union_of_a_truncated_list_are_degraded() {
         ("/2", Some("?1")),
         ("/3", Some("?1")),
     ] {
-        let answer = root.get(path);
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        assert_eq!(answer.header("scatter-degraded"), expected, "{path}");
+        let response = root.get(path);
+        assert_eq!(response.status, 200, "{}", response.text());
+        assert_eq!(response.header("scatter-degraded"), expected, "{path}");
     }
     let warning = root.child.logged(WARNING).to_string();
     assert!(warning.contains("shard 1 reports"), "{warning}");
@@ -86,9 +86,9 @@ fn the_route_says_whether_equal_lists_are_joined() {
     let (root, _leaf) = start([r#"{"a":[],"b":[5]}"#; 2], &settings);
     assert_eq!(root.get("/0").text(), r#"{"a":[],"b":[5,5]}"#);
     for path in ["/1", "/2", "/2"] {
-        let answer = root.get(path);
-        assert_eq!(answer.text(), r#"{"a":[],"b":[5]}"#);
-        assert_eq!(answer.header("scatter-degraded"), None);
+        let response = root.get(path);
+        assert_eq!(response.text(), r#"{"a":[],"b":[5]}"#);
+        assert_eq!(response.header("scatter-degraded"), None);
     }
 
     // The line of the reload shows that all earlier lines were read.
@@ -102,7 +102,7 @@ fn the_route_says_whether_equal_lists_are_joined() {
 }
 
 #[test]
-fn a_replica_that_answers_at_once_without_a_result_gets_less_than_its_share() {
+fn a_replica_that_responds_at_once_without_a_result_gets_less_than_its_share() {
     let healthy = Server::streaming(|_, stream| {
         // The healthy replica must be the slower one.
         std::thread::park_timeout(Duration::from_millis(5));
@@ -128,6 +128,6 @@ fn a_replica_that_answers_at_once_without_a_result_gets_less_than_its_share() {
             root.get("/");
         }
         let calls = calls.load(Relaxed);
-        assert!(calls < 40, "{calls} calls were answered with {body}");
+        assert!(calls < 40, "{calls} calls got the response {body}");
     }
 }

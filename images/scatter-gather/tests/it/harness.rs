@@ -59,7 +59,7 @@ impl Root {
             admin,
         };
         wait::until("it is ready", || {
-            http::get(probe, "/readyz").is_ok_and(|answer| answer.status == 200)
+            http::get(probe, "/readyz").is_ok_and(|response| response.status == 200)
         });
         root
     }
@@ -68,7 +68,7 @@ impl Root {
         http::get(self.at, path).unwrap()
     }
 
-    /// Sends a request for which `hanging` leaves never answer, with a timeout that all others meet. The timeout is
+    /// Sends a request for which `hanging` leaves never respond, with a timeout that all others meet. The timeout is
     /// short at first, and doubles as long as this machine is too slow for it. The route's own must be longer.
     pub(crate) fn get_despite(&self, hanging: usize, path: &str) -> Answer {
         let mut timeout_ms = 250;
@@ -76,15 +76,15 @@ impl Root {
             timeout_ms *= 2;
             let timeout = timeout_ms.to_string();
             let headers = [("Scatter-Timeout-Ms", timeout.as_str())];
-            let answer = http::call(self.at, "GET", path, &headers, "").unwrap();
+            let response = http::call(self.at, "GET", path, &headers, "").unwrap();
 
-            let mut counts = answer.header("scatter-coverage")?.split(", ");
+            let mut counts = response.header("scatter-coverage")?.split(", ");
             let late: usize = counts
                 .find_map(|count| count.strip_prefix("timeout="))?
                 .parse()
                 .ok()?;
-            let is_in_time = late <= hanging && !answer.text().contains("merge_timeout");
-            is_in_time.then_some(answer)
+            let is_in_time = late <= hanging && !response.text().contains("merge_timeout");
+            is_in_time.then_some(response)
         })
     }
 
@@ -119,7 +119,7 @@ fn write(path: &std::path::Path, routes: &[&str]) {
     std::fs::write(path, format!("routes:\n{}", routes.concat())).unwrap();
 }
 
-/// Waits until somebody listens at a port of 127.0.0.1.
+/// Waits until a server listens on a port of 127.0.0.1.
 pub(crate) fn listening(port: u16) {
     wait::until("it listens", || {
         std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
@@ -133,10 +133,10 @@ pub(crate) fn certify(dir: &std::path::Path) {
     std::fs::write(dir.join("own.key"), own.signing_key.serialize_pem()).unwrap();
 }
 
-/// What a leaf says of JSON.
+/// The header with which a leaf declares a JSON response.
 pub(crate) const JSON: &str = "Content-Type: application/json\r\n";
 
-/// A leaf that says which part it was asked for, as `{"part": "0/4"}`.
+/// A leaf that responds with the part that was requested, as `{"part": "0/4"}`.
 pub(crate) fn leaf() -> Server {
     Server::streaming(|request, stream| {
         let query = request.path.split_once('?').map_or("", |(_, query)| query);

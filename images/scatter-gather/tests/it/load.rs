@@ -13,7 +13,7 @@ use testing::{http, wait};
 
 use crate::harness::{JSON, Root};
 
-/// A leaf that answers after a pause.
+/// A leaf that responds after a pause.
 fn slow_leaf(pause: Duration) -> Server {
     Server::streaming(move |_, stream| {
         thread::park_timeout(pause);
@@ -22,7 +22,7 @@ fn slow_leaf(pause: Duration) -> Server {
 }
 
 #[test]
-fn a_hanging_leaf_does_not_block_other_answers() {
+fn a_hanging_leaf_does_not_block_other_responses() {
     let leaf = Server::streaming(|request, stream| {
         if request.path.contains("s=3") {
             thread::park_timeout(Duration::from_secs(60));
@@ -36,9 +36,9 @@ fn a_hanging_leaf_does_not_block_other_answers() {
         "path: /, shards: 4, leaf: {{url: 'http://{address}/?s={{shard}}'}}, merge: concat, \
          policy: best-effort, timeout: 10m"
     )]);
-    let answer = root.get_despite(1, "/");
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    let coverage = answer.header("scatter-coverage").unwrap();
+    let response = root.get_despite(1, "/");
+    assert_eq!(response.status, 200, "{}", response.text());
+    let coverage = response.header("scatter-coverage").unwrap();
     assert!(coverage.contains("ok=3, failed=0, timeout=1"), "{coverage}");
 }
 
@@ -74,29 +74,29 @@ fn excess_requests_are_refused_at_once_and_waiting_ones_are_served() {
         "path: /, shards: 4, leaf: {{url: 'http://{address}/?s={{shard}}'}}, merge: concat, timeout: 10m"
     );
     let root = Root::start_as(&[&route], &["--calls-max", "200"], |command| command);
-    let (sender, answers) = mpsc::channel();
+    let (sender, responses) = mpsc::channel();
     for _ in 0..SERVED + REFUSED {
         let at = root.at;
         let sender = sender.clone();
         thread::spawn(move || sender.send(http::get(at, "/").unwrap()));
     }
-    let next_answer = || answers.recv_timeout(wait::LONGEST).unwrap();
+    let next_response = || responses.recv_timeout(wait::LONGEST).unwrap();
 
-    // No leaf has answered yet, so these requests have not waited for anything.
+    // No leaf has responded yet, so these requests have not waited for anything.
     for _ in 0..REFUSED {
-        let answer = next_answer();
-        assert_eq!(answer.status, 429, "{}", answer.text());
-        assert!(answer.header("retry-after").is_some());
+        let response = next_response();
+        assert_eq!(response.status, 429, "{}", response.text());
+        assert!(response.header("retry-after").is_some());
     }
 
     leaf.set_open(true);
     for _ in 0..SERVED {
-        let answer = next_answer();
-        assert_eq!(answer.status, 200, "{}", answer.text());
+        let response = next_response();
+        assert_eq!(response.status, 200, "{}", response.text());
     }
 }
 
-/// Sends requests at the same time, and lets the leaf answer only when it has all their calls. Returns the statuses.
+/// Sends requests at the same time, and lets the leaf respond only when it has all their calls. Returns the statuses.
 fn burst(root: &Root, leaf: &Server, requests: usize, path: &str) -> Vec<u16> {
     let calls = leaf.requests() + 2 * requests;
     leaf.set_open(false);
@@ -110,7 +110,7 @@ fn burst(root: &Root, leaf: &Server, requests: usize, path: &str) -> Vec<u16> {
 }
 
 #[test]
-fn after_a_large_answer_small_requests_pass_and_large_ones_take_turns() {
+fn after_a_large_response_small_requests_pass_and_large_ones_take_turns() {
     let leaf = Server::streaming(|request, stream| {
         let length = if request.path == "/large" { 200_000 } else { 1 };
         respond(stream, 200, "", "x".repeat(length))
@@ -137,13 +137,13 @@ fn a_lack_of_descriptors_is_not_blamed_on_leaves() {
         limited.args(command.get_args());
         limited
     });
-    let answer = root.get("/");
-    assert_eq!(answer.status, 503, "{}", answer.text());
-    assert!(answer.text().contains("ulimit -n"), "{}", answer.text());
-    assert!(answer.header("retry-after").is_some());
+    let response = root.get("/");
+    assert_eq!(response.status, 503, "{}", response.text());
+    assert!(response.text().contains("ulimit -n"), "{}", response.text());
+    assert!(response.header("retry-after").is_some());
 }
 
-/// Python and Java write the head of an answer before its body, and wait for the confirmation of the first.
+/// Python and Java write the head of a response before its body, and wait for the ACK of the head.
 #[test]
 fn headers_without_their_body_get_a_tcp_ack_at_once() {
     let leaf = Server::streaming(|_, stream| {
@@ -158,9 +158,9 @@ fn headers_without_their_body_get_a_tcp_ack_at_once() {
         "path: /, leaf: {{url: 'http://{address}/'}}, merge: concat"
     )]);
     // Linux delays a confirmation by at least 40 ms, but not on a new connection, and not always. A slow machine only
-    // makes the test wait longer for a long row of quick answers.
+    // makes the test wait longer for a long run of fast responses.
     wait::until(
-        "30 answers in a row have not waited for a delayed confirmation",
+        "30 responses in a row have not waited for a delayed ACK",
         || {
             (0..30).all(|_| {
                 let begun = Instant::now();
@@ -186,8 +186,8 @@ fn counting_leaf(keep_alive: &'static str) -> (SocketAddr, Arc<AtomicUsize>) {
                 while request.read_line(&mut line).is_ok_and(|length| length > 0) {
                     if line == "\r\n" {
                         let head = format!("HTTP/1.1 200 OK\r\nKeep-Alive: {keep_alive}\r\n{JSON}");
-                        let answer = format!("{head}Content-Length: 3\r\n\r\n[1]");
-                        (&stream).write_all(answer.as_bytes()).unwrap();
+                        let response = format!("{head}Content-Length: 3\r\n\r\n[1]");
+                        (&stream).write_all(response.as_bytes()).unwrap();
                     }
                     line.clear();
                 }

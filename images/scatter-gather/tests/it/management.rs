@@ -28,7 +28,7 @@ fn setup(dir: &Path, host: &str) -> Setup {
     let leaf = format!("{{url: 'http://{host}:1?part={{shard}}'}}");
     let route = format!("{{path: /search, shards: 2, leaf: {leaf}, merge: raw}}");
     std::fs::write(&file, format!("routes: [{route}]\n")).unwrap();
-    // Nobody serves that path, and the root says so.
+    // No route has this path, so the root responds with 404.
     let ask = "GET /none HTTP/1.1\r\nHost: localhost\r\n\r\n";
     Setup {
         args: format!("--config {} --listen {requests}", file.display()),
@@ -54,7 +54,7 @@ fn own_page_in_a_browser() {
     let args: Vec<&str> = args.split_whitespace().collect();
     let _child = Child::start(child::command(subject().program, &args));
     wait::until("the image is ready", || {
-        http::get(probe, "/readyz").is_ok_and(|answer| answer.status == 200)
+        http::get(probe, "/readyz").is_ok_and(|response| response.status == 200)
     });
     let Some(mut browser) = Browser::open(&format!("http://{admin}/")) else {
         return;

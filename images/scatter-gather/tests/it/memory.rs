@@ -1,6 +1,6 @@
 //! A request gets its result or a refusal, and the process stays small.
 //!
-//! The budget and the answers are a sixteenth of those of a container with 64 MiB whose leaves send 200,000 rows.
+//! The budget and the responses are a sixteenth of those of a container with 64 MiB whose leaves send 200,000 rows.
 
 use std::io::Write;
 use std::thread;
@@ -35,7 +35,7 @@ fn start(merge: &str, headers: &'static str, bodies: [Vec<u8>; 4]) -> (Root, Ser
     (root, leaf)
 }
 
-/// The answers of the shards. All users differ, and the last one has the highest number.
+/// The responses of the shards. All users differ, and the last one has the highest number.
 fn rows() -> [Vec<u8>; 4] {
     [0, 1, 2, 3].map(|shard| {
         let users = shard * SHARD_ROWS..(shard + 1) * SHARD_ROWS;
@@ -80,14 +80,14 @@ fn send_at_once(root: &Root, requests: usize, request: &[u8], growth_kib_max: u6
     let idle_kib = root.peak_kib();
     let at = root.at;
     let exchange = || http::exchange(http::connect(at, LONGEST)?, request);
-    let answers = thread::scope(|scope| {
+    let responses = thread::scope(|scope| {
         let send = |_| scope.spawn(|| exchange().unwrap());
         let clients: Vec<_> = (0..requests).map(send).collect();
         clients.into_iter().map(|it| it.join().unwrap()).collect()
     });
     let growth_kib = root.peak_kib() - idle_kib;
     assert!(growth_kib < growth_kib_max, "{growth_kib} KiB");
-    answers
+    responses
 }
 
 fn get_at_once(root: &Root, requests: usize) -> Vec<Answer> {
@@ -99,9 +99,13 @@ fn send(root: &Root, request: &[u8]) -> Answer {
     send_at_once(root, 1, request, GROWTH_KIB_MAX).remove(0)
 }
 
-fn assert_refused(answer: &Answer, status: u16) {
-    assert_eq!(answer.status, status);
-    assert!(answer.text().contains("--answers-max"), "{}", answer.text());
+fn assert_refused(response: &Answer, status: u16) {
+    assert_eq!(response.status, status);
+    assert!(
+        response.text().contains("--answers-max"),
+        "{}",
+        response.text()
+    );
 }
 
 #[test]
@@ -116,9 +120,9 @@ fn the_best_of_many_rows_are_found() {
 #[test]
 fn merges_that_do_not_fit_together_take_turns_or_are_refused() {
     let (root, _leaf) = start(GROUP, JSON, rows());
-    for answer in get_at_once(&root, 4) {
-        if answer.status != 200 {
-            assert_refused(&answer, 429);
+    for response in get_at_once(&root, 4) {
+        if response.status != 200 {
+            assert_refused(&response, 429);
         }
     }
     assert_eq!(root.get("/").status, 200, "the memory is free again");
@@ -132,7 +136,7 @@ fn a_merge_that_cannot_fit_is_refused() {
 }
 
 #[test]
-fn decompressed_answers_count() {
+fn decompressed_responses_count() {
     // A gzip file can consist of several compressed parts.
     let body = gzip(&vec![b'x'; 1 << 20]).repeat(7);
     let headers = "Content-Encoding: gzip\r\n";
@@ -150,10 +154,10 @@ fn request_bodies_that_do_not_fit_together_take_turns_or_are_refused() {
     for request in [plain, chunked] {
         let (root, _leaf) = start_for_bodies("timeout: 4s");
         // The bodies have 64 MB together.
-        for answer in send_at_once(&root, 64, &request, 2 * GROWTH_KIB_MAX) {
+        for response in send_at_once(&root, 64, &request, 2 * GROWTH_KIB_MAX) {
             // A request that has got its memory late can miss its timeout.
-            if ![200, 408, 504].contains(&answer.status) {
-                assert_refused(&answer, 429);
+            if ![200, 408, 504].contains(&response.status) {
+                assert_refused(&response, 429);
             }
         }
         assert_eq!(send(&root, &request).text(), "[1]");

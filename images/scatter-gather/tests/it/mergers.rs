@@ -1,4 +1,4 @@
-//! The built-in mergers return the right result or an error, also for unusual answers and requests.
+//! The built-in mergers return the right result or an error, also for unusual responses and requests.
 
 use std::io::Write;
 use std::time::Duration;
@@ -26,10 +26,10 @@ fn root(leaf: &Server, shards: usize, query: &str, settings: &str) -> Root {
     )])
 }
 
-/// The answer of a route whose shards send these media types and bodies.
-fn merge_typed(settings: &str, answers: &[(&str, &[u8])]) -> Answer {
+/// The response of a route whose shards send these media types and bodies.
+fn merge_typed(settings: &str, responses: &[(&str, &[u8])]) -> Answer {
     let mut replies = Vec::new();
-    for (kind, body) in answers {
+    for (kind, body) in responses {
         let header = match *kind {
             "" => String::new(),
             kind => format!("Content-Type: {kind}\r\n"),
@@ -40,17 +40,17 @@ fn merge_typed(settings: &str, answers: &[(&str, &[u8])]) -> Answer {
         let (header, body) = &replies[shard(request)];
         respond(stream, 200, header, body)
     });
-    root(&leaf, answers.len(), "", settings).get("/")
+    root(&leaf, responses.len(), "", settings).get("/")
 }
 
-/// The answer of a merger whose shards send these JSON documents.
+/// The response of a merger whose shards send these JSON documents.
 fn merge(merger: &str, bodies: &[&str]) -> Answer {
-    let answers = bodies.iter().map(|it| ("application/json", it.as_bytes()));
-    merge_typed(&format!("merge: {merger}"), &answers.collect::<Vec<_>>())
+    let responses = bodies.iter().map(|it| ("application/json", it.as_bytes()));
+    merge_typed(&format!("merge: {merger}"), &responses.collect::<Vec<_>>())
 }
 
-fn concat(answers: &[(&str, &[u8])]) -> Answer {
-    merge_typed("merge: concat", answers)
+fn concat(responses: &[(&str, &[u8])]) -> Answer {
+    merge_typed("merge: concat", responses)
 }
 
 fn post(root: &Root, kind: &str, body: &str) -> Answer {
@@ -75,9 +75,9 @@ fn post_gzip(root: &Root, kind: &str, text: &str) -> Answer {
 }
 
 #[track_caller]
-fn assert_error(answer: &Answer, status: u16, expected: &str) {
-    assert_eq!(answer.status, status, "{}", answer.text());
-    let problem = answer.json();
+fn assert_error(response: &Answer, status: u16, expected: &str) {
+    assert_eq!(response.status, status, "{}", response.text());
+    let problem = response.json();
     let detail = problem["detail"].as_str().unwrap();
     assert!(detail.contains(expected), "{detail}");
 }
@@ -86,12 +86,12 @@ fn assert_error(answer: &Answer, status: u16, expected: &str) {
 fn object_joins_equal_lists_only_with_split() {
     let leaf = Server::streaming(|_, stream| respond(stream, 200, JSON, r#"{"ok":[true,true]}"#));
     for (settings, expected) in [("merge: object, split: ''", 4), ("merge: object", 2)] {
-        let answer = post(
+        let response = post(
             &root(&leaf, 2, "", settings),
             "application/json",
             "[1,2,3,4]",
         );
-        assert_eq!(answer.json(), json!({"ok": vec![true; expected]}));
+        assert_eq!(response.json(), json!({"ok": vec![true; expected]}));
     }
 }
 
@@ -109,11 +109,11 @@ fn mergers_ignore_null_values() {
     assert_eq!(merge("{min: {at: /n}}", &numbers[..1]).text(), numbers[0]);
 
     let average = "{avg: {sum: /sum, count: /count}}";
-    let answer = merge(
+    let response = merge(
         average,
         &[r#"{"sum":null,"count":0}"#, r#"{"sum":6,"count":2}"#],
     );
-    assert_eq!(answer.json()["avg"], 3.0);
+    assert_eq!(response.json()["avg"], 3.0);
     for half in [r#"{"sum":null,"count":1}"#, r#"{"sum":1,"count":null}"#] {
         assert_error(&merge(average, &[half]), 502, "found null");
     }
@@ -170,12 +170,12 @@ fn a_place_that_no_entry_has_is_an_error() {
 #[test]
 fn unique_keeps_entries_whose_id_is_null() {
     let hits = r#"[{"id":null,"v":3},{"v":2},{"id":7,"v":1}]"#;
-    let answer = merge("{topk: {at: '', by: /v, n: 9, unique: /id}}", &[hits, hits]);
-    assert_eq!(answer.json().as_array().unwrap().len(), 5);
+    let response = merge("{topk: {at: '', by: /v, n: 9, unique: /id}}", &[hits, hits]);
+    assert_eq!(response.json().as_array().unwrap().len(), 5);
 }
 
 #[test]
-fn first_waits_for_an_answer_with_a_body() {
+fn first_waits_for_an_response_with_a_body() {
     let leaf = Server::streaming(|request, stream| {
         if shard(request) == 0 {
             return respond(stream, 204, "", "");
@@ -188,19 +188,19 @@ fn first_waits_for_an_answer_with_a_body() {
     });
     for policy in ["all", "{first: 1}"] {
         let settings = format!("merge: first, policy: {policy}");
-        let answer = root(&leaf, 2, "", &settings).get("/");
-        assert_eq!(answer.text(), "found", "{policy}");
-        assert_eq!(answer.header("content-type"), None);
+        let response = root(&leaf, 2, "", &settings).get("/");
+        assert_eq!(response.text(), "found", "{policy}");
+        assert_eq!(response.header("content-type"), None);
     }
     let empty = root(&leaf, 1, "", "merge: first").get("/");
     assert_eq!((empty.status, empty.body.len()), (200, 0));
 }
 
 #[test]
-fn concat_adds_nothing_to_binary_answers() {
+fn concat_adds_nothing_to_binary_responses() {
     for kind in ["application/octet-stream", "application/x-protobuf", ""] {
-        let answer = concat(&[(kind, b"\x00\xff"), (kind, b"\xef\xbb\xbf\x01")]);
-        assert_eq!(answer.body, b"\x00\xff\xef\xbb\xbf\x01", "{kind}");
+        let response = concat(&[(kind, b"\x00\xff"), (kind, b"\xef\xbb\xbf\x01")]);
+        assert_eq!(response.body, b"\x00\xff\xef\xbb\xbf\x01", "{kind}");
     }
 }
 
@@ -220,22 +220,22 @@ fn concat_does_not_mix_charsets() {
         "UTF-16",
     );
 
-    let answer = concat(&[
+    let response = concat(&[
         (latin1, b"a"),
         ("text/plain", "ö".as_bytes()),
         (utf8, "é".as_bytes()),
     ]);
-    assert_eq!(answer.text(), "a\nö\né\n");
-    assert_eq!(answer.header("content-type"), Some(utf8));
+    assert_eq!(response.text(), "a\nö\né\n");
+    assert_eq!(response.header("content-type"), Some(utf8));
 }
 
 #[test]
 fn concat_joins_lines_of_json() {
     let empty = ("application/json", &b"[]"[..]);
     for kind in ["application/x-ndjson", "application/stream+json"] {
-        let answer = concat(&[empty, empty, (kind, b"{}\n[1]\n"), (kind, b"{}")]);
-        assert_eq!(answer.text(), "{}\n[1]\n{}\n");
-        assert_eq!(answer.header("content-type"), Some(kind));
+        let response = concat(&[empty, empty, (kind, b"{}\n[1]\n"), (kind, b"{}")]);
+        assert_eq!(response.text(), "{}\n[1]\n{}\n");
+        assert_eq!(response.header("content-type"), Some(kind));
         assert_error(&concat(&[(kind, b"{}\n{\"a")]), 502, "in the middle");
     }
     assert_error(
@@ -248,12 +248,12 @@ fn concat_joins_lines_of_json() {
 #[test]
 fn concat_keeps_the_header_of_csv_once() {
     let csv = "text/csv";
-    let answer = concat(&[
+    let response = concat(&[
         (csv, b"k,n\r\na,1\r\n"),
         (csv, b"k,n"),
         (csv, b"\xef\xbb\xbfk,n\nb,2"),
     ]);
-    assert_eq!(answer.text(), "k,n\r\na,1\r\nb,2\n");
+    assert_eq!(response.text(), "k,n\r\na,1\r\nb,2\n");
 
     let rows = ("text/csv; header=absent", &b"a,1\n"[..]);
     assert_eq!(concat(&[rows, rows]).text(), "a,1\na,1\n");
@@ -370,9 +370,9 @@ fn an_error_names_each_way_in_which_shards_have_failed() {
     let leaf = Server::streaming(|request, stream| {
         respond(stream, [404, 404, 500][shard(request)], JSON, "{}")
     });
-    let answer = root(&leaf, 3, "", "merge: first, policy: best-effort").get("/");
+    let response = root(&leaf, 3, "", "merge: first, policy: best-effort").get("/");
     assert_error(
-        &answer,
+        &response,
         502,
         "404 Not Found; shard 2: the leaf responded with status 500",
     );

@@ -1,4 +1,4 @@
-//! The merge container, told in each of the three ways.
+//! The merge container, with each of the three formats.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,19 +14,19 @@ import json, sys
 from http.server import BaseHTTPRequestHandler, HTTPServer
 class Merge(BaseHTTPRequestHandler):
     def do_POST(self):
-        told = json.loads(self.rfile.read(int(self.headers['Content-Length'])))
-        parts = sum((it['body']['part'] for it in told['results'] if it['status'] == 'ok'), [])
-        answer = json.dumps({'parts': parts, 'asked': told['request']['query'], 'ok': told['coverage']['ok']}).encode()
+        envelope = json.loads(self.rfile.read(int(self.headers['Content-Length'])))
+        parts = sum((it['body']['part'] for it in envelope['results'] if it['status'] == 'ok'), [])
+        response = json.dumps({'parts': parts, 'query': envelope['request']['query'], 'ok': envelope['coverage']['ok']}).encode()
         self.send_response(201)
         self.send_header('Content-Type', 'application/json')
-        self.send_header('Content-Length', str(len(answer)))
+        self.send_header('Content-Length', str(len(response)))
         self.end_headers()
-        self.wfile.write(answer)
+        self.wfile.write(response)
 HTTPServer(('127.0.0.1', int(sys.argv[1])), Merge).serve_forever()
 ";
 
 #[test]
-fn a_merge_container_gets_all_answers_in_one_json_document() {
+fn a_merge_container_gets_all_responses_in_one_json_document() {
     let (leaf, port) = (leaf(), free_port());
     let _merge = Child::start(child::command(
         "/usr/bin/env",
@@ -37,10 +37,10 @@ fn a_merge_container_gets_all_answers_in_one_json_document() {
         "path: /, shards: 2, leaf: {{url: 'http://{}/?part={{shard}}&of=2'}}, merge: {{url: 'http://127.0.0.1:{port}/'}}, timeout: 20s",
         leaf.address
     );
-    let answer = Root::start(&[&route]).get("/?q=1");
-    assert_eq!(answer.status, 201, "{}", answer.text());
-    let expected = serde_json::json!({"parts": ["0/2", "1/2"], "asked": "q=1", "ok": 2});
-    assert_eq!(answer.json(), expected);
+    let response = Root::start(&[&route]).get("/?q=1");
+    assert_eq!(response.status, 201, "{}", response.text());
+    let expected = serde_json::json!({"parts": ["0/2", "1/2"], "query": "q=1", "ok": 2});
+    assert_eq!(response.json(), expected);
 }
 
 #[test]
@@ -82,7 +82,7 @@ pub(crate) fn lines(heard: Arc<Mutex<Vec<String>>>) -> Server {
             while reader.read_line(&mut line).is_ok_and(|length| length > 2) {
                 line.clear();
             }
-            let mut answer = 502;
+            let mut response = 502;
             loop {
                 let mut size = String::new();
                 if reader.read_line(&mut size).unwrap_or(0) == 0 {
@@ -95,11 +95,11 @@ pub(crate) fn lines(heard: Arc<Mutex<Vec<String>>>) -> Server {
                 }
                 let text = String::from_utf8(chunk).unwrap();
                 if text.contains("\"end\":true") {
-                    answer = 200;
+                    response = 200;
                 }
                 heard.lock().unwrap().push(text.chars().take(60).collect());
                 if size == 0 {
-                    let _ = respond(&mut stream, answer, "Connection: close\r\n", "merged");
+                    let _ = respond(&mut stream, response, "Connection: close\r\n", "merged");
                     break;
                 }
             }
@@ -132,8 +132,8 @@ fn a_stream_begins_before_the_slowest_leaf_and_ends_with_a_line() {
         "path: /, shards: 2, leaf: {{url: 'http://{}'}}, merge: {{url: 'http://{}', format: ndjson}}, timeout: 1m",
         leaf.address, merge.address
     );
-    let answer = Root::start(&[&route]).get("/");
-    assert_eq!((answer.status, answer.text().as_str()), (200, "merged"));
+    let response = Root::start(&[&route]).get("/");
+    assert_eq!((response.status, response.text().as_str()), (200, "merged"));
     let heard = heard.lock().unwrap();
     assert!(
         heard[0].starts_with("{\"request\":") && heard[3].contains("\"end\":true"),
@@ -153,10 +153,10 @@ fn a_thousand_shards_pass_through_little_memory() {
     );
     let root = Root::start(&[&route]);
     let idle = root.peak_kib();
-    let answer = http::connect(root.at, Duration::from_secs(120))
+    let response = http::connect(root.at, Duration::from_secs(120))
         .and_then(|stream| http::exchange(stream, &http::request("GET", "/", &[], "")))
         .unwrap();
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    assert_eq!(response.status, 200, "{}", response.text());
     assert_eq!(
         heard
             .lock()
@@ -187,12 +187,12 @@ fn a_merge_container_that_does_not_read_times_out_and_fails_no_shard() {
     // The kernel takes the connection, and a part of what is sent.
     let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let root = Root::start(&[&route(frozen.local_addr().unwrap(), "6s")]);
-    let answer = root.get("/");
+    let response = root.get("/");
     assert_eq!(
-        (answer.status, answer.json()["error"].as_str()),
+        (response.status, response.json()["error"].as_str()),
         (504, Some("merge_timeout"))
     );
-    // It has an answer before it has heard of anything but the request.
+    // The merge container responds when it has read only the line about the request.
     let hasty = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let at = hasty.local_addr().unwrap();
     std::thread::spawn(move || {
@@ -204,12 +204,17 @@ fn a_merge_container_that_does_not_read_times_out_and_fails_no_shard() {
         }
     });
     root.reload(&[&route(at, "20s")]);
-    let answer = root.get("/");
-    assert_eq!(answer.json()["error"], "merge_failed", "{}", answer.text());
+    let response = root.get("/");
+    assert_eq!(
+        response.json()["error"],
+        "merge_failed",
+        "{}",
+        response.text()
+    );
 }
 
 #[test]
-fn an_answer_that_cannot_be_merged_fails_its_shard() {
+fn a_response_that_cannot_be_merged_fails_its_shard() {
     let leaf = Server::streaming(|request, stream| match request.header("scatter-shard") {
         Some("1") => respond(stream, 200, "Content-Type: text/html\r\n", "please log in"),
         Some("2") => respond(stream, 200, JSON, r#"{"error": "the index is gone"}"#),
@@ -228,13 +233,13 @@ fn an_answer_that_cannot_be_merged_fails_its_shard() {
         )
     };
     let root = Root::start(&[&route("/any", "best-effort"), &route("/all", "all")]);
-    let answer = root.get("/any");
+    let response = root.get("/any");
     assert_eq!(
-        answer.text(),
+        response.text(),
         r#"{"hits":[{"id": 12345678901234567890123, "s": 1}]}"#
     );
     assert!(
-        answer
+        response
             .header("scatter-coverage")
             .unwrap()
             .starts_with("total=3, ok=1, failed=2")

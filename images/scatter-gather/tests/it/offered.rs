@@ -57,7 +57,7 @@ fn answers_offered_by_released_versions() {
             &admin_addr,
         ],
     ));
-    wait::until("the root answers", || http::get(root, "/search").is_ok());
+    wait::until("the root responds", || http::get(root, "/search").is_ok());
     // Nothing listens at the leaf's address.
     let problem = http::get(root, "/search").unwrap();
     offered.add(format!("status {} when a leaf refuses", problem.status));

@@ -15,8 +15,8 @@ fn start(leaf: &Server) -> Root {
 
 fn pause(root: &Root, time: &str) {
     let path = format!("/mgmt/v1/lifecycle/pause?for={time}");
-    let answer = http::post(root.admin, &path, "{}").unwrap();
-    assert!(answer.status < 300, "{}", answer.text());
+    let response = http::post(root.admin, &path, "{}").unwrap();
+    assert!(response.status < 300, "{}", response.text());
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn a_pause_refuses_new_requests_finishes_the_others_and_ends_by_itself() {
 
     pause(&root, "10m");
     let refused = wait::until_some("requests are refused", || {
-        Some(root.get("/")).filter(|answer| answer.status == 503)
+        Some(root.get("/")).filter(|response| response.status == 503)
     });
     assert_eq!(refused.header("retry-after"), Some("1"));
     assert_eq!(refused.json()["error"], "paused");
@@ -53,15 +53,15 @@ fn a_pause_refuses_new_requests_finishes_the_others_and_ends_by_itself() {
 fn the_listener_is_counted_and_there_is_no_state() {
     let leaf = leaf();
     let root = start(&leaf);
-    let answer = http::post(root.at, "/", "[1]").unwrap();
-    assert_eq!(answer.status, 200);
+    let response = http::post(root.at, "/", "[1]").unwrap();
+    assert_eq!(response.status, 200);
 
     let network = http::get(root.admin, "/mgmt/v1/network").unwrap().json();
     let listener = &network["traffic"][0];
     assert_eq!(listener["address"], root.at.to_string());
     assert_eq!(listener["messages_in"], 1);
     assert_eq!(listener["bytes_in"], 3);
-    assert_eq!(listener["bytes_out"], answer.text().len());
+    assert_eq!(listener["bytes_out"], response.text().len());
 
     let state = http::get(root.admin, "/mgmt/v1/state").unwrap();
     assert_eq!(state.status, 501);
@@ -119,7 +119,7 @@ fn shards_and_routes_on_one_server_share_its_traffic_counters() {
 
 #[test]
 fn errors_name_the_host_that_has_no_address() {
-    // A name with an empty label is invalid, so no name server is asked.
+    // A name with an empty label is invalid, so no name server is queried.
     let unknown = "{url: 'http://no..host:8000/'}";
     let leaf = leaf();
     let known = format!("{{url: 'http://{}/'}}", leaf.address);
@@ -131,9 +131,13 @@ fn errors_name_the_host_that_has_no_address() {
         ("/leaf", 503, "leaves_unknown"),
         ("/merge", 502, "merge_failed"),
     ] {
-        let answer = root.get(path);
-        assert_eq!(answer.status, status);
-        assert_eq!(answer.json()["error"], error);
-        assert!(answer.text().contains("no..host:8000"), "{}", answer.text());
+        let response = root.get(path);
+        assert_eq!(response.status, status);
+        assert_eq!(response.json()["error"], error);
+        assert!(
+            response.text().contains("no..host:8000"),
+            "{}",
+            response.text()
+        );
     }
 }

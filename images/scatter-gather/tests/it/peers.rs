@@ -11,18 +11,18 @@ use crate::harness::{Root, certify, leaf, listening};
 
 /// Configuration of nginx, which keeps all its files in a directory of the test.
 const NGINX: &str = "
-daemon off; master_process off; pid FOLDER/pid; error_log stderr error;
+daemon off; master_process off; pid DIRECTORY/pid; error_log stderr error;
 events {}
 http {
     access_log off; default_type application/json;
-    client_body_temp_path FOLDER/body; proxy_temp_path FOLDER/proxy; fastcgi_temp_path FOLDER/fastcgi;
-    uwsgi_temp_path FOLDER/uwsgi; scgi_temp_path FOLDER/scgi;
+    client_body_temp_path DIRECTORY/body; proxy_temp_path DIRECTORY/proxy; fastcgi_temp_path DIRECTORY/fastcgi;
+    uwsgi_temp_path DIRECTORY/uwsgi; scgi_temp_path DIRECTORY/scgi;
     SERVERS
 }
 ";
 
 const TLS_SERVERS: &str = "
-    ssl_protocols TLSv1.3; ssl_certificate FOLDER/own.pem; ssl_certificate_key FOLDER/own.key;
+    ssl_protocols TLSv1.3; ssl_certificate DIRECTORY/own.pem; ssl_certificate_key DIRECTORY/own.key;
     server { listen 127.0.0.1:PLAIN http2; return 200 '[\"$server_protocol\"]'; }
     server { listen 127.0.0.1:SECURE ssl; return 200 '[\"$ssl_protocol\"]'; }
 ";
@@ -53,7 +53,7 @@ class Leaf {
 }
 "#;
 
-/// Asks with Python's own client, which checks the certificate.
+/// Sends a request with Python's own client, which checks the certificate.
 const PYTHON: &str = "
 import http.client, socket, ssl, sys
 context = ssl.create_default_context(cafile=sys.argv[1])
@@ -67,7 +67,7 @@ print(connection.getresponse().read().decode())
 fn start_nginx(dir: &Path, servers: &str) -> Child {
     let text = NGINX
         .replace("SERVERS", servers)
-        .replace("FOLDER", dir.to_str().unwrap());
+        .replace("DIRECTORY", dir.to_str().unwrap());
     let file = dir.join("nginx.conf");
     std::fs::write(&file, text).unwrap();
     let arguments = ["-e", "stderr", "-c", file.to_str().unwrap()];
@@ -127,7 +127,7 @@ fn leaves_and_clients_speak_tls_and_leaves_http2() {
 }
 
 #[test]
-fn a_leaf_in_java_answers_in_chunks() {
+fn a_leaf_in_java_responds_in_chunks() {
     let dir = tempfile::tempdir().unwrap();
     let (file, port) = (dir.path().join("Leaf.java"), free_port());
     std::fs::write(&file, JAVA).unwrap();
@@ -144,7 +144,7 @@ fn a_leaf_in_java_answers_in_chunks() {
 }
 
 #[test]
-fn srv_records_are_looked_up_again_when_no_leaf_answers() {
+fn srv_records_are_looked_up_again_when_no_leaf_responds() {
     let Some(names) = NameServer::start(&mut Rng::from_environment()) else {
         return;
     };
@@ -153,7 +153,7 @@ fn srv_records_are_looked_up_again_when_no_leaf_answers() {
     let url = "http://_search._tcp.test/?part={shard}&of={shards}";
     let route = format!("path: /, shards: 2, leaf: {{url: '{url}'}}, merge: object");
     let root = Root::start_as(&[&route], &[], |command| names.asked_by(&command));
-    wait::until("it is asked where it was", || {
+    wait::until("the leaf is called at its first address", || {
         root.get("/").text().contains("refused")
     });
     let leaf = leaf();
@@ -191,8 +191,8 @@ fn the_highest_values_of_two_prometheus_servers() {
     let query = format!("/api/v1/query?query={}", values.replace('"', "%22"));
     wait::until("both servers are ready", || root.get(&query).status == 200);
 
-    let answer = root.get(&query).json();
-    let results = answer["data"]["result"].as_array().unwrap();
+    let response = root.get(&query).json();
+    let results = response["data"]["result"].as_array().unwrap();
     let values: Vec<&str> = results
         .iter()
         .map(|result| result["value"][1].as_str().unwrap())
@@ -201,7 +201,7 @@ fn the_highest_values_of_two_prometheus_servers() {
 }
 
 #[test]
-fn nginx_compresses_its_answers() {
+fn nginx_compresses_its_responses() {
     let dir = tempfile::tempdir().unwrap();
     let port = free_port();
     let servers = ZIPPING_SERVER.replace("PORT", &port.to_string());
@@ -215,24 +215,24 @@ fn nginx_compresses_its_answers() {
     let accepted = ("Accept-Encoding", "br, gzip");
     let request = testing::http::request("GET", "/", &[accepted], "");
     let stream = testing::http::connect(root.at, std::time::Duration::from_secs(5)).unwrap();
-    let answer = testing::http::exchange(stream, &request).unwrap();
-    assert_eq!(answer.text(), r#"["gzip","0","gzip","1"]"#);
-    assert_eq!(answer.header("content-encoding"), None);
+    let response = testing::http::exchange(stream, &request).unwrap();
+    assert_eq!(response.text(), r#"["gzip","0","gzip","1"]"#);
+    assert_eq!(response.header("content-encoding"), None);
 }
 
-/// A search engine as small as one can be, with the answers of Elasticsearch. Each shard has every second document.
+/// A search engine as small as one can be, with the responses of Elasticsearch. Each shard has every second document.
 const SEARCH: &str = "
 import json, sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs, urlsplit
 class Search(BaseHTTPRequestHandler):
     def do_GET(self):
-        asked = parse_qs(urlsplit(self.path).query)
-        shard, size = int(asked['shard'][0]), int(asked['size'][0])
+        parameters = parse_qs(urlsplit(self.path).query)
+        shard, size = int(parameters['shard'][0]), int(parameters['size'][0])
         found = [{'_id': str(nth), '_score': 1 / (nth + 1)} for nth in range(shard, 40, 2)]
-        answer = {'took': 3 + shard, 'timed_out': False, '_shards': {'total': 1, 'failed': 0},
+        response = {'took': 3 + shard, 'timed_out': False, '_shards': {'total': 1, 'failed': 0},
                   'hits': {'total': {'value': len(found), 'relation': 'eq'}, 'hits': found[:size]}}
-        body = json.dumps(answer).encode()
+        body = json.dumps(response).encode()
         self.send_response(200)
         self.send_header('Content-Type', 'application/json')
         self.end_headers()
@@ -252,9 +252,9 @@ fn a_search_of_two_shards_has_pages_and_a_total() {
          leaf: {{url: 'http://127.0.0.1:{port}/?shard={{shard}}', partial: [/timed_out, /_shards/failed]}}, \
          merge: [{{topk: {{at: /hits/hits, by: /_score, n: 10, {page}}}}}, {{sum: {{at: /hits/total/value}}}}]"
     )]);
-    let answer = root.get("/_search?size=3&from=10").json();
-    assert_eq!(answer["hits"]["total"]["value"], 40);
-    let hits = answer["hits"]["hits"].as_array().unwrap();
+    let response = root.get("/_search?size=3&from=10").json();
+    assert_eq!(response["hits"]["total"]["value"], 40);
+    let hits = response["hits"]["hits"].as_array().unwrap();
     let ids: Vec<&str> = hits
         .iter()
         .map(|hit| hit["_id"].as_str().unwrap())

@@ -25,7 +25,7 @@ fn odd(behaviour: &'static str) -> Server {
                 &well,
             ),
             "slow" => {
-                // Until nobody waits any more.
+                // Hangs until the root stops waiting.
                 let _ = stream.read(&mut [0]);
                 Ok(())
             }
@@ -37,7 +37,7 @@ fn odd(behaviour: &'static str) -> Server {
             "garbled" => respond(stream, 200, JSON, "[2"),
             "deep" => respond(stream, 200, JSON, "[".repeat(1_000_000)),
             "endless" => respond(stream, 200, JSON, format!("[{}2]", " ".repeat(200_000))),
-            // HTTP/1.0 without a length: whether this is all, nobody knows.
+            // HTTP/1.0 without a length: the root cannot know whether the body is complete.
             "cut" => stream
                 .write_all(b"HTTP/1.0 200 OK\r\nContent-Type: text/plain\r\n\r\n[2")
                 .and(stream.shutdown(std::net::Shutdown::Both)),
@@ -86,45 +86,49 @@ fn each_policy_judges_each_behaviour_of_a_leaf() {
             ("/two", all),
             ("/first", 200),
         ] {
-            let answer = match behaviour {
+            let response = match behaviour {
                 "slow" => root.get_despite(1, path),
                 _ => root.get(path),
             };
-            let told = format!("{behaviour} {path}: {} {}", answer.head, answer.text());
-            assert_eq!(answer.status, expected, "{told}");
-            let coverage = answer.header("scatter-coverage").unwrap();
+            let context = format!("{behaviour} {path}: {} {}", response.head, response.text());
+            assert_eq!(response.status, expected, "{context}");
+            let coverage = response.header("scatter-coverage").unwrap();
             if path == "/half" || path == "/any" {
                 assert!(
                     coverage.contains(state) && coverage.contains(&format!("ok={ok},")),
-                    "{told}"
+                    "{context}"
                 );
                 let degraded = ok < 4 || state == "partial=1";
                 assert_eq!(
-                    answer.header("scatter-degraded").is_some(),
+                    response.header("scatter-degraded").is_some(),
                     degraded,
-                    "{told}"
+                    "{context}"
                 );
-                assert_eq!(answer.header("cache-control").is_some(), degraded, "{told}");
                 assert_eq!(
-                    answer.json()["results"].as_array().unwrap().len(),
+                    response.header("cache-control").is_some(),
+                    degraded,
+                    "{context}"
+                );
+                assert_eq!(
+                    response.json()["results"].as_array().unwrap().len(),
                     4,
-                    "{told}"
+                    "{context}"
                 );
             }
             if expected > 299 {
                 assert_eq!(
-                    answer.header("content-type"),
+                    response.header("content-type"),
                     Some("application/problem+json"),
-                    "{told}"
+                    "{context}"
                 );
-                assert_eq!(answer.json()["coverage"]["total"], 4, "{told}");
+                assert_eq!(response.json()["coverage"]["total"], 4, "{context}");
             }
         }
     }
 }
 
 #[test]
-fn a_frozen_leaf_times_out_and_a_request_without_answers_fails() {
+fn a_frozen_leaf_times_out_and_a_request_without_responses_fails() {
     // The kernel takes connections for it.
     let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", frozen.local_addr().unwrap());
@@ -132,10 +136,10 @@ fn a_frozen_leaf_times_out_and_a_request_without_answers_fails() {
         "path: /, shards: 3, leaf: {{url: '{url}'}}, merge: concat, timeout: 200ms, policy: best-effort"
     );
     let root = Root::start(&[&route]);
-    let answer = root.get("/");
-    let coverage = answer.header("scatter-coverage").unwrap();
+    let response = root.get("/");
+    let coverage = response.header("scatter-coverage").unwrap();
     assert_eq!(
-        (answer.status, coverage.contains("timeout=3")),
+        (response.status, coverage.contains("timeout=3")),
         (504, true),
         "{coverage}"
     );
@@ -169,16 +173,16 @@ fn connections_of_cancelled_calls_are_closed() {
     (&client)
         .write_all(&http::request("GET", "/", &[], ""))
         .unwrap();
-    wait::until("the leaf is asked", || leaf.requests() == 1);
+    wait::until("the leaf gets a request", || leaf.requests() == 1);
     drop(client);
     wait::until("the leaf sees the close", || {
         closed.load(Ordering::SeqCst) == 1
     });
-    // By its own deadline as well, which the leaf was told.
+    // By its own deadline as well, which the leaf has received.
     wait::until("a request reaches the leaf before its timeout", || {
         let headers = [("Scatter-Timeout-Ms", "100")];
-        let answer = http::call(root.at, "GET", "/", &headers, "").unwrap();
-        assert_eq!(answer.status, 504);
+        let response = http::call(root.at, "GET", "/", &headers, "").unwrap();
+        assert_eq!(response.status, 504);
         leaf.requests() > 1
     });
     wait::until("the leaf sees the close", || {
@@ -210,13 +214,13 @@ fn client_errors_from_leaves_are_passed_on_and_are_not_failures() {
         leaf.address
     );
     let root = Root::start(&[&route]);
-    let answer = root.get("/a/b?q");
+    let response = root.get("/a/b?q");
     assert_eq!(
-        (answer.status, answer.text().as_str()),
+        (response.status, response.text().as_str()),
         (401, "who are you?")
     );
     assert_eq!(
-        (answer.header("www-authenticate"), leaf.requests()),
+        (response.header("www-authenticate"), leaf.requests()),
         (Some("Basic"), 4)
     );
     for (path, headers) in [
@@ -227,14 +231,14 @@ fn client_errors_from_leaves_are_passed_on_and_are_not_failures() {
         ("/a/", vec![("Scatter-Timeout-Ms", "soon")]),
         ("/a/", vec![("Scatter-Policy", "min=0")]),
     ] {
-        let answer = http::call(root.at, "GET", path, &headers, "").unwrap();
-        assert_eq!(answer.status, 400, "{path} {headers:?}");
+        let response = http::call(root.at, "GET", path, &headers, "").unwrap();
+        assert_eq!(response.status, 400, "{path} {headers:?}");
     }
     assert_eq!(leaf.requests(), 4);
 }
 
 #[test]
-fn other_shards_answer_when_all_replicas_of_one_are_gone() {
+fn other_shards_respond_when_all_replicas_of_one_are_gone() {
     let leaf = leaf();
     let gone = testing::free_address();
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -249,10 +253,10 @@ fn other_shards_answer_when_all_replicas_of_one_are_gone() {
         format!("path: /, shards: 2, leaf: {{file: {path}}}, merge: object, policy: best-effort");
     let root = Root::start(&[&route]);
     wait::until("the file is read", || root.get("/").status == 200);
-    let answer = root.get("/");
-    assert_eq!(answer.text(), r#"{"part":["0/2"]}"#);
+    let response = root.get("/");
+    assert_eq!(response.text(), r#"{"part":["0/2"]}"#);
     assert!(
-        answer
+        response
             .header("scatter-coverage")
             .unwrap()
             .starts_with("total=2, ok=1, failed=1")
@@ -282,14 +286,14 @@ fn readiness_names_a_shard_that_is_gone() {
         "path: /half, shards: 2, leaf: {{file: {path}}}, merge: object, policy: best-effort"
     );
     let failing = odd("failing");
-    let answers_with_errors = format!(
+    let responds_with_errors = format!(
         "path: /errors, shards: 4, leaf: {{url: 'http://{}/'}}, merge: object",
         failing.address
     );
-    let root = Root::start(&[&route, &answers_with_errors]);
+    let root = Root::start(&[&route, &responds_with_errors]);
     let leaves_check = || {
         let readiness = http::get(root.probe, "/readyz").unwrap();
-        assert_eq!(readiness.status, 200, "other shards can still answer");
+        assert_eq!(readiness.status, 200, "other shards can still respond");
         readiness.json()["checks"]["leaves"].clone()
     };
 
@@ -311,9 +315,9 @@ fn the_canary_keeps_a_fatal_request_from_the_other_leaves() {
         "path: /, shards: 16, leaf: {{url: 'http://{}'}}, merge: concat, canary: 1m",
         leaf.address
     );
-    let answer = Root::start(&[&route]).get("/");
-    assert_eq!((answer.status, leaf.requests()), (502, 1));
-    assert_eq!(answer.json()["error"], "canary_failed");
+    let response = Root::start(&[&route]).get("/");
+    assert_eq!((response.status, leaf.requests()), (502, 1));
+    assert_eq!(response.json()["error"], "canary_failed");
 }
 
 #[test]
@@ -334,9 +338,9 @@ fn too_many_requests_are_refused_before_any_leaf_is_asked() {
         })
         .collect();
     wait::until("all are under way", || leaf.requests() == 1024);
-    let answer = root.get("/");
+    let response = root.get("/");
     assert_eq!(
-        (answer.status, answer.header("retry-after")),
+        (response.status, response.header("retry-after")),
         (429, Some("1"))
     );
     drop(admitted);

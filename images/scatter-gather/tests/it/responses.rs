@@ -1,4 +1,4 @@
-//! Answers as real servers send them: redirected, compressed, with a byte-order mark, partial, or for one page.
+//! Responses as real servers send them: redirected, compressed, with a byte-order mark, partial, or for one page.
 
 use std::io::Write;
 
@@ -18,7 +18,7 @@ fn parameter(request: &Request, name: &str) -> String {
     last.map(|(_, value)| value.to_owned()).unwrap_or_default()
 }
 
-/// A leaf that answers each shard with one of these bodies.
+/// A leaf that responds for each shard with one of these bodies.
 fn json_leaf(bodies: &'static [&'static str]) -> Server {
     Server::streaming(move |request, stream| {
         let shard: usize = parameter(request, "s").parse().unwrap();
@@ -72,7 +72,7 @@ fn redirects_on_the_same_server_are_followed_for_each_shard() {
 }
 
 #[test]
-fn compressed_answers_are_read() {
+fn compressed_responses_are_read() {
     let leaf = Server::streaming(|request, stream| {
         let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
         gzip.write_all(format!("a,{}\n", parameter(request, "s")).as_bytes())?;
@@ -80,9 +80,9 @@ fn compressed_answers_are_read() {
         respond(stream, 200, headers, gzip.finish()?)
     });
     let root = root(&leaf, 2, "merge: concat");
-    let answer = root.get("/");
-    assert_eq!(answer.text(), "a,0\na,1\n");
-    assert_eq!(answer.header("content-encoding"), None);
+    let response = root.get("/");
+    assert_eq!(response.text(), "a,0\na,1\n");
+    assert_eq!(response.header("content-encoding"), None);
 }
 
 #[test]
@@ -92,9 +92,9 @@ fn head_has_the_headers_of_get() {
     let request = http::request("HEAD", "/", &[("Connection", "close")], "");
     let mut stream = http::connect(root.at, std::time::Duration::from_secs(5)).unwrap();
     stream.write_all(&request).unwrap();
-    let mut answer = String::new();
-    std::io::Read::read_to_string(&mut stream, &mut answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+    let mut response = String::new();
+    std::io::Read::read_to_string(&mut stream, &mut response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
     assert!(head.starts_with("HTTP/1.1 200"), "{head}");
     assert!(
         head.to_ascii_lowercase().contains("content-length: 5"),
@@ -104,7 +104,7 @@ fn head_has_the_headers_of_get() {
 }
 
 #[test]
-fn an_unusable_answer_fails_only_its_shard() {
+fn an_unusable_response_fails_only_its_shard() {
     let leaf = Server::streaming(|request, stream| match &*parameter(request, "s") {
         "0" => respond(stream, 200, JSON, "[1]"),
         // Programs on Windows often write a byte-order mark before the text.
@@ -124,9 +124,9 @@ fn an_unusable_answer_fails_only_its_shard() {
         _ => respond(stream, 200, JSON, r#"{"error": "no index"}"#),
     });
     let lenient = root(&leaf, 5, "merge: concat, policy: best-effort");
-    let answer = lenient.get("/");
-    assert_eq!(answer.text(), "[1,2]");
-    let coverage = answer.header("scatter-coverage").unwrap();
+    let response = lenient.get("/");
+    assert_eq!(response.text(), "[1,2]");
+    let coverage = response.header("scatter-coverage").unwrap();
     assert!(coverage.contains("ok=3, failed=2"), "{coverage}");
 
     let strict = root(&leaf, 4, "merge: concat").get("/");
@@ -135,7 +135,7 @@ fn an_unusable_answer_fails_only_its_shard() {
 }
 
 #[test]
-fn leaves_say_in_their_answer_that_something_is_missing() {
+fn leaves_report_in_their_response_that_something_is_missing() {
     let leaf = json_leaf(&[
         r#"{"hits": [1], "timed_out": false, "_shards": {"failed": 0}}"#,
         r#"{"hits": [2], "timed_out": false, "_shards": {"failed": 1}}"#,
@@ -145,30 +145,30 @@ fn leaves_say_in_their_answer_that_something_is_missing() {
         "path: /, shards: 2, merge: {{set-union: {{at: /hits}}}}, \
          leaf: {{url: 'http://{address}/?s={{shard}}', partial: [/timed_out, /_shards/failed]}}"
     )]);
-    let answer = root.get("/");
-    assert_eq!(answer.text(), r#"{"hits":[1,2]}"#);
-    assert_eq!(answer.header("scatter-degraded"), Some("?1"));
-    let coverage = answer.header("scatter-coverage").unwrap();
+    let response = root.get("/");
+    assert_eq!(response.text(), r#"{"hits":[1,2]}"#);
+    assert_eq!(response.header("scatter-degraded"), Some("?1"));
+    let coverage = response.header("scatter-coverage").unwrap();
     assert!(coverage.ends_with("partial=1"), "{coverage}");
 }
 
 #[test]
-fn one_answer_has_hits_their_number_and_facets() {
+fn one_response_has_hits_their_number_and_facets() {
     let leaf = json_leaf(&[
         r#"{"took": 3, "total": 40, "hits": [{"id": 1, "score": 2}], "facets": {"red": 2}}"#,
         r#"{"took": 5, "total": 2, "hits": [{"id": 2, "score": 9}], "facets": {"red": 1, "blue": 1}}"#,
     ]);
     let merge = "merge: [{topk: {at: /hits, by: /score, n: 2}}, {sum: {at: /total}}, {histogram: {at: /facets}}]";
-    let answer = root(&leaf, 2, merge).get("/");
+    let response = root(&leaf, 2, merge).get("/");
     assert_eq!(
-        answer.text(),
+        response.text(),
         r#"{"facets":{"blue":1,"red":3},"hits":[{"id": 2, "score": 9},{"id": 1, "score": 2}],"total":42}"#
     );
 }
 
 #[test]
 fn clients_choose_a_page_of_the_result() {
-    // Each shard has every second number, and gives as many as it is asked for.
+    // Each shard has every second number, and returns as many as were requested.
     let leaf = Server::streaming(|request, stream| {
         let shard: usize = parameter(request, "s").parse().unwrap();
         let size: usize = parameter(request, "size").parse().unwrap();
@@ -191,37 +191,37 @@ fn clients_choose_a_page_of_the_result() {
         assert_eq!(root.get(path).text(), expected, "{path}");
     }
     for (path, expected) in [("/?size=11", "first 10"), ("/?from=-1", "whole number")] {
-        let answer = root.get(path);
-        assert_eq!(answer.status, 400, "{path}");
-        assert!(answer.text().contains(expected), "{}", answer.text());
+        let response = root.get(path);
+        assert_eq!(response.status, 400, "{path}");
+        assert!(response.text().contains(expected), "{}", response.text());
     }
 }
 
 #[test]
-fn pages_of_other_sites_may_read_answers_if_the_route_says_so() {
+fn pages_of_other_sites_may_read_responses_if_the_route_says_so() {
     let leaf = json_leaf(&["[1]"]);
     let root = root(&leaf, 1, "merge: concat, cors: 'https://app.example'");
-    let ask = |method: &str, headers: &[(&str, &str)]| {
+    let send = |method: &str, headers: &[(&str, &str)]| {
         let request = http::request(method, "/", headers, "");
         let stream = http::connect(root.at, std::time::Duration::from_secs(5)).unwrap();
         http::exchange(stream, &request).unwrap()
     };
     let own = ("Origin", "https://app.example");
-    let answer = ask("GET", &[own]);
+    let response = send("GET", &[own]);
     let allowed = "access-control-allow-origin";
-    assert_eq!(answer.header(allowed), Some("https://app.example"));
+    assert_eq!(response.header(allowed), Some("https://app.example"));
     assert_eq!(
-        ask("GET", &[("Origin", "https://evil.example")]).header(allowed),
+        send("GET", &[("Origin", "https://evil.example")]).header(allowed),
         None
     );
 
     let before = leaf.requests();
-    let asked = [
+    let preflight_headers = [
         own,
         ("Access-Control-Request-Method", "PUT"),
         ("Access-Control-Request-Headers", "x-tenant"),
     ];
-    let preflight = ask("OPTIONS", &asked);
+    let preflight = send("OPTIONS", &preflight_headers);
     assert_eq!(preflight.status, 204);
     assert_eq!(
         preflight.header("access-control-allow-methods"),

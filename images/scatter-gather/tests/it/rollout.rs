@@ -53,8 +53,8 @@ fn the_first_request_after_a_move_reaches_the_new_address() {
         ("/stream", &stream_server),
     ] {
         names.set_hosts(&[("new.test", server.address.port())]);
-        let answer = root.get(path);
-        assert_eq!(answer.status, 200, "{path}: {}", answer.text());
+        let response = root.get(path);
+        assert_eq!(response.status, 200, "{path}: {}", response.text());
     }
 }
 

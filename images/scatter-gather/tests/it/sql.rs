@@ -102,12 +102,19 @@ fn merged_shards_equal_the_undivided_table() {
         fill_table(leaf, [0, 3, 12, 40, 120][table % 5], &mut rng);
         for (number, query) in queries.iter().enumerate() {
             let body = query.divided.to_string();
-            let answer = http::post(root.at, &format!("/{number}"), &body).unwrap();
-            assert_eq!(answer.status, 200, "{query:#?} {}", answer.text());
-            assert_eq!(answer.header("scatter-degraded"), None, "{query:#?}");
+            let response = http::post(root.at, &format!("/{number}"), &body).unwrap();
+            assert_eq!(response.status, 200, "{query:#?} {}", response.text());
+            assert_eq!(response.header("scatter-degraded"), None, "{query:#?}");
 
-            let expected = rows(ask(leaf, UNDIVIDED, &query.undivided), query.has_order);
-            assert_eq!(rows(answer.json(), query.has_order), expected, "{query:#?}");
+            let expected = rows(
+                query_leaf(leaf, UNDIVIDED, &query.undivided),
+                query.has_order,
+            );
+            assert_eq!(
+                rows(response.json(), query.has_order),
+                expected,
+                "{query:#?}"
+            );
             compared_rows += expected.len();
         }
     }
@@ -229,7 +236,7 @@ fn fill_table(leaf: SocketAddr, row_count: usize, rng: &mut Rng) {
 
     let names = COLUMNS.map(|(name, _)| name).join(", ");
     for (database, rows) in tables.iter().enumerate() {
-        let execute = |sql: &str| ask(leaf, database, &json!({"sql": sql}));
+        let execute = |sql: &str| query_leaf(leaf, database, &json!({"sql": sql}));
         execute("DROP TABLE IF EXISTS sales");
         execute(&format!("CREATE TABLE sales (id, {names})"));
         if !rows.is_empty() {
@@ -238,7 +245,7 @@ fn fill_table(leaf: SocketAddr, row_count: usize, rng: &mut Rng) {
     }
 }
 
-fn ask(leaf: SocketAddr, database: usize, request: &Value) -> Value {
+fn query_leaf(leaf: SocketAddr, database: usize, request: &Value) -> Value {
     let database = database.to_string();
     let headers = [("Scatter-Shard", database.as_str())];
     http::call(leaf, "POST", "/", &headers, &request.to_string())
@@ -246,10 +253,10 @@ fn ask(leaf: SocketAddr, database: usize, request: &Value) -> Value {
         .json()
 }
 
-/// The rows of an answer as texts, in which 1.0 is written as 1.
-fn rows(mut answer: Value, has_order: bool) -> Vec<String> {
+/// The rows of a response as texts, in which 1.0 is written as 1.
+fn rows(mut response: Value, has_order: bool) -> Vec<String> {
     let mut rows = Vec::new();
-    for row in answer["rows"].as_array_mut().unwrap() {
+    for row in response["rows"].as_array_mut().unwrap() {
         for value in row.as_object_mut().unwrap().values_mut() {
             if let Some(whole) = value.to_string().strip_suffix(".0") {
                 *value = whole.parse::<i64>().unwrap().into();

@@ -1,4 +1,4 @@
-//! The status shows a shard as `ok` only if the shard is known to answer.
+//! The status shows a shard as `ok` only if the shard is known to respond.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

@@ -10,7 +10,7 @@ use testing::{Child, Rng, child, free_address, free_port, http, wait};
 
 use crate::harness::{PROGRAM, Root, certify, leaf, listening};
 
-/// Answers over TLS with the protocol by which it was asked, and speaks HTTP/2 alone.
+/// Responds over TLS with the protocol of the request, and supports only HTTP/2.
 const NODE: &str = "
 const [port, dir] = process.argv.slice(1);
 const read = name => require('fs').readFileSync(dir + '/' + name);
@@ -38,7 +38,7 @@ fn https_with_http2_is_http2_over_tls() {
     );
     let root = Root::start(&[&route]);
     wait::until("the name is looked up", || root.get("/").status == 200);
-    let answer = http::call(
+    let response = http::call(
         root.at,
         "GET",
         "/?q=1",
@@ -53,7 +53,7 @@ fn https_with_http2_is_http2_over_tls() {
         "/a%3Cb?q=1",
         "Bearer secret"
     ]);
-    assert_eq!(answer.json(), expected, "{}", answer.text());
+    assert_eq!(response.json(), expected, "{}", response.text());
 }
 
 /// Takes connections, reads the first bytes of each, and hangs up.
@@ -110,7 +110,7 @@ fn https_leaves_are_never_called_in_plain_text() {
         Some(names) => names.asked_by(&command),
         None => command,
     });
-    let ask = || {
+    let send_request = || {
         http::call(
             root.at,
             "GET",
@@ -120,7 +120,7 @@ fn https_leaves_are_never_called_in_plain_text() {
         )
         .unwrap()
     };
-    ask();
+    send_request();
     assert!(hearing.recv().unwrap().starts_with(b"PRI * HTTP/2.0"));
     while hearing.try_recv().is_ok() {}
 
@@ -128,20 +128,20 @@ fn https_leaves_are_never_called_in_plain_text() {
         root.reload(&[&route(&leaf)]);
         let mut heard = Vec::new();
         wait::until("the leaf is reached", || {
-            let answer = ask();
-            assert!(answer.status >= 500, "{leaf}: {}", answer.text());
+            let response = send_request();
+            assert!(response.status >= 500, "{leaf}: {}", response.text());
             // A connection that ends before it was used says nothing.
             heard.extend(hearing.try_iter().filter(|first| !first.is_empty()));
             !heard.is_empty()
         });
-        let mut told = String::new();
+        let mut first_bytes = String::new();
         heard
             .iter()
-            .for_each(|first| writeln!(told, "{}", first.escape_ascii()).unwrap());
+            .for_each(|first| writeln!(first_bytes, "{}", first.escape_ascii()).unwrap());
         // The first byte of a TLS handshake.
         assert!(
             heard.iter().all(|first| first.first() == Some(&0x16)),
-            "{leaf}\n{told}"
+            "{leaf}\n{first_bytes}"
         );
     }
 }
@@ -169,9 +169,9 @@ fn without_ca_certificates_only_calls_over_tls_fail_and_say_what_to_do() {
         command
     });
 
-    let answer = root.get("/tls");
-    let detail = answer.json()["detail"].to_string();
-    assert_eq!(answer.status, 502, "{detail}");
+    let response = root.get("/tls");
+    let detail = response.json()["detail"].to_string();
+    assert_eq!(response.status, 502, "{detail}");
     assert!(
         detail.contains("ca-certificates") && detail.contains("SSL_CERT_FILE"),
         "{detail}"

@@ -9,7 +9,7 @@ use testing::{child, wait};
 
 use crate::harness::{JSON, PROGRAM, Root};
 
-/// What stands behind the host in the configuration, and what the server is asked for when the client's own
+/// What stands behind the host in the configuration, and the URL that the server receives when the client's own
 /// query is `q=needle`.
 const CALLED: [(&str, &str); 14] = [
     (
@@ -37,7 +37,7 @@ const CALLED: [(&str, &str); 14] = [
     ("", "/own?q=needle"),
 ];
 
-/// A leaf that answers with the URL for which it was asked.
+/// A leaf that responds with the requested URL.
 fn echo() -> Server {
     Server::streaming(|request, stream| {
         respond(
@@ -71,16 +71,16 @@ fn leaves_are_called_as_written() {
     }
     let routes: Vec<&str> = routes.iter().map(String::as_str).collect();
     let root = Root::start(&routes);
-    let asked = |path: &str| {
-        let answer = root.get(path);
-        let asked = answer.json()[0].as_str().map(str::to_owned);
-        asked.unwrap_or_else(|| answer.text())
+    let requested = |path: &str| {
+        let response = root.get(path);
+        let requested = response.json()[0].as_str().map(str::to_owned);
+        requested.unwrap_or_else(|| response.text())
     };
 
     for (nth, (written, called)) in CALLED.iter().enumerate() {
         let path = format!("/url/{nth}");
         assert_eq!(
-            asked(&format!("{path}?q=needle")),
+            requested(&format!("{path}?q=needle")),
             called.replace("/own", &path),
             "{written}"
         );
@@ -88,17 +88,17 @@ fn leaves_are_called_as_written() {
         let path = format!("/list/{nth}");
         wait::until("the list is read", || root.get(&path).status == 200);
         assert_eq!(
-            asked(&format!("{path}?q=needle")),
+            requested(&format!("{path}?q=needle")),
             called.replace("/own", &path),
             "{written}"
         );
 
-        // What the client asks for below the route stands behind the path of the leaf.
+        // The client's path below the route is appended to the path of the leaf.
         let called = called.replace("/own", &format!("/below/{nth}"));
         let (path, query) = called.split_once('?').unwrap();
         let expected = format!("{}/x%3Cy?{query}", path.trim_end_matches('/'));
         assert_eq!(
-            asked(&format!("/below/{nth}/x%3Cy?q=needle")),
+            requested(&format!("/below/{nth}/x%3Cy?q=needle")),
             expected,
             "{written}"
         );
@@ -165,12 +165,12 @@ fn merge_containers_are_called_as_written() {
         // The client's path and query are in the document that the container gets.
         let called = called.replace("/own", "/").replace("q=needle", "");
         let called = called.trim_end_matches(['&', '?']);
-        let answer = root.get(&format!("/{nth}?q=needle"));
-        assert_eq!(answer.json()[0], called, "{written}: {}", answer.text());
+        let response = root.get(&format!("/{nth}?q=needle"));
+        assert_eq!(response.json()[0], called, "{written}: {}", response.text());
     }
 }
 
-/// URLs that nobody can call, and what the message has to say.
+/// Invalid URLs, each with the expected error message.
 const REFUSED: [(&str, &str); 25] = [
     ("http://HOST/a b", "%20"),
     ("http://HOST/a?b=c d", "%20"),
@@ -251,10 +251,14 @@ fn spans_go_to_the_url_of_the_collector() {
         ("", "/v1/traces"),
         ("/a<b/?tenant=c d", "/a%3Cb/v1/traces?tenant=c%20d"),
     ] {
-        let (asked, paths) = mpsc::channel();
-        let asked = Mutex::new(asked);
+        let (requested, paths) = mpsc::channel();
+        let requested = Mutex::new(requested);
         let collector = Server::start(move |request| {
-            asked.lock().unwrap().send(request.path.clone()).unwrap();
+            requested
+                .lock()
+                .unwrap()
+                .send(request.path.clone())
+                .unwrap();
             (200, String::new())
         });
         let url = format!("http://{}{written}", collector.address);
@@ -307,7 +311,7 @@ fn check_looks_at_the_url_of_each_shard() {
         );
     }
 
-    // Somebody else may write the list later.
+    // Another process may write the list later.
     assert_eq!(check(1, "{file: later.yml}").0, Some(0));
     std::fs::write(dir.path().join("later.yml"), "\n").unwrap();
     assert_eq!(check(1, "{file: later.yml}").0, Some(0));
@@ -344,15 +348,15 @@ fn a_url_that_is_too_long_with_the_clients_query_is_an_error() {
         leaf.address
     );
     let root = Root::start(&[&route]);
-    let answer = root.get(&format!("/?{}", "y".repeat(500)));
-    assert_eq!((answer.status, leaf.requests()), (200, 2));
-    let answer = root.get(&format!("/?{}", "y".repeat(600)));
+    let response = root.get(&format!("/?{}", "y".repeat(500)));
+    assert_eq!((response.status, leaf.requests()), (200, 2));
+    let response = root.get(&format!("/?{}", "y".repeat(600)));
     assert_eq!(
-        (answer.status, leaf.requests()),
+        (response.status, leaf.requests()),
         (414, 2),
         "{}",
-        answer.text()
+        response.text()
     );
-    let detail = answer.json()["detail"].to_string();
+    let detail = response.json()["detail"].to_string();
     assert!(detail.contains("too long"), "{detail}");
 }

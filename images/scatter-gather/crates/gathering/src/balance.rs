@@ -86,11 +86,12 @@ pub struct Endpoint {
 pub enum CallResult {
     /// The leaf has responded.
     Responded,
-    /// The leaf has responded without the whole result: with a status such as 404, in part, or at too great a length.
+    /// The leaf has responded without the whole result: with a status such as 404, with a partial response, or with one
+    /// that is too long.
     Incomplete,
     /// The leaf has failed, or was busy.
     Failed,
-    /// The call was given up before the leaf responded.
+    /// The call was cancelled before the leaf responded.
     Cancelled,
 }
 

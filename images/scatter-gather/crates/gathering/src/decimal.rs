@@ -8,17 +8,17 @@ use std::iter;
 
 use serde_json::value::RawValue;
 
-/// Numbers to be added up have at most so many digits before the point: readers that use 64 bits take longer
-/// ones for infinite.
+/// Maximum number of digits before the point in a number that is added up. Parsers that use 64-bit floating point read
+/// longer numbers as infinity.
 const WHOLE_DIGITS_MAX: i64 = 309;
-/// Numbers to be added up have at most so many digits after the point, which is enough for all that 64 bits
-/// can express.
+/// Maximum number of digits after the point in a number that is added up. It is enough for every 64-bit floating point
+/// value.
 const FRACTION_DIGITS_MAX: i64 = 1074;
-/// Exponents are cut to this, so that adding to them cannot overflow.
+/// Exponents are clamped to this value, so that adding to them cannot overflow.
 const EXPONENT_MAX: i64 = 1 << 60;
-/// The sum of 10^18 numbers has at most so many digits more than the longest of them.
+/// The sum of 10^18 numbers has at most this many digits more than the longest of them.
 const CARRY_DIGITS: usize = 18;
-/// A quotient is worked out until it ends, or has so many digits in front and after the point.
+/// A division continues until it is exact, or until it has this many significant digits and this many decimal places.
 const QUOTIENT_DIGITS: i64 = 20;
 /// Longer numbers with zeros at the end are written with an exponent, as browsers do.
 const PLAIN_DIGITS_MAX: usize = 21;
@@ -46,13 +46,13 @@ pub struct Decimal<'v> {
 // === impl Decimal ===
 
 impl<'v> Decimal<'v> {
-    /// The number that this value is, if it is one.
+    /// Reads a JSON value as a number. `None` for other values.
     pub fn of(value: &'v RawValue) -> Option<Self> {
         Self::parse(value.get())
     }
 
-    /// The number that this value is, with or without quotes. Drivers of databases put decimals and large whole
-    /// numbers in quotes.
+    /// Reads a JSON value as a number, with or without quotes. Database drivers put decimals and large whole numbers in
+    /// quotes.
     pub fn of_quoted(value: &'v RawValue) -> Option<Self> {
         match value.get().strip_prefix('"') {
             Some(rest) => Self::of_text(rest.strip_suffix('"')?),
@@ -60,8 +60,8 @@ impl<'v> Decimal<'v> {
         }
     }
 
-    /// The number that a text consists of, as some programs send numbers in quotes. More spellings are known than
-    /// JSON has: `+1`, `01` and `.5`.
+    /// Parses the content of a string as a number. Also accepts spellings that JSON does not allow: `+1`, `01` and
+    /// `.5`.
     pub fn of_text(text: &'v str) -> Option<Self> {
         let text = text.strip_prefix('+').unwrap_or(text);
         let digits = text.strip_prefix('-').unwrap_or(text);
@@ -72,22 +72,17 @@ impl<'v> Decimal<'v> {
         let is_number = [whole, fraction, exponent].into_iter().all(is_digits)
             && !(whole.is_empty() && fraction.is_empty())
             && !exponent.is_empty();
-        match is_number {
-            true => Some(Self::read(text, digits)),
-            false => None,
-        }
+        is_number.then(|| Self::read(text, digits))
     }
 
     /// Reads a value of JSON.
     fn parse(text: &'v str) -> Option<Self> {
         let digits = text.strip_prefix('-').unwrap_or(text);
-        match digits.starts_with(|c: char| c.is_ascii_digit()) {
-            true => Some(Self::read(text, digits)),
-            false => None,
-        }
+        let is_number = digits.starts_with(|c: char| c.is_ascii_digit());
+        is_number.then(|| Self::read(text, digits))
     }
 
-    /// Reads a number that was checked, from its text and the same without its sign.
+    /// Reads a number that was checked, from its text. `digits` is that text without the sign.
     fn read(text: &'v str, digits: &'v str) -> Self {
         let (mantissa, exponent) = digits.split_once(['e', 'E']).unwrap_or((digits, "0"));
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
@@ -217,10 +212,10 @@ pub(crate) fn non_finite(text: &str) -> Option<f64> {
     None
 }
 
-/// The exact sum. That of one number is its text.
+/// The exact sum. A single number keeps its spelling.
 ///
 /// # Errors
-/// A number cannot be added, or other programs would take the sum for infinite.
+/// A number cannot be added, or other programs would read the sum as infinity.
 pub fn sum<'v>(numbers: impl IntoIterator<Item = Decimal<'v>>) -> Result<String, String> {
     let mut numbers = numbers.into_iter().peekable();
     let Some(first) = numbers.next() else {
@@ -267,7 +262,7 @@ pub fn sum<'v>(numbers: impl IntoIterator<Item = Decimal<'v>>) -> Result<String,
     }
 }
 
-/// Leaves one digit in each column, from the lowest. Gives what is left over.
+/// Leaves one digit in each column, from the lowest. Returns the carry out of the highest column.
 fn carry(columns: &mut [i64]) -> i64 {
     let mut left = 0;
     for column in columns {
@@ -304,8 +299,8 @@ fn written(is_negative: bool, digits: impl Iterator<Item = u8>, lowest: i64) -> 
     text
 }
 
-/// A sum divided by a count. A quotient that does not end is rounded, as 64-bit floating point is; one that
-/// ends has all its digits. There is none if the count is zero.
+/// A sum divided by a count. A non-terminating quotient is rounded to 64-bit floating point, and a terminating one
+/// keeps all its digits. `None` if the count is zero.
 pub fn average(sum: &str, count: &str) -> Option<String> {
     let (sum, count) = (Decimal::of_text(sum)?, Decimal::of_text(count)?);
     if count.sign == 0 {

@@ -8,7 +8,7 @@ const DEPTH_MAX: usize = 4;
 /// Reads `Scatter-Only`, the shards that a client wants: `0,3-5`.
 ///
 /// # Errors
-/// The value is invalid. The error says what is expected.
+/// The value is invalid. The error describes what is expected.
 pub fn only(text: &str, shards: usize) -> Result<Vec<usize>, String> {
     let mut is_wanted = vec![false; shards];
     for part in text.split(',').map(str::trim) {
@@ -32,7 +32,7 @@ pub fn only(text: &str, shards: usize) -> Result<Vec<usize>, String> {
 /// Reads `Scatter-Policy`, the share of shards that is enough for a client: `min=0.9`.
 ///
 /// # Errors
-/// The value is invalid. The error says what is expected.
+/// The value is invalid. The error describes what is expected.
 pub fn min_fraction(text: &str) -> Result<f64, String> {
     let share = text.trim().strip_prefix("min=");
     let share: Option<f64> = share.and_then(|share| share.parse().ok());
@@ -79,10 +79,7 @@ pub fn has_path_traversal(path: &str) -> bool {
 /// # Errors
 /// `Scatter-Timeout-Ms` is not a whole number.
 pub fn timeout(millis: Option<&str>, grpc: Option<&str>) -> Result<Option<Duration>, String> {
-    let millis = match millis {
-        Some(text) => Some(parse_millis(text)?),
-        None => None,
-    };
+    let millis = millis.map(parse_millis).transpose()?;
     let grpc = grpc.and_then(parse_grpc_timeout);
     Ok(millis.into_iter().chain(grpc).min())
 }

@@ -86,7 +86,7 @@ pub enum Step {
 pub enum Outcome {
     /// The leaf has responded.
     Ok {
-        /// Whether the leaf says that something is missing in its response.
+        /// Whether the leaf has marked its response as partial.
         partial: bool,
     },
     /// The leaf was busy and has not processed the request.
@@ -133,7 +133,7 @@ impl Gather {
         }
     }
 
-    /// Says whether the request still needs a response with a body. As long as it does, the remaining shards are
+    /// Sets whether the request still needs a response with a body. As long as it does, the remaining shards are
     /// waited for until the deadline, even if the empty responses are enough for the policy.
     pub fn set_lacks_content(&mut self, lacks_content: bool) {
         self.lacks_content = lacks_content;
@@ -394,10 +394,7 @@ impl Gather {
 
     /// How long after a call its hedge is sent. `None` if this request gets no hedges.
     fn hedge_delay_us(&self, balancer: &Balancer) -> Option<u64> {
-        match self.idempotent {
-            true => balancer.hedging.delay_us(),
-            false => None,
-        }
+        balancer.hedging.delay_us().filter(|_| self.idempotent)
     }
 
     /// Ends the request if there are enough responses, or if there cannot be enough. Then returns whether there are
@@ -437,8 +434,8 @@ impl Gather {
         })
     }
 
-    /// Whether further responses are waited for although there are enough. `extra-wait` of the policy says for which
-    /// share of the remaining time.
+    /// Whether further responses are waited for although there are enough. `extra-wait` of the policy limits that wait
+    /// to a share of the remaining time.
     fn waits_for_more(&mut self, now_us: u64) -> bool {
         let Quorum::Min(_, extra_wait) = self.policy.needs else {
             return true;

@@ -16,7 +16,7 @@ const WINDOW_US: u64 = 5_000_000;
 const WINDOW_SAMPLES_MIN: u64 = 64;
 /// Weight of the newest request in the average load, if requests follow each other quickly.
 const NEWEST_LOAD_WEIGHT: f64 = 1.0 / 64.0;
-/// A route without requests for this time is idle, so its earlier load says nothing about its leaves.
+/// A route without requests for this time is idle, so its earlier load is out of date.
 const IDLE_US: u64 = 1_000_000;
 /// Each [`IDLE_US`] without requests adds as much to the budget as this number of first calls.
 const IDLE_CALLS: u64 = 10;
@@ -149,7 +149,7 @@ impl Hedging {
         }
     }
 
-    /// Takes the delay from the faster window. One slow request or a burst would otherwise put off all hedges.
+    /// Takes the delay from the faster window. One slow request or a burst would otherwise delay all hedges.
     fn update_delay(&mut self) {
         let samples_min = WINDOW_SAMPLES_MIN.min(self.samples);
         let windows = self.windows.iter();
@@ -161,27 +161,16 @@ impl Hedging {
     /// A quantile of the latency of first calls, for operators. `None` before the first response.
     #[must_use]
     pub fn rough_latency_us(&self, quantile: f64) -> Option<u64> {
-        let window = self.fuller_window();
-        (!window.is_empty()).then(|| window.value_at_quantile(quantile))
-    }
-
-    /// A window that has just begun has too few latencies, so the fuller one is used.
-    fn fuller_window(&self) -> &Histogram<u32> {
+        // A window that has just begun has too few latencies, so the fuller one is used.
         let [current, previous] = &self.windows;
-        if current.len() < previous.len() {
-            previous
-        } else {
-            current
-        }
+        let window = std::cmp::max_by_key(previous, current, |window| window.len());
+        (!window.is_empty()).then(|| window.value_at_quantile(quantile))
     }
 
     /// How long after a call its hedge is sent. `None` if no hedges are sent.
     #[must_use]
     pub(crate) fn delay_us(&self) -> Option<u64> {
-        match self.config.enabled {
-            true => self.delay_us,
-            false => None,
-        }
+        self.delay_us.filter(|_| self.config.enabled)
     }
 }
 

@@ -1,5 +1,5 @@
-//! JSON that is taken apart only as far as needed. All else stays the text that a client or leaf has written:
-//! no number loses a digit, and no document is copied into memory as a tree.
+//! Parses JSON only as far as needed. Everything else stays the text that a client or leaf has written: no number loses
+//! a digit, and no document is copied into memory as a tree.
 
 mod parts;
 
@@ -17,7 +17,7 @@ use crate::decimal::Decimal;
 /// The byte-order mark that some programs write before a text in UTF-8.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// A place in a document, as RFC 6901 has it.
+/// A JSON pointer (RFC 6901), which names a place in a document.
 #[derive(Clone, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Pointer(String);
 
@@ -58,7 +58,7 @@ impl Pointer {
         ends.map(|(end, _)| Self(self.0[..end].to_owned()))
     }
 
-    /// What stands there.
+    /// The value at this pointer within `value`.
     pub fn of<'v>(&self, value: &'v RawValue) -> Option<&'v RawValue> {
         self.parts()
             .try_fold(value, |value, part| match value.get().as_bytes().first() {
@@ -67,7 +67,7 @@ impl Pointer {
             })
     }
 
-    /// What stands there, between the text before it and the text after it.
+    /// Splits a document into the text before the value at this pointer, the value, and the text after it.
     pub fn cut<'v>(&self, document: &'v RawValue) -> Option<(&'v str, &'v RawValue, &'v str)> {
         let value = self.of(document)?;
         let text = document.get();
@@ -103,13 +103,13 @@ impl Pointer {
         names.all(|(name, other_name)| name == other_name)
     }
 
-    /// A document in which only this stands.
+    /// Builds a document that has only `value`, at this pointer.
     pub fn document(&self, value: &str) -> String {
         let (before, after) = self.surroundings();
         [&before, value, &after].concat()
     }
 
-    /// A document in which only a list of these entries stands.
+    /// Builds a document that has only a list of these entries, at this pointer.
     pub(crate) fn list_document(&self, entries: &[&RawValue]) -> String {
         let (before, after) = self.surroundings();
         let entry_bytes: usize = entries.iter().map(|entry| entry.get().len() + 1).sum();
@@ -160,7 +160,7 @@ pub(crate) fn is_null(value: &RawValue) -> bool {
     value.get() == "null"
 }
 
-/// Says in a few words which value was found at a place, for error messages.
+/// Briefly describes the value that was found at a place, for error messages.
 pub fn describe(value: Option<&RawValue>) -> String {
     const SHOWN_BYTES_MAX: usize = 40;
     let Some(text) = value.map(RawValue::get) else {
@@ -177,7 +177,7 @@ pub fn describe(value: Option<&RawValue>) -> String {
     }
 }
 
-/// Whether a value says yes or has content: anything but `false`, `null`, 0, and an empty text, list or object.
+/// Whether a value is truthy: anything but `false`, `null`, 0, and an empty text, list or object.
 pub fn is_truthy(value: &RawValue) -> bool {
     match value.get() {
         "false" | "null" | "\"\"" => false,

@@ -19,7 +19,7 @@ pub enum Status {
     Timeout,
     /// The replicas of the shard were busy, or none has a known address.
     Rejected,
-    /// The shard was not called, or was given up because the other responses had decided the request.
+    /// The shard was not called, or was cancelled because the other responses had decided the request.
     Skipped,
     /// The response was longer than allowed.
     TooLarge,
@@ -42,7 +42,7 @@ pub struct Coverage {
     pub total: usize,
     /// Number of shards with each [`Status`].
     counts: [usize; 7],
-    /// Number of shards that have responded, but said that something is missing in their response.
+    /// Number of shards that have responded, but marked their response as partial.
     pub partial: usize,
 }
 

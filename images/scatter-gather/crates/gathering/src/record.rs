@@ -33,7 +33,7 @@ pub struct Record {
     pub body: Bytes,
     /// Whether the body is valid JSON.
     pub json: bool,
-    /// Whether the leaf says that something is missing in its response.
+    /// Whether the leaf has marked its response as partial.
     pub partial: bool,
     /// Time from the first call for this shard to the response, in microseconds.
     pub took_us: u64,
@@ -43,7 +43,7 @@ pub struct Record {
     pub hedged: bool,
     /// Address of the leaf that the result comes from.
     pub endpoint: Option<SocketAddr>,
-    /// Why the response is missing, for people.
+    /// Why the response is missing, as a message for the client.
     pub error: Option<String>,
     /// Whether the leaf forbids caches to store its response. The merged response then forbids it too.
     pub no_store: bool,
@@ -101,7 +101,7 @@ struct RequestJson<'a> {
     body: Option<Content<'a>>,
 }
 
-/// A body within a JSON document. `enc` says how a body that is not JSON is written: `text` or `base64`.
+/// A body within a JSON document. `enc` names how a body that is not JSON is written: `text` or `base64`.
 #[derive(Serialize)]
 struct Content<'a> {
     body: Body<'a>,
@@ -200,7 +200,7 @@ fn content(body: &[u8], is_json: bool) -> Content<'_> {
 /// Checks that a body is valid JSON and not nested deeper than usual JSON parsers accept.
 ///
 /// # Errors
-/// Says what is wrong in the body.
+/// The body is invalid. The error describes the problem.
 pub fn check_json(body: &[u8]) -> Result<(), String> {
     if nesting_depth(body) > DEPTH_MAX {
         return Err(format!(
@@ -259,8 +259,8 @@ impl ClientRequest {
     }
 }
 
-/// Writes the request, the coverage and the results of all shards as one JSON document. `with_bodies` says whether
-/// the document has the bodies of the responses.
+/// Writes the request, the coverage and the results of all shards as one JSON document. The bodies of the responses are
+/// included if `with_bodies` is true.
 pub fn envelope(
     request: &ClientRequest,
     coverage: &Coverage,

@@ -34,7 +34,7 @@ impl Kind {
     pub(super) const TEXT: Self = Self(2);
     const FIRST_JSON: usize = 3;
 
-    /// The kind of a response with this `Content-Type` and body. `is_json` says whether the body is valid JSON.
+    /// The kind of a response with this `Content-Type` and body. `is_json` is true if the body is valid JSON.
     pub fn of(content_type: &str, body: &[u8], is_json: bool) -> Self {
         let beginning = &body[..body.len().min(SCANNED_BYTES_MAX)];
         if is_json {

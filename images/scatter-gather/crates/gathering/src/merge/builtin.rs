@@ -4,7 +4,6 @@
 //! the same result. Values that are not computed stay as the leaf has written them, and computed ones are exact.
 
 use std::borrow::Cow;
-use std::cmp::Ordering;
 
 use serde_json::value::RawValue;
 
@@ -25,7 +24,7 @@ use crate::json::{Pointer, canonical, describe, entries, is_null, members, objec
 use crate::policy::Status;
 use crate::record::Record;
 
-/// A way to merge responses. Pointers say where the values are in a response.
+/// A way to merge responses. Pointers locate the values in a response.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Builtin {
     /// The lists of all shards as one list, or their texts one after the other.
@@ -70,7 +69,7 @@ impl Builtin {
     /// status.
     ///
     /// # Errors
-    /// The reason, for people.
+    /// The response lacks such a value. The error is a message for the client.
     pub fn check(&self, body: &[u8], is_json: bool) -> Result<(), String> {
         if *self == Self::First || body.is_empty() {
             return Ok(());
@@ -120,8 +119,8 @@ impl Builtin {
         }
     }
 
-    /// The responses that do not fit to the others, by their places among the records, with the reason: `concat`
-    /// makes one list or one text, so an HTML page among lists counts as a failed shard.
+    /// The responses that are incompatible with the others, by their indices among the records, with the reason:
+    /// `concat` makes one list or one text, so an HTML page among lists counts as a failed shard.
     pub fn incompatible(&self, records: &[Record]) -> Vec<(usize, String)> {
         if *self != Self::Concat {
             return Vec::new();
@@ -129,7 +128,7 @@ impl Builtin {
         concat::incompatible(records)
     }
 
-    /// Makes one response of several, which were all checked.
+    /// Merges responses that have all passed [`Builtin::check`].
     ///
     /// # Errors
     /// The responses contradict each other, or a result is too large.
@@ -170,7 +169,7 @@ impl Builtin {
         warnings: &mut Vec<MergeWarning>,
     ) -> Result<String, String> {
         Ok(match self {
-            // This merger takes no document apart.
+            // This merger does not parse the documents.
             Self::First => String::new(),
             Self::Concat => {
                 let bytes = documents.iter().map(|(_, document)| document.get().len());
@@ -181,8 +180,9 @@ impl Builtin {
             Self::Object(equal_lists) => nest(documents, *equal_lists, warnings)?,
             Self::TopK(topk) => topk.merge(documents, warnings)?,
             Self::Sum(at) => at.document(&sum(numbers(documents, at))?),
-            Self::Min(at) => at.document(extreme(&numbers(documents, at), Ordering::Less)),
-            Self::Max(at) => at.document(extreme(&numbers(documents, at), Ordering::Greater)),
+            Self::Min(at) => at.document(text_or_null(numbers(documents, at).iter().min())),
+            // Among equal numbers, the spelling of the first shard is kept. `max` alone would return the last one.
+            Self::Max(at) => at.document(text_or_null(numbers(documents, at).iter().rev().max())),
             Self::Count(at) => {
                 warnings.extend(truncated_list(documents, at));
                 at.document(&all_entries(documents, at).count().to_string())
@@ -236,7 +236,7 @@ fn check_histogram(document: &RawValue, at: &Pointer) -> Result<(), String> {
     Ok(())
 }
 
-/// Finds a shard whose response says, with a flag or a link, that further entries follow its list.
+/// Finds a shard whose response indicates, with a flag or a link, that further entries follow its list.
 fn truncated_list(documents: &[Document<'_>], at: &Pointer) -> Option<MergeWarning> {
     let has_more = |document| Total::Usual.has_more_without_usual_numbers(document, at, 0);
     let mut documents = documents.iter();
@@ -261,16 +261,9 @@ fn numbers<'v>(documents: &[Document<'v>], at: &Pointer) -> Vec<Decimal<'v>> {
     numbers.collect()
 }
 
-/// The first of the numbers that are the least or the greatest, as it was written.
-fn extreme<'v>(numbers: &[Decimal<'v>], wanted: Ordering) -> &'v str {
-    let best = numbers.iter().copied().reduce(|best, next| {
-        if next.cmp(&best) == wanted {
-            next
-        } else {
-            best
-        }
-    });
-    best.map_or("null", |best| best.text())
+/// A number as its leaf has written it, or `null` if no shard has sent one.
+fn text_or_null<'v>(number: Option<&Decimal<'v>>) -> &'v str {
+    number.map_or("null", Decimal::text)
 }
 
 fn histogram(documents: &[Document<'_>], at: &Pointer) -> Result<String, String> {
@@ -321,7 +314,7 @@ fn several(
     let results: Vec<Document<'_>> = results
         .iter()
         .enumerate()
-        .map(|(pointer, result)| (pointer, result.as_ref()))
+        .map(|(index, result)| (index, result.as_ref()))
         .collect();
     nest(&results, EqualLists::Once, warnings)
         .map_err(|_| "two mergers of this route have results at the same place".to_owned())

@@ -20,8 +20,8 @@ pub(super) fn incompatible(records: &[Record]) -> Vec<(usize, String)> {
         return Vec::new();
     }
 
-    // A scatter-gather process whose leaves have nothing to add responses `[]`, because it cannot know their type.
-    // Beside nothing but error pages, `[]` is the real response and keeps its vote.
+    // A scatter-gather process whose leaves have nothing to add responds with `[]`, because it cannot know their type.
+    // If all other responses are error pages, `[]` is the real response and keeps its vote.
     if responses.iter().any(|(_, record)| is_other_data(record)) {
         responses.retain(|(_, record)| !is_empty_list(record));
     }
@@ -40,8 +40,8 @@ pub(super) fn incompatible(records: &[Record]) -> Vec<(usize, String)> {
     incompatible
 }
 
-/// Moves the responses that differ from most others in a property to `incompatible`. A response without the property
-/// fits to all others.
+/// Moves the responses that differ from most others in a property to `incompatible`. A response without the property is
+/// compatible with all others.
 fn keep_majority(
     responses: &mut Vec<Indexed<'_>>,
     incompatible: &mut Vec<(usize, String)>,

@@ -36,7 +36,7 @@ pub struct Group {
     pub by: Vec<SortField>,
     /// Number of groups in the result. `None` keeps all.
     pub n: Option<usize>,
-    /// Where a response says how many groups its leaf has.
+    /// Where a response has the leaf's total number of groups.
     pub total: Total,
 }
 

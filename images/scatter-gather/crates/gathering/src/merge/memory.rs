@@ -31,7 +31,7 @@ struct Need {
     result: usize,
 }
 
-/// The sizes of some things, of which only a limited number is in memory at once.
+/// The sizes of a set of items, of which only a limited number is in memory at once.
 #[derive(Default)]
 struct Sizes {
     count: usize,
@@ -168,7 +168,7 @@ fn nested_bytes(value: &RawValue) -> usize {
 // === impl Lists ===
 
 impl Lists {
-    /// Measures the lists at `at`, whose entries are sorted by their values at `places`.
+    /// Measures the lists at `at`, whose entries are sorted by their values at `pointers`.
     fn measure(documents: &[Document<'_>], at: &Pointer, pointers: &[&Pointer]) -> Self {
         let mut lists = Self::default();
         for entry in all_entries(documents, at) {
@@ -191,7 +191,7 @@ impl Sizes {
         self.largest = self.largest.max(bytes);
     }
 
-    /// An upper bound for the size of any `count` of the things.
+    /// An upper bound for the size of any `count` of the items.
     fn of(&self, count: usize) -> usize {
         self.total.min(self.largest.saturating_mul(count))
     }

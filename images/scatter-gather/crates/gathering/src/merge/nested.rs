@@ -1,5 +1,5 @@
-//! Makes one JSON object of several: members with different names stand beside each other, and objects and lists of
-//! the same name are joined.
+//! Makes one JSON object of several: members with different names are all kept, and objects and lists of the same name
+//! are joined.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -15,13 +15,13 @@ use crate::json::{canonical, entries, is_null, is_truthy, object, write_list};
 pub enum EqualLists {
     /// The list appears once, because the shards describe the same thing, such as a pair of coordinates.
     Once,
-    /// The route does not say. The list appears once, and that is reported as a [`MergeWarning`].
+    /// The route does not set this option. The list appears once, and that is reported as a [`MergeWarning`].
     Unspecified,
     /// The lists are joined, because each shard has responded for its own part of the data or of the request.
     Joined,
 }
 
-/// A document that is put together.
+/// A part of the document that is being built.
 enum Node<'v> {
     /// A value of one document, as it was written.
     Raw(&'v RawValue),
@@ -30,7 +30,7 @@ enum Node<'v> {
     Lists(Vec<&'v RawValue>),
 }
 
-/// Joins the objects of several shards. `null` says nothing, so any other value takes its place.
+/// Joins the objects of several shards. `null` counts as absent, so any other value takes its place.
 ///
 /// # Errors
 /// Two shards have different values at the same place.

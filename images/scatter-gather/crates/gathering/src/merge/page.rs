@@ -42,7 +42,7 @@ impl Builtin {
         parameters.any(|parameter| matches!(parameter, Parameter::Body(_)))
     }
 
-    /// The merger for the page that a request asks for. `None` if clients cannot choose.
+    /// The merger for the page that a request selects. `None` if clients cannot choose.
     ///
     /// # Errors
     /// The parameters are invalid.

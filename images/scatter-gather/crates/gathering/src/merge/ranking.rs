@@ -28,7 +28,7 @@ pub struct SortField {
     pub at: Pointer,
     /// Whether the highest or the lowest value comes first.
     pub order: Order,
-    /// Where entries without a value stand, whatever the order is.
+    /// Where entries without a value are placed, whatever the order is.
     pub nulls: Nulls,
     /// How texts are compared.
     pub texts: Texts,
@@ -59,7 +59,7 @@ pub enum Texts {
     ByMajority,
     /// If all of them are numbers, or all are timestamps, because a column of SQL has one type.
     ByColumn,
-    /// Never, because the route says that the place has plain texts.
+    /// Never, because the route lists the field in `text`.
     Plain,
 }
 

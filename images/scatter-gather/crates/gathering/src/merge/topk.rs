@@ -29,7 +29,7 @@ pub struct TopK {
     pub unique: Option<Pointer>,
     /// Lets clients choose `n` and `offset`.
     pub page: Option<Page>,
-    /// Where a response says how many entries its leaf has.
+    /// Where a response has the leaf's total number of entries.
     pub total: Total,
 }
 
@@ -133,8 +133,8 @@ impl TopK {
                 continue;
             }
 
-            // With `page`, the leaf was asked for a number of entries. If it has sent just so many and they do not
-            // reach the end, `unique` has dropped some.
+            // With `page`, the root requested a number of entries. If the leaf has sent exactly that many and they do
+            // not reach the end, `unique` has dropped some.
             let looks_truncated = sent == self.needed() || Some(sent) == limit;
             let is_short = self.page.is_some() && looks_truncated && !reaches_end;
             // A leaf that sorts in another way, such as with `null` first, has chosen other entries than the route.

@@ -30,7 +30,7 @@ const TOTAL_NAMES: &[&str] = &[
 ];
 /// Usual names of numbers that may also be just the length of the list.
 const COUNT_NAMES: &[&str] = &["count", "estimatedtotalhits"];
-/// Usual names of a flag that says whether further entries follow.
+/// Usual names of a flag that indicates whether further entries follow.
 const FLAG_NAMES: &[&str] = &[
     "hasmore",
     "hasnext",
@@ -63,7 +63,7 @@ const METADATA_NAMES: &[&str] = &[
     "paging",
 ];
 
-/// Where the response of a leaf says how many entries the leaf has.
+/// Where a response has the leaf's total number of entries.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Total {
     /// Under the usual names, in the objects around the list.
@@ -82,16 +82,17 @@ enum Claim {
     Complete,
     /// The response has a link to the next page. Some servers send one on the last page too, beside a flag.
     NextPage,
-    /// A flag says that no entries follow.
+    /// A flag indicates that no entries follow.
     LastPage,
-    /// A number is larger than the length of the list, or a flag says that entries follow.
+    /// A number is larger than the length of the list, or a flag indicates that entries follow.
     More,
 }
 
 // === impl Total ===
 
 impl Total {
-    /// Whether the leaf has more than the `sent` entries of its list at `list_at`. `None` if the response does not say.
+    /// Whether the leaf has more than the `sent` entries of its list at `list_at`. `None` if the response does not show
+    /// that.
     pub(super) fn has_more(
         &self,
         document: &RawValue,

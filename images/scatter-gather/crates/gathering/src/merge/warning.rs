@@ -1,13 +1,17 @@
-//! Things that a merger notices about its result, although it can make one.
-
-use std::fmt;
+//! Warnings about a merge that has succeeded, but whose result may be wrong.
 
 use crate::json::Pointer;
 
 /// A reason why a merged response may not be the one that the user expects.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum MergeWarning {
     /// `topk`: a shard may have entries that belong in the result, and has not sent them.
+    #[error(
+        "shard {shard} sent {sent} entries at {at} and may have others that belong in the \
+         result, so the response is marked as degraded; let each leaf send its best {needed} \
+         different entries in the order of the route, or set `total` of `topk` to the JSON \
+         pointer of a leaf's total count, or to `unchecked` if leaves send all entries"
+    )]
     MissingEntries {
         /// Number of the shard.
         shard: usize,
@@ -19,6 +23,11 @@ pub enum MergeWarning {
         needed: usize,
     },
     /// `group`: a shard may have groups that it has not sent, so any sum may lack a part.
+    #[error(
+        "shard {shard} sent {sent} groups at {at} and may have others, so the response is marked \
+         as degraded; let each leaf send all its groups, without LIMIT, and set `total` of \
+         `group` to the JSON pointer of a leaf's total count, or to `unchecked`"
+    )]
     MissingGroups {
         /// Number of the shard.
         shard: usize,
@@ -27,7 +36,12 @@ pub enum MergeWarning {
         /// Number of groups that the shard has sent.
         sent: usize,
     },
-    /// `count` and `set-union`: a shard says that its list is truncated.
+    /// `count` and `set-union`: a shard reports that its list is truncated.
+    #[error(
+        "shard {shard} reports that its list at {at} is truncated, so the response is \
+         marked as degraded; raise the page size of the leaves, or let them aggregate and \
+         merge their results with `sum` or `group`"
+    )]
     TruncatedList {
         /// Number of the shard.
         shard: usize,
@@ -35,11 +49,22 @@ pub enum MergeWarning {
         at: Pointer,
     },
     /// `group`: the entries of a group differ in fields that are copied from the first one.
+    #[error(
+        "the entries of a group have different values at {}, and `group` copies those of \
+         the first entry; if that is wrong, name these fields in `key`, `sum`, `count`, \
+         `min`, `max` or `avg`, or remove them from the responses of the leaves",
+        comma_separated(.pointers)
+    )]
     DifferentValues {
         /// Where an entry has these fields.
         pointers: Vec<Pointer>,
     },
-    /// `object`: a list was dropped because it equals that of another shard, and the route does not ask for that.
+    /// `object`: a list was dropped because it equals that of another shard, and the route does not set `equal-lists`.
+    #[error(
+        "several shards sent the same list at {pointer}, and `object` keeps it once; set \
+         `equal-lists: join` in the route to keep the entries of all shards, or \
+         `equal-lists: once` if one list is right"
+    )]
     DroppedList {
         /// Where the responses have the list, as a JSON pointer.
         pointer: String,
@@ -56,49 +81,7 @@ impl MergeWarning {
     }
 }
 
-impl fmt::Display for MergeWarning {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::MissingEntries {
-                shard,
-                at,
-                sent,
-                needed,
-            } => write!(
-                out,
-                "shard {shard} sent {sent} entries at {at} and may have others that belong in the \
-                 result, so the response is marked as degraded; let each leaf send its best {needed} \
-                 different entries in the order of the route, or set `total` of `topk` to the JSON \
-                 pointer of a leaf's total count, or to `unchecked` if leaves send all entries"
-            ),
-            Self::MissingGroups { shard, at, sent } => write!(
-                out,
-                "shard {shard} sent {sent} groups at {at} and may have others, so the response is marked \
-                 as degraded; let each leaf send all its groups, without LIMIT, and set `total` of \
-                 `group` to the JSON pointer of a leaf's total count, or to `unchecked`"
-            ),
-            Self::TruncatedList { shard, at } => write!(
-                out,
-                "shard {shard} reports that its list at {at} is truncated, so the response is \
-                 marked as degraded; raise the page size of the leaves, or let them aggregate and \
-                 merge their results with `sum` or `group`"
-            ),
-            Self::DifferentValues { pointers } => {
-                let pointers: Vec<String> = pointers.iter().map(Pointer::to_string).collect();
-                write!(
-                    out,
-                    "the entries of a group have different values at {}, and `group` copies those of \
-                     the first entry; if that is wrong, name these fields in `key`, `sum`, `count`, \
-                     `min`, `max` or `avg`, or remove them from the responses of the leaves",
-                    pointers.join(", ")
-                )
-            }
-            Self::DroppedList { pointer } => write!(
-                out,
-                "several shards sent the same list at {pointer}, and `object` keeps it once; set \
-                 `equal-lists: join` in the route to keep the entries of all shards, or \
-                 `equal-lists: once` if one list is right"
-            ),
-        }
-    }
+fn comma_separated(pointers: &[Pointer]) -> String {
+    let pointers: Vec<String> = pointers.iter().map(Pointer::to_string).collect();
+    pointers.join(", ")
 }
