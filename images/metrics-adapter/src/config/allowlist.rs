@@ -64,6 +64,13 @@ impl AllowedTarget {
 }
 
 fn within(ip: IpAddr, network: IpAddr, bits: u8) -> bool {
+    // An IPv4-mapped network such as `::ffff:10.0.0.0/104` is compared as IPv4, without its first 96 bits.
+    let bits = if network.to_canonical().is_ipv4() && bits > 32 {
+        bits.saturating_sub(96)
+    } else {
+        bits
+    };
+
     let same = |a: u128, b: u128, width: u32| {
         // A shift by the whole width would overflow: no bits, all addresses.
         (a ^ b).checked_shr(width - u32::from(bits)).unwrap_or(0) == 0

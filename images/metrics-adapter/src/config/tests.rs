@@ -84,6 +84,10 @@ fn targets_are_allowed_by_name_suffix_or_network() {
         ("[fd00::]/8:1", "fe12::1:1", false),
         ("10.1.2.3/32:1", "10.1.2.3:1", true),
         ("10.1.2.3/32:1", "10.1.2.2:1", false),
+        ("[::ffff:10.0.0.0]/104:1", "10.255.0.1:1", true),
+        ("[::ffff:10.0.0.0]/104:1", "11.0.0.1:1", false),
+        ("[::ffff:10.1.2.3]/128:1", "::ffff:10.1.2.3:1", true),
+        ("[::ffff:10.1.2.3]/128:1", "10.1.2.2:1", false),
     ];
     for (allowed, target, expected) in table {
         let (host, port) = target.rsplit_once(':').unwrap();
