@@ -163,7 +163,7 @@ fn log_flags(shared: &mut SharedArgs, effective: &Effective, flags: &StatsdArgs)
     }
 }
 
-/// Serves until asked to stop.
+/// Serves until shutdown is requested.
 fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Result<ExitCode> {
     let started = Instant::now();
     let mut builder = Builder::new(IMAGE, &loaded.shared)?.effective(loaded.effective.clone());

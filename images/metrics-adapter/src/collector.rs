@@ -1,6 +1,6 @@
 //! Scrapes one JVM: keeps the connection and the descriptions of beans, and applies the rules.
 //!
-//! Each scrape asks for the names of all beans, but only for the descriptions of beans that are new, have changed, or
+//! Each scrape requests the names of all beans, but only for the descriptions of beans that are new, have changed, or
 //! are due for the slow refresh. The caller adds the metrics `jmx_scrape_*`, because it also knows about scrapes that
 //! took too long.
 
@@ -69,7 +69,7 @@ impl Collector {
     /// this connects again once.
     ///
     /// # Errors
-    /// [`SessionError`] if the JVM cannot be reached or does not answer in time.
+    /// [`SessionError`] if the JVM cannot be reached or does not respond in time.
     pub fn scrape(&mut self, deadline: Instant) -> Result<Vec<Family>, SessionError> {
         let kept = self
             .session
@@ -77,7 +77,7 @@ impl Collector {
             .is_some_and(|session| !session.is_broken());
         self.connect(deadline)?;
         match self.read(deadline) {
-            // The server may have been restarted, or have thought us dead.
+            // The server may have been restarted, or may have dropped the idle session.
             Err(error) if kept && error.is_connection() => {
                 self.reconnect(deadline)?;
                 self.read(deadline)
@@ -174,9 +174,8 @@ impl Collector {
         Ok(())
     }
 
-    /// Forgets the known beans if another JVM answers at the address, because its beans may differ
-    /// under the same names. For the same JVM they are kept, so that several short scrapes can
-    /// together read all bean infos.
+    /// Forgets the known beans if another JVM listens at the address, because its beans may differ under the same
+    /// names. For the same JVM they are kept, so that several short scrapes can together read all bean infos.
     fn detect_restart(&mut self) {
         let process = self.session.as_ref().map(Session::process);
         if self.process != process {

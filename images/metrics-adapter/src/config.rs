@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ::statsd::mapping::Mapping;
-use ::statsd::registry::{Limits, Overflow};
+use ::statsd::registry::Limits;
 use management::settings::ProcessEnvironment;
 use management::settings::yaml::read_file;
 use management::{ConfigError, Environment, Invocation, LoadError, Location};
@@ -45,7 +45,7 @@ pub use web::WebConfig;
 /// The flags of this process as they stand now: typed, in the environment, in the file.
 ///
 /// # Errors
-/// One of them is wrong.
+/// A flag is invalid.
 pub fn load() -> Result<Invocation<Args>, LoadError> {
     let argv = unlinked(std::env::args_os());
     management::load(&IMAGE, command(), argv, &ProcessEnvironment, read_settings)
@@ -158,7 +158,7 @@ impl Request {
         Self::Jmx { args, jmx }
     }
 
-    /// Whether `--check-config` asked to end after the check.
+    /// Whether `--check-config` was given, so that the process exits after the check.
     #[must_use]
     pub fn check_only(&self) -> bool {
         matches!(self, Self::Statsd { statsd, .. } if statsd.switches.check_config)
@@ -281,10 +281,7 @@ impl Args {
             series_max: size(self.series_max),
             bytes_max: size(self.series_bytes_max),
             label_bytes_max: size(self.label_bytes_max),
-            overflow: match self.overflow {
-                args::OverflowArg::Fold => Overflow::Fold,
-                args::OverflowArg::Drop => Overflow::Drop,
-            },
+            overflow: self.overflow,
         }
     }
 
@@ -300,6 +297,10 @@ impl Args {
             scrapes_max: size(self.target_scrapes_max),
         }
     }
+}
+
+fn invalid_flag(flag: &str, found: &str, expected: &str) -> ConfigError {
+    ConfigError::new(Location::Flag(flag.to_owned()), None, found, expected)
 }
 
 /// A number of a flag whose range is far below the largest `usize`.
@@ -324,7 +325,7 @@ fn place(path: &Path, warnings: &mut [String]) {
     }
 }
 
-/// Whether this is `[HOST]:PORT`; what the host is shows when it is bound.
+/// Whether this is `[HOST]:PORT`; the host is validated only when the address is bound.
 pub(crate) fn is_listen(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| {
         let bracketed = host.starts_with('[') && host.ends_with(']');

@@ -1,4 +1,4 @@
-//! Reads inputs over HTTP, with one client for each and a limit on the size of an answer.
+//! Reads inputs over HTTP, with one client for each and a limit on the size of a response.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::scrape::Failure;
 
 /// Longest wait for a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
-/// Most of a reason that is passed on.
+/// Maximum length of the reason in an error.
 const ERROR_CHARS_MAX: usize = 200;
 
 /// An HTTP endpoint that is scraped repeatedly.
@@ -53,12 +53,12 @@ impl HttpSource {
     /// The document at the URL.
     ///
     /// # Errors
-    /// No answer, another status than 200, or more bytes than are taken.
+    /// The server does not respond, the status is not 200, or the body is too large.
     pub(crate) async fn get(&self) -> Result<Vec<u8>, Failure> {
         self.send(self.client.get(&self.remote.url)).await
     }
 
-    /// The answer to a JSON document.
+    /// Posts a JSON document, and returns the body of the response.
     ///
     /// # Errors
     /// As [`HttpSource::get`].

@@ -46,7 +46,7 @@ pub use rejections::Rejection;
 
 /// Longest wait for the end of the reader, which takes two seconds at most.
 const JOIN_MAX: Duration = Duration::from_secs(3);
-/// Bytes of lines taken before who waits for a lock has its turn: some milliseconds at most, when
+/// Bytes of lines that are processed before a waiting thread gets the locks. This takes some milliseconds at most, when
 /// every line is short and new.
 const HOLD_BYTES: usize = 32 << 10;
 
@@ -85,7 +85,7 @@ pub struct IngestConfig {
     pub relay_packet_bytes_max: usize,
 }
 
-/// The sockets, bound; and, once running, what they have said.
+/// The bound sockets, and the series that were received on them.
 #[derive(Debug)]
 pub struct Ingest {
     // Locked in this order.
@@ -109,12 +109,12 @@ enum Phase {
     Ended,
 }
 
-/// Core and registry, locked when the first line comes, and given up in between.
+/// Locks the core and the registry when the first line arrives, and releases them periodically.
 struct LazyGuard<'a> {
     ingest: &'a Ingest,
     beat: &'a dyn Fn(),
     locked: Option<Locked<'a>>,
-    /// Bytes that may be taken before the locks are given up.
+    /// Bytes that may be processed before the locks are released.
     left: usize,
 }
 
@@ -132,7 +132,7 @@ impl Ingest {
     /// Binds every socket without reading.
     ///
     /// # Errors
-    /// An address or file that cannot be had, said with its name.
+    /// An address or socket file cannot be bound. The error names it.
     pub fn bind(config: IngestConfig) -> anyhow::Result<Arc<Self>> {
         let reader = Reader::bind(&config)?;
         let mut core = Core::new(config.dialects, config.mapping, config.cache_size);
@@ -172,7 +172,7 @@ impl Ingest {
         result
     }
 
-    /// Asks the reader to come to its end. Series and counters can be read ever after.
+    /// Signals the reader to stop. Series and counters remain readable.
     pub fn stop(&self) {
         self.stopping.store(true, Ordering::Release);
         // The reader checks the flag at least once a second, even if it cannot be woken.
@@ -223,7 +223,7 @@ impl Ingest {
         self.core().remap_graphite(Arc::new(mapping), ttl);
     }
 
-    /// Everything counted so far; what the kernel dropped is asked for now.
+    /// Returns all counters, after reading the kernel's current drop counts.
     #[must_use]
     pub fn counters(&self) -> Counters {
         let mut counters = self.core().counters();
@@ -365,7 +365,7 @@ impl<'a> LazyGuard<'a> {
         }
     }
 
-    /// Lets others have their turn.
+    /// Releases the locks, so that waiting threads get them.
     #[cold]
     fn release(&mut self) {
         self.locked = None;

@@ -1,10 +1,9 @@
 //! Reads the beans of a JVM from a Jolokia agent, and applies the rules for JMX.
 //!
-//! One request reads the attributes of all beans that fit the patterns of the rules file; what the
-//! beans say of themselves is asked for once, and again when a bean is new, at most once a minute.
-//! Jolokia tells nothing of the order of composite keys, and gives tables as maps. An answer becomes
-//! a tree, which takes about 15 times its bytes in memory: the limit on bodies is the one on that.
-//! Source: Jolokia reference manual, protocol version 7.
+//! One request reads the attributes of all beans that fit the patterns of the rules file; the descriptions of the beans
+//! are requested once, and again when a bean is new, at most once a minute. Jolokia does not keep the order of
+//! composite keys, and returns tables as maps. A parsed response takes about 15 times its size in memory, which only
+//! the limit on the body size bounds. Source: Jolokia reference manual, protocol version 7.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -23,7 +22,7 @@ use crate::scrape::{Failure, Scraped, blocking};
 #[cfg(test)]
 mod tests;
 
-/// Shortest time between two requests for what beans say of themselves.
+/// Minimum interval between two requests for the descriptions of beans.
 const LIST_EVERY: Duration = Duration::from_secs(60);
 
 /// A JVM with a Jolokia agent.
@@ -45,11 +44,11 @@ struct State {
 /// Descriptions of attributes, by canonical name of the bean and name of the attribute.
 type Infos = HashMap<String, HashMap<String, AttributeInfo>>;
 
-/// Beans of an answer: attributes in the order of their names.
+/// Beans of a response: attributes in the order of their names.
 pub type Beans = Vec<(ObjectName, Vec<(String, Value)>)>;
 
-/// Jolokia's agent before version 2.3 serves `/jolokia/`, but answers `/jolokia` with status 404. Its own client adds
-/// the slash too.
+/// Jolokia's agent before version 2.3 serves `/jolokia/`, but responds to `/jolokia` with status 404. Its own client
+/// adds the slash too.
 fn with_slash(url: &str) -> String {
     let path_end = url.find(['?', '#']).unwrap_or(url.len());
     let (path, rest) = url.split_at(path_end);
@@ -66,7 +65,7 @@ impl Jolokia {
     /// Nothing is connected yet.
     ///
     /// # Errors
-    /// A client that cannot be made.
+    /// The HTTP client cannot be created.
     pub fn new(remote: &Remote, rules: &JmxConfig, body_bytes_max: usize) -> anyhow::Result<Self> {
         let selection = Selection::new(rules);
         let state = State {
@@ -89,7 +88,7 @@ impl Jolokia {
     /// Reads all beans that are wanted.
     ///
     /// # Errors
-    /// No answer, or none that is one.
+    /// The agent does not respond, or its response is invalid.
     pub async fn scrape(&self) -> Result<Scraped, Failure> {
         let body = self.http.post(self.request.clone()).await?;
         let beans = match blocking(move || beans(&body)).await? {
@@ -126,12 +125,12 @@ impl Jolokia {
         let reads = blocking(move || reads(&body)).await??;
         let body = self.http.post(reads).await?;
         blocking(move || {
-            let mut answers = answers(&body)?;
-            answers.retain(|answer| answer["status"] == 200);
-            if answers.is_empty() {
+            let mut responses = responses(&body)?;
+            responses.retain(|response| response["status"] == 200);
+            if responses.is_empty() {
                 return Err(Failure("Jolokia can read none of the beans".to_owned()));
             }
-            beans_of(&answers)
+            beans_of(&responses)
         })
         .await?
     }
@@ -214,10 +213,10 @@ fn request(selection: &Selection) -> String {
 
 /// A request with a read for each bean that a search has found.
 fn reads(body: &[u8]) -> Result<String, Failure> {
-    let answers = answers(body)?;
-    let names = answers
+    let responses = responses(body)?;
+    let names = responses
         .iter()
-        .filter_map(|answer| answer["value"].as_array())
+        .filter_map(|response| response["value"].as_array())
         .flatten()
         .filter_map(Json::as_str);
     let reads: Vec<Json> = names.map(read).collect();
@@ -241,29 +240,29 @@ fn read(mbean: &str) -> Json {
     })
 }
 
-/// Parses the answer to a list of reads. A bean that several patterns match is returned once.
+/// Parses the response to a list of reads. A bean that several patterns match is returned once.
 ///
 /// # Errors
-/// The answer is invalid, or has an error. A pattern that matches no bean is not an error.
+/// The response is invalid, or has an error. A pattern that matches no bean is not an error.
 pub fn beans(body: &[u8]) -> Result<Beans, Failure> {
-    beans_of(&answers(body)?)
+    beans_of(&responses(body)?)
 }
 
-/// The answers to all parts of a request.
-fn answers(body: &[u8]) -> Result<Vec<Json>, Failure> {
-    let answer = serde_json::from_slice(&crate::json::sanitize(body).0)
+/// Parses the responses to all parts of a bulk request.
+fn responses(body: &[u8]) -> Result<Vec<Json>, Failure> {
+    let response = serde_json::from_slice(&crate::json::sanitize(body).0)
         .map_err(|error| Failure(format!("the response is not from Jolokia: {error}")))?;
-    match answer {
-        Json::Array(answers) => Ok(answers),
+    match response {
+        Json::Array(responses) => Ok(responses),
         // All parts are refused together.
-        answer if answer["error"].is_string() => Ok(vec![answer]),
+        response if response["error"].is_string() => Ok(vec![response]),
         _ => Err(Failure(
             "the response is not from Jolokia: expected a JSON list".to_owned(),
         )),
     }
 }
 
-fn beans_of(answers: &[Json]) -> Result<Beans, Failure> {
+fn beans_of(responses: &[Json]) -> Result<Beans, Failure> {
     let mut beans = Beans::new();
     let mut seen = std::collections::HashSet::new();
     let mut add = |name: &str, attributes: &Map<String, Json>| {
@@ -278,22 +277,22 @@ fn beans_of(answers: &[Json]) -> Result<Beans, Failure> {
             beans.push((name, values));
         }
     };
-    for answer in answers {
-        let status = answer["status"].as_u64().unwrap_or(0);
-        let asked = answer["request"]["mbean"].as_str().unwrap_or_default();
-        match (&answer["value"], status) {
-            (Json::Object(found), 200) if is_pattern(asked) => {
+    for response in responses {
+        let status = response["status"].as_u64().unwrap_or(0);
+        let requested = response["request"]["mbean"].as_str().unwrap_or_default();
+        match (&response["value"], status) {
+            (Json::Object(found), 200) if is_pattern(requested) => {
                 for (name, attributes) in found {
                     if let Json::Object(attributes) = attributes {
                         add(name, attributes);
                     }
                 }
             }
-            (Json::Object(attributes), 200) => add(asked, attributes),
+            (Json::Object(attributes), 200) => add(requested, attributes),
             // A pattern that fits nothing.
             (_, 404) => {}
             _ => {
-                let error = answer["error"]
+                let error = response["error"]
                     .as_str()
                     .unwrap_or("the response has no value");
                 let error: String = error.chars().take(200).collect();
@@ -331,8 +330,8 @@ fn infos(body: &[u8]) -> Result<Infos, Failure> {
             "reading the list of beans from Jolokia failed: {error}"
         ))
     };
-    let answer: Json = serde_json::from_slice(body).map_err(|error| wrong(error.to_string()))?;
-    let Json::Object(domains) = &answer["value"] else {
+    let response: Json = serde_json::from_slice(body).map_err(|error| wrong(error.to_string()))?;
+    let Json::Object(domains) = &response["value"] else {
         return Err(wrong("the response has no value".to_owned()));
     };
     let mut infos = Infos::new();
@@ -342,8 +341,8 @@ fn infos(body: &[u8]) -> Result<Infos, Failure> {
                 continue;
             };
             let attributes = bean["attr"].as_object().into_iter().flatten();
-            let attributes = attributes.map(|(attribute, said)| {
-                let text = |key: &str| said[key].as_str().unwrap_or_default().to_owned();
+            let attributes = attributes.map(|(attribute, metadata)| {
+                let text = |key: &str| metadata[key].as_str().unwrap_or_default().to_owned();
                 let info = AttributeInfo {
                     name: attribute.clone(),
                     declared: text("type"),

@@ -1,9 +1,8 @@
 //! Reads the numbers of a JSON document over HTTP, and names them by their paths.
 //!
-//! `{"a": {"b": [1, true]}}` has the samples `a.b.0` (1) and `a.b.1` (1). The document is read
-//! from front to back and no tree is made of it; texts and nulls are passed over. What is too deep,
-//! too much or too large a number is left out and said so: a part of a document is better than
-//! nothing.
+//! `{"a": {"b": [1, true]}}` has the samples `a.b.0` (1) and `a.b.1` (1). The document is read from front to back and
+//! no tree is made of it; texts and nulls are passed over. Values beyond a limit are left out and reported, because a
+//! part of a document is better than nothing.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -39,9 +38,7 @@ const HELP: &str = "Number from a JSON document";
 #[derive(Debug)]
 pub struct Json {
     http: HttpSource,
-    mapping: Arc<Mapping>,
-    prefix: String,
-    strict: bool,
+    config: Arc<JsonConfig>,
 }
 
 // === impl Json ===
@@ -50,27 +47,24 @@ impl Json {
     /// Nothing is connected yet.
     ///
     /// # Errors
-    /// A client that cannot be made.
+    /// The HTTP client cannot be created.
     pub fn new(config: &JsonConfig, body_bytes_max: usize) -> anyhow::Result<Self> {
         Ok(Self {
             http: HttpSource::new(&config.remote, body_bytes_max)?,
-            mapping: Arc::clone(&config.mapping),
-            prefix: config.prefix.clone(),
-            strict: config.strict,
+            config: Arc::new(config.clone()),
         })
     }
 
     /// Reads the document.
     ///
     /// # Errors
-    /// Fails if the server does not answer, or if its answer is not a usable JSON document.
+    /// Fails if the server does not respond, or if its response is not a usable JSON document.
     pub async fn scrape(&self) -> Result<Scraped, Failure> {
         let body = self.http.get().await?;
-        let mapping = Arc::clone(&self.mapping);
-        let prefix = self.prefix.clone();
-        let strict = self.strict;
+        let config = Arc::clone(&self.config);
         // Parsing a large document would delay other tasks.
-        let families = blocking(move || families(&body, &prefix, &mapping, strict)).await??;
+        let parse = move || families(&body, &config.prefix, &config.mapping, config.strict);
+        let families = blocking(parse).await??;
         Ok(Scraped {
             families,
             ..Scraped::default()
@@ -168,7 +162,7 @@ pub fn numbers(
 pub(crate) fn sanitize(document: &[u8]) -> (Cow<'_, [u8]>, u64) {
     // Programs on Windows write a byte-order mark, which RFC 8259 allows readers to ignore.
     let document = document.strip_prefix(b"\xef\xbb\xbf").unwrap_or(document);
-    let mut mended = Cow::Borrowed(document);
+    let mut sanitized = Cow::Borrowed(document);
     let mut at = 0;
     let mut count = 0;
     while let Some(&byte) = document.get(at) {
@@ -186,15 +180,15 @@ pub(crate) fn sanitize(document: &[u8]) -> (Cow<'_, [u8]>, u64) {
         };
         if !is_finite(&rest[..length]) {
             count += 1;
-            let place = &mut mended.to_mut()[at..at + length];
+            let place = &mut sanitized.to_mut()[at..at + length];
             place.fill(b' ');
-            // Both are values that say nothing, and `NaN` is too short for `null`.
+            // Both replacements produce no metric, and `NaN` is too short for `null`.
             let nothing: &[u8] = if length < 4 { b"\"\"" } else { b"null" };
             place[..nothing.len()].copy_from_slice(nothing);
         }
         at += length;
     }
-    (mended, count)
+    (sanitized, count)
 }
 
 /// The length of a number, or of a word that stands for one.

@@ -37,8 +37,8 @@ pub use snapshot::{Snapshot, merge};
 use source::Source;
 use waiting::Waiting;
 
-/// How often an idle connection is kept alive: well below the minute at which a JDK's client does
-/// so, and the two minutes after which a server gives up.
+/// How often an idle connection is kept alive: well below the minute at which a JDK's client does so, and the two
+/// minutes after which a server drops the session.
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(50);
 /// Longest a heartbeat may take.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(10);
@@ -148,7 +148,7 @@ impl Pulled {
     /// Nothing is connected yet.
     ///
     /// # Errors
-    /// A client that cannot be made, said with the input's name.
+    /// The client cannot be created. The error names the input.
     pub fn new(
         config: PulledConfig,
         limits: PullLimits,
@@ -216,10 +216,8 @@ impl Pulled {
             (false, Some(own)) => deadlines.now + own,
         };
         if self.context.started.elapsed() < self.config.start_delay {
-            return Some(self.snapshot(
-                None,
-                Err("not scraped yet: the start delay has not passed".to_owned()),
-            ));
+            let error = "not scraped yet: the start delay has not passed".to_owned();
+            return Some(self.snapshot(&self.state(), None, Err(error)));
         }
         let mut ended = self.ended.subscribe();
         let _waiting = Waiting::new(&self.waiting);
@@ -231,32 +229,25 @@ impl Pulled {
         let state = self.state();
         let good = state.good.clone().map(|good| good.families);
         Some(match state.last.clone() {
-            Some((Ok(()), _)) => self.snapshot_of(&state, good, Ok(())),
-            Some((Err(error), _)) => self.snapshot_of(&state, None, Err(error)),
-            None => self.snapshot_of(&state, None, Err("not scraped yet".to_owned())),
+            Some((Ok(()), _)) => self.snapshot(&state, good, Ok(())),
+            Some((Err(error), _)) => self.snapshot(&state, None, Err(error)),
+            None => self.snapshot(&state, None, Err("not scraped yet".to_owned())),
         })
     }
 
     /// The last good result, for a request that has timed out.
     fn late(&self) -> Snapshot {
-        self.context
-            .counters
-            .timeouts
-            .fetch_add(1, Ordering::Relaxed);
+        self.counters().timeouts.fetch_add(1, Ordering::Relaxed);
         let state = self.state();
         let young = |good: &LastSuccess| good.at.elapsed() <= self.limits.stale_max;
         let Some(good) = state.good.clone().filter(young) else {
-            return self.snapshot_of(&state, None, Err("the scrape timed out".to_owned()));
+            return self.snapshot(&state, None, Err("the scrape timed out".to_owned()));
         };
-        self.context.counters.stale.fetch_add(1, Ordering::Relaxed);
-        self.snapshot_of(&state, Some(good.families), Ok(()))
+        self.counters().stale.fetch_add(1, Ordering::Relaxed);
+        self.snapshot(&state, Some(good.families), Ok(()))
     }
 
-    fn snapshot(&self, families: Option<Arc<Vec<Family>>>, result: Result<(), String>) -> Snapshot {
-        self.snapshot_of(&self.state(), families, result)
-    }
-
-    fn snapshot_of(
+    fn snapshot(
         &self,
         state: &State,
         families: Option<Arc<Vec<Family>>>,
@@ -272,7 +263,7 @@ impl Pulled {
                     .map_or(0.0, |(_, took)| took.as_secs_f64()),
                 error: result.is_err(),
                 cached_beans: state.rules.cached_beans,
-                timeouts: self.context.counters.timeouts.load(Ordering::Relaxed),
+                timeouts: self.counters().timeouts.load(Ordering::Relaxed),
             }),
             error: result.err(),
         }
@@ -283,7 +274,7 @@ impl Pulled {
         let mut state = self.state();
         state.touched = Some(Instant::now());
         if state.running {
-            self.context.counters.shared.fetch_add(1, Ordering::Relaxed);
+            self.counters().shared.fetch_add(1, Ordering::Relaxed);
             return Some(state.begun);
         }
         let permit = match &self.context.permits {
@@ -294,10 +285,7 @@ impl Pulled {
         state.begun += 1;
         let number = state.begun;
         drop(state);
-        self.context
-            .counters
-            .scrapes
-            .fetch_add(1, Ordering::Relaxed);
+        self.counters().scrapes.fetch_add(1, Ordering::Relaxed);
         let now = Instant::now();
         let end = now
             + wait
@@ -424,8 +412,7 @@ impl Pulled {
             dropped += over as u64;
         }
         if dropped > 0 {
-            self.context
-                .counters
+            self.counters()
                 .dropped
                 .fetch_add(dropped, Ordering::Relaxed);
             families.retain(|family| !family.samples.is_empty());

@@ -15,7 +15,7 @@ use jmx::{AttributeInfo, ObjectName, Value};
 /// At each scrape, the attributes of one bean in this many are read again.
 const REFRESH_SHARE: u64 = 200;
 
-/// Maximum number of beans that gave no attributes and are asked once more at a scrape: each may cost a connection.
+/// Maximum number of beans that returned no attributes and are queried again in one scrape: each may cost a connection.
 const RETRIES_MAX: usize = 20;
 
 /// Maximum memory of the attributes of all beans.
@@ -42,16 +42,16 @@ struct Bean {
     wanted: Arc<Vec<String>>,
     /// Index in `infos` of each attribute that is read.
     places: Arc<Vec<usize>>,
-    /// Memory of `infos`, about.
+    /// Estimated memory of `infos`, in bytes.
     bytes: usize,
     /// Scrape in which it was last listed.
     listed: u64,
-    /// Scrape in which its attributes are to be asked for again.
+    /// Scrape in which its attributes must be requested again.
     due: u64,
-    /// How often in a row they could not be had.
+    /// Number of consecutive failures to list the bean's attributes.
     failures: u32,
-    /// Attributes in its last answer; another number means that it may be another bean.
-    answered: Option<usize>,
+    /// Number of attributes in the bean's last reply. If it changes, the bean may have been replaced.
+    last_count: Option<usize>,
     stale: bool,
 }
 
@@ -70,9 +70,9 @@ struct SharedSelections {
 /// The result of reading the attributes of a bean.
 #[derive(Debug, Default)]
 struct ReadResult {
-    /// Attributes in it.
+    /// Number of attributes in the reply.
     count: usize,
-    /// Some of them are of no use and will not be asked for again.
+    /// Whether some attributes are unusable, and will not be requested again.
     learnt: bool,
 }
 
@@ -89,7 +89,7 @@ impl Beans {
         self.names.clear();
     }
 
-    /// Asks for names, and for the attributes of beans that are new or due.
+    /// Queries the names of beans, and lists the attributes of beans that are new or due.
     pub(super) fn renew(
         &mut self,
         session: &mut Session,
@@ -105,7 +105,7 @@ impl Beans {
         self.scrape += 1;
         let scrape = self.scrape;
         self.names.clear();
-        let mut ask = Vec::new();
+        let mut outdated = Vec::new();
         for name in found {
             match self.known.get_mut(&name) {
                 // Found by an earlier query, too.
@@ -113,7 +113,7 @@ impl Beans {
                 Some(bean) => bean.listed = scrape,
                 None if selection.wants_bean(&name) => {
                     self.known.insert(name.clone(), Bean::unknown(scrape));
-                    ask.push(name.clone());
+                    outdated.push(name.clone());
                 }
                 None => continue,
             }
@@ -125,27 +125,27 @@ impl Beans {
             selection.retain(&self.names);
         }
         // New beans come first, so that even a scrape that fails later makes progress.
-        ask.append(&mut self.due());
-        self.ask(session, &ask, selection, deadline)
+        outdated.append(&mut self.due());
+        self.read_infos(session, &outdated, selection, deadline)
     }
 
-    /// Asks for the attributes of beans.
-    fn ask(
+    /// Lists the attributes of beans.
+    fn read_infos(
         &mut self,
         session: &mut Session,
-        ask: &[ObjectName],
+        outdated: &[ObjectName],
         selection: &Selection,
         deadline: Instant,
     ) -> Result<(), SessionError> {
-        if ask.is_empty() {
+        if outdated.is_empty() {
             return Ok(());
         }
         let scrape = self.scrape;
         let mut bytes: usize = self.known.values().map(|bean| bean.bytes).sum();
-        let mut names = ask.iter();
+        let mut names = outdated.iter();
         let mut shared_infos = Shared::default();
         let mut shared_selections = SharedSelections::default();
-        let outcome = session.each_info(ask, deadline, &mut |infos| {
+        let outcome = session.each_info(outdated, deadline, &mut |infos| {
             let Some((name, bean)) = names
                 .next()
                 .and_then(|name| Some((name, self.known.get_mut(name)?)))
@@ -153,7 +153,7 @@ impl Beans {
                 return;
             };
             bytes -= std::mem::take(&mut bean.bytes);
-            bean.answered = None;
+            bean.last_count = None;
             bean.stale = false;
             let size = infos
                 .as_ref()
@@ -208,9 +208,9 @@ impl Beans {
                 });
             }
         }
-        let mut answered: Vec<ReadResult> = wanted.iter().map(|_| ReadResult::default()).collect();
-        session.values(&wanted, deadline, &mut |index, answer| {
-            let Ok(values) = answer else { return };
+        let mut results: Vec<ReadResult> = wanted.iter().map(|_| ReadResult::default()).collect();
+        session.values(&wanted, deadline, &mut |index, result| {
+            let Ok(values) = result else { return };
             let bean: &Bean = beans[index];
             let mut attributes = Vec::with_capacity(values.len().min(bean.wanted.len()));
             let mut places = AttributeIndex::new(&bean.wanted);
@@ -222,29 +222,29 @@ impl Beans {
             let name = wanted[index].name;
             each(name, &attributes);
             let learnt = selection.learn(name, &attributes);
-            answered[index] = ReadResult {
+            results[index] = ReadResult {
                 count: values.len(),
                 learnt,
             };
         })?;
         let names: Vec<ObjectName> = wanted.iter().map(|bean| bean.name.clone()).collect();
         let mut shared_selections = SharedSelections::default();
-        for (name, ReadResult { count, learnt }) in names.into_iter().zip(answered) {
+        for (name, ReadResult { count, learnt }) in names.into_iter().zip(results) {
             let Some(bean) = self.known.get_mut(&name) else {
                 continue;
             };
-            // A bean that went and came back has other attributes, or none that answer.
-            bean.stale = bean.answered.is_some_and(|before| before != count);
-            bean.answered = Some(count);
+            // A bean that was registered again may have other attributes, or none that can be read.
+            bean.stale = bean.last_count.is_some_and(|before| before != count);
+            bean.last_count = Some(count);
             if learnt {
                 bean.select(&name, selection, &mut shared_selections);
-                bean.answered = None;
+                bean.last_count = None;
             }
         }
         Ok(())
     }
 
-    /// Beans whose list of attributes must be read again: all beans with an unexpected answer, and of the others some
+    /// Beans whose list of attributes must be read again: all beans with an unexpected reply, and of the others some
     /// that have waited longest.
     fn due(&self) -> Vec<ObjectName> {
         let mut refresh = self.known.len() / REFRESH_SHARE as usize + 1;
@@ -287,7 +287,7 @@ impl Bean {
             listed: scrape,
             due: Self::NEVER,
             failures: 0,
-            answered: None,
+            last_count: None,
             stale: false,
         }
     }

@@ -1,5 +1,5 @@
-//! Asks a JVM for the values of its metrics that need calls of their own: thread states, deadlocks, native memory and
-//! system properties. A call that fails leaves out its metrics, and the scrape goes on.
+//! Queries a JVM for the values of its metrics that need calls of their own: thread states, deadlocks, native memory
+//! and system properties. A call that fails leaves out its metrics, and the scrape goes on.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -26,7 +26,7 @@ const THREAD_STATES: [&str; 7] = [
     UNKNOWN,
 ];
 
-/// Maximum number of threads in one call, so that the answer stays small.
+/// Maximum number of threads in one call, so that the reply stays small.
 const THREADS_PER_CALL: usize = 500;
 
 /// Remembers what does not change while one JVM runs.
@@ -44,8 +44,8 @@ pub(super) struct DetailsReader {
 impl DetailsReader {
     pub(super) fn read(&mut self, session: &mut Session, deadline: Instant) -> JvmDetails {
         if self.properties.is_none() {
-            let answer = session.attribute(RUNTIME, "SystemProperties", deadline);
-            let values = answer.inspect_err(log_failure).unwrap_or_default();
+            let result = session.attribute(RUNTIME, "SystemProperties", deadline);
+            let values = result.inspect_err(log_failure).unwrap_or_default();
             self.properties = values.first().map(RuntimeProperties::new);
         }
 
@@ -67,9 +67,9 @@ impl DetailsReader {
             return Vec::new();
         }
         let options = Parameter::Texts(&["summary", "scale=B"]);
-        let answer =
+        let result =
             self.call(|| session.invoke(DIAGNOSTIC_COMMAND, "vmNativeMemory", options, deadline));
-        let Some([Value::Text(report)]) = answer.as_deref() else {
+        let Some([Value::Text(report)]) = result.as_deref() else {
             return Vec::new();
         };
 
@@ -108,7 +108,7 @@ fn count(session: &mut Session, operation: &str, deadline: Instant) -> Result<us
     Ok(threads.len())
 }
 
-/// Counts the threads in each state. The JVM is not asked for stacks, so it need not stop its threads.
+/// Counts the threads in each state. Stack traces are not requested, so the JVM need not stop its threads.
 fn thread_states(
     session: &mut Session,
     deadline: Instant,

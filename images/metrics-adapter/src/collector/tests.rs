@@ -65,7 +65,7 @@ fn collector(fake: &Fake, config: &str) -> Collector {
     Collector::new(fake.target(), config)
 }
 
-/// `name: attributes` of all beans that answered.
+/// `name: attributes` of all beans that returned values.
 fn read(collector: &mut Collector) -> Vec<String> {
     let mut found = Vec::new();
     collector
@@ -96,7 +96,7 @@ fn bean_infos_are_requested_only_for_new_beans() {
     assert_eq!(read(&mut collector), ["a:n=1: X Y", "a:n=3: Z"]);
     assert_eq!((infos(), collector.known_beans()), (3, 2));
 
-    // Another bean by the same name: noticed when it does not answer as before, asked at the next.
+    // Another bean by the same name: noticed when its reply changes, and listed again at the next scrape.
     there
         .lock()
         .unwrap()
@@ -173,7 +173,7 @@ fn a_closed_connection_is_reopened_once() {
     collector.heartbeat(soon());
     assert_eq!(fake.calls(methods::GET_DEFAULT_DOMAIN).len(), 1);
     collector.close();
-    // `close` waits for the answer, so the server has received the call.
+    // `close` waits for the reply, so the server has received the call.
     let last = fake.calls(methods::NEW_CLIENT).last().unwrap().connection;
     assert!(
         fake.calls(methods::CLOSE)

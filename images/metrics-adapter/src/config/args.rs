@@ -4,9 +4,10 @@ use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::builder::PossibleValue;
-use clap::{Arg, ArgAction, Args as _, Command, FromArgMatches as _, ValueEnum};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{Arg, ArgAction, Args as _, Command, FromArgMatches as _};
 use management::{bytes, duration};
+use statsd::registry::Overflow;
 
 use crate::IMAGE;
 
@@ -14,16 +15,6 @@ use crate::IMAGE;
 pub const STATSD: &str = "statsd_exporter";
 /// The name of the JMX command line, also as a link to the binary.
 pub const JMX: &str = "jmx_exporter";
-
-/// Treatment of new series when a limit is reached.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum OverflowArg {
-    /// One series `overflow="true"` per family.
-    #[default]
-    Fold,
-    /// Nothing is kept.
-    Drop,
-}
 
 /// The adapter's own flags. Its limits apply in every mode.
 #[derive(Clone, Debug, clap::Args)]
@@ -67,8 +58,8 @@ pub struct Args {
     pub label_bytes_max: u64,
     /// What to do with new series beyond a limit: `fold` them into one `overflow="true"` series per metric, or `drop`
     /// them
-    #[arg(long, value_name = "HOW", value_enum, default_value_t)]
-    pub overflow: OverflowArg,
+    #[arg(long, value_name = "HOW", default_value = "fold", value_parser = overflow())]
+    pub overflow: Overflow,
     /// Maximum number of connections to the metrics endpoint; new clients evict idle ones
     #[arg(long, value_name = "COUNT", default_value_t = 64,
           value_parser = clap::value_parser!(u64).range(1..=10_000))]
@@ -267,34 +258,52 @@ pub struct CheckArgs {
     pub rules: Option<PathBuf>,
 }
 
-/// Name, default and help of each switch.
-const SWITCHES: [(&str, bool, &str); 6] = [
-    (
-        "web.enable-lifecycle",
-        false,
-        "Enable POST /-/reload and POST /-/quit",
-    ),
-    (
-        "statsd.parse-dogstatsd-tags",
-        true,
-        "Accept DogStatsD tags: `name:1|c|#tag:value`",
-    ),
-    (
-        "statsd.parse-influxdb-tags",
-        true,
-        "Accept InfluxDB tags: `name,tag=value:1|c`",
-    ),
-    (
-        "statsd.parse-librato-tags",
-        true,
-        "Accept Librato tags: `name#tag=value:1|c`",
-    ),
-    (
-        "statsd.parse-signalfx-tags",
-        true,
-        "Accept SignalFX tags: `name[tag=value]:1|c`",
-    ),
-    ("check-config", false, "Validate the configuration and exit"),
+/// A flag of `statsd_exporter` that has a `--no-` form.
+struct Switch {
+    on: &'static str,
+    off: &'static str,
+    default: bool,
+    help: &'static str,
+}
+
+/// All switches, in the order of the fields of [`Switches`].
+const SWITCHES: [Switch; 6] = [
+    Switch {
+        on: "web.enable-lifecycle",
+        off: "no-web.enable-lifecycle",
+        default: false,
+        help: "Enable POST /-/reload and POST /-/quit",
+    },
+    Switch {
+        on: "statsd.parse-dogstatsd-tags",
+        off: "no-statsd.parse-dogstatsd-tags",
+        default: true,
+        help: "Accept DogStatsD tags: `name:1|c|#tag:value`",
+    },
+    Switch {
+        on: "statsd.parse-influxdb-tags",
+        off: "no-statsd.parse-influxdb-tags",
+        default: true,
+        help: "Accept InfluxDB tags: `name,tag=value:1|c`",
+    },
+    Switch {
+        on: "statsd.parse-librato-tags",
+        off: "no-statsd.parse-librato-tags",
+        default: true,
+        help: "Accept Librato tags: `name#tag=value:1|c`",
+    },
+    Switch {
+        on: "statsd.parse-signalfx-tags",
+        off: "no-statsd.parse-signalfx-tags",
+        default: true,
+        help: "Accept SignalFX tags: `name[tag=value]:1|c`",
+    },
+    Switch {
+        on: "check-config",
+        off: "no-check-config",
+        default: false,
+        help: "Validate the configuration and exit",
+    },
 ];
 
 /// The command line with all its modes.
@@ -351,25 +360,17 @@ fn http_path(text: &str) -> Result<String, String> {
     }
 }
 
+fn overflow() -> impl TypedValueParser<Value = Overflow> {
+    PossibleValuesParser::new(["fold", "drop"]).map(|word| match word.as_str() {
+        "drop" => Overflow::Drop,
+        _ => Overflow::Fold,
+    })
+}
+
 fn octal(text: &str) -> Result<u32, String> {
     match u32::from_str_radix(text, 8) {
         Ok(mode) if mode <= 0o777 => Ok(mode),
         _ => Err("expected an octal mode such as 755".to_owned()),
-    }
-}
-
-// === impl OverflowArg ===
-
-impl ValueEnum for OverflowArg {
-    fn value_variants<'a>() -> &'a [Self] {
-        &[Self::Fold, Self::Drop]
-    }
-
-    fn to_possible_value(&self) -> Option<PossibleValue> {
-        Some(PossibleValue::new(match self {
-            Self::Fold => "fold",
-            Self::Drop => "drop",
-        }))
     }
 }
 
@@ -390,24 +391,23 @@ impl StatsdArgs {
 
 impl clap::Args for Switches {
     fn augment_args(mut command: Command) -> Command {
-        for (name, default, help) in SWITCHES {
-            let off: &'static str = SWITCHES_OFF[index(name)];
-            let help = if default {
-                format!("{help} [on by default; --no-{name} turns it off]")
+        for switch in SWITCHES {
+            let help = if switch.default {
+                format!(
+                    "{} [on by default; --{} turns it off]",
+                    switch.help, switch.off
+                )
             } else {
-                help.to_owned()
+                switch.help.to_owned()
             };
-            let on = Arg::new(name)
-                .long(name)
-                .overrides_with_all([name, off])
-                .action(ArgAction::SetTrue)
-                .help(help);
-            let off = Arg::new(off)
-                .long(off)
-                .overrides_with_all([name, off])
-                .action(ArgAction::SetTrue)
-                .hide(true);
-            command = command.arg(on).arg(off);
+            let flag = |name| {
+                Arg::new(name)
+                    .long(name)
+                    .overrides_with_all([switch.on, switch.off])
+                    .action(ArgAction::SetTrue)
+            };
+            command = command.arg(flag(switch.on).help(help));
+            command = command.arg(flag(switch.off).hide(true));
         }
         command
     }
@@ -415,22 +415,6 @@ impl clap::Args for Switches {
     fn augment_args_for_update(command: Command) -> Command {
         Self::augment_args(command)
     }
-}
-
-const SWITCHES_OFF: [&str; 6] = [
-    "no-web.enable-lifecycle",
-    "no-statsd.parse-dogstatsd-tags",
-    "no-statsd.parse-influxdb-tags",
-    "no-statsd.parse-librato-tags",
-    "no-statsd.parse-signalfx-tags",
-    "no-check-config",
-];
-
-fn index(name: &str) -> usize {
-    SWITCHES
-        .iter()
-        .position(|(known, ..)| *known == name)
-        .unwrap_or_default()
 }
 
 impl clap::FromArgMatches for Switches {
@@ -442,12 +426,11 @@ impl clap::FromArgMatches for Switches {
             librato,
             signalfx,
             check_config,
-        ] = std::array::from_fn(|index| {
-            let (name, default, _) = SWITCHES[index];
-            if default {
-                !matches.get_flag(SWITCHES_OFF[index])
+        ] = SWITCHES.map(|switch| {
+            if switch.default {
+                !matches.get_flag(switch.off)
             } else {
-                matches.get_flag(name)
+                matches.get_flag(switch.on)
             }
         });
         Ok(Self {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ::jmx::attach::Selector;
 use ::jmx::session::Target;
 use ::jmx::url::Address;
+use exposition::labels::is_name;
 use jmx_rules::JmxConfig;
 use keystore::NameCheck;
 use management::settings::Field;
@@ -181,13 +182,7 @@ fn labels(
     Entries(mut labels): Entries<String>,
     at: &Field<'_>,
 ) -> Result<Vec<(String, String)>, ConfigError> {
-    let good = |name: &str| {
-        let mut bytes = name.bytes();
-        let first = bytes
-            .next()
-            .is_some_and(|it| it.is_ascii_alphabetic() || it == b'_');
-        first && !name.starts_with("__") && bytes.all(|it| it.is_ascii_alphanumeric() || it == b'_')
-    };
+    let good = |name: &str| is_name(name, false) && !name.starts_with("__");
     if let Some((name, _)) = labels.iter().find(|(name, _)| !good(name)) {
         let found = format!("the label name `{name}`");
         let expected = "letters, digits and `_`, without a digit or `__` at the beginning";

@@ -13,7 +13,7 @@ use management::{ConfigError, Environment, Location};
 use super::args::{Args, JmxArgs};
 use super::pulled::{PulledConfig, PulledKind};
 use super::web::WebConfig;
-use super::{Config, Fingerprint, Mode, is_listen};
+use super::{Config, Fingerprint, Mode, invalid_flag, is_listen};
 
 pub(super) fn load(
     args: &Args,
@@ -44,10 +44,8 @@ pub(super) fn load(
         jmx.listen.clone()
     };
     if !is_listen(&listen) {
-        let location = Location::Flag("[HOST:]PORT".to_owned());
-        return Err(ConfigError::new(
-            location,
-            None,
+        return Err(invalid_flag(
+            "[HOST:]PORT",
             &jmx.listen,
             "PORT or HOST:PORT",
         ));
@@ -114,7 +112,7 @@ pub(super) fn rules_file(
 
 /// Applies the flags that hold for all rules, with or without a file.
 pub(super) fn with_flags(mut rules: JmxConfig, args: &Args) -> JmxConfig {
-    // The flag is for files that say nothing, and cannot be told from its own default.
+    // Only `jmx_0.20` is applied, because an explicit `--naming jmx_1.x` cannot be distinguished from the default.
     if args.naming == "jmx_0.20" {
         rules.naming = Naming::V0;
     }
@@ -174,7 +172,7 @@ fn http_tls(
     };
     let mut server = options.server();
     if matches!(server, Err(KeystoreError::NoKey { .. })) {
-        // The original asks for an alias and takes whichever key there is.
+        // `jmx_exporter` requires an alias, but then uses any key of the store.
         options.alias = None;
         server = options.server();
     }

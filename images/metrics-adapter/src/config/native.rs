@@ -4,14 +4,14 @@ use std::path::Path;
 
 use management::settings::yaml::{Node, read_file};
 use management::settings::{Field, FileSettings, key_names};
-use management::{ConfigError, Environment, Location};
+use management::{ConfigError, Environment};
 
 use super::inputs;
 use super::keys::inputs::Source;
 use super::keys::{FileKeys, WebKeys};
 use super::pushed::{self, ParsedInputs};
 use super::web::{self, WebConfig};
-use super::{Args, Config, Mode, is_listen};
+use super::{Args, Config, Mode, invalid_flag, is_listen};
 
 /// Flags that may stand under `limits`.
 pub(super) const LIMITS: [&str; 11] = [
@@ -72,13 +72,7 @@ pub(super) fn load(
     env: &dyn Environment,
 ) -> Result<Config, ConfigError> {
     if !is_listen(&args.listen) {
-        let location = Location::Flag("listen".to_owned());
-        return Err(ConfigError::new(
-            location,
-            None,
-            &args.listen,
-            "[HOST]:PORT",
-        ));
+        return Err(invalid_flag("listen", &args.listen, "[HOST]:PORT"));
     }
     let web = WebConfig {
         listen: args.listen.clone(),

@@ -20,9 +20,9 @@ pub struct PulledConfig {
     pub labels: Vec<(String, String)>,
     /// Type and address of the input.
     pub kind: PulledKind,
-    /// Longest time for an answer. A scraper can only shorten it.
+    /// Scrape timeout. A scraper can only shorten it.
     pub timeout: Option<Duration>,
-    /// How long it is not asked after the start.
+    /// Delay between process start and the first scrape.
     pub start_delay: Duration,
     /// Changes with the configuration of the input.
     pub fingerprint: Fingerprint,
@@ -132,7 +132,7 @@ impl PulledKind {
         }
     }
 
-    /// The same, asked of another host and port.
+    /// Returns the same input with another host and port.
     #[must_use]
     pub fn at(&self, host: &str, port: u16) -> Self {
         let mut other = self.clone();

@@ -46,7 +46,7 @@ pub(super) fn ingest_defaults(args: &Args) -> IngestConfig {
     }
 }
 
-/// Which kinds have been read, to refuse a second one that says something else.
+/// Which kinds have been read, to refuse a second input with conflicting settings.
 #[derive(Default)]
 pub(super) struct ParsedInputs {
     statsd: Option<(Option<PathBuf>, Dialects)>,

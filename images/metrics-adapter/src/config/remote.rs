@@ -10,7 +10,7 @@ use management::{ConfigError, Environment, Secret};
 use super::keys::inputs::{HttpKeys, LoginKeys, PathKeys, UrlKeys};
 use super::web;
 
-/// Something that answers HTTP.
+/// An HTTP endpoint that is scraped.
 #[derive(Clone, Debug)]
 pub struct Remote {
     /// Whole URL.
@@ -23,7 +23,7 @@ pub struct Remote {
     pub tls: Option<Arc<rustls::ClientConfig>>,
 }
 
-/// Whether host and port are said here.
+/// Whether the configuration contains the host and port.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum RemoteKind {
     Input,
@@ -54,7 +54,7 @@ impl Remote {
     }
 }
 
-/// Reads where an input is, and how it is asked.
+/// Reads the URL of an input, and the settings of its requests.
 pub(super) fn remote(
     at: &Field<'_>,
     env: &dyn Environment,
@@ -119,12 +119,12 @@ pub(super) fn credentials(
     }
 }
 
-/// A URL that can be asked, without a user in it. What is wrong is said without what may be secret
-/// in it: a password, or a token among the parameters.
+/// Validates a URL, which must not contain a user. Errors omit the parts that may be secret: a password, or a token in
+/// the query.
 fn checked_url(at: &Field<'_>, text: &str) -> Result<String, ConfigError> {
     let plain = text.bytes().all(|byte| byte.is_ascii_graphic());
     let url = reqwest::Url::parse(text).ok().filter(|url| {
-        // The parser mends what people leave out; what is asked shall be what is written.
+        // The parser silently fixes incomplete URLs, but the requested URL must be the configured one.
         let begins = text.starts_with("http://") || text.starts_with("https://");
         let hostless = text
             .split_once("://")

@@ -11,11 +11,10 @@ use super::args::{Args, StatsdArgs};
 use super::keys::inputs::READ_BUFFER;
 use super::pushed;
 use super::web::WebConfig;
-use super::{Config, Mode, is_listen, mapping};
+use super::{Config, Mode, invalid_flag, is_listen, mapping};
 use crate::ingest::IngestConfig;
 
-/// The original remembers names; here a line is remembered with its tags, so that one name stands
-/// for many.
+/// `statsd_exporter` caches names. The adapter caches lines with their tags, so one name needs many entries.
 const LINES_PER_NAME: usize = 64;
 
 pub(super) fn load(args: &Args, flags: &StatsdArgs) -> Result<Config, ConfigError> {
@@ -31,18 +30,22 @@ pub(super) fn load(args: &Args, flags: &StatsdArgs) -> Result<Config, ConfigErro
     let listen_addresses = |flag: &str, text: &str| match text {
         "" => Ok(Vec::new()),
         text if is_listen(text) => Ok(vec![text.to_owned()]),
-        text => Err(wrong(
+        text => Err(invalid_flag(
             flag,
             text,
             "[HOST]:PORT, or an empty value to turn it off",
         )),
     };
     if !is_listen(&flags.listen) {
-        return Err(wrong("web.listen-address", &flags.listen, "[HOST]:PORT"));
+        return Err(invalid_flag(
+            "web.listen-address",
+            &flags.listen,
+            "[HOST]:PORT",
+        ));
     }
     if !(1..=65_507).contains(&flags.relay_packet_length) {
         let found = flags.relay_packet_length.to_string();
-        return Err(wrong(
+        return Err(invalid_flag(
             "statsd.relay.packet-length",
             &found,
             "a number from 1 to 65507",
@@ -52,7 +55,7 @@ pub(super) fn load(args: &Args, flags: &StatsdArgs) -> Result<Config, ConfigErro
         "" => Vec::new(),
         address if is_listen(address) => vec![format!("udp://{address}")],
         address => {
-            return Err(wrong(
+            return Err(invalid_flag(
                 "statsd.relay.address",
                 address,
                 "HOST:PORT, or an empty value to turn it off",
@@ -85,7 +88,7 @@ pub(super) fn load(args: &Args, flags: &StatsdArgs) -> Result<Config, ConfigErro
         cache_size: flags.cache_size.saturating_mul(LINES_PER_NAME),
         relay,
         relay_packet_bytes_max: flags.relay_packet_length,
-        // Graphite is not spoken in this mode.
+        // This mode has no Graphite input.
         ..pushed::ingest_defaults(args)
     };
     let web = WebConfig {
@@ -103,7 +106,7 @@ pub(super) fn load(args: &Args, flags: &StatsdArgs) -> Result<Config, ConfigErro
     })
 }
 
-/// Flags that change nothing here, where they were changed.
+/// Returns a note for each ignored flag that differs from its default.
 fn unused(flags: &StatsdArgs) -> Vec<String> {
     let changed = [
         ("statsd.cache-type", flags.cache_type != "lru"),
@@ -127,8 +130,4 @@ fn unused(flags: &StatsdArgs) -> Vec<String> {
         .filter(|(_, changed)| *changed)
         .map(|(name, _)| format!("--{name} is accepted for compatibility and ignored"))
         .collect()
-}
-
-fn wrong(flag: &str, found: &str, expected: &str) -> ConfigError {
-    ConfigError::new(Location::Flag(flag.to_owned()), None, found, expected)
 }

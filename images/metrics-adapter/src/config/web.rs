@@ -18,7 +18,7 @@ pub struct WebConfig {
     pub metrics_path: String,
     /// `PUT` and `POST` on `/-/reload` and `/-/quit` are taken.
     pub lifecycle: bool,
-    /// TLS, if asked for.
+    /// TLS settings, if TLS is enabled.
     pub tls: Option<Arc<rustls::ServerConfig>>,
     /// Users for basic authentication. An empty list allows everyone.
     pub users: Vec<User>,
@@ -85,7 +85,7 @@ pub(super) fn tls(
         .map_err(|error| at.error(error))
 }
 
-/// Certificates, keys and whom to trust: PEM files or key stores.
+/// Certificates, keys and trusted CAs: PEM files or key stores.
 pub(super) fn tls_options(
     at: &Field<'_>,
     env: &dyn Environment,

@@ -12,7 +12,7 @@ use jmx_rules::{Explained, Explanation, Rules};
 use crate::collector::Collector;
 use crate::config::{PulledConfig, PulledKind};
 
-/// Time for the JVM to answer.
+/// Timeout for reading the beans of the JVM.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prints for each value of each selected bean the text that rules are matched against, the rule

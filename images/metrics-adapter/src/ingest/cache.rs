@@ -4,9 +4,9 @@
 //! first `|` on. The same bytes passed parser, mapping and escaping before, so a hit needs none of
 //! them, nor a check for UTF-8.
 //!
-//! Both entries and bytes are bounded. What goes is chosen by CLOCK: an entry starts without its
-//! second chance and gets it with the first hit, so a flood of names that never come back pushes
-//! out other such names, not the lines that do come back.
+//! Both entries and bytes are bounded. Eviction uses the CLOCK algorithm: an entry starts without its second chance and
+//! gets it with the first hit, so a flood of names that never come back pushes out other such names, not the lines that
+//! do come back.
 //!
 //! Every series that is sent has an entry, so entries are small: the keys of all entries are in one
 //! text, and lines that do the same with different series share one [`Effect`].
@@ -62,7 +62,7 @@ pub(super) struct Cache {
     pub(super) gets: u64,
     /// Lookups that found something.
     pub(super) hits: u64,
-    /// Entries that had to go for others.
+    /// Number of evicted entries.
     pub(super) evictions: u64,
 }
 
@@ -132,7 +132,7 @@ impl Cache {
         }
     }
 
-    /// Entries there are.
+    /// Number of entries.
     pub(super) fn len(&self) -> usize {
         self.entries.len()
     }
@@ -168,8 +168,8 @@ impl Cache {
 
     /// Looks whether a text begins with the line that came after the last one before.
     ///
-    /// Programs send the same lines in the same order again and again. Comparing a line with the expected one takes a
-    /// third of the time that it takes to find its end and to look it up.
+    /// Applications send the same lines in the same order again and again. Comparing a line with the expected one takes
+    /// a third of the time that it takes to find its end and to look it up.
     #[inline]
     pub(super) fn expected<'t>(&self, text: &'t [u8]) -> Option<ExpectedLine<'_, 't>> {
         let last = self.entries.get(self.last as usize)?;

@@ -1,8 +1,7 @@
 //! Adds the values of received lines to the registry. Uses no socket and no clock.
 //!
-//! A line that has been seen before costs a search for three bytes, a hash, a number and an
-//! addition ([`Core::line`]); only a new one is parsed, mapped, escaped and given a series.
-//! Everything is counted alike on both ways.
+//! A line that has been seen before costs a search for three bytes, a hash, a number and an addition ([`Core::line`]);
+//! only a new one is parsed, mapped, escaped and given a series. Both paths update the same counters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,7 +68,7 @@ struct UncachedLineSink<'a> {
     now: Seconds,
     /// The effect of the last sample, without its value.
     taken: Option<SharedSample>,
-    /// A sample came to nothing, or changed a part of a sum of gauges, which the cache cannot address.
+    /// A sample was rejected, or changed a part of a sum of gauges, which the cache cannot address.
     is_uncacheable: bool,
     /// Why a part of the line was rejected.
     rejection: Option<&'static str>,
@@ -236,7 +235,7 @@ impl Core {
         }
     }
 
-    /// Reads a line, and says what to remember of it.
+    /// Parses and applies a line. Returns its cache entry, if the line can be cached.
     fn parse(
         &mut self,
         registry: &mut Registry,
@@ -259,28 +258,20 @@ impl Core {
         if take.is_uncacheable || repeat == Repeat::Never {
             return None;
         }
-        let SharedSample {
-            target,
-            scale,
-            ttl,
-            mapped,
-            tagged,
-            replaced,
-            signed_gauges,
-        } = take.taken?;
+        let sample = take.taken?;
         let repeat = match repeat {
-            Repeat::Gauge if signed_gauges == SignedGauges::Set => Repeat::AbsoluteGauge,
+            Repeat::Gauge if sample.signed_gauges == SignedGauges::Set => Repeat::AbsoluteGauge,
             other => other,
         };
         let effect = Effect {
             repeat,
-            scale,
-            ttl,
-            mapped,
-            tagged,
-            replaced,
+            scale: sample.scale,
+            ttl: sample.ttl,
+            mapped: sample.mapped,
+            tagged: sample.tagged,
+            replaced: sample.replaced,
         };
-        Some((target, effect))
+        Some((sample.target, effect))
     }
 }
 
@@ -408,13 +399,13 @@ impl Sink for UncachedLineSink<'_> {
             tags,
             again: false,
         };
-        // A check is never repeated from memory, so that nothing needs to be kept.
+        // A service check is never cached, so the result is not needed.
         let _ = self.event(EventKind::Check, &sample);
     }
 }
 
 impl UncachedLineSink<'_> {
-    /// Maps an event and gives it to its series. `None` when it came to nothing.
+    /// Maps a sample and applies it to its series. Returns `None` if the sample is rejected.
     fn event(&mut self, kind: EventKind, sample: &Sample<'_>) -> Option<SharedSample> {
         let tagged = !sample.tags.is_empty();
         let mapping = self.mapping;

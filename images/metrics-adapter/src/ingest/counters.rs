@@ -31,7 +31,7 @@ pub const GRAPHITE_REASONS: [graphite::Reason; 5] = [
 /// Everything that the core has counted since its start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Times the reader had something to take: datagrams of one call of the system, or a read.
+    /// Number of batches. A batch is the datagrams of one system call, or one read from a stream.
     pub batches: u64,
     /// Lines that were not empty.
     pub lines: u64,
@@ -43,8 +43,7 @@ pub struct Counters {
     pub tags: u64,
     /// Invalid tags. The rest of the line is used.
     pub tag_errors: u64,
-    /// Events that came to something, in the order of [`EVENT_KINDS`]. A sampled timer is one event
-    /// with a weight.
+    /// Events that were applied, in the order of [`EVENT_KINDS`]. A sampled timer is one event with a weight.
     pub events: [u64; EVENT_KINDS.len()],
     /// Events that no rule matched.
     pub events_unmapped: u64,
@@ -52,7 +51,7 @@ pub struct Counters {
     pub events_mapped: u64,
     /// Events that a rule with `action: drop` matched.
     pub events_dropped: u64,
-    /// Counters that were to go down.
+    /// Negative counter increments, which are rejected.
     pub illegal_negative_counter: u64,
     /// Rules that made no name.
     pub empty_metric_name: u64,
@@ -132,9 +131,9 @@ pub struct ListenerCounters {
     /// Datagrams that the kernel dropped because the receive buffer was full. On a unix socket the sender waits or gets
     /// an error instead.
     pub kernel_drops: u64,
-    /// Receive buffer in bytes, as the kernel accounts it (it doubles what is asked for).
+    /// Receive buffer in bytes, as the kernel accounts it (twice the requested size).
     pub receive_buffer_bytes: u64,
-    /// Connections taken.
+    /// Connections accepted.
     pub connections: u64,
     /// Connections open.
     pub open: u64,
@@ -155,8 +154,9 @@ pub struct ListenerCounters {
 }
 
 /// How bytes come in.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Transport {
+    #[default]
     Udp,
     Tcp,
     /// Unix datagram.
@@ -164,9 +164,10 @@ pub enum Transport {
 }
 
 /// Protocol of received lines.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
     /// statsd in any dialect.
+    #[default]
     Statsd,
     /// Graphite plaintext.
     Graphite,
@@ -209,7 +210,7 @@ impl Counters {
         self.sample_errors[reason as usize]
     }
 
-    /// How many events of a kind came to something.
+    /// Number of applied events of a kind.
     #[must_use]
     pub fn events(&self, kind: EventKind) -> u64 {
         self.events[kind as usize]

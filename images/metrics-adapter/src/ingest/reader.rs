@@ -18,11 +18,11 @@ use super::sockets::{self, Connections, Counts, Datagrams};
 use super::streams::{Streams, TURN_BYTES, Turn};
 use super::{Ingest, IngestConfig};
 
-/// Time between two looks at what expires, waits or has been lost.
+/// Interval of the periodic work: expiring series, flushing relays and checking for dropped datagrams.
 const TICK: Duration = Duration::from_secs(1);
 /// Time at shutdown for emptying the sockets, and then for sending the queued lines to relays.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
-/// Longest wait for more to come, when much comes. Waking for each datagram costs more than taking it.
+/// Maximum pause between reads under load. Waking up for each datagram costs more than processing it.
 const PAUSE_MAX: Duration = Duration::from_millis(1);
 /// A shorter pause is not worth its timer.
 const PAUSE_MIN: Duration = Duration::from_micros(200);
@@ -43,7 +43,7 @@ const RELAYS: usize = 1 << 16;
 /// The first connection.
 const CONNECTIONS: usize = 1 << 24;
 
-/// Everything that is read from, before it is.
+/// The sockets of all pushed inputs, and the epoll instance that watches them.
 #[derive(Debug)]
 pub(super) struct Reader {
     poll: Poll,
@@ -54,8 +54,8 @@ pub(super) struct Reader {
     /// Sockets of datagrams, and listeners, that may have something to read, in the order of their
     /// turns.
     ready: VecDeque<Token>,
-    /// Listeners that could not take a connection, for want of descriptors perhaps: they hear of it no
-    /// more.
+    /// Listeners that failed to accept a connection, for example without free file descriptors. They are retried at the
+    /// next tick, because epoll does not report the connection again.
     failed: Vec<Token>,
     has_logged_non_ascii: bool,
     rejection_reasons: RecentFailures,
@@ -173,7 +173,7 @@ impl Reader {
             if now >= next_tick {
                 next_tick = now + TICK;
                 self.tick(ingest);
-                drops.look(&self.datagrams);
+                drops.check(&self.datagrams);
             }
             let idle = if self.is_idle() {
                 next_tick - now
@@ -190,7 +190,7 @@ impl Reader {
         self.finish(ingest, &mut batch, &mut events, beat)
     }
 
-    /// How long to wait for more before asking the system again: as long as no buffer can fill.
+    /// Returns the pause between two polls, which is short enough that no receive buffer can fill.
     fn pause(&self) -> Duration {
         let buffers = self
             .datagrams
@@ -210,7 +210,7 @@ impl Reader {
         }
     }
 
-    /// Waits for the system to say what is ready.
+    /// Waits for readiness events, and queues their sockets.
     fn wait(&mut self, events: &mut Events, timeout: Duration) -> io::Result<()> {
         match self.poll.poll(events, Some(timeout)) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(()),
@@ -259,7 +259,7 @@ impl Reader {
         self.relay.turn();
     }
 
-    /// Datagrams cannot wait, so where there are streams too, which can, they have much of the time.
+    /// Reads several batches if streams are ready too, because unread datagrams are dropped while streams can wait.
     fn read_datagrams(
         &mut self,
         ingest: &Ingest,
@@ -415,7 +415,7 @@ impl Reader {
 // === impl Drops ===
 
 impl Drops {
-    fn look(&mut self, sockets: &[Datagrams]) {
+    fn check(&mut self, sockets: &[Datagrams]) {
         let packets = sockets
             .iter()
             .map(|socket| socket.counts.packets.get())

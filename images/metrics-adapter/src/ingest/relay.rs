@@ -141,11 +141,11 @@ impl Relay {
         }
     }
 
-    /// Takes the answers for names.
+    /// Handles finished DNS lookups.
     pub(super) fn woken(&mut self) {
-        while let Some((index, answer)) = self.resolver.answer() {
+        while let Some((index, lookup)) = self.resolver.next_finished() {
             if let Some(link) = self.links.get_mut(index) {
-                link.resolved(answer, &self.registry);
+                link.resolved(lookup, &self.registry);
             }
         }
     }

@@ -19,13 +19,13 @@ use super::failures::RecentFailures;
 #[cfg(test)]
 mod tests;
 
-/// Connections that wait to be taken.
+/// Maximum number of connections that wait to be accepted.
 const BACKLOG: i32 = 1024;
 /// How many seconds the status shows a rejected line. Many clients send only once a minute.
 const REJECTING_TICKS: u64 = 300;
 
 /// Description and counters of a listener, shared with the threads that read them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Counts {
     pub(super) transport: Transport,
     pub(super) protocol: Protocol,
@@ -94,19 +94,7 @@ impl Counts {
             address,
             inode: rustix::fs::fstat(socket.as_fd()).map_or(0, |stat| stat.st_ino),
             receive_buffer_bytes: socket.recv_buffer_size().unwrap_or(0) as u64,
-            packets: SingleWriterCounter::default(),
-            bytes: SingleWriterCounter::default(),
-            truncated: SingleWriterCounter::default(),
-            kernel_drops: SingleWriterCounter::default(),
-            connections: SingleWriterCounter::default(),
-            open: SingleWriterCounter::default(),
-            connections_refused: SingleWriterCounter::default(),
-            connections_idle: SingleWriterCounter::default(),
-            connections_cut: SingleWriterCounter::default(),
-            connection_errors: SingleWriterCounter::default(),
-            long_lines: SingleWriterCounter::default(),
-            rejected_lines: SingleWriterCounter::default(),
-            rejecting_ticks: SingleWriterCounter::default(),
+            ..Self::default()
         })
     }
 
@@ -350,8 +338,8 @@ fn bind(address: &str, kind: Type) -> anyhow::Result<Socket> {
     bind_first(addresses, kind)
 }
 
-/// Binds the first address that can be had, of IPv4 before IPv6: where a name has both, senders
-/// that know only one of them know the former, and the originals take that.
+/// Binds the first available address. IPv4 is preferred, as in the original exporters, because senders that support
+/// only one family support IPv4.
 fn bind_first(mut addresses: Vec<SocketAddr>, kind: Type) -> anyhow::Result<Socket> {
     addresses.sort_by_key(SocketAddr::is_ipv6);
     let mut refused = None;
@@ -404,7 +392,7 @@ fn grow_receive_buffer(socket: &Socket, address: &str, wanted: usize) {
         );
         return;
     }
-    // The kernel doubles what is asked for, to account for its own overhead.
+    // The kernel doubles the requested size, to account for its own overhead.
     let got = socket.recv_buffer_size().unwrap_or(0) / 2;
     if got < wanted {
         let limit = "net.core.rmem_max";

@@ -18,15 +18,14 @@ use super::sockets::{Connections, Counts};
 #[cfg(test)]
 mod tests;
 
-/// Connections of all listeners together; for one more an idle one goes, or it is closed at once.
+/// Maximum number of connections of all listeners. A further one evicts an idle one, or is closed at once.
 const CONNECTIONS_MAX: usize = if cfg!(test) { 8 } else { 1024 };
-/// Connections taken before others get their turn.
+/// Connections accepted before others get their turn.
 const ACCEPT_BATCH: usize = 64;
 const READ_BYTES: usize = if cfg!(test) { 4 << 10 } else { 64 << 10 };
 /// Bytes of a turn of all connections together. Their senders can wait; those of datagrams cannot.
 pub(super) const TURN_BYTES: usize = 4 * READ_BYTES;
-/// A connection that has said nothing for so many ticks, which is two minutes, may go for another:
-/// senders of Graphite speak once in one.
+/// A connection may be evicted after this many idle ticks (two minutes). Graphite clients send once a minute.
 pub(super) const IDLE_TICKS: u32 = 120;
 
 /// All connections, and the sockets they come from.
@@ -41,7 +40,7 @@ pub(super) struct Streams {
     /// The token of the first slot.
     first_token: usize,
     /// The read buffer.
-    room: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
 /// Whether a source may have more.
@@ -61,8 +60,8 @@ struct Connection {
     counts: Arc<Counts>,
     /// The connection is in the queue.
     ready: bool,
-    /// The tick in which it last said something.
-    heard: u32,
+    /// The tick in which the connection last sent data.
+    last_read_tick: u32,
     /// Whether nothing was read from this connection yet.
     is_new: bool,
 }
@@ -75,12 +74,12 @@ struct UnfinishedLine {
 
 /// Why a connection was closed.
 enum CloseReason {
-    Well,
+    ClosedByClient,
     Failed,
     LongLine,
     /// The connection was idle, and another one needed its place.
     Idle,
-    /// We end.
+    /// The process is shutting down.
     Stopped,
 }
 
@@ -89,7 +88,7 @@ enum CloseReason {
 impl Streams {
     pub(super) fn new(listeners: Vec<Connections>, first_token: usize) -> Self {
         // Without listeners nothing is ever read.
-        let room = vec![0; if listeners.is_empty() { 0 } else { READ_BYTES }];
+        let buffer = vec![0; if listeners.is_empty() { 0 } else { READ_BYTES }];
         Self {
             listeners,
             slots: Vec::new(),
@@ -97,7 +96,7 @@ impl Streams {
             ready: VecDeque::new(),
             ticks: 0,
             first_token,
-            room,
+            buffer,
         }
     }
 
@@ -135,7 +134,7 @@ impl Streams {
         }
     }
 
-    /// Takes connections of a listener.
+    /// Accepts the pending connections of a listener.
     pub(super) fn accept(&mut self, index: usize, registry: &Registry) -> Turn {
         let Some(listener) = self.listeners.get(index) else {
             return Turn::Empty;
@@ -194,7 +193,7 @@ impl Streams {
                 framing: Framing::default(),
                 counts: Arc::clone(&counts),
                 ready: false,
-                heard: self.ticks,
+                last_read_tick: self.ticks,
                 is_new: true,
             });
             // A client usually sends right after it connects, so read without waiting for an event.
@@ -214,12 +213,12 @@ impl Streams {
             let Some(connection) = &mut self.slots[slot] else {
                 continue;
             };
-            let ended = match connection.stream.read(&mut self.room) {
-                Ok(0) => Err(CloseReason::Well),
+            let ended = match connection.stream.read(&mut self.buffer) {
+                Ok(0) => Err(CloseReason::ClosedByClient),
                 Ok(read) => {
                     left = left.saturating_sub(read);
-                    connection.heard = self.ticks;
-                    connection.take(&self.room[..read], ingest, relay, beat)
+                    connection.last_read_tick = self.ticks;
+                    connection.take(&self.buffer[..read], ingest, relay, beat)
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
@@ -230,8 +229,8 @@ impl Streams {
             };
             match ended {
                 Ok(()) => self.ready.push_back(slot),
-                Err(CloseReason::Well) => {
-                    if let Some(last) = self.close(slot, &CloseReason::Well) {
+                Err(CloseReason::ClosedByClient) => {
+                    if let Some(last) = self.close(slot, &CloseReason::ClosedByClient) {
                         last.take(ingest, relay, beat);
                     }
                 }
@@ -257,7 +256,7 @@ impl Streams {
             let connection = self.slots[slot]
                 .as_ref()
                 .filter(|connection| !connection.ready)?;
-            Some((self.ticks.wrapping_sub(connection.heard), slot))
+            Some((self.ticks.wrapping_sub(connection.last_read_tick), slot))
         };
         let longest = (0..self.slots.len()).filter_map(idle).max();
         let Some((IDLE_TICKS.., slot)) = longest else {
@@ -287,7 +286,7 @@ impl Streams {
             CloseReason::Failed => counts.connection_errors.add(1),
             CloseReason::Idle => counts.connections_idle.add(1),
             CloseReason::Stopped => {}
-            CloseReason::Well => {
+            CloseReason::ClosedByClient => {
                 return Some(UnfinishedLine {
                     counts: Arc::clone(&counts),
                     framing,
@@ -318,7 +317,7 @@ impl UnfinishedLine {
 // === impl Connection ===
 
 impl Connection {
-    /// Whether the kernel has bytes of it.
+    /// Whether the kernel has unread bytes of the connection.
     fn is_unread(&self) -> bool {
         matches!(self.stream.peek(&mut [0]), Ok(1..))
     }

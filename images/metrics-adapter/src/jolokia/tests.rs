@@ -43,7 +43,7 @@ fn a_number_that_is_too_large_does_not_affect_the_others() {
 }
 
 #[test]
-fn invalid_answers_and_errors_are_reported() {
+fn invalid_responses_and_errors_are_reported() {
     let table = [
         ("nonsense", "the response is not from Jolokia"),
         ("{}", "the response is not from Jolokia"),

@@ -185,16 +185,18 @@ pub(super) fn pushed(
     relays(&counters.relays, all);
 }
 
+/// Labels the numbers in [`registry::Counters::series`] with their metric types.
+pub(super) fn series_by_kind(series: [u64; 4]) -> impl Iterator<Item = ([&'static str; 1], u64)> {
+    let kinds = [["counter"], ["gauge"], ["summary"], ["histogram"]];
+    kinds.into_iter().zip(series)
+}
+
 fn series(counters: &ingest::Counters, registry: &registry::Counters, all: &mut Families) {
-    let kinds = ["counter", "gauge", "summary", "histogram"]
-        .into_iter()
-        .zip(registry.series);
-    let kinds = kinds.map(|(kind, count)| ([kind], count));
     all.gauges(
         "metrics_adapter_series",
         &["kind"],
         "Statsd and Graphite series in memory",
-        kinds,
+        series_by_kind(registry.series),
     );
     all.gauge(
         "metrics_adapter_families",
@@ -326,14 +328,8 @@ fn listeners(listeners: &[ListenerCounters], all: &mut Families) {
     const LABELS: &[&str; 3] = &["protocol", "transport", "address"];
     let each = |read: fn(&ListenerCounters) -> u64| {
         listeners.iter().map(move |it| {
-            (
-                [
-                    it.protocol.as_str(),
-                    it.transport.as_str(),
-                    it.address.as_str(),
-                ],
-                read(it),
-            )
+            let labels = [it.protocol.as_str(), it.transport.as_str(), &it.address];
+            (labels, read(it))
         })
     };
     all.gauges(

@@ -3,6 +3,7 @@
 use management::Families;
 use statsd::EVENT_KINDS;
 
+use super::adapter::series_by_kind;
 use crate::ingest::{Counters, ListenerCounters, Protocol, REASONS, RelayCounters, Transport};
 
 /// Reads all of them. `series` has the numbers of counters, gauges, summaries and histograms, in this
@@ -25,32 +26,30 @@ pub(super) fn read(
             .map(read)
             .sum()
     };
-    let udp = Transport::Udp;
-    let tcp = Transport::Tcp;
     all.counter(
         "statsd_exporter_udp_packets_total",
         "Statsd UDP packets received",
-        sum(udp, |it| it.packets),
+        sum(Transport::Udp, |it| it.packets),
     );
     all.counter(
         "statsd_exporter_udp_packet_drops_total",
         "UDP packets dropped by the kernel because the receive buffer was full",
-        sum(udp, |it| it.kernel_drops),
+        sum(Transport::Udp, |it| it.kernel_drops),
     );
     all.counter(
         "statsd_exporter_tcp_connections_total",
         "Statsd TCP connections accepted",
-        sum(tcp, |it| it.connections),
+        sum(Transport::Tcp, |it| it.connections),
     );
     all.counter(
         "statsd_exporter_tcp_connection_errors_total",
         "Statsd TCP connection and accept errors",
-        sum(tcp, |it| it.connection_errors),
+        sum(Transport::Tcp, |it| it.connection_errors),
     );
     all.counter(
         "statsd_exporter_tcp_too_long_lines_total",
         "TCP connections closed because a line exceeded 4096 bytes",
-        sum(tcp, |it| it.long_lines),
+        sum(Transport::Tcp, |it| it.long_lines),
     );
     all.counter(
         "statsd_exporter_unixgram_packets_total",
@@ -68,15 +67,11 @@ pub(super) fn read(
         "Rules in the active statsd mapping",
         counters.statsd_rules,
     );
-    let kinds = ["counter", "gauge", "summary", "histogram"]
-        .into_iter()
-        .zip(series);
-    let kinds = kinds.map(|(kind, count)| ([kind], count));
     all.gauges(
         "statsd_exporter_metrics_total",
         &["type"],
         "Statsd and Graphite series in memory",
-        kinds,
+        series_by_kind(series),
     );
     relays(&counters.relays, all);
     all.gauge(

@@ -116,7 +116,7 @@ impl Probes {
     /// Scrapes a target with the named module, or else the first one.
     ///
     /// # Errors
-    /// [`ProbeError`] when it is not asked at all.
+    /// [`ProbeError`] if the target is not scraped at all.
     pub async fn probe(
         &self,
         target: &str,

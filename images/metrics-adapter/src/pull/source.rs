@@ -83,8 +83,8 @@ impl Source {
         }
     }
 
-    /// A scrape under way keeps the connection alive by itself, and a heartbeat that broke off
-    /// shows with the next scrape.
+    /// A running scrape keeps the connection alive by itself, and a heartbeat that broke off shows with the next
+    /// scrape.
     pub(super) async fn heartbeat(&self, end: Instant) {
         let beat: Box<dyn FnOnce() + Send> = match self {
             Self::Jmx(collector) => {

@@ -58,10 +58,6 @@ impl Encoding {
             gzip,
         }
     }
-
-    pub(super) fn content_type(self) -> &'static str {
-        self.format.content_type()
-    }
 }
 
 /// Whether the values of `Accept-Encoding` allow gzip. A value for gzip counts more than one for `*`.
@@ -89,7 +85,7 @@ fn takes_gzip<'a>(values: impl Iterator<Item = &'a HeaderValue>) -> bool {
     named.or(any).unwrap_or(false)
 }
 
-/// Returns the response body. `names` has the metrics that the client asks for, and is empty for all.
+/// Returns the response body. `names` has the metrics that the client requests, and is empty for all.
 pub(super) async fn render(
     app: &AppState,
     live: &Live,
@@ -104,7 +100,7 @@ pub(super) async fn render(
     // statsd_exporter never serves OpenMetrics, so its users' queries have `le="1"`.
     let mut page = Page::new(encoding.format)
         .plain_bounds(app.mode == Mode::Statsd)
-        .asked(names);
+        .requested(names);
     // The first family with a name has it. So no application can hide the metrics of the process, and no pulled input
     // those of an application.
     families(&mut page, &metrics::of_exporter(app)).await;

@@ -32,7 +32,7 @@ pub(super) fn response(
     let headers = response.headers_mut();
     headers.insert(
         header::CONTENT_TYPE,
-        header::HeaderValue::from_static(encoding.content_type()),
+        header::HeaderValue::from_static(encoding.format.content_type()),
     );
     headers.insert(
         header::VARY,

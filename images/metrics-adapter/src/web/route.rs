@@ -90,11 +90,11 @@ pub(super) async fn respond(app: &AppState, request: &Parts) -> Response {
 async fn metrics(app: &AppState, live: &Live, request: &Parts) -> Response {
     let deadlines = deadlines(&app.limits, &request.headers);
     let encoding = render::Encoding::of(&request.headers);
-    let asked = query(request)
+    let names = query(request)
         .into_iter()
         .filter(|(key, _)| key == "name[]");
-    let asked = asked.map(|(_, name)| name).collect();
-    let body = render::render(app, live, deadlines, encoding, asked).await;
+    let names = names.map(|(_, name)| name).collect();
+    let body = render::render(app, live, deadlines, encoding, names).await;
     response(app, request, body, encoding)
 }
 

@@ -1,4 +1,4 @@
-//! Scrapes of a JVM that does not answer must not add up inside that JVM.
+//! Scrapes of a JVM that does not respond must not add up inside that JVM.
 
 use std::path::Path;
 
@@ -87,7 +87,7 @@ fn a_blocked_bean_holds_two_threads_however_often_it_is_scraped() {
 }
 
 #[test]
-fn jolokia_gets_no_second_request_before_it_answers() {
+fn jolokia_gets_no_second_request_before_it_responds() {
     let server = Server::start(|_| (200, r#"[{"status": 200, "value": {}}]"#.to_owned()));
     server.set_open(false);
     let dir = tempfile::tempdir().unwrap();

@@ -525,6 +525,6 @@ fn two_adapters_in_one_pod_do_not_conflict_on_the_management_ports() {
         .parse()
         .unwrap();
     wait::until("the second is ready", || {
-        testing::http::get(probe, "/readyz").is_ok_and(|answer| answer.status == 200)
+        testing::http::get(probe, "/readyz").is_ok_and(|response| response.status == 200)
     });
 }

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use jmx::serialization::sample::Sample;
-use jmx::session::fake::{Action, Fake, answer, list};
+use jmx::session::fake::{Action, Fake, encode_reply, list};
 use jmx::session::{BeanRequest, Session, SessionError, Target, methods};
 use testing::wait::LONGEST;
 
@@ -20,9 +20,9 @@ const ADDRESS_SPACE_KIB: u32 = 500_000;
 /// The first bytes that an RMI server sends.
 const GREETING: &[u8] = b"\x4e\x00\x09127.0.0.1\x00\x00\xc0\x00";
 
-/// The error of a session with a server that answers its login so.
-fn login(answer: impl Fn() -> Action + Send + Sync + 'static, within: Duration) -> SessionError {
-    connect(&Fake::start(move |_| answer()).target(), within)
+/// The error of a session with a server that handles its login with this action.
+fn login(respond: impl Fn() -> Action + Send + Sync + 'static, within: Duration) -> SessionError {
+    connect(&Fake::start(move |_| respond()).target(), within)
 }
 
 /// The error of a session with a server that speaks to each connection by a function.
@@ -249,7 +249,7 @@ fn a_trickle_of_bytes_does_not_extend_the_deadline() {
         let _ = stream.read_exact(&mut [0; 7]);
         let _ = stream.write_all(GREETING);
         if wait_for_call(stream) {
-            let _ = stream.write_all(&answer(1, &custom()));
+            let _ = stream.write_all(&encode_reply(1, &custom()));
             stream
                 .set_read_timeout(Some(Duration::from_millis(5)))
                 .unwrap();

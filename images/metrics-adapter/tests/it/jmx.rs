@@ -109,8 +109,8 @@ fn generated() -> Vec<ObjectName> {
         .collect()
 }
 
-/// Reads all generated beans; `midway` is called once, in the middle of the pipeline. Each must be
-/// answered once, with its own numbers.
+/// Reads all generated beans; `midway` is called once, in the middle of the pipeline. Each must be returned once, with
+/// its own numbers.
 fn read_generated(session: &mut Session, midway: &mut dyn FnMut()) -> Result<(), SessionError> {
     let names = generated();
     let attributes = ATTRIBUTES.map(str::to_owned);
@@ -121,21 +121,24 @@ fn read_generated(session: &mut Session, midway: &mut dyn FnMut()) -> Result<(),
             attributes: &attributes,
         })
         .collect();
-    let mut answered = vec![0; GENERATED];
+    let mut deliveries = vec![0; GENERATED];
     let mut seen = 0;
-    session.values(&wanted, soon(), &mut |index, answer| {
-        let answer: BTreeMap<String, Value> = answer.unwrap().into_iter().collect();
-        assert_eq!(answer.len(), ATTRIBUTES.len());
+    session.values(&wanted, soon(), &mut |index, result| {
+        let result: BTreeMap<String, Value> = result.unwrap().into_iter().collect();
+        assert_eq!(result.len(), ATTRIBUTES.len());
         let count = i64::try_from(index).unwrap() * 1_000_003;
-        assert_eq!(answer["Count"], integer(count), "{index}");
-        answered[index] += 1;
+        assert_eq!(result["Count"], integer(count), "{index}");
+        deliveries[index] += 1;
         seen += 1;
-        // Four streams share the beans, and the first answers come from the first quarter.
+        // Four streams share the beans, and the first results come from the first quarter.
         if seen == GENERATED / 8 {
             midway();
         }
     })?;
-    assert!(answered.iter().all(|it| *it == 1), "each is answered once");
+    assert!(
+        deliveries.iter().all(|it| *it == 1),
+        "each bean is returned once"
+    );
     Ok(())
 }
 
@@ -209,8 +212,8 @@ fn a_jvm_that_is_killed_for_good_is_an_error() {
 
 /// The kernel of a stopped process still takes connections and bytes.
 #[test]
-fn a_server_that_stops_answering_is_left_at_the_deadline() {
-    let test = "a_server_that_stops_answering_is_left_at_the_deadline";
+fn a_server_that_stops_responding_is_left_at_the_deadline() {
+    let test = "a_server_that_stops_responding_is_left_at_the_deadline";
     let Some(jdk) = Jdk::any(test) else { return };
     let jvm = Launch::new(&jdk)
         .args(&["--port", "0", "--beans", "2000"])
@@ -223,7 +226,7 @@ fn a_server_that_stops_answering_is_left_at_the_deadline() {
     let error = Session::connect(&target(&jvm), deadline()).unwrap_err();
     assert!(matches!(error, SessionError::Deadline), "{error}");
     jvm.freeze(false);
-    // A late answer could still arrive on the old connection, so it is not used again.
+    // A late reply could still arrive on the old connection, so it is not used again.
     assert!(session.is_broken());
     session.reconnect(soon()).unwrap();
     read_generated(&mut session, &mut || {}).unwrap();
@@ -269,7 +272,7 @@ fn the_server_forgets_a_closed_session() {
     });
 }
 
-/// The server holds what it exports for us although nobody takes part in garbage collection.
+/// The server holds what it exports for us although the client takes no part in distributed garbage collection.
 #[test]
 fn a_session_outlives_garbage_collections() {
     let Some(jdk) = Jdk::any("a_session_outlives_garbage_collections") else {

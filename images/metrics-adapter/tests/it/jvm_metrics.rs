@@ -103,12 +103,12 @@ fn every_documented_metric_is_read_with_real_jvms() {
         assert!(collections(&second) > collections(&first));
 
         for format in [Format::OpenMetrics, Format::Protobuf] {
-            let answer = get(
+            let response = get(
                 adapter.page,
                 "/metrics",
                 &[("Accept", format.content_type())],
             );
-            let page = read::page(format, &answer.body).unwrap();
+            let page = read::page(format, &response.body).unwrap();
             assert_eq!(rows(&page).len(), documented_rows().len());
         }
     }

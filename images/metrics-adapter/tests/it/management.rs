@@ -56,8 +56,8 @@ fn each_chart_names_a_metric_that_exists() {
         Adapter::without_pushed_inputs(dir.path()),
     ] {
         let metrics = get(adapter.probe, "/metrics", &[]).text();
-        let answer = get(adapter.admin, "/mgmt/v1/charts", &[]).json();
-        let charts = answer["charts"].as_array().unwrap();
+        let response = get(adapter.admin, "/mgmt/v1/charts", &[]).json();
+        let charts = response["charts"].as_array().unwrap();
         assert_eq!(charts[0]["title"], "Scrapes");
         for chart in charts {
             let name = chart["metric"].as_str().unwrap();

@@ -13,8 +13,8 @@ use crate::support::adapter::{Adapter, get};
 
 fn pause(adapter: &Adapter, time: &str) {
     let path = format!("/mgmt/v1/lifecycle/pause?for={time}");
-    let answer = http::post(adapter.admin, &path, "").unwrap();
-    assert!(matches!(answer.status, 200 | 202), "{}", answer.text());
+    let response = http::post(adapter.admin, &path, "").unwrap();
+    assert!(matches!(response.status, 200 | 202), "{}", response.text());
 }
 
 #[test]
@@ -54,9 +54,9 @@ fn a_pause_refuses_scrapes_counts_pushed_lines_and_ends_by_itself() {
     adapter.send("hits:5|c");
 
     for path in ["/metrics", &format!("/probe?target={application}")] {
-        let answer = adapter.get(path);
-        assert_eq!(answer.status, 503, "{path}");
-        assert_eq!(answer.header("retry-after"), Some("1"));
+        let response = adapter.get(path);
+        assert_eq!(response.status, 503, "{path}");
+        assert_eq!(response.header("retry-after"), Some("1"));
     }
     for path in ["/-/healthy", "/-/ready"] {
         assert_eq!(adapter.get(path).status, 200, "{path}");

@@ -22,7 +22,7 @@ fn server() -> Server {
 }
 
 #[test]
-fn a_target_on_the_list_is_asked_with_a_module() {
+fn an_allowed_target_is_scraped_with_a_module() {
     let (server, dir) = (server(), tempfile::tempdir().unwrap());
     let SocketAddr::V4(addr) = server.address else {
         panic!("not asked for")

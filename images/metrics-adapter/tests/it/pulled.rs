@@ -1,4 +1,4 @@
-//! Pulled inputs: shared scrapes, deadlines, stale answers, joined families; a real JVM.
+//! Pulled inputs: shared scrapes, deadlines, stale results, joined families; a real JVM.
 
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};
@@ -15,7 +15,7 @@ use crate::web::accepted_by_promtool;
 
 const TIMEOUT: &str = "X-Prometheus-Scrape-Timeout-Seconds";
 
-/// Logged when a pulled input does not answer.
+/// Logged when a pulled input does not respond.
 const FAILED: &str = "scraping this input failed; retrying on the next request";
 /// Logged for a pulled metric whose name is taken.
 const LEFT_OUT: &str =
@@ -96,13 +96,13 @@ fn the_error_message_of_a_server_is_reported() {
     }
 }
 
-/// Jolokia 2 before November 2025 answers so if one of the attributes is NaN.
+/// Jolokia 2 before November 2025 sends this response if one of the attributes is NaN.
 #[test]
 fn a_bean_that_jolokia_cannot_read_does_not_affect_the_others() {
     const REFUSED: &str = r#"{"status": 400, "error": "java.lang.NumberFormatException"}"#;
     let server = Server::start(|request| {
         let request = request.text();
-        let answer = if request.contains("search") {
+        let body = if request.contains("search") {
             r#"[{"status": 200, "value": ["a:type=good", "a:type=bad"]}]"#.to_owned()
         } else if request.contains("a:type=good") {
             let good = r#"{"status": 200, "request": {"mbean": "a:type=good"}, "value": {"X": 5}}"#;
@@ -110,7 +110,7 @@ fn a_bean_that_jolokia_cannot_read_does_not_affect_the_others() {
         } else {
             format!("[{REFUSED}]")
         };
-        (200, answer)
+        (200, body)
     });
     let dir = tempfile::tempdir().unwrap();
     let text = format!(
@@ -124,11 +124,11 @@ fn a_bean_that_jolokia_cannot_read_does_not_affect_the_others() {
 
 #[test]
 fn each_reason_for_a_failure_is_logged_once() {
-    let answers = [(503, ""), (200, "no JSON"), (200, r#"{"a": 1}"#)];
+    let responses = [(503, ""), (200, "no JSON"), (200, r#"{"a": 1}"#)];
     let current = Arc::new(AtomicUsize::new(0));
     let served = Arc::clone(&current);
     let server = Server::start(move |_| {
-        let (status, body) = answers[served.load(Ordering::Relaxed)];
+        let (status, body) = responses[served.load(Ordering::Relaxed)];
         (status, body.to_owned())
     });
     let dir = tempfile::tempdir().unwrap();
@@ -138,8 +138,8 @@ fn each_reason_for_a_failure_is_logged_once() {
     );
     let adapter = own(dir.path(), &text);
 
-    for answer in [0, 0, 1, 1, 0, 1, 2, 0] {
-        current.store(answer, Ordering::Relaxed);
+    for index in [0, 0, 1, 1, 0, 1, 2, 0] {
+        current.store(index, Ordering::Relaxed);
         adapter.metrics();
     }
 
@@ -210,7 +210,7 @@ fn a_pulled_metric_with_the_name_of_a_pushed_one_is_left_out_and_logged() {
 }
 
 #[test]
-fn concurrent_requests_share_a_scrape_and_get_the_last_answer_on_timeout() {
+fn concurrent_requests_share_a_scrape_and_get_the_last_result_on_timeout() {
     let server = Server::start(|_| (200, r#"{"a": 1}"#.to_owned()));
     let dir = tempfile::tempdir().unwrap();
     let text = format!(
@@ -228,7 +228,7 @@ fn concurrent_requests_share_a_scrape_and_get_the_last_answer_on_timeout() {
     for thread in waiting {
         assert!(
             thread.join().unwrap().contains("a 1"),
-            "an older answer is better than none"
+            "an older result is better than none"
         );
     }
     assert_eq!(server.requests(), 2, "three who wait share one request");
@@ -254,7 +254,7 @@ fn a_scraper_cannot_ask_for_more_time_than_is_configured() {
         server.address
     );
     let adapter = own(dir.path(), &text);
-    // Fails when there is no answer within a minute.
+    // Fails when there is no response within a minute.
     let reply = get(adapter.page, "/metrics", &[(TIMEOUT, "600")]);
     assert_eq!(reply.status, 200);
     assert_eq!(count(&adapter, "metrics_adapter_input_timeouts_total"), 1.0);
@@ -332,7 +332,7 @@ fn a_reload_keeps_the_inputs_that_are_the_same() {
         "what was counted stays"
     );
 
-    // The last answer of the one is there still; the other is asked at once, with the new mapping.
+    // The unchanged input keeps its last result; the other is scraped at once, with the new mapping.
     kept.set_open(false);
     let page = get(adapter.page, "/metrics", &[(TIMEOUT, "1")]).text();
     assert!(page.contains("kept{input=\"kept\"} 1"), "{page}");
@@ -452,8 +452,8 @@ fn beans_behind_jolokia_go_through_the_rules() {
             return (200, list.to_owned());
         }
         assert!(body.contains(r#""mbean":"app:*""#), "{body}");
-        let answer = r#"[{"status":200,"request":{"mbean":"app:*"},"value":{"app:type=Q":{"Depth":5,"Name":"x"}}}]"#;
-        (200, answer.to_owned())
+        let body = r#"[{"status":200,"request":{"mbean":"app:*"},"value":{"app:type=Q":{"Depth":5,"Name":"x"}}}]"#;
+        (200, body.to_owned())
     });
     let dir = tempfile::tempdir().unwrap();
     let rules = "includeObjectNames: [\"app:*\"]\nrules:\n- pattern: app<type=Q><>Depth\n  name: app_depth\n  type: GAUGE\n";

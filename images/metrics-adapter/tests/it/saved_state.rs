@@ -90,7 +90,7 @@ fn ctl_state(adapter: &Adapter, action: &str, file: &Path) -> Output {
 }
 
 fn save(adapter: &Adapter) -> bool {
-    http::post(adapter.admin, "/mgmt/v1/state", "").is_ok_and(|answer| answer.status == 200)
+    http::post(adapter.admin, "/mgmt/v1/state", "").is_ok_and(|response| response.status == 200)
 }
 
 fn has(page: &str, line: &str) -> bool {
@@ -313,7 +313,7 @@ fn a_file_of_version_1_is_restored() {
 fn an_adapter_without_pushed_inputs_says_why_it_has_no_state() {
     let dir = tempfile::tempdir().unwrap();
     let adapter = Adapter::without_pushed_inputs(dir.path());
-    let answer = get(adapter.admin, "/mgmt/v1/state", &[]);
-    assert_eq!(answer.status, 501);
-    assert!(answer.text().contains("statsd and Graphite"));
+    let response = get(adapter.admin, "/mgmt/v1/state", &[]);
+    assert_eq!(response.status, 501);
+    assert!(response.text().contains("statsd and Graphite"));
 }

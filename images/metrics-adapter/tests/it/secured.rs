@@ -82,8 +82,8 @@ fn login(user: &str, password: &str) -> Option<(String, Secret)> {
 }
 
 #[test]
-fn passwords_are_asked_for() {
-    for jdk in Jdk::all("passwords_are_asked_for") {
+fn passwords_are_required() {
+    for jdk in Jdk::all("passwords_are_required") {
         let files = Files::new();
         let password = files.secret("password", "monitor secret\n");
         let access = files.secret("access", "monitor readonly\n");

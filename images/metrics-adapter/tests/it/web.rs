@@ -335,7 +335,7 @@ fn a_reload_refuses_the_same_files_as_check() {
 }
 
 #[test]
-fn a_page_has_the_metrics_that_were_asked_for() {
+fn a_response_has_the_requested_metrics() {
     let adapter = Adapter::statsd(&[]);
     adapter.send("hits:1|c\nhits_total:1|c\ntime:1|ms\nother:1|g");
     let names = |query: &str| -> Vec<String> {
@@ -360,7 +360,7 @@ fn a_page_has_the_metrics_that_were_asked_for() {
 }
 
 #[test]
-fn users_are_asked_for_their_password() {
+fn users_must_send_their_password() {
     let dir = tempfile::tempdir().unwrap();
     let own = dir.path().join("own.yml");
     // SHA-256 of `sea:pa:ss`.

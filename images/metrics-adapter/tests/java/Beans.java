@@ -71,7 +71,7 @@ import javax.rmi.ssl.SslRMIClientSocketFactory;
  * An application with beans of every shape, to be read by tests.
  *
  * <p>Needs nothing but a JDK: {@code javac Beans.java && java Beans --port 0}. All values are
- * constants, but for the bean {@code shapes:type=Live}, so that two runs answer alike.
+ * constants, but for the bean {@code shapes:type=Live}, so that two runs give equal values.
  *
  * <pre>
  * --port N             serve JMX on this port; 0 lets the kernel choose. Without it, none is served:
@@ -86,7 +86,7 @@ import javax.rmi.ssl.SslRMIClientSocketFactory;
  * </pre>
  *
  * <p>Prints {@code ready PORT} (0: not served by us) when everything is registered. Then obeys lines
- * on stdin and answers each with {@code ok LINE}: {@code gc}, {@code set N} (the counter of the live
+ * on stdin and confirms each with {@code ok LINE}: {@code gc}, {@code set N} (the counter of the live
  * bean), {@code cut} (close all connections), {@code restart-server} (same ports), {@code
  * deadlock}, {@code block} (add a bean whose getter blocks), {@code unblock}, {@code exit}.
  * The end of stdin is an exit too,
@@ -950,7 +950,7 @@ public final class Beans {
         }
     }
 
-    /** The server ends the connection when it fails to write the answer. */
+    /** The server ends the connection when it fails to write the reply. */
     private static Constants unserializable() {
         return new Constants()
                 .with(int.class, "Before", 1)

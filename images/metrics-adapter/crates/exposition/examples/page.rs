@@ -6,7 +6,7 @@ use exposition::{Format, Header, Kind, Labels, Page, Value};
 fn main() {
     for format in [Format::Text, Format::OpenMetrics] {
         let mut page = Page::new(format);
-        let (name, help) = ("requests_total", "requests answered");
+        let (name, help) = ("requests_total", "requests served");
         page.begin(&Header {
             name,
             help,

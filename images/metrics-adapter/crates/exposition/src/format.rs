@@ -6,9 +6,9 @@ use super::Format;
 const MESSAGE: &str = "io.prometheus.client.MetricFamily";
 
 impl Format {
-    /// Chooses the format by an `Accept` header, as Prometheus' client libraries do. The highest
-    /// `q` wins, then the first entry, and the text format is the fallback. OpenMetrics 0.0.1 was a
-    /// draft of 1.0.0, so a client that asks for it gets 1.0.0.
+    /// Chooses the format by an `Accept` header, as Prometheus' client libraries do. The highest `q` wins, then the
+    /// first entry, and the text format is the fallback. OpenMetrics 0.0.1 was a draft of 1.0.0, so a client that
+    /// requests it gets 1.0.0.
     #[must_use]
     pub fn negotiate(accept: &str) -> Self {
         let mut best = None;

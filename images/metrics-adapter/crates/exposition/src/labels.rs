@@ -16,8 +16,8 @@ pub struct Labels(Box<str>);
 // === impl Labels ===
 
 impl Labels {
-    /// Renders pairs in their order. Backslash, double quote and line feed of a value are escaped
-    /// as the text format asks for.
+    /// Renders pairs in their order. Backslash, double quote and line feed of a value are escaped as the text format
+    /// requires.
     pub fn new<N: AsRef<str>, V: AsRef<str>>(pairs: impl IntoIterator<Item = (N, V)>) -> Self {
         let mut text = String::new();
         for (name, value) in pairs {
@@ -56,7 +56,7 @@ impl fmt::Debug for Labels {
     }
 }
 
-/// Appends `name="value"`, with a comma before it where something stands already.
+/// Appends `name="value"`, after a comma if the text is not empty.
 pub fn push_pair(text: &mut String, name: &str, value: &str) {
     if !text.is_empty() {
         text.push(',');
@@ -77,7 +77,7 @@ pub fn push_pair(text: &mut String, name: &str, value: &str) {
     text.push('"');
 }
 
-/// Whether it can name a label, or (with colons) a metric.
+/// Whether a text is a valid label name or, if colons are allowed, a valid metric name.
 #[must_use]
 pub fn is_name(name: &str, colons: bool) -> bool {
     let good = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || colons && byte == b':';

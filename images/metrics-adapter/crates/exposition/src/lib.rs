@@ -1,4 +1,4 @@
-//! Writes a metrics page in the format that the scraper asks for.
+//! Writes a metrics page in the format that the scraper requests.
 //!
 //! The formats are Prometheus text 0.0.4, OpenMetrics text 1.0.0, and the delimited protobuf of
 //! `io.prometheus.client.MetricFamily`, which is the only one with native histograms. A [`Page`] is written from front
@@ -80,12 +80,12 @@ pub enum Value<'a> {
         quantiles: &'a [(f64, f64)],
         /// Sum of all observations.
         sum: f64,
-        /// Number of observations; a whole one, or OpenMetrics is not valid.
+        /// Number of observations; OpenMetrics requires an integer.
         count: f64,
     },
     /// Value of a histogram with fixed buckets.
     Histogram {
-        /// Upper bounds, rising, without infinity. One that is not so is left out.
+        /// Upper bounds, rising, without infinity. A bound that breaks this rule is left out.
         bounds: &'a [f64],
         /// Observations per bucket, whole, not cumulated, one more than bounds.
         counts: &'a [f64],
@@ -128,11 +128,11 @@ pub struct Page {
     taken: Names,
     protobuf: protobuf::Writer,
     left_out: u64,
-    /// Names that were asked for; empty for all.
-    asked: Vec<String>,
+    /// Metric names that the client requested; empty for all.
+    requested: Vec<String>,
 }
 
-/// The family under way.
+/// The family that is being written.
 #[derive(Debug, Default)]
 struct Open {
     state: State,
@@ -146,14 +146,14 @@ enum State {
     /// There is no open family.
     #[default]
     Closed,
-    /// Begun, and no series yet: nothing is written.
+    /// The family has no series yet, so nothing has been written.
     Begun,
     /// The header is written.
     Written,
     /// The family cannot be on this page.
     Refused,
-    /// The client did not ask for this family.
-    Unasked,
+    /// The client did not request this family.
+    NotRequested,
 }
 
 // === impl Page ===
@@ -168,11 +168,11 @@ impl Page {
         }
     }
 
-    /// Leaves out families for which the client did not ask. As in Prometheus' Java library, the name of any series of
-    /// a family selects it, and so does every name that begins with that of the family.
+    /// Leaves out families that the client did not request. As in Prometheus' Java library, the name of any series of a
+    /// family selects it, and so does every name that begins with that of the family.
     #[must_use]
-    pub fn asked(self, asked: Vec<String>) -> Self {
-        Self { asked, ..self }
+    pub fn requested(self, requested: Vec<String>) -> Self {
+        Self { requested, ..self }
     }
 
     /// With `true`, OpenMetrics spells the labels `le` and `quantile` as the text format does: `1` in place of `1.0`.
@@ -216,7 +216,7 @@ impl Page {
         let Open {
             state, name, kind, ..
         } = &self.open;
-        if *state == State::Unasked {
+        if *state == State::NotRequested {
             return;
         }
         let fits = match value {
@@ -274,7 +274,7 @@ impl Page {
         self.left_out
     }
 
-    /// The bytes, with what the format wants at the end.
+    /// Returns the encoded bytes, including the format's end marker.
     #[must_use]
     pub fn finish(mut self) -> Vec<u8> {
         self.end();
@@ -284,7 +284,7 @@ impl Page {
         self.out
     }
 
-    /// Writes the header at the first series, if the family can be had.
+    /// Writes the header at the first series, unless the family is left out.
     #[cold]
     fn open(&mut self) {
         let Open {
@@ -297,8 +297,9 @@ impl Page {
             return;
         }
         let stem = name.strip_suffix("_total").unwrap_or(name);
-        if !self.asked.is_empty() && !self.asked.iter().any(|asked| asked.starts_with(stem)) {
-            *state = State::Unasked;
+        let names = &self.requested;
+        if !names.is_empty() && !names.iter().any(|name| name.starts_with(stem)) {
+            *state = State::NotRequested;
             return;
         }
         *state = State::Refused;

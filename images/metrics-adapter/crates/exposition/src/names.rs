@@ -13,7 +13,7 @@ pub(super) struct Names {
 }
 
 impl Names {
-    /// Takes `stem` with each of the suffixes, or none of them: false when one is taken already.
+    /// Reserves `stem` with each of the suffixes. Returns false, and reserves nothing, if one of these names is taken.
     pub(super) fn take(&mut self, stem: &str, suffixes: &[&str]) -> bool {
         let start = self.text.len();
         let mut free = u32::try_from(start + suffixes.len() * (stem.len() + 8)).is_ok();

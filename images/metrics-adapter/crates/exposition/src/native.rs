@@ -5,14 +5,14 @@ use std::sync::LazyLock;
 #[cfg(test)]
 mod tests;
 
-/// Values nearer to zero than this are zero: that of the Go client library.
+/// Values closer to zero than this count as zero, as in the Go client library.
 const ZERO_THRESHOLD: f64 = f64::from_bits((1023 - 128) << 52);
 /// Finest and coarsest resolution that the format knows.
 const SCHEMA_MAX: i32 = 8;
 const SCHEMA_MIN: i32 = -4;
 /// Buckets of a histogram that was given no limit of its own.
 const BUCKETS_MAX: usize = 4_096;
-/// Buckets that one may have that must not grow, where its resolution can be halved.
+/// Number of buckets that a histogram may use even at the memory limit, before its resolution is halved.
 const BUCKETS_MIN: usize = 16;
 /// Buckets of one side in the coarsest resolution, which spans all numbers.
 const BUCKETS_COARSEST: usize = 72;
@@ -34,7 +34,7 @@ pub struct NativeHistogram {
     negative: Vec<(i32, f64)>,
 }
 
-/// Buckets as the wire has them: runs of neighbours, each so many after the one before.
+/// Buckets in the wire format: runs of adjacent buckets, each with its offset from the previous run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Spans {
     /// Empty buckets before the run (for the first: index of its first bucket), and its length.
@@ -46,7 +46,7 @@ pub(super) struct Spans {
 // === impl NativeHistogram ===
 
 impl NativeHistogram {
-    /// Bytes on the heap that one may have that must not grow.
+    /// Heap bytes that a histogram may use even at the memory limit.
     pub const BYTES_MIN: usize = 2 * BUCKETS_COARSEST * size_of::<(i32, f64)>();
 
     /// An empty histogram whose buckets grow by at most `factor` each; `None` when that is not more
@@ -54,7 +54,7 @@ impl NativeHistogram {
     #[must_use]
     pub fn new(factor: f64, buckets_max: u32) -> Option<Self> {
         let schema = match factor.log2().log2().floor() {
-            // Not more than one, or no number.
+            // The factor is at most 1, or NaN.
             _ if factor.partial_cmp(&1.0) != Some(std::cmp::Ordering::Greater) => return None,
             fine if fine <= f64::from(-SCHEMA_MAX) => SCHEMA_MAX,
             coarse if coarse >= f64::from(-SCHEMA_MIN) => SCHEMA_MIN,
@@ -76,8 +76,8 @@ impl NativeHistogram {
         self.observe_in(value, weight, self.buckets_max);
     }
 
-    /// The same in the memory that it has, or [`Self::BYTES_MIN`] where that is more; for that its
-    /// resolution is halved.
+    /// Observes a value within the histogram's current memory or [`Self::BYTES_MIN`], whichever is larger. The
+    /// resolution is halved if necessary.
     pub fn observe_within(&mut self, value: f64, weight: f64) {
         let capacity = self.positive.capacity() + self.negative.capacity();
         let buckets_max = capacity.max(BUCKETS_MIN);
@@ -166,7 +166,7 @@ impl NativeHistogram {
 // === impl Spans ===
 
 impl Spans {
-    /// Gaps of up to two buckets are cheaper filled than told.
+    /// Filling a gap of up to two buckets with zeros takes fewer bytes than starting a new span.
     pub(super) fn fill(&mut self, buckets: &[(i32, f64)]) {
         self.runs.clear();
         self.counts.clear();
@@ -187,7 +187,7 @@ impl Spans {
     }
 }
 
-/// The bucket of a value above [`ZERO_THRESHOLD`]; such a value has all its bits.
+/// The bucket of a value above [`ZERO_THRESHOLD`]; such a value is never subnormal.
 fn index(value: f64, schema: i32) -> i32 {
     let bits = value.to_bits();
     let exponent = (bits >> 52) as i32 - 1022;

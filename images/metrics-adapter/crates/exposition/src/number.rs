@@ -25,7 +25,7 @@ const fn pairs() -> [[u8; 2]; 100] {
 #[inline]
 pub(super) fn push(out: &mut Vec<u8>, value: f64) {
     let magnitude = value.abs();
-    // The cast drops a fraction, so that it tells whole numbers, without a call into libm.
+    // The cast drops a fraction, which detects integers without a call into libm.
     if magnitude < WHOLE_MAX && (magnitude as u64) as f64 == magnitude {
         if value.is_sign_negative() {
             out.push(b'-');

@@ -11,7 +11,7 @@ const VARINT: u32 = 0;
 const FIXED64: u32 = 1;
 const BYTES: u32 = 2;
 
-/// A family under way. Its length stands before it, so it is kept until its end.
+/// The family that is being written. It is buffered until it is complete, because it has a length prefix.
 #[derive(Debug, Default)]
 pub(super) struct Writer {
     family: Vec<u8>,

@@ -6,7 +6,7 @@ use super::{Kind, Value, number};
 pub(super) struct Writer<'a> {
     /// The page.
     pub(super) out: &'a mut Vec<u8>,
-    /// The stricter one.
+    /// Whether the format is OpenMetrics, which is stricter.
     pub(super) open_metrics: bool,
     /// See [`Page::plain_bounds`](super::Page::plain_bounds).
     pub(super) plain_bounds: bool,
@@ -15,7 +15,7 @@ pub(super) struct Writer<'a> {
 // === impl Writer ===
 
 impl Writer<'_> {
-    /// Writes what stands above the series.
+    /// Writes the header lines of a family.
     pub(super) fn header(&mut self, name: &str, help: &str, kind: Kind) {
         if !help.is_empty() {
             self.texts(&["# HELP ", name, " "]);
@@ -33,7 +33,7 @@ impl Writer<'_> {
         self.texts(&["# TYPE ", name, " ", kind, "\n"]);
     }
 
-    /// Writes the lines of one series; how many of them had to be left out.
+    /// Writes the lines of one series. Returns how many of them were left out.
     #[inline]
     pub(super) fn sample(
         &mut self,
@@ -77,7 +77,7 @@ impl Writer<'_> {
                     total = count;
                     self.count(name, "_bucket", labels, Some(("le", bound)), count);
                 }
-                // Without a sum there is to be no count.
+                // OpenMetrics forbids a count without a sum.
                 let negative = bounds.first().is_some_and(|bound| *bound < 0.0);
                 if self.open_metrics && (negative || !never_falls(sum)) {
                     return 2;

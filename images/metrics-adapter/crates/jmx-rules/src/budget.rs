@@ -78,7 +78,7 @@ impl Pool {
         }
     }
 
-    /// Takes bytes; false when there are not enough, and ever after.
+    /// Takes bytes from the pool. Returns false if there are not enough, or if an earlier request was refused.
     pub(super) fn take(&mut self, bytes: usize) -> bool {
         self.spent |= bytes > self.left;
         self.left = self.left.saturating_sub(bytes);

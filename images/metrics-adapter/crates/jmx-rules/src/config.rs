@@ -78,9 +78,9 @@ pub struct JmxConfig {
     /// `rules` in their order.
     pub rules: Vec<RuleConfig>,
     pub http: HttpServerConfig,
-    /// `naming`, ours: how names are treated on their way out.
+    /// `naming`, an extension: how metric names are changed before they are exported.
     pub naming: Naming,
-    /// `jvmMetrics`, ours: `jvm_*` and `process_*` as the Java agent has them.
+    /// `jvmMetrics`, an extension: `jvm_*` and `process_*` as the Java agent has them.
     pub jvm_metrics: bool,
     /// Whether the file leaves it to `--jvm-metrics` to turn these metrics on.
     pub follows_jvm_metrics_flag: bool,
@@ -90,7 +90,7 @@ pub struct JmxConfig {
     pub(super) patterns: Vec<Option<Pattern>>,
 }
 
-/// How names are treated on their way out.
+/// How metric names are changed before they are exported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Naming {
     /// `jmx_1.x`: names lose `_total`, `_created`, `_bucket` and `_info`; counters regain `_total`.
@@ -146,7 +146,7 @@ impl JmxConfig {
     /// Reads and checks the text of `file`. `env` gives variables for `password: ${NAME}`.
     ///
     /// # Errors
-    /// The first thing wrong.
+    /// The first error in the file.
     pub fn parse(file: &Path, text: &str, env: &dyn Environment) -> Result<Self, ConfigError> {
         // If a key is written twice, the last value counts, as in `jmx_exporter`.
         let (mut root, _) = Node::parse_lenient(file, text)?;
@@ -215,7 +215,7 @@ impl JmxConfig {
         Ok(config)
     }
 
-    /// Compiles patterns, and looks whether templates fit them.
+    /// Compiles patterns, and checks the templates against them.
     fn compile(&mut self, file: &Path) -> Result<(), ConfigError> {
         for (index, rule) in self.rules.iter().enumerate() {
             let compiled = rule.pattern.as_deref().map(Pattern::compile).transpose();

@@ -39,7 +39,7 @@ pub(super) struct ScalarPath<'a> {
     pub(super) keys: &'a [&'a str],
     pub(super) attribute: &'a str,
     pub(super) description: Option<&'a str>,
-    /// Tells the place from others of the bean; `None` where names are too odd for that.
+    /// Identifies the value within its bean; `None` if the names would make the path ambiguous.
     pub(super) path: Option<&'a str>,
 }
 
@@ -99,7 +99,7 @@ impl BeanText {
         }
     }
 
-    /// Bytes of its texts, about.
+    /// Approximate size of the bean's texts, in bytes.
     pub(super) fn weight(&self) -> usize {
         let each = |(key, value): &(String, String)| {
             key.len() + value.len() + size_of::<(String, String)>()
@@ -150,8 +150,8 @@ impl fmt::Display for Scalar<'_> {
     }
 }
 
-/// `toString()` of a value, as far as labels need it. A date is written as a JVM in UTC writes it;
-/// in which zone the other side is, nothing tells.
+/// `toString()` of a value, as far as labels need it. A date is written as a JVM in UTC writes it; JMX does not
+/// transmit the JVM's time zone.
 pub(super) fn text(value: &Value) -> Option<String> {
     match value {
         Value::Text(text) => Some(text.clone()),
@@ -164,10 +164,6 @@ pub(super) fn text(value: &Value) -> Option<String> {
         | Value::Array
         | Value::Other(_) => None,
     }
-}
-
-fn seconds(millis: i64) -> f64 {
-    millis as f64 / 1000.0
 }
 
 // === impl Flattener ===
@@ -212,7 +208,7 @@ impl<'a, 'v> Flattener<'a, 'v> {
         let scalar = match value {
             Value::Number(number) => Scalar::Number(number),
             Value::Boolean(value) => Scalar::Boolean(*value),
-            Value::Date(millis) => Scalar::Seconds(seconds(*millis)),
+            Value::Date(millis) => Scalar::Seconds(*millis as f64 / 1000.0),
             Value::Text(text) => Scalar::Text(text),
             Value::Null | Value::Array | Value::Other(_) => return,
             Value::Composite {
@@ -316,7 +312,7 @@ impl<'a, 'v> Flattener<'a, 'v> {
         })
     }
 
-    /// Adds an index column; underscores tell it from a property of the same name.
+    /// Adds an index column; underscores distinguish it from a property of the same name.
     fn index(&mut self, column: &str, value: &Value) -> bool {
         let mut key = column.to_owned();
         while self.has_property(&key) {
@@ -348,7 +344,7 @@ impl<'a, 'v> Flattener<'a, 'v> {
         self.bean.property(key).is_some() || self.rows.iter().any(|(name, _)| name == key)
     }
 
-    /// Lengthens the path; gives back what [`Flattener::pop`] needs.
+    /// Extends the path. Returns the state that [`Flattener::pop`] restores.
     fn push(&mut self, name: &str) -> (usize, usize) {
         let before = (self.path.len(), self.odd);
         self.path.push_str(name);

@@ -9,7 +9,7 @@
 //!
 //! # Where it differs from the original
 //!
-//! Only for a file that asks for it:
+//! Only for a file that opts in:
 //!
 //! | Key | The original | With the key |
 //! |---|---|---|
@@ -85,7 +85,7 @@ pub struct Rules {
     names: HashSet<Arc<str>>,
     /// Beans that the rules may use, if further beans are read only for `jvmMetrics`.
     ruled: Option<Selection>,
-    /// Places that something is known of.
+    /// Number of values with a cached result.
     plans: usize,
     /// Number of the scrape.
     seen: u32,
@@ -100,12 +100,12 @@ pub struct RuleCounters {
     pub evaluations: u64,
     /// Places whose outcome is known.
     pub plans: u64,
-    /// Matches given up because they would have taken too long.
+    /// Matches that were aborted because they would have taken too long.
     pub step_limit_hits: u64,
     /// Names, helps and values of labels that were cut because of their length.
     pub cut_texts: u64,
-    /// Samples beyond the limits of one scrape, as far as it was still looked what would become of a
-    /// value; otherwise values. Beans and rows with too many properties are counted here, too.
+    /// Samples beyond the limits of one scrape. A value that was not evaluated counts as one sample. Beans and rows
+    /// with too many properties are counted here, too.
     pub refused_samples: u64,
     /// `jmx_scrape_cached_beans` of the last scrape.
     pub cached_beans: u64,

@@ -1,7 +1,7 @@
 //! Compiles the pattern of a rule, and compares it with texts.
 //!
-//! The original compiles `^.*(?:P).*$` and asks for a match of the whole text. The greedy prefix
-//! makes the last place win at which `P` fits; a plain search would find the first.
+//! The original compiles `^.*(?:P).*$` and requires a match of the whole text. The greedy prefix makes the last place
+//! win at which `P` fits; a plain search would find the first.
 
 mod java;
 #[cfg(test)]
@@ -20,7 +20,7 @@ const AUTOMATON_BYTES_MAX: usize = 512 * 1024;
 /// some milliseconds.
 const STEPS_MAX: usize = 200_000;
 
-/// Fits nothing.
+/// A pattern that never matches.
 pub(super) const NEVER: &str = r"[^\s\S]";
 
 /// A pattern, compiled. Copies share what is compiled.
@@ -44,7 +44,7 @@ pub(super) enum Captures<'t> {
     Backtracking(fancy_regex::Captures<'t, str>),
 }
 
-/// Matches that were given up because of [`STEPS_MAX`].
+/// Matches that were aborted because of [`STEPS_MAX`].
 #[derive(Debug, Default)]
 pub(super) struct StepLimitHits(AtomicU64);
 
@@ -183,7 +183,7 @@ impl StepLimitHits {
         false
     }
 
-    /// How many there have been.
+    /// Number of matches that were aborted.
     pub(super) fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }

@@ -57,7 +57,7 @@ pub(super) struct Scan {
     pub(super) found: Set,
     /// Patterns that were found before the end of the prefix.
     pub(super) found_in_prefix: Set,
-    /// Patterns that another value might match. Empty if the caller did not ask for them.
+    /// Patterns that another value might match. Empty if the caller did not request them.
     pub(super) value_dependent: Set,
 }
 

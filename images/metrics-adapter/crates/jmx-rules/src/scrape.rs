@@ -40,7 +40,7 @@ pub struct Scrape<'a> {
 pub(super) struct Bean {
     text: Arc<BeanText>,
     customizer: Option<usize>,
-    /// Labels of the customizer; with other values nothing that is known holds.
+    /// Labels of the customizer; if their values change, all cached results are invalid.
     custom: Vec<(String, String)>,
     places: HashMap<Box<str>, CachedResult>,
     seen: u32,
@@ -198,7 +198,7 @@ impl<'a> Scrape<'a> {
         self.jvm
             .finish(&mut families, rules.naming, &mut rules.budget);
         drop(self.samples);
-        // More is known than was visited: something has gone.
+        // The cache has more entries than this scrape used, so some values have disappeared.
         let seen = rules.seen;
         let before = rules.beans.len();
         rules.beans.retain(|_, bean| bean.seen == seen);
@@ -228,7 +228,7 @@ impl Bean {
         }
     }
 
-    /// Bytes of the places that something is known of, and of the labels of their series.
+    /// Bytes of the cached paths, and of the labels of their series.
     #[cfg(test)]
     pub(super) fn known_bytes(&self) -> usize {
         let labels = |known: &CachedResult| {
@@ -290,7 +290,7 @@ impl Visit<'_> {
             Scalar::Text(text) => Some(text),
             _ => None,
         };
-        // A number of any size may come from afar; its characters must be those of numbers.
+        // The text of a big number comes from the JVM, so its characters must be checked.
         let plain = match scalar {
             Scalar::Number(Number::Big(text)) => text.bytes().all(|b| ALPHABET.contains(&b)),
             _ => true,

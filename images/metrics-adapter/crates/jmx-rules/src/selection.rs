@@ -44,7 +44,7 @@ pub struct Selection {
     learns: bool,
     /// Attributes that become labels: useful even if they are no metric.
     labels: HashSet<String>,
-    /// Platform beans are read for `jvmMetrics`, whatever else is asked for.
+    /// Platform beans are read for `jvmMetrics`, regardless of the other filters.
     jvm: bool,
 }
 
@@ -98,8 +98,8 @@ impl Selection {
         }
     }
 
-    /// Whether a bean that a query found is to be read. Beans that were asked for by name stay,
-    /// whatever `excludeJvmMetrics` says.
+    /// Whether a bean that a query found is to be read. Beans that are included by name are read regardless of
+    /// `excludeJvmMetrics`.
     #[must_use]
     pub fn wants_bean(&self, name: &ObjectName) -> bool {
         (self.jvm && jvm::wants_bean(name)) || self.rules_want_bean(name)
@@ -124,7 +124,7 @@ impl Selection {
             || (self.rules_want_bean_of(name) && self.rules_want_attribute(name, attribute))
     }
 
-    /// Beans that are read for `jvmMetrics` alone show rules nothing.
+    /// The rules do not see beans that are read only for `jvmMetrics`.
     fn rules_want_bean_of(&self, name: &ObjectName) -> bool {
         !self.jvm || !jvm::wants_bean(name) || self.rules_want_bean(name)
     }

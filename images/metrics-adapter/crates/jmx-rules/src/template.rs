@@ -4,7 +4,7 @@
 
 use super::pattern::{Captures, Pattern};
 
-/// A replacement text, understood.
+/// A parsed replacement text.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Template {
     parts: Vec<Part>,
@@ -51,7 +51,7 @@ impl Template {
         Ok(Self { parts })
     }
 
-    /// Whether what groups capture is of any consequence.
+    /// Whether the template refers to any captured group.
     pub(super) fn uses_groups(&self) -> bool {
         self.parts.iter().any(|part| matches!(part, Part::Group(_)))
     }

@@ -26,8 +26,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             name,
             attributes: &attributes,
         }];
-        session.values(&wanted, deadline, &mut |_, answer| {
-            for (attribute, value) in answer.unwrap_or_default() {
+        session.values(&wanted, deadline, &mut |_, result| {
+            for (attribute, value) in result.unwrap_or_default() {
                 println!("{} {attribute} = {value:?}", name.as_str());
             }
         })?;

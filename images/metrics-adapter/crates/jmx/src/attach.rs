@@ -6,9 +6,9 @@
 //! One command starts the JMX agent, another one returns its address. Source of the protocol:
 //! `attachListener_posix.cpp` and `VirtualMachineImpl` of OpenJDK.
 //!
-//! SIGQUIT ends a process that does not expect it. So it is sent only to processes that have loaded HotSpot and catch
-//! this signal. It is sent through a pidfd, because another process may have got the same number in the meantime. Only
-//! the JVM's own agent is loaded into the JVM.
+//! SIGQUIT terminates a process that does not expect it. So it is sent only to processes that have loaded HotSpot and
+//! catch this signal. It is sent through a pidfd, because another process may have got the same number in the meantime.
+//! Only the JVM's own agent is loaded into the JVM.
 //!
 //! The JVM accepts only tools that run with its own user and group, or as root. The kernel also refuses access to
 //! `/proc/<pid>` if the JVM has a capability that this process lacks. In Kubernetes, set `shareProcessNamespace` and
@@ -34,8 +34,8 @@ mod tests;
 pub enum Selector {
     /// The process with this number, as we see it.
     Pid(i32),
-    /// The only JVM whose command line, arguments joined by spaces, the pattern is found in. We
-    /// ourselves are not among them.
+    /// The only JVM whose command line, arguments joined by spaces, the pattern is found in. The adapter's own process
+    /// is excluded.
     Pattern(regex::Regex),
 }
 
@@ -70,7 +70,7 @@ pub enum AttachError {
         "process {pid}: cannot read {path}: {source}; the JVM must run as the same user as this \
          process, and without further capabilities"
     )]
-    Look {
+    Inaccessible {
         /// The process.
         pid: i32,
         /// The file in `/proc`.
@@ -81,7 +81,7 @@ pub enum AttachError {
     /// The process does not run on HotSpot.
     #[error("process {0} does not run on a HotSpot JVM (it has not loaded libjvm.so)")]
     NotHotSpot(i32),
-    /// SIGQUIT would end it.
+    /// SIGQUIT would terminate the process.
     #[error(
         "cannot attach to process {0}: it does not handle SIGQUIT, which would kill it; start the JVM \
          without -Xrs"
@@ -97,7 +97,7 @@ pub enum AttachError {
         pid: i32,
         /// Effective user and group of the process.
         theirs: String,
-        /// Ours.
+        /// Effective user and group of the adapter.
         ours: String,
     },
     /// The socket is not one that a JVM makes.
@@ -129,7 +129,7 @@ pub enum AttachError {
         /// The event that did not happen in time.
         what: &'static str,
     },
-    /// The JVM said no.
+    /// The JVM rejected the command.
     #[error("the JVM with process ID {pid} refused the command {command}: {text} (code {code})")]
     Refused {
         /// The process.
@@ -141,12 +141,12 @@ pub enum AttachError {
         /// The message of the JVM.
         text: String,
     },
-    /// The JVM has no agent after it was told to start one.
+    /// The JVM has no agent after the command to start one.
     #[error("the JVM with process ID {0} started its JMX agent, but does not say at which address")]
     NoAddress(i32),
 }
 
-/// Starts the local agent of a JVM, unless it runs already, and tells where it is.
+/// Starts the local agent of a JVM, unless it runs already, and returns its address.
 ///
 /// # Errors
 /// [`AttachError`]. The process is unharmed in any case.
@@ -165,15 +165,15 @@ pub fn attach_with_backoff(
 ) -> Result<Attached, AttachError> {
     let process = Process::find(which)?;
     let pid = process.pid;
-    let mut ask = |command: &command::Command| {
+    let mut execute = |command: &command::Command| {
         let stream = socket::open(&process, backoff, deadline)?;
-        command::ask(stream, pid, command, deadline)
+        command::execute(stream, pid, command, deadline)
     };
-    if let Some(url) = command::address(&ask(&command::PROPERTIES)?) {
+    if let Some(url) = command::address(&execute(&command::PROPERTIES)?) {
         return Ok(Attached { pid, url });
     }
-    ask(&command::START)?;
-    let url = command::address(&ask(&command::PROPERTIES)?);
+    execute(&command::START)?;
+    let url = command::address(&execute(&command::PROPERTIES)?);
     Ok(Attached {
         pid,
         url: url.ok_or(AttachError::NoAddress(pid))?,

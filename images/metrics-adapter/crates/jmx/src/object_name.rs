@@ -173,7 +173,7 @@ impl Hash for ObjectName {
     }
 }
 
-/// The hash is that of the text, so maps can be asked with a text.
+/// The hash is that of the text, so maps can be searched by text.
 impl std::borrow::Borrow<str> for ObjectName {
     fn borrow(&self) -> &str {
         &self.text

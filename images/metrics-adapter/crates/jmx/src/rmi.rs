@@ -1,8 +1,7 @@
 //! JRMP, the wire protocol of Java RMI: handshake, calls, returns, registry lookup.
 //!
-//! A [`Connection`] is one stream to one endpoint. Calls are collected and sent by
-//! [`Connection::flush`]; a server reads them one behind the other and answers in order, so many may
-//! be under way. A reply has no length: it ends where its object ends.
+//! A [`Connection`] is one stream to one endpoint. Calls are collected and sent by [`Connection::flush`]; a server
+//! reads and replies to them in order, so many may be in flight. A reply has no length: it ends where its object ends.
 //!
 //! Not here: distributed garbage collection (the server of JMX holds its connections itself, until
 //! they have been idle for two minutes), class loading, HTTP tunnelling.
@@ -22,7 +21,7 @@ pub use remote::{Remote, SocketFactory};
 /// `JRMI`, version 2, stream protocol.
 const HANDSHAKE: [u8; 7] = *b"JRMI\x00\x02\x4b";
 
-/// The server takes the protocol.
+/// The server accepts the protocol.
 const ACK: u8 = 0x4e;
 
 const CALL: u8 = 0x50;
@@ -32,7 +31,7 @@ const DGC_ACK: u8 = 0x54;
 const RETURN_VALUE: u8 = 1;
 const RETURN_EXCEPTION: u8 = 2;
 
-/// Bytes collected by chance, beyond which a buffer is given back.
+/// A buffer that has grown beyond this size is freed.
 const OUT_KEPT_BYTES: usize = 256 * 1024;
 
 /// Names an object within its server.
@@ -41,13 +40,13 @@ pub type ObjectId = [u8; 22];
 /// Names a reply that carries remote objects, so that its arrival can be acknowledged.
 pub type ReplyId = [u8; 14];
 
-/// The object that every registry is.
+/// The well-known object id of an RMI registry.
 pub const REGISTRY: ObjectId = [0; 22];
 
-/// A method: what stands in a call. Skeletons of the registry have numbers, all else has hashes.
+/// Identifies the method of a call. The registry uses operation numbers, and all other objects use hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Method {
-    /// Number of the operation; -1 where the hash alone tells.
+    /// Number of the operation; -1 if the hash alone identifies the method.
     pub operation: i32,
     /// First eight bytes, least significant first, of the SHA-1 of name and descriptor.
     pub hash: i64,
@@ -74,7 +73,7 @@ pub struct Connection<S> {
     input: Input<S>,
     out: Vec<u8>,
     limits: Limits,
-    /// The head of the last reply was one.
+    /// Whether the last reply had a valid header.
     within_reply: bool,
 }
 
@@ -155,8 +154,7 @@ impl<S: Read + Write> Connection<S> {
         sent.map_err(|error| self.input.error(Problem::Io(error)))
     }
 
-    /// Reads the reply to the oldest call that has none yet. `void` says that nothing stands behind
-    /// a good one.
+    /// Reads the reply to the oldest call that has none yet. With `void`, a successful reply has no value.
     ///
     /// # Errors
     /// The stream's and those of serialization. After [`Problem::Aborted`] the next reply can be
@@ -189,8 +187,8 @@ impl<S: Read + Write> Connection<S> {
         Ok(Reply { id, result })
     }
 
-    /// Whether the last [`Connection::reply`] that failed did so behind a good head: the object in it
-    /// is to blame then.
+    /// Whether the last [`Connection::reply`] that failed had a valid header. In that case the object in the reply
+    /// caused the error.
     #[must_use]
     pub fn is_within_reply(&self) -> bool {
         self.within_reply

@@ -105,8 +105,8 @@ pub enum Problem {
     /// The stream contradicts itself.
     #[error("{0}")]
     Structure(&'static str),
-    /// The writer failed half-way and wrote its exception instead of the rest. The stream is whole
-    /// behind it.
+    /// The writer failed half-way and wrote its exception instead of the rest. The stream is intact after the
+    /// exception.
     #[error("the JVM could not send the value: {class}: {message}")]
     Aborted {
         /// Class of the exception.

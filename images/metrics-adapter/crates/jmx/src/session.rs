@@ -4,13 +4,12 @@
 //! pulls bytes as it needs them is the plainest way to find that end. Sessions live on threads that
 //! may block.
 //!
-//! Where there is much to read, the work is shared out over a few streams to the same connection
-//! object: a server has a thread for each, and is what takes the time.
+//! Where there is much to read, the work is shared out over a few streams to the same connection object: the server is
+//! the bottleneck, and it has one thread for each stream.
 //!
-//! A server that cannot serialize a value breaks off in the middle of its reply and closes the
-//! connection, and the calls behind are lost. A session then connects anew, goes on behind that
-//! bean, asks for the bean's attributes one by one, and remembers which of them must never be asked
-//! for again.
+//! A server that cannot serialize a value breaks off in the middle of its reply and closes the connection, and the
+//! later calls are lost. The session then reconnects, continues after that bean, requests the bean's attributes one by
+//! one, and remembers which of them must not be requested again.
 
 mod bean_scan;
 mod budget;
@@ -31,7 +30,7 @@ mod values;
 
 use std::time::{Duration, Instant};
 
-use crate::serialization::{Graph, JavaError, NodeId, Problem, View, push_null, push_object_name};
+use crate::serialization::{JavaError, Problem, push_null, push_object_name};
 
 use super::{AttributeInfo, ObjectName, Value};
 use bean_scan::BeanScan;
@@ -57,19 +56,19 @@ pub struct Target {
     pub credentials: Option<(String, settings::Secret)>,
     /// TLS of the registry; that of the objects is as the server advertises.
     pub registry_tls: bool,
-    /// Trusted authorities and own certificate; needed as soon as TLS is spoken.
+    /// Trusted CAs and client certificate; required if any connection uses TLS.
     pub tls: Option<std::sync::Arc<rustls::ClientConfig>>,
-    /// Serialised stub of the server's `RMIServer`, as attach mode and some service URLs give it: no
-    /// registry is asked then, and `port` and `bound` mean nothing.
+    /// Serialised stub of the server's `RMIServer`, as attach mode and some service URLs give it: with a stub, no
+    /// registry is queried, and `port` and `bound` are ignored.
     pub stub: Option<Vec<u8>>,
     /// Connect to `host` whatever host the server advertises (default), or to what it advertises.
     pub advertised_host: bool,
 }
 
-/// Why a call has no answer.
+/// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum SessionError {
-    /// The connection failed or ended; a new one may do.
+    /// The connection failed or ended; reconnecting may help.
     #[error("the connection to {target} failed: {}", tls::in_words(source.to_string()))]
     Io {
         /// Address of the JVM.
@@ -80,7 +79,7 @@ pub enum SessionError {
     /// The deadline has passed.
     #[error("the JVM did not respond in time")]
     Deadline,
-    /// The server said no: an exception of Java.
+    /// The server threw a Java exception.
     #[error("the JVM threw an exception: {class}: {message}")]
     Remote {
         /// The exception's class.
@@ -88,7 +87,7 @@ pub enum SessionError {
         /// Message of the exception.
         message: String,
     },
-    /// The server answers in a way that cannot be used, or with more than the limits allow.
+    /// The server's reply is invalid, or exceeds a limit.
     #[error("{0}")]
     Protocol(String),
 }
@@ -102,18 +101,18 @@ pub struct BeanRequest<'a> {
     pub attributes: &'a [String],
 }
 
-/// The answer of a bean: attributes with their values. Attributes whose getter threw an exception are missing.
-pub type Answer = Result<Vec<(String, Value)>, SessionError>;
+/// The result of reading a bean: attributes with their values. Attributes whose getter threw an exception are missing.
+pub type BeanResult = Result<Vec<(String, Value)>, SessionError>;
 
 /// A session.
 #[derive(Debug)]
 pub struct Session {
     target: Target,
     pipeline: Pipeline,
-    /// Further ones, where there is much to read.
+    /// Additional streams, which are used if there are many beans.
     more: Vec<Pipeline>,
-    /// A further one could not be had; not tried again before the next login.
-    lone: bool,
+    /// Opening an additional stream failed. It is not retried before the next login.
+    is_single_stream: bool,
     unreadable: Unreadable,
     scan: BeanScan,
 }
@@ -193,7 +192,7 @@ impl Session {
             target: target.clone(),
             pipeline: login::login(target, deadline)?,
             more: Vec::new(),
-            lone: false,
+            is_single_stream: false,
             unreadable: Unreadable::default(),
             scan: BeanScan::new(),
         })
@@ -204,14 +203,14 @@ impl Session {
     /// # Errors
     /// [`SessionError`]; the old connection is gone then, too.
     pub fn reconnect(&mut self, deadline: Instant) -> Result<(), SessionError> {
-        // An object behind a stream that has failed is left to the two minutes of its server.
+        // The session of a failed stream cannot be closed. The server drops it after two minutes.
         if !self.send_close() {
             // A server may allow only one connection.
             self.pipeline.reached.connection.stream().shutdown();
         }
         self.pipeline.broken = true;
         self.more.clear();
-        self.lone = false;
+        self.is_single_stream = false;
         let process = self.process();
         self.pipeline = login::login(&self.target, deadline)?;
         if self.process() != process {
@@ -227,13 +226,13 @@ impl Session {
         [a, b, c, d]
     }
 
-    /// Whether nothing can be asked any more but [`Session::reconnect`].
+    /// Whether the session is unusable until [`Session::reconnect`] is called.
     #[must_use]
     pub fn is_broken(&self) -> bool {
         self.pipeline.broken
     }
 
-    /// Names of beans that fit a pattern; all without one. Those that are no names are left out.
+    /// Names of beans that fit a pattern; all without one. Invalid names are skipped.
     ///
     /// # Errors
     /// [`SessionError`].
@@ -253,10 +252,10 @@ impl Session {
         info::names(&self.pipeline.graph, root)
     }
 
-    /// Lists the attributes of many beans with pipelined calls. The answers are in the order of `names`.
+    /// Lists the attributes of many beans with pipelined calls. The results are in the order of `names`.
     ///
     /// # Errors
-    /// Fails if the connection fails. The error of a single bean is returned as that bean's answer.
+    /// Fails if the connection fails. The error of a single bean is returned as that bean's result.
     pub fn infos(
         &mut self,
         names: &[ObjectName],
@@ -267,8 +266,7 @@ impl Session {
         Ok(infos)
     }
 
-    /// Like [`Session::infos`], but passes each answer on as it arrives. So an error does not lose the answers before
-    /// it.
+    /// Like [`Session::infos`], but passes each result on as it arrives, so an error does not lose earlier results.
     ///
     /// # Errors
     /// See [`Session::infos`].
@@ -310,16 +308,16 @@ impl Session {
         self.scan.finish()
     }
 
-    /// Reads the values of many beans with pipelined calls. `each` gets the index and the answer of each bean in order,
+    /// Reads the values of many beans with pipelined calls. `each` gets the index and the result of each bean in order,
     /// except that beans whose attributes could not be read in one call come last.
     ///
     /// # Errors
-    /// Fails if the connection fails. The error of a single bean is passed to `each` as that bean's answer.
+    /// Fails if the connection fails. The error of a single bean is passed to `each` as that bean's result.
     pub fn values(
         &mut self,
         wanted: &[BeanRequest<'_>],
         deadline: Instant,
-        each: &mut dyn FnMut(usize, Answer),
+        each: &mut dyn FnMut(usize, BeanResult),
     ) -> Result<(), SessionError> {
         self.scan = BeanScan::new();
         self.unreadable.begin_pass();
@@ -337,11 +335,11 @@ impl Session {
             .map(|_| ())
     }
 
-    /// Closes the session on the server, which would otherwise keep it for two minutes. Dropping a
-    /// session does the same without waiting for the answer.
+    /// Closes the session on the server, which would otherwise keep it for two minutes. Dropping a session does the
+    /// same without waiting for the reply.
     pub fn close(mut self) {
         if self.send_close() {
-            // Whatever it says, this is the end.
+            // The session is over regardless of the reply.
             let _ = self
                 .pipeline
                 .reached
@@ -351,7 +349,7 @@ impl Session {
         self.pipeline.broken = true;
     }
 
-    /// Sends the call that closes the session. Returns whether an answer can be expected.
+    /// Sends the call that closes the session. Returns whether a reply can be expected.
     fn send_close(&mut self) -> bool {
         let deadline = Instant::now() + CLOSE_TIMEOUT;
         !self.pipeline.broken && self.pipeline.send_close(methods::CLOSE, deadline)
@@ -361,13 +359,5 @@ impl Session {
 impl Drop for Session {
     fn drop(&mut self) {
         self.send_close();
-    }
-}
-
-/// A string of a graph, or nothing.
-fn text(graph: &Graph, id: NodeId) -> String {
-    match graph.view(id) {
-        View::Text(text) => text.to_owned(),
-        _ => String::new(),
     }
 }

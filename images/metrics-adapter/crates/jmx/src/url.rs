@@ -19,7 +19,7 @@ const REGISTRY_PORT: u16 = 1099;
 /// Where a JVM is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Address {
-    /// `hostPort`, or `service:jmx:rmi:///jndi/rmi://HOST:PORT/NAME`: a registry is asked.
+    /// `hostPort`, or `service:jmx:rmi:///jndi/rmi://HOST:PORT/NAME`: a registry is queried.
     Registry {
         /// Host of the registry; the brackets of an IPv6 address are taken off.
         host: String,
@@ -48,7 +48,7 @@ impl Address {
         })
     }
 
-    /// Reads a `JMXServiceURL`. Only RMI can be spoken.
+    /// Reads a `JMXServiceURL`. Only RMI is supported.
     ///
     /// # Errors
     /// Says what was expected.

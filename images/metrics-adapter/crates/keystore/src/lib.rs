@@ -20,12 +20,12 @@ pub use tls::NameCheck;
 #[cfg(test)]
 pub(crate) mod tests;
 
-/// Longest file. A bundle of all public authorities is a quarter of a megabyte.
+/// Maximum size of a file, in bytes. A system's CA bundle has about a quarter of a megabyte.
 pub const FILE_BYTES_MAX: u64 = 4 << 20;
 /// Maximum number of entries of one file.
 pub const ENTRIES_MAX: usize = 10_000;
 
-/// Bundles of the authorities that the system trusts, as Debian, Red Hat and Alpine have them.
+/// Paths of the system's CA bundle on Debian, Red Hat and Alpine.
 const SYSTEM_BUNDLES: [&str; 3] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -61,7 +61,7 @@ pub enum KeystoreError {
     /// More than [`FILE_BYTES_MAX`].
     #[error("{0}: the file is longer than {FILE_BYTES_MAX} bytes")]
     TooLong(PathBuf),
-    /// The file is not what it should be.
+    /// The content of the file is invalid.
     #[error("{path}: {what}")]
     Format {
         /// The file.
@@ -88,7 +88,7 @@ pub enum KeystoreError {
     NoKey {
         /// The file.
         path: PathBuf,
-        /// The alias that was asked for.
+        /// The alias that was requested.
         alias: Option<String>,
     },
     /// The store has no certificate that can be trusted.
@@ -104,7 +104,7 @@ pub enum KeystoreError {
         what: &'static str,
         /// The name.
         name: String,
-        /// Names that are.
+        /// The supported names.
         known: String,
     },
     /// The error of the TLS library.
@@ -252,7 +252,8 @@ fn read(path: &Path) -> Result<Vec<u8>, KeystoreError> {
     Ok(bytes)
 }
 
-/// The certificate authorities that the system trusts.
+/// Reads the system's CA bundle. Unlike [`tls::system_certificates`], this ignores `SSL_CERT_FILE`, watches the file
+/// for changes, and fails if the bundle is missing or invalid.
 fn system_roots() -> Result<Vec<CertificateDer<'static>>, KeystoreError> {
     let bundle = SYSTEM_BUNDLES
         .iter()

@@ -16,7 +16,7 @@ pub struct TlsOptions {
     pub key_store: Option<Store>,
     /// The key's name in the store; the first key without.
     pub alias: Option<String>,
-    /// Whom to trust. A client without one trusts whom the system trusts.
+    /// The trusted certificates. A client without a trust store uses the system's CA bundle.
     pub trust_store: Option<Store>,
     /// `TLSv1.2`, `TLSv1.3`; both if empty.
     pub protocols: Vec<String>,
@@ -136,7 +136,7 @@ fn ciphers() -> impl Iterator<Item = String> {
         .map(|it| java_name(it.suite()))
 }
 
-/// Names of cipher suites that are not spoken here.
+/// Names of cipher suites that are not supported.
 pub fn foreign_ciphers(names: &[String]) -> impl Iterator<Item = &String> {
     let known: Vec<String> = ciphers().collect();
     names.iter().filter(move |name| !known.contains(name))

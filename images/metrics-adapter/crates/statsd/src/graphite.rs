@@ -25,7 +25,7 @@ pub struct Graphite<'a> {
     pub name: &'a str,
     /// Tags in their order. If two have the same name, the last one wins.
     pub tags: Vec<Tag<'a>>,
-    /// Tags that were none: no `=`, or nothing before or after it.
+    /// Number of invalid tags: no `=`, or nothing before or after it.
     pub bad_tags: usize,
     /// The value; not `NaN`.
     pub value: f64,

@@ -4,9 +4,9 @@
 //! [`registry`] adds up the series and writes them on a page. [`graphite`] reads lines of that protocol for the same
 //! registry. The crate uses no socket and no clock.
 //!
-//! A line is `name:value|type|field|…`. The crate accepts all lines that `statsd_exporter` accepts, and some more for
-//! which its users have asked: several values of any type, sets, events, service checks, and the fields `e:` and
-//! `card:`. The work for a line depends only on its length, because a sample rate is a weight and repeats nothing.
+//! A line is `name:value|type|field|…`. The crate accepts all lines that `statsd_exporter` accepts, and some more that
+//! its users have requested: several values of any type, sets, events, service checks, and the fields `e:` and `card:`.
+//! The work for a line depends only on its length, because a sample rate is a weight and repeats nothing.
 //!
 //! These differences to `statsd_exporter` are intended:
 //!
@@ -203,7 +203,7 @@ pub enum Repeat {
     },
     /// Sets, or shifts when the value has a sign.
     Gauge,
-    /// Sets, whatever the sign. The parser never returns this; a mapping can ask for it.
+    /// Sets, whatever the sign. The parser never returns this; a mapping can select it.
     AbsoluteGauge,
     /// Observes `value / divisor`, `weight` times.
     Observe {
@@ -337,7 +337,7 @@ impl Repeat {
     }
 }
 
-/// Reads one line, without its line feed. An empty line says nothing.
+/// Reads one line, without its line feed. An empty line is ignored.
 ///
 /// Returns how its samples may be repeated without reading it again: see [`Repeat`].
 pub fn parse<S: Sink>(line: &[u8], dialects: Dialects, sink: &mut S) -> Repeat {
@@ -369,7 +369,7 @@ pub fn parse<S: Sink>(line: &[u8], dialects: Dialects, sink: &mut S) -> Repeat {
         name_tags: tags.len(),
         tags,
         // A cache of lines looks for the first `|` after the colon, so there must not be one before it.
-        blemished: bad > 0 || head.contains('|'),
+        is_uncacheable: bad > 0 || head.contains('|'),
         sink,
     };
     reader.samples(rest).unwrap_or_else(|reason| {

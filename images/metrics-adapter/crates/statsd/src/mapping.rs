@@ -143,7 +143,7 @@ pub enum Observer {
     Histogram,
 }
 
-/// `match_metric_type`: what kind of sample asks.
+/// `match_metric_type`: the kind of sample that is being mapped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MetricType {
     /// `c`.
@@ -224,7 +224,7 @@ impl Mapping {
     /// Reads, checks and compiles the text of `file`, of at most 4 MiB.
     ///
     /// # Errors
-    /// The first thing wrong.
+    /// The first error in the file.
     pub fn parse(file: &Path, text: &str) -> Result<Self, ConfigError> {
         file::parse(file, text)
     }

@@ -90,7 +90,7 @@ pub struct Registry {
     has_wall_time: bool,
     /// The last number when a series was restored. Series up to it may have begun at an unknown time.
     restored: u64,
-    /// The last number when the mapping in force came.
+    /// The last number when the current mapping was loaded.
     remapped: u64,
     /// The help that was given last: mostly it is the same for all.
     help: Arc<String>,
@@ -100,7 +100,7 @@ pub struct Registry {
     reserved_bytes: usize,
     /// Names of families, and their help where it is not that of the family before.
     name_bytes: usize,
-    /// The limit of bytes is met: nothing grows.
+    /// Whether the memory limit is reached, so that no series may grow.
     full: bool,
     counters: Counters,
     /// Label text being rendered.
@@ -245,9 +245,8 @@ impl Registry {
         true
     }
 
-    /// Says what time to live a series has from now on, in whole seconds as [`whole_seconds`] gives
-    /// them and as some series has had it when it was interned; the one that was asked for last holds.
-    /// Nothing happens when the series has gone.
+    /// Sets the time to live of a series, in seconds as [`whole_seconds`] returns them. Some series must have been
+    /// interned with this time to live. The last call wins. Nothing happens when the series has gone.
     #[inline]
     pub fn keep(&mut self, id: SeriesId, ttl: u32) {
         if self.has_ttl

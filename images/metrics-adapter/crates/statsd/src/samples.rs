@@ -14,8 +14,8 @@ struct Fields {
     repeat: Repeat,
     set: bool,
     /// Something was counted that a repeated line would not count again.
-    blemished: bool,
-    /// Sample factors that were none.
+    is_uncacheable: bool,
+    /// Number of invalid sample rates.
     bad_factors: usize,
 }
 
@@ -25,8 +25,8 @@ pub(super) struct Reader<'l, 's, S> {
     pub(super) tags: Vec<Tag<'l>>,
     /// How many of `tags` came with the name.
     pub(super) name_tags: usize,
-    /// A tag of the name was none.
-    pub(super) blemished: bool,
+    /// Whether the name has an invalid tag or a `|`, so that the line cannot be cached.
+    pub(super) is_uncacheable: bool,
     pub(super) sink: &'s mut S,
 }
 
@@ -138,7 +138,7 @@ impl<'l, S: Sink> Reader<'l, '_, S> {
                         again,
                     });
                     again = true;
-                    if !fields.blemished && fields.bad_factors == 0 && !self.blemished {
+                    if !fields.is_uncacheable && fields.bad_factors == 0 && !self.is_uncacheable {
                         repeat = fields.repeat;
                     }
                 }
@@ -183,7 +183,7 @@ impl<'l, S: Sink> Reader<'l, '_, S> {
                 break;
             }
         }
-        let blemished = reader.bad > 0;
+        let is_uncacheable = reader.bad > 0;
         for _ in 0..reader.bad {
             self.sink.tag(false);
         }
@@ -205,7 +205,7 @@ impl<'l, S: Sink> Reader<'l, '_, S> {
         Ok(Fields {
             repeat,
             set: kind == "s",
-            blemished,
+            is_uncacheable,
             bad_factors,
         })
     }

@@ -1,4 +1,4 @@
-//! Finds the description of each attribute in an answer.
+//! Finds the description of each attribute in a reply.
 
 #[cfg(test)]
 mod tests;

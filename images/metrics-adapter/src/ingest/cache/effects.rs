@@ -1,4 +1,4 @@
-//! Stores what lines do. Most programs send thousands of different lines that differ only in their series, so each
+//! Stores what lines do. Most applications send thousands of different lines that differ only in their series, so each
 //! effect is stored once, with the number of lines that have it.
 
 use std::hash::{BuildHasher as _, Hash, Hasher};

@@ -27,17 +27,17 @@ pub(super) struct Resolver {
     /// The name of each target, which remembers its last addresses.
     names: HashMap<usize, Arc<Name>>,
     waker: Arc<Waker>,
-    sender: mpsc::Sender<(usize, Answer)>,
-    receiver: mpsc::Receiver<(usize, Answer)>,
+    sender: mpsc::Sender<(usize, Lookup)>,
+    receiver: mpsc::Receiver<(usize, Lookup)>,
 }
 
 /// Addresses, in the order of preference.
-pub(super) type Answer = io::Result<Vec<SocketAddr>>;
+pub(super) type Lookup = io::Result<Vec<SocketAddr>>;
 
 // === impl Address ===
 
 impl Address {
-    /// Without a host it is this one, as where Go connects to such an address.
+    /// Parses a relay target. A missing host means the local host, as in Go.
     pub(super) fn parse(target: &str) -> anyhow::Result<Self> {
         let (scheme, rest) = target.split_once("://").unwrap_or(("udp", target));
         let here = if rest.starts_with(':') {
@@ -76,9 +76,9 @@ impl Resolver {
         }
     }
 
-    /// Returns the addresses at once if `address` has no host name. Otherwise [`Resolver::answer`] returns them later,
-    /// after the waker was called.
-    pub(super) fn ask(&mut self, index: usize, address: &str) -> Option<Answer> {
+    /// Returns the addresses at once if `address` has no host name. Otherwise [`Resolver::next_finished`] returns them
+    /// later, after the waker was called.
+    pub(super) fn resolve(&mut self, index: usize, address: &str) -> Option<Lookup> {
         if let Ok(address) = address.parse() {
             return Some(Ok(vec![address]));
         }
@@ -87,9 +87,9 @@ impl Resolver {
         let name = Name::new(address);
         self.names.insert(index, Arc::clone(&name));
         let resolve = move || {
-            let answer = name.resolve_blocking();
+            let lookup = name.resolve_blocking();
             // Sending and waking can fail only while the process shuts down.
-            let _ = sender.send((index, answer));
+            let _ = sender.send((index, lookup));
             let _ = waker.wake();
         };
         match std::thread::Builder::new()
@@ -101,8 +101,8 @@ impl Resolver {
         }
     }
 
-    /// Returns a finished lookup, with the index that was passed to [`Resolver::ask`].
-    pub(super) fn answer(&self) -> Option<(usize, Answer)> {
+    /// Returns a finished lookup, with the index that was passed to [`Resolver::resolve`].
+    pub(super) fn next_finished(&self) -> Option<(usize, Lookup)> {
         self.receiver.try_recv().ok()
     }
 }

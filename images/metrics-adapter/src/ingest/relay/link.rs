@@ -11,7 +11,7 @@ use mio::{Interest, Registry, Token};
 use retry_policy::{Backoff, RetryPolicy};
 
 use super::Counts;
-use super::address::{Address, Answer, Resolver};
+use super::address::{Address, Lookup, Resolver};
 use crate::ingest::failures::RecentFailures;
 
 #[cfg(test)]
@@ -19,7 +19,7 @@ mod tests;
 
 /// Bytes that wait for a TCP target.
 const WAITING_BYTES_MAX: usize = 1 << 20;
-/// Reads at a time from a target, which has nothing to say.
+/// Maximum number of reads from a target in one turn. A target is not expected to send data.
 const READS_MAX: usize = 4;
 /// Pauses between attempts to reach the target. They are counted in ticks, of which there is one a second.
 const RETRY: RetryPolicy = RetryPolicy {
@@ -142,7 +142,7 @@ impl Link {
         }
     }
 
-    /// Streams wait for their socket; who takes datagrams is there or is not.
+    /// Only packets for TCP targets are queued. Datagrams are sent at once or dropped.
     fn keep(&mut self, packet: &[u8], lines: u64) {
         let is_stream = matches!(self.address, Address::Tcp(_));
         if !is_stream || self.waiting.bytes.len() + packet.len() > WAITING_BYTES_MAX {
@@ -169,13 +169,13 @@ impl Link {
             self.wait_ticks -= 1;
             return;
         }
-        let answer = match &self.address {
+        let lookup = match &self.address {
             Address::Unix(_) => return self.connect_unix(),
-            Address::Udp(address) | Address::Tcp(address) => resolver.ask(index, address),
+            Address::Udp(address) | Address::Tcp(address) => resolver.resolve(index, address),
         };
         self.state = State::Resolving;
-        if let Some(answer) = answer {
-            self.resolved(answer, registry);
+        if let Some(lookup) = lookup {
+            self.resolved(lookup, registry);
         }
     }
 
@@ -195,8 +195,8 @@ impl Link {
     }
 
     /// The name has these addresses.
-    pub(super) fn resolved(&mut self, answer: Answer, registry: &Registry) {
-        let addresses = match answer {
+    pub(super) fn resolved(&mut self, lookup: Lookup, registry: &Registry) {
+        let addresses = match lookup {
             Ok(addresses) if !addresses.is_empty() => addresses,
             Ok(_) => return self.fail("resolving", &io::ErrorKind::NotFound.into()),
             Err(error) => return self.fail("resolving", &error),
@@ -235,8 +235,8 @@ impl Link {
         let State::Tcp(tcp) = &mut self.state else {
             return;
         };
-        // A statsd server says nothing; what it says is read to see the end. One that never stops
-        // must not hold up the others.
+        // A statsd server sends no data, so the socket is read only to detect a close. A server that keeps sending must
+        // not delay the other sockets.
         let mut ignored = [0; 4096];
         let mut ended = None;
         self.unread = true;
@@ -272,7 +272,7 @@ impl Link {
                 Err(error) => return self.fail("sending", &error),
             }
         }
-        // A burst is over; its room need not be kept.
+        // The burst is over, so its memory can be freed.
         self.waiting.bytes.shrink_to(64 << 10);
     }
 
@@ -299,7 +299,7 @@ impl Link {
         }
     }
 
-    /// The socket is given up; the name is resolved anew before the next one.
+    /// Closes the socket. The host name is resolved again before the next connection.
     fn fail(&mut self, doing: &'static str, error: &io::Error) {
         self.report(doing, error);
         self.counts.connected.set(0);
@@ -321,8 +321,7 @@ impl Waiting {
         self.bytes.drain(..count);
     }
 
-    /// The rest of a line of which the last socket took the beginning means nothing to the next.
-    /// Gives the number of lines lost.
+    /// The rest of a partly sent line would be invalid on the next connection. Returns the number of lines lost.
     fn drop_cut_line(&mut self) -> u64 {
         if !std::mem::take(&mut self.cut) {
             return 0;

@@ -76,7 +76,7 @@ fn the_longest_idle_connection_is_closed_for_a_new_one() {
     bench.streams.queue_all();
     bench.read();
     peers.push(bench.connect());
-    assert_eq!(bench.closed(), [0, 1, 0], "nobody is idle for long");
+    assert_eq!(bench.closed(), [0, 1, 0], "no connection is idle for long");
     bench.wait(1);
     peers.push(bench.connect());
     assert_eq!(bench.closed(), [1, 1, 1]);

@@ -1,4 +1,4 @@
-//! Turns: who waits for whom, and for how long.
+//! Tests that sockets and scrapes get fair turns.
 
 use std::cell::{Cell, RefCell};
 

@@ -234,11 +234,11 @@ impl Jvm {
 
     /// Has it obey a line and waits until it did; see the head of `Beans.java`.
     pub(crate) fn command(&mut self, line: &str) {
-        let answer = format!("ok {line}");
-        let answers = |child: &Child| child.log().iter().filter(|it| **it == answer).count();
-        let before = answers(&self.child);
+        let ack = format!("ok {line}");
+        let acks = |child: &Child| child.log().iter().filter(|it| **it == ack).count();
+        let before = acks(&self.child);
         self.child.tell(line);
-        until("the application obeys", || answers(&self.child) > before);
+        until("the application obeys", || acks(&self.child) > before);
     }
 
     /// Stops all of its threads (SIGSTOP), or lets them go on: the kernel still accepts connections.

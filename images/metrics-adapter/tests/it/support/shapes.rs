@@ -25,14 +25,14 @@ pub(crate) fn read_but(session: &mut Session, bean: &str, but: &[&str]) -> BTree
         name: &names[0],
         attributes: &attributes,
     }];
-    let mut answers = Vec::new();
-    let each = &mut |index: usize, answer| {
+    let mut results = Vec::new();
+    let each = &mut |index: usize, result| {
         assert_eq!(index, 0);
-        answers.push(answer);
+        results.push(result);
     };
     session.values(&wanted, soon(), each).unwrap();
-    assert_eq!(answers.len(), 1, "{bean}");
-    answers.remove(0).unwrap().into_iter().collect()
+    assert_eq!(results.len(), 1, "{bean}");
+    results.remove(0).unwrap().into_iter().collect()
 }
 
 /// All readable attributes of a bean.
@@ -50,8 +50,8 @@ pub(crate) fn read_one(session: &mut Session, bean: &str, attribute: &str) -> Op
     }];
     let mut value = None;
     session
-        .values(&wanted, soon(), &mut |_, answer| {
-            value = answer.unwrap().pop()
+        .values(&wanted, soon(), &mut |_, result| {
+            value = result.unwrap().pop()
         })
         .unwrap();
     value.map(|(_, value)| value)
@@ -333,8 +333,8 @@ pub(crate) fn maps(session: &mut Session) {
     );
 }
 
-/// Classes that nobody here knows, and behind them an attribute that is found only by a reader that
-/// knows where they end. One of them does not say where: RMI has such classes write without blocks.
+/// Classes that the client does not know, and behind them an attribute that is found only by a reader that knows where
+/// they end. One of them does not say where: RMI has such classes write without blocks.
 pub(crate) fn unknown(session: &mut Session) {
     let found = read(session, "shapes:type=Unknown");
     assert_eq!(found.len(), 5, "{found:?}");

@@ -162,7 +162,7 @@ fn set_port(bytes: &mut [u8], place: usize, port: u16) {
 
 // === replay ===
 
-/// A server that replays the answers of a JVM, if the client sends the recorded requests.
+/// A server that replays the replies of a JVM, if the client sends the recorded requests.
 pub(crate) struct Replay {
     port: u16,
     done: std::thread::JoinHandle<()>,
@@ -381,7 +381,7 @@ async fn pass(
     shared: &Shared,
 ) {
     let mut asked = vec![0; 64 << 10];
-    let mut answered = vec![0; 64 << 10];
+    let mut from_server = vec![0; 64 << 10];
     loop {
         tokio::select! {
             read = client.read(&mut asked) => {
@@ -390,9 +390,9 @@ async fn pass(
                 let _ = server.write_all(&asked[..count]).await;
                 let _ = server.flush().await;
             }
-            read = server.read(&mut answered) => {
+            read = server.read(&mut from_server) => {
                 let Ok(count @ 1..) = read else { return };
-                let bytes = &mut answered[..count];
+                let bytes = &mut from_server[..count];
                 redirect(bytes, number, shared);
                 let _ = client.write_all(bytes).await;
                 let _ = client.flush().await;

@@ -12,14 +12,14 @@ use super::keys::{KeyStoreKeys, SslValue};
 /// `ssl`: TLS towards the JVM.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JmxTls {
-    /// Whether TLS is spoken.
+    /// Whether TLS is used.
     pub enabled: bool,
-    /// Whether the registry is asked over TLS as well: true with TLS, unless the variable
-    /// `RMI_REGISTRY_SSL_DISABLED` is `true`.
+    /// Whether the registry is queried over TLS as well: true with TLS, unless the variable `RMI_REGISTRY_SSL_DISABLED`
+    /// is `true`.
     pub registry: bool,
     /// Certificate and key shown to the JVM.
     pub key_store: Option<StoreFile>,
-    /// Authorities trusted besides the built-in ones.
+    /// CAs that are trusted besides the built-in ones.
     pub trust_store: Option<StoreFile>,
     /// Protocols by their Java names (`TLSv1.3`); empty for the default.
     pub protocols: Vec<String>,
@@ -30,7 +30,7 @@ pub struct JmxTls {
 /// A key store or trust store in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreFile {
-    /// Where it is.
+    /// Path of the file.
     pub path: PathBuf,
     /// `JKS`, `PKCS12`, …, as written; `None` lets the content decide.
     pub kind: Option<String>,
@@ -51,7 +51,7 @@ pub(super) fn address(
         (Some(at), None) => at
             .parse(|text| Address::from_host_port(text.trim()))
             .map(Some),
-        // The originals take an empty one for none.
+        // `jmx_exporter` treats an empty value as missing.
         (None, Some(at)) if at.written().is_some_and(|text| text.trim().is_empty()) => Ok(None),
         (None, Some(at)) => at.parse(|text| Address::from_url(text.trim())).map(Some),
         (None, None) => Ok(None),
@@ -85,7 +85,8 @@ pub(super) fn tls(
     Ok(tls)
 }
 
-/// A `keyStore` or `trustStore`; where the file has none, that of the JVM which we stand for.
+/// A `keyStore` or `trustStore`; where the file has none, the one in the JVM options that `jmx_exporter` would have
+/// used.
 pub(super) fn store(
     keys: Option<KeyStoreKeys>,
     parent: &Field<'_>,

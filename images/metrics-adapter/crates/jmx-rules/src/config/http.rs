@@ -9,10 +9,10 @@ use super::keys::http::{
 };
 use super::user::{Algorithm, Password, User, hex};
 
-/// Maximum number of threads that may be asked for.
+/// Maximum number of threads that a file may configure.
 const THREADS_MAX: usize = 256;
 
-/// The HTTP server as the file asks for it.
+/// The HTTP server as the file configures it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpServerConfig {
     /// `metrics.path`, `/metrics` by default.
@@ -27,10 +27,10 @@ pub struct HttpServerConfig {
 pub struct HttpTls {
     /// Certificate and key.
     pub key_store: StoreFile,
-    /// `certificate.alias`: which entry of the key store. The original asks for it and then takes
-    /// whichever key there is.
+    /// `certificate.alias`: which entry of the key store. `jmx_exporter` requires this key, but then uses any key of
+    /// the store.
     pub alias: String,
-    /// Authorities of client certificates; there when `mutual` is.
+    /// CAs of client certificates; present if `mutual` is set.
     pub trust_store: Option<StoreFile>,
     /// `mutualTLS`: clients must show a certificate.
     pub mutual: bool,

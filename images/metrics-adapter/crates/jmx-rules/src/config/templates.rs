@@ -29,9 +29,7 @@ impl Templates {
             name: parse("name", &config.name)?,
             value: parse("value", &config.value)?,
             help: parse("help", &config.help)?,
-            labels: Vec::new(),
-            uses_groups: false,
-            uses_whole: false,
+            ..Self::default()
         };
         for (name, value) in &config.labels {
             let name = Template::parse(name, pattern).map_err(named("labels"))?;

@@ -1,4 +1,4 @@
-//! Tests the limits on the memory and the work that the answers of a JVM can cause.
+//! Tests the limits on the memory and the work that the replies of a JVM can cause.
 
 use super::super::budget::Pool;
 use super::*;

@@ -22,7 +22,7 @@ fn without_rules_everything_has_the_default_format() {
 }
 
 #[test]
-fn default_names_as_asked_for() {
+fn default_names_follow_the_options() {
     let beans = [(
         "D:type=T,someKey=V",
         vec![("MyAttr", long(7)), ("Hits_total", long(1))],

@@ -1,7 +1,7 @@
-//! Sends commands to a JVM, and parses the properties in its answers.
+//! Sends commands to a JVM, and parses the properties in its responses.
 //!
-//! A request is the version `1`, the command and three arguments, each ended by a NUL. The answer is
-//! a number on a line of its own (0: done), then text until the JVM closes.
+//! A request is the version `1`, the command and three arguments, each ended by a NUL. The response is a number on a
+//! line of its own (0: done), then text until the JVM closes.
 
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use super::AttachError;
 
-/// Longest answer; the properties of an agent are a kilobyte.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of a response. The properties of an agent take about a kilobyte.
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// Longest text of a refusal that is shown.
 const SHOWN_CHARS_MAX: usize = 300;
 /// Where the agent is, once it runs.
@@ -33,8 +33,8 @@ pub(super) const PROPERTIES: Command = Command {
     argument: "",
 };
 
-/// Sends a command and gives what it answers.
-pub(super) fn ask(
+/// Sends a command and returns the text of the response.
+pub(super) fn execute(
     mut stream: UnixStream,
     pid: i32,
     command: &Command,
@@ -43,7 +43,7 @@ pub(super) fn ask(
     let failed = |source: std::io::Error| match source.kind() {
         ErrorKind::WouldBlock | ErrorKind::TimedOut => AttachError::Deadline {
             pid,
-            what: "answer",
+            what: "respond",
         },
         _ => AttachError::Io {
             pid,
@@ -56,13 +56,13 @@ pub(super) fn ask(
         .map_err(failed)?;
     let request = format!("1\0{}\0{}\0\0\0", command.name, command.argument);
     stream.write_all(request.as_bytes()).map_err(failed)?;
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     let mut chunk = [0; 4096];
     loop {
         if Instant::now() >= deadline {
             return Err(AttachError::Deadline {
                 pid,
-                what: "answer",
+                what: "respond",
             });
         }
         stream
@@ -70,17 +70,17 @@ pub(super) fn ask(
             .map_err(failed)?;
         match stream.read(&mut chunk) {
             Ok(0) => break,
-            Ok(count) => answer.extend_from_slice(&chunk[..count]),
+            Ok(count) => response.extend_from_slice(&chunk[..count]),
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => return Err(failed(error)),
         }
-        if answer.len() > ANSWER_BYTES_MAX {
-            let message = format!("the response is longer than {ANSWER_BYTES_MAX} bytes");
+        if response.len() > RESPONSE_BYTES_MAX {
+            let message = format!("the response is longer than {RESPONSE_BYTES_MAX} bytes");
             return Err(failed(std::io::Error::other(message)));
         }
     }
-    let answer = String::from_utf8_lossy(&answer);
-    let (code, text) = answer.split_once('\n').unwrap_or((&answer, ""));
+    let response = String::from_utf8_lossy(&response);
+    let (code, text) = response.split_once('\n').unwrap_or((&response, ""));
     if code.trim() == "0" {
         return Ok(text.to_owned());
     }
@@ -116,8 +116,8 @@ pub(super) fn address(properties: &str) -> Option<String> {
         .filter(|value| !value.is_empty())
 }
 
-/// The format of `java.util.Properties` puts a backslash before what would mean something to it;
-/// an address has nothing that would need more.
+/// The format of `java.util.Properties` escapes special characters with a backslash. An address needs no other
+/// unescaping.
 fn unescape(value: &str) -> String {
     let mut out = String::with_capacity(value.len());
     let mut escaped = false;

@@ -18,7 +18,7 @@ const STATUS_BYTES_MAX: u64 = 64 << 10;
 /// The third bit of a mask is signal 3, SIGQUIT.
 const SIGQUIT_BIT: u64 = 1 << 2;
 
-/// A process that runs on HotSpot and belongs to us.
+/// A process that runs on HotSpot and belongs to the adapter's user.
 #[derive(Debug)]
 pub(super) struct Process {
     /// Process id in the namespace of this process.
@@ -101,7 +101,7 @@ impl Process {
         })
     }
 
-    /// Sends SIGQUIT, if it does not end the process.
+    /// Sends SIGQUIT, unless that would terminate the process.
     pub(super) fn quit(&self) -> Result<(), AttachError> {
         if !status(self.pid)?.catches_sigquit {
             return Err(AttachError::WouldDie(self.pid));
@@ -113,7 +113,7 @@ impl Process {
         })
     }
 
-    /// A path as the process sees it, as we reach it.
+    /// Returns a path below the process's directory in `/proc`.
     pub(super) fn path(&self, inside: &str) -> PathBuf {
         PathBuf::from(format!("/proc/{}/{inside}", self.pid))
     }
@@ -148,7 +148,7 @@ impl Status {
 
 fn status(pid: i32) -> Result<Status, AttachError> {
     let bytes = read(pid, "status", STATUS_BYTES_MAX)?;
-    Status::parse(&String::from_utf8_lossy(&bytes)).ok_or_else(|| AttachError::Look {
+    Status::parse(&String::from_utf8_lossy(&bytes)).ok_or_else(|| AttachError::Inaccessible {
         pid,
         path: format!("/proc/{pid}/status").into(),
         source: std::io::Error::other("its lines are not in the known format"),
@@ -171,8 +171,8 @@ pub(super) fn jvms(found: impl Iterator<Item = (i32, Option<bool>)>) -> Vec<i32>
     if known.is_empty() { hidden } else { known }
 }
 
-/// Whether HotSpot's library is mapped. Other virtual machines have it under no such name, or have
-/// no such door.
+/// Whether HotSpot's library is mapped. Other virtual machines name their library differently, or have no attach
+/// interface.
 fn runs_hotspot(pid: i32) -> Result<bool, AttachError> {
     let maps = read(pid, "maps", MAPS_BYTES_MAX)?;
     Ok(memchr::memmem::find(&maps, b"/libjvm.so").is_some())
@@ -183,7 +183,7 @@ fn read(pid: i32, name: &str, bytes_max: u64) -> Result<Vec<u8>, AttachError> {
     let mut bytes = Vec::new();
     match std::fs::File::open(&path).and_then(|file| file.take(bytes_max).read_to_end(&mut bytes)) {
         Ok(_) => Ok(bytes),
-        Err(source) => Err(AttachError::Look { pid, path, source }),
+        Err(source) => Err(AttachError::Inaccessible { pid, path, source }),
     }
 }
 

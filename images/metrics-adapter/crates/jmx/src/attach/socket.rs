@@ -15,7 +15,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use super::process::Process;
 use super::{AttachError, SignalBackoff};
 
-/// Time between two looks for the socket; a JVM needs some ten milliseconds.
+/// Interval between checks for the socket. A JVM needs tens of milliseconds to open it.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Connects to the socket through which tools attach to a JVM. If the socket does not exist yet, the JVM is asked to
@@ -37,7 +37,7 @@ pub(super) fn open(
         source,
     };
     let stream = connect(pid, &path, deadline)?;
-    // Whatever was put at that path meanwhile: only the JVM itself is talked to.
+    // The socket file may have been replaced in the meantime, so the peer must be the JVM itself.
     let peer = getsockopt(&stream, sockopt::PeerCredentials).map_err(|it| failed(it.into()))?;
     if peer.pid() != pid {
         let what = format!(
@@ -77,7 +77,7 @@ pub(super) fn connect(pid: i32, path: &Path, deadline: Instant) -> Result<UnixSt
     Ok(OwnedFd::from(socket).into())
 }
 
-/// Asks the JVM for its socket and waits for it.
+/// Signals the JVM to open its socket, and waits for the socket.
 fn request_socket(
     process: &Process,
     socket: &Path,
@@ -103,7 +103,7 @@ fn request_socket(
             backoff.failed(process.pid, now);
             return Err(no_socket);
         }
-        // The first may have come before the JVM had set itself up.
+        // The first signal may have arrived before the JVM had set itself up.
         if again && now.duration_since(start) >= half {
             again = false;
             process.quit()?;
@@ -206,7 +206,7 @@ impl TriggerFile {
 
 impl Drop for TriggerFile {
     fn drop(&mut self) {
-        // The JVM does not mind it; the next one to attach takes it over.
+        // A leftover file is harmless, and the next tool that attaches reuses it.
         let _ = std::fs::remove_file(&self.path);
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use socket2::{Domain, SockAddr, Socket, Type};
 
-use super::command::{START, address, ask};
+use super::command::{START, address, execute};
 use super::process::{Status, jvms};
 use super::*;
 
@@ -181,7 +181,7 @@ fn the_connector_address_is_read_from_the_properties() {
 }
 
 /// Sends a command to a fake JVM that replies with `bytes`, and returns the result.
-fn answer(bytes: &'static [u8]) -> Result<String, AttachError> {
+fn parse_response(bytes: &'static [u8]) -> Result<String, AttachError> {
     let (ours, theirs) = UnixStream::pair().unwrap();
     let peer = std::thread::spawn(move || {
         use std::io::{Read, Write};
@@ -192,7 +192,7 @@ fn answer(bytes: &'static [u8]) -> Result<String, AttachError> {
         let _ = theirs.write_all(bytes);
         request[..count].to_vec()
     });
-    let result = ask(ours, 1, &START, soon());
+    let result = execute(ours, 1, &START, soon());
     assert_eq!(
         peer.join().unwrap(),
         b"1\0jcmd\0ManagementAgent.start_local\0\0\0"
@@ -201,28 +201,28 @@ fn answer(bytes: &'static [u8]) -> Result<String, AttachError> {
 }
 
 #[test]
-fn answers_and_refusals() {
-    assert_eq!(answer(b"0\nok\nmore").unwrap(), "ok\nmore");
-    assert_eq!(answer(b"0\n").unwrap(), "");
-    let error = answer(b"100\njava.lang.IllegalStateException: no module\n").unwrap_err();
+fn response_is_returned_and_refusal_is_an_error() {
+    assert_eq!(parse_response(b"0\nok\nmore").unwrap(), "ok\nmore");
+    assert_eq!(parse_response(b"0\n").unwrap(), "");
+    let error = parse_response(b"100\njava.lang.IllegalStateException: no module\n").unwrap_err();
     let text = "the JVM with process ID 1 refused the command ManagementAgent.start_local: \
                 java.lang.IllegalStateException: no module (code 100)";
     assert_eq!(error.to_string(), text);
     assert!(matches!(
-        answer(b"").unwrap_err(),
+        parse_response(b"").unwrap_err(),
         AttachError::Refused { .. }
     ));
 }
 
 #[test]
-fn an_endless_answer_and_a_missing_answer_are_errors() {
+fn an_endless_response_and_a_missing_response_are_errors() {
     static ENDLESS: [u8; 3 << 20] = [b'x'; 3 << 20];
     assert!(matches!(
-        answer(&ENDLESS).unwrap_err(),
+        parse_response(&ENDLESS).unwrap_err(),
         AttachError::Io { .. }
     ));
     let (ours, _theirs) = UnixStream::pair().unwrap();
     let deadline = Instant::now() + Duration::from_millis(50);
-    let error = ask(ours, 1, &START, deadline).unwrap_err();
+    let error = execute(ours, 1, &START, deadline).unwrap_err();
     assert!(matches!(error, AttachError::Deadline { .. }), "{error}");
 }

@@ -24,7 +24,7 @@ pub enum SocketFactory {
     Plain,
     /// TLS: the class that the stub names has `Ssl` in its name.
     Tls,
-    /// In a way of the server's own; the class that knows it.
+    /// A custom socket factory, with the name of its class.
     Unknown(String),
 }
 
@@ -74,8 +74,8 @@ impl Remote {
     }
 }
 
-/// `UnicastRef` (host and port) or `UnicastRef2` (with a byte that says whether a factory follows),
-/// then the object, then a boolean that says nothing.
+/// `UnicastRef` (host and port) or `UnicastRef2` (with a byte that says whether a factory follows), then the object,
+/// then an unused boolean.
 fn reference(bytes: &[u8]) -> Option<(String, u16, ObjectId)> {
     let (kind, rest) = text(bytes)?;
     let rest = match kind {

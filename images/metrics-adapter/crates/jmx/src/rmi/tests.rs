@@ -2,14 +2,14 @@ use std::io::{Cursor, Read, Write};
 
 use crate::serialization::sample::Sample;
 use crate::serialization::{Graph, Limits, Problem, read_object};
-use crate::session::fake::answer;
+use crate::session::fake::encode_reply;
 
 use super::{Connection, LOOKUP, REGISTRY, Remote, SocketFactory};
 
-/// A stream that returns prepared answers, and records the bytes that are written to it.
+/// A stream that returns prepared replies, and records the bytes that are written to it.
 #[derive(Debug)]
 struct ScriptedStream {
-    answers: Cursor<Vec<u8>>,
+    replies: Cursor<Vec<u8>>,
     heard: Vec<u8>,
 }
 
@@ -17,7 +17,7 @@ impl Read for ScriptedStream {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         // A byte at a time: no reader may rely on more.
         let one = buffer.len().min(1);
-        self.answers.read(&mut buffer[..one])
+        self.replies.read(&mut buffer[..one])
     }
 }
 
@@ -32,11 +32,11 @@ impl Write for ScriptedStream {
     }
 }
 
-fn script(answers: &[u8]) -> ScriptedStream {
+fn script(replies: &[u8]) -> ScriptedStream {
     let mut all = b"\x4e\x00\x09127.0.0.1\x00\x00\xc0\x00".to_vec();
-    all.extend(answers);
+    all.extend(replies);
     ScriptedStream {
-        answers: Cursor::new(all),
+        replies: Cursor::new(all),
         heard: Vec::new(),
     }
 }
@@ -69,8 +69,8 @@ fn a_lookup_sends_the_bytes_that_a_registry_expects() {
     ]
     .concat();
     let bytes = [
-        answer(1, &stub(&[&reference], None)),
-        answer(1, &Sample::new()),
+        encode_reply(1, &stub(&[&reference], None)),
+        encode_reply(1, &Sample::new()),
     ]
     .concat();
     let mut connection = Connection::open(script(&bytes), Limits::default()).unwrap();
@@ -206,7 +206,8 @@ fn an_exception_has_class_message_and_cause() {
         .class("java.rmi.UnmarshalException", 2, &[])
         .reference(2)
         .string("odd bytes");
-    let mut connection = Connection::open(script(&answer(2, &body)), Limits::default()).unwrap();
+    let mut connection =
+        Connection::open(script(&encode_reply(2, &body)), Limits::default()).unwrap();
     let mut graph = Graph::default();
     let thrown = connection
         .reply(&mut graph, false)
@@ -224,7 +225,7 @@ fn an_exception_has_class_message_and_cause() {
 #[test]
 fn a_peer_that_does_not_speak_rmi_is_an_error() {
     let http = ScriptedStream {
-        answers: Cursor::new(b"HTTP/1.1 400".to_vec()),
+        replies: Cursor::new(b"HTTP/1.1 400".to_vec()),
         heard: Vec::new(),
     };
     let error = Connection::open(http, Limits::default()).unwrap_err();
@@ -233,7 +234,7 @@ fn a_peer_that_does_not_speak_rmi_is_an_error() {
         "{error}"
     );
     let silent = ScriptedStream {
-        answers: Cursor::new(Vec::new()),
+        replies: Cursor::new(Vec::new()),
         heard: Vec::new(),
     };
     let error = Connection::open(silent, Limits::default()).unwrap_err();

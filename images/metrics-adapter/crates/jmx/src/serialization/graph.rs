@@ -24,7 +24,7 @@ pub struct Graph {
     pub(super) frames: Vec<Frame>,
 }
 
-/// A node as it is looked at.
+/// A borrowed view of a node.
 #[derive(Clone, Copy, Debug)]
 pub enum View<'g> {
     /// `null`.
@@ -50,18 +50,14 @@ pub enum View<'g> {
 #[derive(Clone, Copy, Debug)]
 pub struct Object<'g> {
     graph: &'g Graph,
-    class: u32,
-    slots: u32,
-    first: u32,
+    data: ObjectNode,
 }
 
 /// An array of a graph. Elements of primitive types other than `byte` are not kept.
 #[derive(Clone, Copy, Debug)]
 pub struct Array<'g> {
     graph: &'g Graph,
-    class: u32,
-    first: u32,
-    bytes: Span,
+    data: ArrayNode,
 }
 
 /// The value of a field.
@@ -90,7 +86,7 @@ pub enum Slot {
 /// An element of an array, or a piece of what a class wrote itself.
 #[derive(Clone, Copy, Debug)]
 pub enum Item<'g> {
-    /// A block of bytes; where a block ends means nothing.
+    /// A block of bytes; block boundaries have no meaning.
     Bytes(&'g [u8]),
     /// An object.
     Node(NodeId),
@@ -113,10 +109,24 @@ pub(super) struct Span {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Node {
     Text(Span),
-    Object { class: u32, slots: u32, first: u32 },
-    Array { class: u32, first: u32, bytes: Span },
+    Object(ObjectNode),
+    Array(ArrayNode),
     Enum { class: u32, name: Span },
     Class(u32),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ObjectNode {
+    pub(super) class: u32,
+    pub(super) slots: u32,
+    pub(super) first: u32,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ArrayNode {
+    pub(super) class: u32,
+    pub(super) first: u32,
+    pub(super) bytes: Span,
 }
 
 /// A class descriptor.
@@ -127,9 +137,9 @@ pub(super) struct Class {
     pub(super) fields: u32,
     pub(super) field_count: u32,
     pub(super) parent: u32,
-    /// Fields of all classes above: where its own begin.
+    /// Number of fields in all superclasses, which is the index of this class's first field.
     pub(super) inherited: u32,
-    /// Classes above.
+    /// Number of superclasses.
     pub(super) level: u32,
     /// The object was read completely. A reference to an incomplete object could make it contain itself.
     pub(super) complete: bool,
@@ -169,9 +179,9 @@ impl NodeId {
 // === impl Graph ===
 
 impl Graph {
-    /// Forgets everything but keeps memory, up to what a usual message needs.
+    /// Empties the graph, and keeps as much memory as a typical message needs.
     pub fn clear(&mut self) {
-        /// More than this is given back.
+        /// A graph with more memory than this is freed.
         const KEPT: usize = 1 << 20;
         if self.capacity_bytes() > KEPT {
             *self = Self::default();
@@ -204,32 +214,14 @@ impl Graph {
             + of(&self.frames)
     }
 
-    /// Looks at a node.
+    /// Returns a view of a node.
     #[must_use]
     pub fn view(&self, id: NodeId) -> View<'_> {
         match self.nodes.get(id.0 as usize).copied() {
             None => View::Null,
             Some(Node::Text(span)) => View::Text(self.str(span)),
-            Some(Node::Object {
-                class,
-                slots,
-                first,
-            }) => View::Object(Object {
-                graph: self,
-                class,
-                slots,
-                first,
-            }),
-            Some(Node::Array {
-                class,
-                first,
-                bytes,
-            }) => View::Array(Array {
-                graph: self,
-                class,
-                first,
-                bytes,
-            }),
+            Some(Node::Object(data)) => View::Object(Object { graph: self, data }),
+            Some(Node::Array(data)) => View::Array(Array { graph: self, data }),
             Some(Node::Enum { class, name }) => View::Enum {
                 class: self.class_name(class),
                 name: self.str(name),
@@ -278,13 +270,13 @@ impl Graph {
             let cause = ["detail", "exception", "cause"]
                 .into_iter()
                 .filter_map(|field| self.object(object.node(field)))
-                .find(|cause| cause.slots != object.slots);
+                .find(|cause| cause.data.slots != object.data.slots);
             let Some(cause) = cause else { break };
             let detail = self.text(cause.node("detailMessage")).unwrap_or_default();
             message.push_str(&format!(" (cause: {}: {detail})", cause.class_name()));
             object = cause;
         }
-        // Enough to see what it is; a message may be megabytes.
+        // A message may have megabytes, and its beginning is enough to identify the error.
         if let Some((at, _)) = message.char_indices().nth(1000) {
             message.truncate(at);
         }
@@ -306,16 +298,16 @@ impl<'g> Object<'g> {
     /// Name of the class, such as `java.lang.Integer`.
     #[must_use]
     pub fn class_name(&self) -> &'g str {
-        self.graph.class_name(self.class)
+        self.graph.class_name(self.data.class)
     }
 
-    /// Whether its class or one above has this name.
+    /// Whether the object's class or one of its superclasses has this name.
     #[must_use]
     pub fn extends(&self, name: &str) -> bool {
         self.chain().any(|class| self.graph.str(class.name) == name)
     }
 
-    /// A field by its name; that of the lowest class where several have it.
+    /// Returns a field by its name. A field of a subclass hides that of a superclass.
     #[must_use]
     pub fn field(&self, name: &str) -> Option<Slot> {
         self.chain().find_map(|class| {
@@ -323,7 +315,7 @@ impl<'g> Object<'g> {
             let at = fields
                 .iter()
                 .position(|field| self.graph.str(field.name) == name)?;
-            Some(self.graph.slots[(self.slots + class.inherited) as usize + at])
+            Some(self.graph.slots[(self.data.slots + class.inherited) as usize + at])
         })
     }
 
@@ -341,14 +333,14 @@ impl<'g> Object<'g> {
     pub fn items(&self) -> Items<'g> {
         Items {
             graph: self.graph,
-            next: self.first,
+            next: self.data.first,
         }
     }
 
     /// All fields, including those of superclasses.
     #[must_use]
     pub fn width(&self) -> usize {
-        let class = self.graph.classes.get(self.class as usize);
+        let class = self.graph.classes.get(self.data.class as usize);
         class.map_or(0, |class| (class.inherited + class.field_count) as usize)
     }
 
@@ -356,7 +348,7 @@ impl<'g> Object<'g> {
     fn chain(&self) -> impl Iterator<Item = Class> + use<'g> {
         let graph = self.graph;
         let class = |index: u32| graph.classes.get(index as usize).copied();
-        std::iter::successors(class(self.class), move |below| class(below.parent))
+        std::iter::successors(class(self.data.class), move |below| class(below.parent))
     }
 }
 
@@ -366,7 +358,7 @@ impl<'g> Array<'g> {
     /// Name of the class, such as `[Ljava.lang.String;`.
     #[must_use]
     pub fn class_name(&self) -> &'g str {
-        self.graph.class_name(self.class)
+        self.graph.class_name(self.data.class)
     }
 
     /// Elements that are objects.
@@ -374,14 +366,14 @@ impl<'g> Array<'g> {
     pub fn items(&self) -> Items<'g> {
         Items {
             graph: self.graph,
-            next: self.first,
+            next: self.data.first,
         }
     }
 
     /// Elements of a `byte[]`, or those of a `long[]` with the highest byte first.
     #[must_use]
     pub fn bytes(&self) -> &'g [u8] {
-        &self.graph.bytes[self.bytes.from as usize..self.bytes.to as usize]
+        &self.graph.bytes[self.data.bytes.from as usize..self.data.bytes.to as usize]
     }
 }
 

@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read};
 
 use super::{JavaError, Problem};
 
-/// Bytes asked of the source at once; a string of the usual kind (at most 65,535 bytes) fits.
+/// Maximum size of one read from the source; a string of the usual kind (at most 65,535 bytes) fits.
 const BUFFER_BYTES: usize = 64 * 1024;
 
 /// A source with a buffer; a message ends where its content ends, so what was read beyond belongs
@@ -42,13 +42,13 @@ impl<R> Input<R> {
         &mut self.source
     }
 
-    /// Bytes given out so far.
+    /// Number of bytes consumed so far.
     #[must_use]
     pub fn position(&self) -> u64 {
         self.passed + self.at as u64
     }
 
-    /// From here, at most so many bytes are to come.
+    /// Limits how many more bytes may be read.
     pub fn bound(&mut self, bytes: u64) {
         self.bound = self.position().saturating_add(bytes);
     }
@@ -148,7 +148,7 @@ impl<R: Read> Input<R> {
         Ok(())
     }
 
-    /// Makes so many bytes stand in the buffer; not more than it holds.
+    /// Reads until the buffer has the requested number of bytes, which must not exceed its capacity.
     #[inline]
     fn ensure(&mut self, count: usize) -> Result<(), JavaError> {
         if self.end - self.at >= count {

@@ -8,13 +8,15 @@ use std::io::Read;
 
 use self::class::{BLOCK_DATA, EXTERNALIZABLE, SERIALIZABLE, WRITE_METHOD};
 use super::frame::{Frame, Stage};
-use super::graph::{Class, Content, Graph, Handle, Link, NONE, Node, NodeId, Slot, Span};
+use super::graph::{
+    ArrayNode, Class, Content, Graph, Handle, Link, NONE, Node, NodeId, ObjectNode, Slot, Span,
+};
 use super::{HEADER, Input, JavaError, Limits, Problem, tag};
 
 /// Number of the first handle.
 const FIRST_HANDLE: i32 = 0x7e_0000;
 
-/// Deepest nesting of class descriptors: classes above, and objects in annotations.
+/// Deepest nesting of class descriptors: superclasses, and objects in annotations.
 const NESTED_MAX: u32 = 48;
 
 /// Reads one message.
@@ -23,7 +25,7 @@ pub struct Reader<'a, R> {
     pub(super) input: &'a mut Input<R>,
     pub(super) graph: &'a mut Graph,
     limits: &'a Limits,
-    /// Descriptors under way.
+    /// Number of class descriptors that are being read.
     pub(super) nested: u32,
 }
 
@@ -87,7 +89,7 @@ impl<'a, R: Read> Reader<'a, R> {
         Ok(bytes)
     }
 
-    /// One object with all that it leads to.
+    /// Reads one object and all objects that it refers to.
     ///
     /// # Errors
     /// [`JavaError`].
@@ -104,7 +106,7 @@ impl<'a, R: Read> Reader<'a, R> {
         Ok(id)
     }
 
-    /// Begins whatever comes. Strings and the like are complete at once, others push a frame.
+    /// Begins to read the next item. Strings and the like are complete at once, others push a frame.
     fn begin(&mut self) -> Result<NodeId, JavaError> {
         match self.input.u8()? {
             tag::NULL => Ok(NodeId::NULL),
@@ -170,12 +172,12 @@ impl<'a, R: Read> Reader<'a, R> {
             slots + (inherited + field_count) as usize,
             Slot::Node(NodeId::NULL),
         );
-        let id = self.new_node_with_handle(Node::Object {
+        let id = self.new_node_with_handle(Node::Object(ObjectNode {
             class,
             slots: slots as u32,
             first: NONE,
-        })?;
-        // An externalizable class writes for those above it too.
+        }))?;
+        // An externalizable class also writes the data of its superclasses.
         let top = if flags & EXTERNALIZABLE != 0 {
             class
         } else {
@@ -192,12 +194,12 @@ impl<'a, R: Read> Reader<'a, R> {
 
     fn begin_array(&mut self) -> Result<NodeId, JavaError> {
         let class = self.non_null_class()?;
-        let node = Node::Array {
+        let array = ArrayNode {
             class,
             first: NONE,
             bytes: Span::default(),
         };
-        let id = self.new_node_with_handle(node)?;
+        let id = self.new_node_with_handle(Node::Array(array))?;
         let count = self.input.i32()?;
         if usize::try_from(count).is_ok_and(|count| count <= self.limits.elements) {
             let count = count as u32;
@@ -205,11 +207,7 @@ impl<'a, R: Read> Reader<'a, R> {
                 [b'[', code @ (b'B' | b'J')] => {
                     let size = if *code == b'J' { 8 } else { 1 };
                     let bytes = self.bytes(count.saturating_mul(size))?;
-                    self.graph.nodes[id.0 as usize] = Node::Array {
-                        class,
-                        first: NONE,
-                        bytes,
-                    };
+                    self.graph.nodes[id.0 as usize] = Node::Array(ArrayNode { bytes, ..array });
                     return Ok(id);
                 }
                 [b'[', b'Z'] => 1,
@@ -239,7 +237,7 @@ impl<'a, R: Read> Reader<'a, R> {
         }
     }
 
-    /// Goes on with the innermost node until it meets one within it, or its end.
+    /// Continues the innermost node until it ends or a nested node begins.
     fn step(&mut self) -> Result<(), JavaError> {
         let top = self.graph.frames.len() - 1;
         let mut frame = self.graph.frames[top];
@@ -299,7 +297,7 @@ impl<'a, R: Read> Reader<'a, R> {
         class: &Class,
         from: u32,
     ) -> Result<(), JavaError> {
-        let Node::Object { slots, .. } = self.graph.nodes[frame.node as usize] else {
+        let Node::Object(ObjectNode { slots, .. }) = self.graph.nodes[frame.node as usize] else {
             return self.fail(Problem::Structure("fields do not belong to an object"));
         };
         for next in from..class.field_count {
@@ -326,9 +324,9 @@ impl<'a, R: Read> Reader<'a, R> {
         Ok(())
     }
 
-    /// On to the class below, or out.
+    /// Advances to the next subclass, or completes the object.
     fn next_part(&mut self, top: usize, mut frame: Frame, level: u32) {
-        let Node::Object { class, .. } = self.graph.nodes[frame.node as usize] else {
+        let Node::Object(ObjectNode { class, .. }) = self.graph.nodes[frame.node as usize] else {
             return;
         };
         if self.graph.classes[class as usize].level == level {
@@ -340,7 +338,7 @@ impl<'a, R: Read> Reader<'a, R> {
         self.graph.frames[top] = frame;
     }
 
-    /// The class above (or the class itself) that has so many classes above it.
+    /// Returns the class or superclass at the given level of the hierarchy.
     fn part(&self, class: u32, level: u32) -> u32 {
         let mut found = class;
         while self.graph.classes[found as usize].level > level {
@@ -387,7 +385,7 @@ impl<'a, R: Read> Reader<'a, R> {
         }
     }
 
-    /// The exception that the sender met, in place of whatever was to come.
+    /// Reads the exception that the sender wrote instead of the rest of the message.
     fn aborted(&mut self) -> Result<NodeId, JavaError> {
         self.nest()?;
         self.graph.handles.clear();
@@ -408,8 +406,8 @@ impl<'a, R: Read> Reader<'a, R> {
         self.graph.frames[top].tail = index;
         if let Some(last) = self.graph.links.get_mut(tail as usize) {
             last.next = index;
-        } else if let Node::Object { first, .. } | Node::Array { first, .. } =
-            &mut self.graph.nodes[node as usize]
+        } else if let Node::Object(ObjectNode { first, .. })
+        | Node::Array(ArrayNode { first, .. }) = &mut self.graph.nodes[node as usize]
         {
             *first = index;
         }

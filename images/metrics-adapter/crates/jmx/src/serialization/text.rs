@@ -1,8 +1,8 @@
 //! Modified UTF-8: a zero is two bytes, and what lies beyond U+FFFF is a pair of surrogates of
 //! three bytes each.
 
-/// Appends the text of bytes; false where they are no modified UTF-8. Half a surrogate pair, which
-/// Java allows, becomes U+FFFD.
+/// Appends the text of bytes; returns false if they are not valid modified UTF-8. Half a surrogate pair, which Java
+/// allows, becomes U+FFFD.
 pub(super) fn decode(bytes: &[u8], to: &mut String) -> bool {
     if bytes.is_ascii()
         && let Ok(text) = std::str::from_utf8(bytes)

@@ -13,18 +13,18 @@ const RECONNECTS_MAX: u32 = 1_000;
 /// considered broken.
 const SKIPS_MAX: u32 = 3;
 
-/// How the current pass over all beans goes.
+/// State of the current pass over all beans.
 #[derive(Debug)]
 pub(super) struct BeanScan {
     /// Connections that may still be made.
     reconnects: u32,
     /// Calls that may still be left out.
     skips_left: u32,
-    /// Why one was.
-    excused: Option<SessionError>,
+    /// The error of a call that was skipped.
+    skipped_error: Option<SessionError>,
     /// The call that comes first now has failed with the connection before this one.
     retried: bool,
-    /// Whether at least one call was answered.
+    /// Whether at least one call got a reply.
     pub(super) progress: bool,
 }
 
@@ -35,15 +35,15 @@ impl BeanScan {
         Self {
             reconnects: RECONNECTS_MAX,
             skips_left: SKIPS_MAX,
-            excused: None,
+            skipped_error: None,
             retried: false,
             progress: false,
         }
     }
 
-    /// A pass without any answer has failed, even if each single failure was excused.
+    /// A pass without any reply has failed, even if each single failure was tolerated.
     pub(super) fn finish(&mut self) -> Result<(), SessionError> {
-        match self.excused.take() {
+        match self.skipped_error.take() {
             Some(error) if !self.progress => Err(error),
             _ => Ok(()),
         }
@@ -62,7 +62,7 @@ impl Session {
         deadline: Instant,
         skip: impl FnOnce(SessionError),
     ) -> Result<(), SessionError> {
-        use PipelineError::{Aborted, Astray, Failed};
+        use PipelineError::{Aborted, Failed, OutOfSync};
 
         self.scan.progress |= progress;
         let retried = std::mem::take(&mut self.scan.retried) && !progress;
@@ -73,8 +73,8 @@ impl Session {
                 skip(error);
                 Ok(())
             }
-            // The answer before is to blame; it has been given.
-            Err(Astray(error)) if progress => self.replace(error, deadline).map(drop),
+            // The previous reply caused the error, and has already been delivered.
+            Err(OutOfSync(error)) if progress => self.replace(error, deadline).map(drop),
             // The call failed on the old and on a new connection. Either this call is the reason, or the server is
             // gone.
             Err(Failed(error)) if retried && error.is_connection() && self.scan.skips_left > 0 => {
@@ -83,11 +83,10 @@ impl Session {
                 skip(SessionError::Protocol(format!(
                     "the JVM closes the connection when this bean is read: {error}"
                 )));
-                self.scan.excused = Some(error);
+                self.scan.skipped_error = Some(error);
                 Ok(())
             }
-            // The server has gone, perhaps come back. Where nothing was said at all it is not tried
-            // twice.
+            // The server has disconnected, and may have restarted. Retry once, unless it has sent nothing at all.
             Err(Failed(error))
                 if !retried
                     && error.is_connection()
@@ -97,11 +96,11 @@ impl Session {
                 self.scan.retried = true;
                 Ok(())
             }
-            Err(Astray(error) | Failed(error)) => Err(error),
+            Err(OutOfSync(error) | Failed(error)) => Err(error),
         }
     }
 
-    /// Connects anew within a pass; gives back why.
+    /// Reconnects within a pass. Returns the error that made this necessary.
     fn replace(
         &mut self,
         why: SessionError,

@@ -14,7 +14,7 @@ use crate::{Number, Value};
 /// Deepest nesting of composite and tabular data.
 const DEPTH_MAX: usize = 16;
 
-/// Most index columns of a table.
+/// Maximum number of index columns of a table.
 const INDEX_MAX: usize = 64;
 
 /// Converts a Java object to a value. Objects that are nested too deeply, are too large, or have a

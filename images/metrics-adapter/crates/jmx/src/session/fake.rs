@@ -1,4 +1,4 @@
-//! A JMX server for tests, which can answer as no real JVM does.
+//! A JMX server for tests, which can send replies that no real JVM sends.
 
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};
@@ -22,19 +22,19 @@ pub struct Call {
     pub connection: usize,
 }
 
-/// The answer to a call.
+/// The reply to a call.
 pub enum Action {
     Value(Sample),
     Throw(Sample),
-    /// An answer with a header and no value.
+    /// A reply with a header and no value.
     Void,
     Raw(Vec<u8>),
-    /// At most so many bytes of an answer, then the end.
+    /// A reply that is truncated to this many bytes, after which the connection is closed.
     Cut(Sample, usize),
-    /// An answer that begins well and goes on with the same piece for ever.
+    /// A reply with a valid beginning, followed by an endlessly repeated piece.
     Endless(Sample, Sample),
     Close,
-    /// The server never answers.
+    /// The server never replies.
     Hang,
 }
 
@@ -79,7 +79,7 @@ impl Fake {
                 let behaviour = Arc::clone(&behaviour);
                 std::thread::spawn(move || {
                     if connection >= server.connections_max {
-                        // This connection is accepted, but gets no answer.
+                        // This connection is accepted, but gets no reply.
                         let _ = std::io::copy(&mut stream.unwrap(), &mut std::io::sink());
                         return;
                     }
@@ -151,17 +151,17 @@ impl Fake {
                 action => action,
             };
             match action {
-                Action::Value(value) => out.write_all(&answer(1, &value))?,
-                Action::Void => out.write_all(&answer(1, &Sample::new()))?,
-                Action::Throw(thrown) => out.write_all(&answer(2, &thrown))?,
+                Action::Value(value) => out.write_all(&encode_reply(1, &value))?,
+                Action::Void => out.write_all(&encode_reply(1, &Sample::new()))?,
+                Action::Throw(thrown) => out.write_all(&encode_reply(2, &thrown))?,
                 Action::Raw(bytes) => out.write_all(&bytes)?,
                 Action::Cut(value, bytes) => {
-                    let answer = answer(1, &value);
-                    out.write_all(&answer[..bytes.min(answer.len())])?;
+                    let reply = encode_reply(1, &value);
+                    out.write_all(&reply[..bytes.min(reply.len())])?;
                     return Ok(());
                 }
                 Action::Endless(begin, piece) => {
-                    out.write_all(&answer(1, &begin))?;
+                    out.write_all(&encode_reply(1, &begin))?;
                     let pieces = piece.bytes[4..].repeat(5_000);
                     loop {
                         out.write_all(&pieces)?;
@@ -174,8 +174,8 @@ impl Fake {
     }
 }
 
-/// The bytes of an answer.
-pub fn answer(kind: u8, body: &Sample) -> Vec<u8> {
+/// Encodes a reply.
+pub fn encode_reply(kind: u8, body: &Sample) -> Vec<u8> {
     let mut head = vec![kind];
     head.extend([7; 14]);
     [

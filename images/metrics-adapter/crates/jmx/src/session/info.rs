@@ -7,11 +7,11 @@ use std::collections::HashSet;
 
 use crate::serialization::{Graph, NodeId, Slot, View};
 
+use super::SessionError;
 use super::budget::{Budget, BudgetExceeded};
-use super::{SessionError, text};
 use crate::{AttributeInfo, ObjectName};
 
-/// The names in a set. Those that are no names are left out.
+/// The names in a set. Invalid names are skipped.
 pub(super) fn names(graph: &Graph, root: NodeId) -> Result<Vec<ObjectName>, SessionError> {
     let Some(set) = graph.object(root) else {
         return Ok(Vec::new());
@@ -61,7 +61,8 @@ pub(super) fn attributes(graph: &Graph, root: NodeId) -> Result<Vec<AttributeInf
         budget
             .value(length)
             .map_err(|BudgetExceeded| too_large_error("attributes"))?;
-        let [name, declared, description] = ids.map(|id| text(graph, id));
+        let [name, declared, description] =
+            ids.map(|id| graph.text(id).unwrap_or_default().to_owned());
         let readable = attribute.field("isRead") == Some(Slot::Boolean(true));
         infos.push(AttributeInfo {
             name,

@@ -15,7 +15,7 @@ use super::{SessionError, Target, methods};
 /// another program, and no call has been sent that could hold a thread there.
 const GREETING_MAX: Duration = Duration::from_secs(30);
 
-/// Connects and logs in; gives the way to the connection object.
+/// Connects and logs in; returns the route to the connection object.
 pub(super) fn login(target: &Target, deadline: Instant) -> Result<Pipeline, SessionError> {
     let mut graph = Graph::default();
     let (server, reached) = match &target.stub {
@@ -29,7 +29,7 @@ pub(super) fn login(target: &Target, deadline: Instant) -> Result<Pipeline, Sess
             (server, Some(reached))
         }
     };
-    // An attacker may run a registry without TLS. Its answers must not make this client send the password.
+    // An attacker may run a registry without TLS. Its replies must not make this client send the password.
     if target.tls.is_some()
         && target.credentials.is_some()
         && server.factory == SocketFactory::Plain
@@ -101,7 +101,7 @@ pub(super) fn connect_again(
     Ok(Pipeline::new(reached, like.object))
 }
 
-/// The connection there is, where the object lives behind it, else a new one.
+/// Reuses the existing connection if it leads to the object, and otherwise opens a new one.
 fn follow(
     target: &Target,
     remote: &Remote,
@@ -171,7 +171,7 @@ fn dial(
     })
 }
 
-/// Why there was no greeting, in the words of a configuration where another one would help.
+/// Explains a failed handshake, and names the setting to change if that would help.
 fn greeting(error: JavaError, name: &str, tls: bool) -> SessionError {
     // First byte of a TLS alert.
     const ALERT: u8 = 0x15;

@@ -1,5 +1,5 @@
-//! Sends many calls without waiting for each answer. The calls without an answer are limited to what the buffers
-//! between both sides can hold. Otherwise each side could wait for the other one to read.
+//! Sends many calls without waiting for each reply. The calls in flight are limited to what the buffers between both
+//! sides can hold. Otherwise each side could wait for the other one to read.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -11,10 +11,10 @@ use crate::serialization::{Graph, JavaError, NodeId, Problem};
 use super::SessionError;
 use super::stream::Stream;
 
-/// Maximum number of calls without an answer.
+/// Maximum number of calls in flight.
 const CALLS_MAX: usize = 512;
 
-/// Maximum number of bytes of calls without an answer, but for one call that is larger alone.
+/// Maximum total size of the calls in flight, in bytes. A single call may be larger.
 const BYTES_MAX: usize = 64 * 1024;
 
 /// Bytes of a JMX call, except for its names.
@@ -28,14 +28,13 @@ pub(super) struct ServerConnection {
     pub(super) port: u16,
 }
 
-/// A stream to the connection object of a session. There may be several: the server answers each
-/// on a thread of its own.
+/// A stream to the connection object of a session. There may be several: the server serves each on a thread of its own.
 #[derive(Debug)]
 pub(super) struct Pipeline {
     pub(super) reached: ServerConnection,
     pub(super) object: ObjectId,
     pub(super) graph: Graph,
-    /// Bytes may be anywhere in a message; nothing can be read any more.
+    /// The stream has lost its position in a message, so nothing more can be read.
     pub(super) broken: bool,
 }
 
@@ -43,25 +42,24 @@ pub(super) struct Pipeline {
 pub(super) struct Calls<'a> {
     pub(super) method: Method,
     pub(super) range: Range<usize>,
-    /// Bytes of the arguments, about.
+    /// Approximate size of the arguments, in bytes.
     pub(super) size: &'a dyn Fn(usize) -> usize,
     /// Appends the arguments.
     pub(super) send: &'a mut dyn FnMut(usize, &mut Vec<u8>),
 }
 
-/// Why not all calls have an answer.
+/// Why some calls got no reply.
 #[derive(Debug)]
 pub(super) enum PipelineError {
-    /// The server gave up in the middle of the answer to the first call that has none, or we did.
+    /// The server or this client aborted the reply to the oldest call in flight.
     Aborted(SessionError),
-    /// Where that answer should begin, there is something else: what came before was not read to
-    /// its end, or beyond.
-    Astray(SessionError),
+    /// The next reply does not begin where expected: too little or too much of the previous one was read.
+    OutOfSync(SessionError),
     /// The connection failed.
     Failed(SessionError),
 }
 
-/// Receives an answer: its index, its graph, and the result or the exception.
+/// Receives a reply: its index, its graph, and the result or the exception.
 pub(super) type OnReply<'a> = dyn FnMut(usize, &Graph, Result<NodeId, NodeId>) + 'a;
 
 // === impl ServerConnection ===
@@ -114,7 +112,7 @@ impl Pipeline {
         !self.broken && connection.flush().is_ok()
     }
 
-    /// Sends all calls and takes their answers in order.
+    /// Sends all calls and reads their replies in order.
     pub(super) fn call_all(
         &mut self,
         calls: Calls<'_>,
@@ -130,18 +128,18 @@ impl Pipeline {
             send,
         } = calls;
         let mut next = range.start;
-        let mut under_way: VecDeque<usize> = VecDeque::with_capacity(CALLS_MAX);
+        let mut in_flight: VecDeque<usize> = VecDeque::with_capacity(CALLS_MAX);
         let mut bytes = 0;
         for index in range.clone() {
             // Half a window at a time: one system call for many calls.
-            if under_way.len() <= CALLS_MAX / 2 && bytes <= BYTES_MAX / 2 {
-                while next < range.end && under_way.len() < CALLS_MAX {
+            if in_flight.len() <= CALLS_MAX / 2 && bytes <= BYTES_MAX / 2 {
+                while next < range.end && in_flight.len() < CALLS_MAX {
                     let more = size(next) + CALL_BYTES;
                     if bytes + more > BYTES_MAX && bytes > 0 {
                         break;
                     }
                     send(next, self.reached.connection.call(&self.object, method));
-                    under_way.push_back(more);
+                    in_flight.push_back(more);
                     bytes += more;
                     next += 1;
                 }
@@ -149,7 +147,7 @@ impl Pipeline {
                     return Err(PipelineError::Failed(self.failed(error)));
                 }
             }
-            bytes -= under_way.pop_front().unwrap_or(0);
+            bytes -= in_flight.pop_front().unwrap_or(0);
             match self.reached.connection.reply(&mut self.graph, false) {
                 Ok(reply) => {
                     if let Err(thrown) = reply.result {
@@ -163,7 +161,7 @@ impl Pipeline {
                 }
                 Err(error) => return Err(self.stopped(error)),
             }
-            // Answers that have already arrived can be read without waiting.
+            // Replies that have already arrived can be read without waiting.
             if Instant::now() >= deadline && index + 1 < range.end {
                 self.broken = true;
                 return Err(PipelineError::Failed(SessionError::Deadline));
@@ -172,8 +170,8 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Some answers cannot be read: an `Externalizable` does not say where its data ends, and `writeObject` may leave
-    /// out fields that its class declares. Others are too large. In both cases, the answers of other beans are not
+    /// Some replies cannot be read: an `Externalizable` does not say where its data ends, and `writeObject` may leave
+    /// out fields that its class declares. Others are too large. In both cases, the replies for other beans are not
     /// lost.
     fn stopped(&mut self, error: JavaError) -> PipelineError {
         let failed = matches!(error.problem, Problem::Io(_) | Problem::End);
@@ -182,7 +180,7 @@ impl Pipeline {
         match (failed, within) {
             (true, _) => PipelineError::Failed(error),
             (false, true) => PipelineError::Aborted(error),
-            (false, false) => PipelineError::Astray(error),
+            (false, false) => PipelineError::OutOfSync(error),
         }
     }
 

@@ -72,13 +72,13 @@ impl Stream {
         }
     }
 
-    /// Ends it at once, without a word.
+    /// Closes the connection immediately, without sending anything.
     pub(super) fn shutdown(&mut self) {
         let timed = match self {
             Self::Plain(timed) => timed,
             Self::Tls(stream) => &mut stream.sock,
         };
-        // One that has ended already cannot be ended.
+        // The error of an already closed connection does not matter.
         let _ = timed.tcp.shutdown(Shutdown::Both);
     }
 

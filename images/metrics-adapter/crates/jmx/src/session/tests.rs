@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use sha1::{Digest, Sha1};
 
-use super::fake::{Action, Call, Fake, answer, exception, info, list, names};
+use super::fake::{Action, Call, Fake, encode_reply, exception, info, list, names};
 use super::{BeanRequest, Session, SessionError, Target, methods};
 use crate::serialization::sample::Sample;
 use crate::{Number, ObjectName, Value};
@@ -28,15 +28,15 @@ fn wanted<'a>(names: &'a [ObjectName], attributes: &'a [String]) -> Vec<BeanRequ
         .collect()
 }
 
-/// All answers with their indices, as they came.
+/// All results with their indices, in the order of arrival.
 fn read(session: &mut Session, wanted: &[BeanRequest<'_>]) -> Vec<(usize, Vec<(String, Value)>)> {
-    let mut answers = Vec::new();
+    let mut results = Vec::new();
     session
-        .values(wanted, soon(), &mut |index, answer| {
-            answers.push((index, answer.unwrap_or_default()));
+        .values(wanted, soon(), &mut |index, result| {
+            results.push((index, result.unwrap_or_default()));
         })
         .unwrap();
-    answers
+    results
 }
 
 fn number(value: i64) -> Value {
@@ -144,7 +144,7 @@ fn a_session_logs_in_reads_and_closes() {
         "the JVM threw an exception: javax.management.InstanceNotFoundException: d:e=\"f,g\""
     );
     let attributes = ["Count".to_owned(), "Size".to_owned()];
-    let answers = read(
+    let results = read(
         &mut session,
         &[BeanRequest {
             name: &found[0],
@@ -155,7 +155,7 @@ fn a_session_logs_in_reads_and_closes() {
         ("Count".to_owned(), number(7)),
         ("Size".to_owned(), number(7)),
     ];
-    assert_eq!(answers, [(0, pairs)]);
+    assert_eq!(results, [(0, pairs)]);
     session.ping(soon()).unwrap();
     session.close();
     assert_eq!(
@@ -185,8 +185,8 @@ fn a_wrong_password_is_reported_with_the_servers_message() {
 }
 
 #[test]
-fn thousands_of_large_answers_cause_no_deadlock() {
-    // The server answers each call before it reads the next, 20 KB at a time, 40 MB in all.
+fn thousands_of_large_replies_cause_no_deadlock() {
+    // The server replies to each call before it reads the next, 20 KB at a time, 40 MB in all.
     let fake = Fake::start(|call| match call.hash {
         hash if hash == methods::GET_ATTRIBUTES.hash => {
             let text = "x".repeat(20_000);
@@ -199,15 +199,15 @@ fn thousands_of_large_answers_cause_no_deadlock() {
     let names = object_names(2_000);
     let attributes = ["A".repeat(300)];
     let wanted = wanted(&names, &attributes);
-    let answers = read(&mut session, &wanted);
+    let results = read(&mut session, &wanted);
     assert!(
-        answers
+        results
             .iter()
             .enumerate()
             .all(|(at, (index, _))| at == *index)
     );
-    assert_eq!(answers.len(), 2_000);
-    assert!(matches!(&answers[1_999].1[0].1, Value::Text(text) if text.len() == 20_000));
+    assert_eq!(results.len(), 2_000);
+    assert!(matches!(&results[1_999].1[0].1, Value::Text(text) if text.len() == 20_000));
 }
 
 #[test]
@@ -230,13 +230,13 @@ fn a_bean_that_fails_as_a_whole_is_read_by_attribute() {
     let attributes = ["Good".to_owned(), "Bad".to_owned()];
     let wanted = wanted(&names, &attributes);
     for round in 1..3 {
-        let answers = read(&mut session, &wanted);
-        let counts: Vec<_> = answers
+        let results = read(&mut session, &wanted);
+        let counts: Vec<_> = results
             .iter()
             .map(|(index, found)| (*index, found.len()))
             .collect();
         assert_eq!(counts, [(0, 2), (2, 0), (3, 2), (1, 1)]);
-        assert_eq!(answers[3].1, [("Good".to_owned(), number(7))]);
+        assert_eq!(results[3].1, [("Good".to_owned(), number(7))]);
         // The bulk call is not tried again.
         assert_eq!(
             fake.calls(methods::GET_ATTRIBUTES).len(),
@@ -248,11 +248,11 @@ fn a_bean_that_fails_as_a_whole_is_read_by_attribute() {
 
 #[test]
 fn a_server_restart_during_a_read_causes_one_reconnect() {
-    let answered = AtomicUsize::new(0);
+    let replies = AtomicUsize::new(0);
     let fake = Fake::start(move |call| {
         if call.hash == methods::GET_ATTRIBUTES.hash {
-            // Half an answer, then nothing; on the first stream.
-            if call.connection == 0 && answered.fetch_add(1, Ordering::Relaxed) == 300 {
+            // Half a reply, then nothing; on the first stream.
+            if call.connection == 0 && replies.fetch_add(1, Ordering::Relaxed) == 300 {
                 return Action::Cut(list(["A"], |_, sample| sample.integer(7)), 60);
             }
         }
@@ -262,14 +262,14 @@ fn a_server_restart_during_a_read_causes_one_reconnect() {
     let names = object_names(2_000);
     let attributes = ["A".to_owned()];
     let wanted = wanted(&names, &attributes);
-    let answers = read(&mut session, &wanted);
+    let results = read(&mut session, &wanted);
     assert!(
-        answers
+        results
             .iter()
             .enumerate()
             .all(|(at, (index, found))| at == *index && found.len() == 1)
     );
-    assert_eq!(answers.len(), 2_000);
+    assert_eq!(results.len(), 2_000);
     assert_eq!(fake.calls(methods::NEW_CLIENT).len(), 2);
 }
 
@@ -293,12 +293,12 @@ fn many_beans_are_read_over_several_connections_and_arrive_in_order() {
     let attributes = ["A".to_owned()];
     let wanted = wanted(&names, &attributes);
     for round in 0..2 {
-        let answers = read(&mut session, &wanted);
-        let good = answers
+        let results = read(&mut session, &wanted);
+        let good = results
             .iter()
             .enumerate()
             .all(|(at, (index, found))| at == *index && found.len() == 1);
-        assert!(good && answers.len() == 2_000, "{round}");
+        assert!(good && results.len() == 2_000, "{round}");
     }
     let calls = fake.calls(methods::GET_ATTRIBUTES);
     let on = |connection| {
@@ -325,7 +325,10 @@ fn a_server_with_one_connection_to_spare_is_read_over_one() {
     let attributes = ["A".to_owned()];
     let wanted = wanted(&names, &attributes);
     assert_eq!(read(&mut session, &wanted).len(), 600);
-    assert!(session.lone, "it is not waited for a second time");
+    assert!(
+        session.is_single_stream,
+        "it is not waited for a second time"
+    );
     assert_eq!(read(&mut session, &wanted).len(), 600);
     assert_eq!(fake.calls(methods::NEW_CLIENT).len(), 1);
 }
@@ -345,9 +348,9 @@ fn a_missing_remote_object_does_not_mark_beans_as_unreadable() {
     let names = object_names(6);
     let attributes = ["A".to_owned()];
     let wanted = wanted(&names, &attributes);
-    let answers = read(&mut session, &wanted);
+    let results = read(&mut session, &wanted);
     assert!(
-        answers
+        results
             .iter()
             .enumerate()
             .all(|(at, (index, found))| at == *index && found.len() == 1)
@@ -357,7 +360,7 @@ fn a_missing_remote_object_does_not_mark_beans_as_unreadable() {
 }
 
 #[test]
-fn a_connection_that_closes_without_an_answer_is_an_error() {
+fn a_connection_that_closes_without_a_reply_is_an_error() {
     let fake = Fake::start(|call| match call.hash {
         hash if hash == methods::NEW_CLIENT.hash => Action::Void,
         _ => Action::Close,
@@ -404,7 +407,7 @@ fn a_call_to_a_hanging_server_fails_at_the_deadline() {
 }
 
 #[test]
-fn hostile_answers_end_the_session() {
+fn hostile_replies_end_the_session() {
     let hash = methods::QUERY_NAMES.hash;
     let deep = (0..5_000).fold(
         Sample::new()
@@ -416,8 +419,8 @@ fn hostile_answers_end_the_session() {
     );
     let looped = Sample::new().object().class("A", 2, &[]).reference(0);
     for (bytes, what) in [
-        (answer(1, &deep), "levels of nested objects"),
-        (answer(1, &looped), "does not lead to a class"),
+        (encode_reply(1, &deep), "levels of nested objects"),
+        (encode_reply(1, &looped), "does not lead to a class"),
         (
             b"HTTP/1.1 400 Bad Request\r\n".to_vec(),
             "expected the reply to a call",
@@ -455,12 +458,12 @@ fn errors_name_missing_tls_and_an_unknown_advertised_host() {
 fn a_password_meant_for_tls_is_not_sent_without() {
     let fake = Fake::start(|_| Action::Void);
     let mut target = fake.target();
-    let nobody = rustls::ClientConfig::builder_with_provider(
+    let untrusting = rustls::ClientConfig::builder_with_provider(
         rustls::crypto::ring::default_provider().into(),
     );
-    let nobody = nobody.with_safe_default_protocol_versions().unwrap();
-    let nobody = nobody.with_root_certificates(rustls::RootCertStore::empty());
-    target.tls = Some(nobody.with_no_client_auth().into());
+    let untrusting = untrusting.with_safe_default_protocol_versions().unwrap();
+    let untrusting = untrusting.with_root_certificates(rustls::RootCertStore::empty());
+    target.tls = Some(untrusting.with_no_client_auth().into());
     target.credentials = Some(("reader".to_owned(), "secret".to_owned().into()));
     let error = Session::connect(&target, soon()).unwrap_err();
     assert!(

@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 
 use crate::ObjectName;
 
-/// Maximum number of beans that something is remembered of; beyond, all is forgotten and learnt again.
+/// Maximum number of remembered beans. Beyond it, all entries are cleared and learnt again.
 const BEANS_MAX: usize = 10_000;
 
 /// Maximum number of attributes refused of one bean.
@@ -25,7 +25,7 @@ pub(super) struct Unreadable {
 
 #[derive(Debug)]
 struct UnreadableBean {
-    /// Attributes that end the connection when they are asked for.
+    /// Attributes that end the connection when they are requested.
     refused: HashSet<String>,
     bulk: Bulk,
     /// Number of the pass in which this was learnt.
@@ -61,7 +61,7 @@ impl Unreadable {
         }
     }
 
-    /// Whether an attribute may be asked for.
+    /// Whether an attribute may be requested.
     pub(super) fn allows(&self, bean: &ObjectName, attribute: &str) -> bool {
         self.beans
             .get(bean)
@@ -73,7 +73,7 @@ impl Unreadable {
         !self.beans.is_empty() && self.beans.contains_key(bean)
     }
 
-    /// Whether the attributes of a bean are to be asked for one by one.
+    /// Whether the attributes of a bean must be requested one by one.
     pub(super) fn is_read_by_attribute(&self, bean: &ObjectName) -> bool {
         self.beans
             .get(bean)
@@ -90,7 +90,7 @@ impl Unreadable {
         }
     }
 
-    /// Asking for all attributes ended the connection; one of them may be to blame.
+    /// Records that requesting all attributes broke the connection. One of them may be the cause.
     pub(super) fn suspect(&mut self, bean: &ObjectName) {
         let known = self.known(bean);
         if known.bulk == Bulk::Works {
@@ -109,7 +109,7 @@ impl Unreadable {
         }
     }
 
-    pub(super) fn ask_singly(&mut self, bean: &ObjectName) {
+    pub(super) fn mark_singly(&mut self, bean: &ObjectName) {
         self.known(bean).bulk = Bulk::Fails;
     }
 

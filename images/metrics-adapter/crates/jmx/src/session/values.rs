@@ -8,15 +8,15 @@ use crate::serialization::{push_null, push_object_name, push_string, push_string
 
 use super::budget::{Budget, BudgetExceeded};
 use super::pipeline::{Calls, Pipeline, PipelineError};
-use super::{Answer, BeanRequest, Session, SessionError, Value, convert, login, methods};
+use super::{BeanRequest, BeanResult, Session, SessionError, Value, convert, login, methods};
 
-/// The bean is gone: asking for its attributes one by one is of no use.
+/// The bean is gone: requesting its attributes one by one would not help.
 const GONE: &str = "javax.management.InstanceNotFoundException";
 
 /// Maximum number of streams that values are read over at a time.
 const LANES_MAX: usize = 4;
 
-/// How long a further stream may take to be there.
+/// Timeout for opening an additional stream.
 const LANE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Memory limit for the values that an additional connection buffers until they can be delivered in
@@ -26,13 +26,13 @@ const HELD_BYTES_MAX: usize = 32 << 20;
 /// Beans that are worth a stream of their own.
 const LANE_BEANS: usize = 250;
 
-/// Beans to be read with one call each: index, and the attributes to ask for.
+/// Beans to be read with one call each: index, and the attributes to request.
 type BulkReads<'a> = [(usize, Cow<'a, [String]>)];
 
 /// The result of such a call.
 enum Outcome {
-    Answer(Answer),
-    /// An exception, for more than being gone; or it is too much at once.
+    Done(BeanResult),
+    /// The call threw an exception although the bean exists, or its reply is too large.
     Threw,
 }
 
@@ -41,7 +41,7 @@ impl Session {
         &mut self,
         wanted: &[BeanRequest<'_>],
         deadline: Instant,
-        each: &mut dyn FnMut(usize, Answer),
+        each: &mut dyn FnMut(usize, BeanResult),
     ) -> Result<(), SessionError> {
         let memory = &self.unreadable;
         let mut singly: Vec<usize> = Vec::new();
@@ -59,9 +59,9 @@ impl Session {
         }
         let mut threw = Vec::new();
         let read = self.beans(wanted, &at_once, &mut singly, &mut threw, deadline, each);
-        // Whatever comes of this pass, the next one is to know.
+        // Record this now, so that the next pass knows it even if this one fails.
         for index in threw {
-            self.unreadable.ask_singly(wanted[index].name);
+            self.unreadable.mark_singly(wanted[index].name);
             singly.push(index);
         }
         read?;
@@ -80,10 +80,10 @@ impl Session {
         singly: &mut Vec<usize>,
         threw: &mut Vec<usize>,
         deadline: Instant,
-        each: &mut dyn FnMut(usize, Answer),
+        each: &mut dyn FnMut(usize, BeanResult),
     ) -> Result<(), SessionError> {
         let mut take = |place: usize, outcome| match outcome {
-            Outcome::Answer(answer) => each(at_once[place].0, answer),
+            Outcome::Done(result) => each(at_once[place].0, result),
             Outcome::Threw => threw.push(at_once[place].0),
         };
         let mut pipelines = self.pipelines(at_once.len(), deadline);
@@ -122,7 +122,7 @@ impl Session {
                 take(range.start, outcome);
                 range.start += 1;
             }
-            // Whatever ended the stream: here it is dealt with.
+            // The first connection handles the error that ended the stream.
             self.pass(wanted, at_once, range, singly, deadline, &mut take)?;
         }
         pipelines.retain(|pipeline| pipeline.object == self.pipeline.object);
@@ -130,18 +130,18 @@ impl Session {
         Ok(())
     }
 
-    /// Streams besides the first for so many beans. One that cannot be had is done without.
+    /// Opens additional streams for this number of beans. A stream that cannot be opened is skipped.
     fn pipelines(&mut self, beans: usize, deadline: Instant) -> Vec<Pipeline> {
         let count = (beans / LANE_BEANS).clamp(1, LANES_MAX) - 1;
         let mut pipelines = std::mem::take(&mut self.more);
-        while pipelines.len() < count && !self.lone {
+        while pipelines.len() < count && !self.is_single_stream {
             // A server at its connection limit may leave a new connection waiting, so the login gets a short deadline.
             let now = Instant::now();
             let left = deadline.saturating_duration_since(now);
             let login_deadline = now + LANE_TIMEOUT.min(left / 4);
             match login::connect_again(&self.target, &mut self.pipeline, login_deadline) {
                 Ok(pipeline) => pipelines.push(pipeline),
-                Err(_) => self.lone = true,
+                Err(_) => self.is_single_stream = true,
             }
         }
         pipelines.truncate(count);
@@ -181,7 +181,7 @@ impl Session {
                 Err(PipelineError::Aborted(_)) => {
                     self.unreadable.suspect(wanted[at_once[at].0].name)
                 }
-                Err(PipelineError::Astray(_)) if progress => {
+                Err(PipelineError::OutOfSync(_)) if progress => {
                     self.unreadable.suspect(wanted[at_once[at - 1].0].name);
                 }
                 _ => {}
@@ -192,7 +192,7 @@ impl Session {
                     singly.push(at_once[at].0);
                 } else {
                     // Each of its attributes may end the connection, too.
-                    take(at, Outcome::Answer(Err(error)));
+                    take(at, Outcome::Done(Err(error)));
                 }
                 done += 1;
             })?;
@@ -206,7 +206,7 @@ impl Session {
         wanted: &[BeanRequest<'_>],
         singly: &[usize],
         deadline: Instant,
-        each: &mut dyn FnMut(usize, Answer),
+        each: &mut dyn FnMut(usize, BeanResult),
     ) -> Result<(), SessionError> {
         let mut pairs: Vec<(usize, &str)> = Vec::new();
         for (at, index) in singly.iter().enumerate() {
@@ -251,7 +251,7 @@ impl Session {
                         Err(thrown) => {
                             let (class, message) = graph.throwable(thrown);
                             if class == GONE {
-                                gathered.answer = Err(SessionError::Remote { class, message });
+                                gathered.result = Err(SessionError::Remote { class, message });
                             }
                         }
                     }
@@ -259,7 +259,7 @@ impl Session {
             let progress = done > from;
             let to_blame = match &outcome {
                 Err(PipelineError::Aborted(_)) => Some(done),
-                Err(PipelineError::Astray(_)) if progress => Some(done - 1),
+                Err(PipelineError::OutOfSync(_)) if progress => Some(done - 1),
                 _ => None,
             };
             if let Some((at, attribute)) = to_blame.and_then(|place| pairs.get(place)) {
@@ -282,10 +282,10 @@ impl Session {
 /// Groups values that were read one attribute at a time by their bean.
 struct ValueCollector<'a> {
     singly: &'a [usize],
-    each: &'a mut dyn FnMut(usize, Answer),
+    each: &'a mut dyn FnMut(usize, BeanResult),
     /// The bean whose values come, as a place in `singly`.
     at: usize,
-    answer: Answer,
+    result: BeanResult,
     /// For all values of the bean together.
     budget: Budget,
 }
@@ -293,28 +293,28 @@ struct ValueCollector<'a> {
 // === impl ValueCollector ===
 
 impl<'a> ValueCollector<'a> {
-    fn new(singly: &'a [usize], each: &'a mut dyn FnMut(usize, Answer)) -> Self {
+    fn new(singly: &'a [usize], each: &'a mut dyn FnMut(usize, BeanResult)) -> Self {
         Self {
             singly,
             each,
             at: 0,
-            answer: Ok(Vec::new()),
+            result: Ok(Vec::new()),
             budget: Budget::reply(),
         }
     }
 
-    /// On to a bean further on; those before it are complete.
+    /// Advances to a later bean, and delivers the beans before it.
     fn proceed(&mut self, at: usize) {
         while self.at < at {
-            let answer = std::mem::replace(&mut self.answer, Ok(Vec::new()));
-            (self.each)(self.singly[self.at], answer);
+            let result = std::mem::replace(&mut self.result, Ok(Vec::new()));
+            (self.each)(self.singly[self.at], result);
             self.at += 1;
             self.budget = Budget::reply();
         }
     }
 
     fn push(&mut self, attribute: &str, value: Value) {
-        if let Ok(values) = &mut self.answer {
+        if let Ok(values) = &mut self.result {
             values.push((attribute.to_owned(), value));
         }
     }
@@ -372,14 +372,14 @@ fn read(
             Ok(root) => {
                 let name = wanted[at_once[place].0].name.as_str().len();
                 match convert::list(graph, root, name, &mut budget) {
-                    Ok(values) => Outcome::Answer(Ok(values)),
+                    Ok(values) => Outcome::Done(Ok(values)),
                     Err(BudgetExceeded) => Outcome::Threw,
                 }
             }
             Err(thrown) => {
                 let (class, message) = graph.throwable(thrown);
                 if class == GONE {
-                    Outcome::Answer(Err(SessionError::Remote { class, message }))
+                    Outcome::Done(Err(SessionError::Remote { class, message }))
                 } else {
                     Outcome::Threw
                 }
@@ -389,7 +389,7 @@ fn read(
     })
 }
 
-/// Bytes of the names in a call, about.
+/// Approximate size of the names in a call, in bytes.
 fn size(bean: &BeanRequest<'_>) -> usize {
     let attributes: usize = bean.attributes.iter().map(|name| name.len() + 3).sum();
     bean.name.as_str().len() + attributes

@@ -48,10 +48,8 @@ pub(super) fn parse(file: &Path, text: &str) -> Result<Mapping, ConfigError> {
     }
     let mut mapping = Mapping {
         unmapped: defaults.settings.clone(),
-        rules: Vec::new(),
         globs: Globs::new(defaults.ordered),
-        regexes: Vec::new(),
-        warnings: Vec::new(),
+        ..Mapping::default()
     };
     let rules = match keys.mappings {
         Some(list) => list.field(&top).items()?,

@@ -1,8 +1,7 @@
 //! Regular expressions in Go's syntax, for the `regex` crate.
 //!
-//! Both are RE2's children; what differs is rewritten. In Go `\d`, `\s`, `\w` and `\b` are ASCII,
-//! `[` and `&&` in a class are characters, a brace that repeats nothing is one too, and `\Q…\E`
-//! quotes.
+//! Both syntaxes derive from RE2, and this module translates the differences. In Go `\d`, `\s`, `\w` and `\b` are
+//! ASCII, `[` and `&&` in a class are characters, a brace that repeats nothing is one too, and `\Q…\E` quotes.
 
 use regex::{Regex, RegexBuilder};
 
@@ -18,7 +17,7 @@ pub(super) fn compile(go: &str) -> Result<Regex, String> {
         regex::Error::CompiledTooBig(_) => {
             "the compiled expression is larger than 1 MiB".to_owned()
         }
-        // The last line says it; those before draw the place in what `translate` has made.
+        // The last line has the reason. The lines before it point into the translated expression.
         error => {
             let text = error.to_string();
             let line = text.lines().last().unwrap_or_default();

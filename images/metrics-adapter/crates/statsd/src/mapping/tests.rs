@@ -1,7 +1,7 @@
 //! Mapping files with what they make of names.
 //!
-//! A question is a kind (`c`, `g`, `o`) and a name; an answer is the metric as it would stand on
-//! the page, `drop` before it where the rule discards, or `-` where no rule matches.
+//! A question is a kind (`c`, `g`, `o`) and a name; a result is the metric as it would stand on the page, `drop` before
+//! it where the rule discards, or `-` where no rule matches.
 
 use proptest::prelude::*;
 
@@ -18,7 +18,7 @@ fn mapping(text: &str) -> Mapping {
     }
 }
 
-fn answer(mapping: &Mapping, question: &str) -> String {
+fn mapped_metric(mapping: &Mapping, question: &str) -> String {
     let (kind, name) = question.split_once(' ').unwrap();
     let kind = match kind {
         "c" => MetricType::Counter,
@@ -82,9 +82,9 @@ fn the_first_of_many_rules_wins_as_if_they_were_tried_one_by_one() {
             };
             let expected = patterns.iter().position(matches);
             let expected = expected.map_or("-".to_owned(), |at| format!("r{at}"));
-            prop_assert_eq!(&answer(&ordered, &format!("c {name}")), &expected);
+            prop_assert_eq!(&mapped_metric(&ordered, &format!("c {name}")), &expected);
             // Without an order another rule may win, but one does.
-            let found = answer(&loose, &format!("c {name}"));
+            let found = mapped_metric(&loose, &format!("c {name}"));
             prop_assert_eq!(found == "-", expected == "-");
             if let Some(at) = found.strip_prefix('r') {
                 prop_assert!(matches(&patterns[at.parse::<usize>().unwrap()]));
@@ -148,7 +148,7 @@ fn rules_keep_their_pattern_line_and_metric_type() {
 fn matching_a_deep_pattern_terminates() {
     let deep = vec!["a"; 2000].join(".");
     assert_eq!(
-        answer(
+        mapped_metric(
             &mapping(&rules(&format!("{deep} -> x"))),
             &format!("c {deep}")
         ),

@@ -33,7 +33,7 @@ impl Registry {
         self.update_full();
     }
 
-    /// Notes when a series is to be looked at next.
+    /// Schedules the next expiry check of a series.
     pub(super) fn watch(&mut self, index: u32) {
         let slot = &mut self.slots[index as usize];
         let goes = if slot.ttl > 0 { slot.expires_at() } else { 0 };

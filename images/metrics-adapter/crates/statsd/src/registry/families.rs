@@ -1,7 +1,7 @@
 //! Stores the families of a registry, and their order by name.
 //!
-//! Many programs send each series under a name of its own, so a family with one series needs little more memory than
-//! its name.
+//! Many applications send each series under a name of its own, so a family with one series needs little more memory
+//! than its name.
 
 use std::cmp::Ordering;
 use std::slice;
@@ -19,7 +19,7 @@ const BLOCK_FAMILIES_MAX: usize = 256;
 /// The series with one name.
 #[derive(Debug)]
 pub(super) struct Family {
-    /// Tells it from one that had the name before.
+    /// Distinguishes the family from an earlier one with the same name.
     pub(super) serial: u64,
     pub(super) name: Box<str>,
     pub(super) help: Arc<String>,

@@ -32,7 +32,7 @@ pub(super) fn checked(given: &HistogramOptions) -> HistogramOptions {
     options
 }
 
-/// Bytes that one with these options may always have.
+/// Heap bytes that are reserved for a histogram with these options.
 pub(super) fn reserved(options: &HistogramOptions) -> usize {
     let native = if options.native_bucket_factor > 1.0 {
         NativeHistogram::BYTES_MIN
@@ -44,7 +44,7 @@ pub(super) fn reserved(options: &HistogramOptions) -> usize {
 
 // === impl Histogram ===
 impl Histogram {
-    /// An empty one.
+    /// Creates an empty histogram.
     pub(super) fn new(options: Arc<HistogramOptions>, serial: u64) -> Self {
         Self {
             serial,
@@ -86,7 +86,7 @@ impl Histogram {
         self.native = native;
     }
 
-    /// Bytes that it may always have.
+    /// Heap bytes that are reserved for this histogram.
     pub(super) fn reserved(&self) -> usize {
         reserved(&self.options)
     }

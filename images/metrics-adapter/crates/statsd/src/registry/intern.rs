@@ -11,7 +11,7 @@ use super::{Overflow, Refused, Registry, Seconds, SeriesId, Shape, Slot, Spec, w
 
 /// Labels of the overflow series, which gets the samples of series that exceed a limit.
 const OVERFLOW: &str = "overflow=\"true\"";
-/// Bytes of label text for each series that may be.
+/// Budget for label text, in bytes per series of the series limit.
 const LABEL_BYTES_PER_SERIES: usize = 1_024;
 /// Additional bytes of a shared text.
 const TEXT_OVERHEAD: usize = 16;
@@ -123,7 +123,7 @@ impl Registry {
         self.series.find(self.hash(family, text), same).copied()
     }
 
-    /// Gives up a family that a new mapping has made a histogram of a summary, or the other way round.
+    /// Removes a family that a new mapping has changed from a summary to a histogram, or the reverse.
     fn forget_outdated(&mut self, name: &str, stored: CellKind) {
         let observers = [CellKind::Summary, CellKind::Histogram];
         if self.remapped == 0 {
@@ -181,7 +181,7 @@ impl Registry {
         true
     }
 
-    /// A series that is there is touched, and lives by the time to live that was asked for last.
+    /// An existing series counts as updated, and gets the most recently requested time to live.
     fn revive(&mut self, index: u32, ttl: Duration, now: Seconds) -> SeriesId {
         let slot = &mut self.slots[index as usize];
         slot.touched = now;
@@ -314,7 +314,7 @@ impl Registry {
         let generation = slot.generation.wrapping_add(1);
         slot.generation = generation;
         self.due.remove(&(due, index));
-        // A place whose generations are used up is given up: an old id might come back to life.
+        // A slot whose generations are used up is never reused, because an old id could become valid again.
         if generation != 0 {
             self.free.push(index);
         }

@@ -1,4 +1,4 @@
-//! Copies series out of a registry and puts them back, so that a program can keep them over a restart.
+//! Copies series out of a registry and puts them back, so that they survive a restart.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -57,7 +57,7 @@ pub enum SavedValue {
         counts: Vec<f64>,
         /// Sum of all observations.
         sum: f64,
-        /// Present if the options ask for a native histogram.
+        /// Present if the options enable a native histogram.
         native: Option<NativeBuckets>,
     },
 }

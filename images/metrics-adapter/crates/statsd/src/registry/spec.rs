@@ -76,7 +76,7 @@ pub struct Limits {
 pub enum Overflow {
     /// Into the series `overflow="true"` of the family.
     Fold,
-    /// Nowhere.
+    /// New series are dropped.
     Drop,
 }
 
@@ -92,9 +92,9 @@ pub enum Refused {
 /// Counters of a registry since its start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Series there are, by kind in the order counter, gauge, summary, histogram (sets are gauges).
+    /// Current number of series, by kind in the order counter, gauge, summary, histogram (sets are gauges).
     pub series: [u64; 4],
-    /// Families there are.
+    /// Current number of families.
     pub families: u64,
     /// Series that were removed because they had no value within their time to live.
     pub expired: u64,
@@ -108,9 +108,9 @@ pub struct Counters {
     pub renamed_labels: u64,
     /// Names and label values that were cut.
     pub cut: u64,
-    /// Bytes held, about.
+    /// Estimated bytes in use.
     pub bytes: u64,
-    /// Bytes held or set aside, about: that is what [`Limits::bytes_max`] bounds.
+    /// Estimated bytes in use or reserved, which [`Limits::bytes_max`] limits.
     pub bytes_reserved: u64,
     /// Observations for which a summary or native histogram became coarser, because there was no
     /// memory for it to grow.

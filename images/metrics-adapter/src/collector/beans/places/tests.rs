@@ -27,7 +27,7 @@ fn attributes_are_found_in_any_order_and_only_once() {
 }
 
 #[test]
-fn an_answer_in_reverse_order_is_looked_up_in_a_map() {
+fn a_reply_in_reverse_order_is_looked_up_in_a_map() {
     let wanted = wanted(1000);
     let mut places = AttributeIndex::new(&wanted);
     assert_eq!(places.find(&wanted[0]), Some(0));

@@ -15,7 +15,7 @@ pub(super) const EXTERNALIZABLE: u8 = 0x04;
 /// Data of an `Externalizable` is written in blocks, so that its end can be found.
 pub(super) const BLOCK_DATA: u8 = 0x08;
 
-/// Maximum number of classes above a class. Within one descriptor nesting bounds them, but a reference may put a
+/// Maximum number of superclasses of a class. Within one descriptor nesting bounds them, but a reference may put a
 /// class below any other; each object costs their square.
 const ABOVE_MAX: u32 = 48;
 

@@ -4,8 +4,8 @@ use super::*;
 
 /// `index: attributes` of all beans, by their order.
 fn counts(session: &mut Session, wanted: &[BeanRequest<'_>]) -> Vec<(usize, usize)> {
-    let answers = read(session, wanted);
-    answers
+    let results = read(session, wanted);
+    results
         .iter()
         .map(|(index, found)| (*index, found.len()))
         .collect()
@@ -199,8 +199,8 @@ fn a_value_with_missing_fields_does_not_affect_other_attributes() {
 }
 
 #[test]
-fn trailing_bytes_are_blamed_on_the_answer_before_them() {
-    let junk = |sample: &Sample| Action::Raw([&answer(1, sample)[..], &[1, 2, 3]].concat());
+fn trailing_bytes_are_blamed_on_the_reply_before_them() {
+    let junk = |sample: &Sample| Action::Raw([&encode_reply(1, sample)[..], &[1, 2, 3]].concat());
     let fake = Fake::start(move |call| match (call.name.as_str(), call.hash) {
         ("test:n=1", hash) if hash == methods::GET_ATTRIBUTES.hash && call.texts.len() == 2 => {
             junk(&list(["A", "B"], |_, sample| sample.integer(7)))
@@ -271,15 +271,15 @@ fn a_bean_that_exceeds_the_budget_is_read_by_attribute() {
         name: &names[0],
         attributes: &attributes,
     }];
-    let answers = read(&mut session, &wanted);
+    let results = read(&mut session, &wanted);
     let whole =
         |value: &Value| matches!(value, Value::Composite { entries, .. } if entries.len() == 1000);
-    let count = answers[0]
+    let count = results[0]
         .1
         .iter()
         .filter(|(_, value)| whole(value))
         .count();
-    assert_eq!(answers[0].1.len(), 40);
+    assert_eq!(results[0].1.len(), 40);
     assert!(
         (20..40).contains(&count),
         "what is beyond the limit has no value: {count}"
@@ -308,8 +308,8 @@ fn a_second_connection_buffers_a_limited_amount() {
     let attributes: Vec<String> = (0..500).map(|number| format!("A{number}")).collect();
     let wanted = wanted(&names, &attributes);
     let mut next = 0;
-    let each = &mut |index, answer: crate::session::Answer| {
-        assert_eq!((index, answer.unwrap().len()), (next, 500));
+    let each = &mut |index, result: crate::session::BeanResult| {
+        assert_eq!((index, result.unwrap().len()), (next, 500));
         next += 1;
     };
     session.values(&wanted, soon(), each).unwrap();

@@ -34,7 +34,7 @@ fn old_entries_expire_one_bean_per_pass() {
     let mut memory = Unreadable::default();
     memory.begin_pass();
     memory.refuse(&bean(1), "X");
-    memory.ask_singly(&bean(2));
+    memory.mark_singly(&bean(2));
     for _ in 1..AGE_MAX {
         memory.begin_pass();
         assert_eq!(memory.beans.len(), 2);

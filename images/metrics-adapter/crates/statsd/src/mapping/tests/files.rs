@@ -1,6 +1,6 @@
 //! Files and the names they map.
 
-use super::{answer, mapping};
+use super::{mapped_metric, mapping};
 
 type File = (
     &'static str,
@@ -287,7 +287,7 @@ const TEMPLATES: &[File] = &[
         &[("c a.$2.z", "x{one=\"$2\"}")],
     ),
     (
-        "an empty name is an answer",
+        "an empty name is a valid result",
         "mappings:\n- {match: a.*, name: $2}\n",
         &[("c a.b", "")],
     ),
@@ -428,7 +428,11 @@ fn files_map_names() {
     for (title, text, questions) in [GLOBS, TEMPLATES, EXPRESSIONS].concat() {
         let mapping = mapping(text);
         for (question, expected) in questions {
-            assert_eq!(answer(&mapping, question), *expected, "{title}: {question}");
+            assert_eq!(
+                mapped_metric(&mapping, question),
+                *expected,
+                "{title}: {question}"
+            );
         }
     }
 }

@@ -1,6 +1,6 @@
 //! How series are kept.
 
-use super::{answer, mapping};
+use super::{mapped_metric, mapping};
 use crate::mapping::{Mapping, MetricType, Observer, Settings};
 use std::time::Duration;
 
@@ -206,5 +206,5 @@ fn words_for_true_and_false() {
     }
     // Order, too, is such a word.
     let text = "defaults: {glob_disable_ordering: off}\nmappings:\n- {match: a.*, name: x}\n- {match: a.b, name: y}";
-    assert_eq!(answer(&mapping(text), "c a.b"), "x");
+    assert_eq!(mapped_metric(&mapping(text), "c a.b"), "x");
 }

@@ -101,7 +101,7 @@ fn quantiles_stay_within_their_error_bounds_in_little_memory() {
 }
 
 #[test]
-fn few_observations_are_answered_exactly() {
+fn quantiles_of_few_observations_are_exact() {
     let targets = [
         (0.0, 0.01),
         (0.25, 0.01),

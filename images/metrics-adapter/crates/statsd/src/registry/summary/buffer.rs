@@ -96,7 +96,7 @@ impl Buffer {
 
     /// Removes all observations, and returns each value once, with the sum of its weights. The values are sorted.
     ///
-    /// Maximum number of clients send whole milliseconds, so many values come again and again.
+    /// Most clients send whole milliseconds, so many values repeat.
     pub(super) fn take_sorted(&mut self) -> Vec<(f64, f64)> {
         let mut sums: Vec<(f64, f64)> = Vec::with_capacity(self.len());
         let mut add = |value: f64, weight: f64| match sums.last_mut() {
