@@ -19,7 +19,6 @@ use serde_json::json;
 use tailing::disk::Disk;
 use tailing::journal::{Journal, JournalState, Medium, NullMedium};
 use tailing::recovery::KnownFiles;
-use tailing::tail::Tail;
 use tracing::{info, warn};
 
 use crate::commands;
@@ -35,7 +34,7 @@ use work::Work;
 /// Exit code if the process exits with unsaved lines.
 const UNSAVED: u8 = 3;
 
-/// The answer to `ctl state`.
+/// The response to `ctl state`.
 const NO_SAVED_STATE: &str = "log-sidecar needs no saved state, because its journal is written with every \
     upload and can be recovered from the store; to move it, start it with the same logs and the same store";
 
@@ -45,21 +44,16 @@ pub fn main() -> ExitCode {
 }
 
 fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
-    let (name, matches) = match &loaded.subcommand {
-        Subcommand::Other(name, matches) if name == "docs" => {
-            return docs::run(matches, reference_page);
-        }
-        Subcommand::Other(name, matches) => (name.as_str(), Some(matches)),
-        Subcommand::Check(_) => ("check", None),
-        Subcommand::Run => ("run", None),
-    };
-    let config = Config::of(&loaded)?;
-    match (name, matches) {
-        ("drain", Some(matches)) => run(&loaded, config, Some(matches.get_flag("json"))),
-        ("run", _) => run(&loaded, config, None),
-        ("check", _) => Ok(commands::check(&config)),
-        (name, Some(matches)) => commands::run(name, matches, &config),
-        (name, None) => anyhow::bail!("unknown command {name}; --help lists the commands"),
+    let config = || Config::of(&loaded);
+    match &loaded.subcommand {
+        Subcommand::Run => run(&loaded, config()?, None),
+        Subcommand::Check(_) => Ok(commands::check(&config()?)),
+        Subcommand::Other(name, matches) => match name.as_str() {
+            "docs" => docs::run(matches, reference_page),
+            "run" => run(&loaded, config()?, None),
+            "drain" => run(&loaded, config()?, Some(matches.get_flag("json"))),
+            name => commands::run(name, matches, &config()?),
+        },
     }
 }
 
@@ -69,10 +63,10 @@ fn reference_page(text: &str) -> Result<String, docs::MarkerError> {
     docs::reference_page(text, &IMAGE, &config::command(), &endpoints, &metrics)
 }
 
-/// Saves logs until the process is asked to stop or, for the command `drain`, until everything is saved.
+/// Saves logs until the process receives a stop request or, for the command `drain`, until everything is saved.
 fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<ExitCode> {
     let mut shared = loaded.shared.clone();
-    // This process gets no requests, so no load balancer has to notice its end.
+    // This process gets no requests, so no load balancer has to notice its shutdown.
     shared.pre_drain.get_or_insert(Duration::ZERO);
     shared.warnings.extend(config.warnings.iter().cloned());
     let mut builder = Builder::new(IMAGE, &shared)?.effective(loaded.effective.clone());
@@ -92,8 +86,8 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
     );
     let work = Arc::new(Work::default());
     let logs = config.logs.clone();
-    // Waiting for the journal's lock and asking the store can be slow, so both have their own thread. A process that
-    // is asked to stop meanwhile still saves its logs first.
+    // Waiting for the journal's lock and querying the store can be slow, so both have their own thread. A process that
+    // receives a stop request meanwhile still saves its logs first.
     let thread_work = Arc::clone(&work);
     let thread_handle = handle.clone();
     thread::Builder::new()
@@ -143,7 +137,8 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
     Ok(code.into())
 }
 
-/// Opens the journal and the store. No request is sent, so that files are opened at once even if the store is away.
+/// Opens the journal and the store. No request is sent, so that files are opened at once even if the store is
+/// unavailable.
 fn open(config: Config, runtime: tokio::runtime::Handle) -> Result<(Tailer, KnownFiles)> {
     local::ensure_descriptors()?;
     let store = Remote::new(&config.store, runtime)?;
@@ -175,18 +170,13 @@ fn open(config: Config, runtime: tokio::runtime::Handle) -> Result<(Tailer, Know
 
     let write_lock = Box::new(NamedLock::default());
     let journal = Arc::new(Journal::with_lock(medium, write_lock, recorded.entries()));
-    let policy = config.policy;
-    let tailer = Tailer::new(config, store, journal, |journal, now| {
-        let mut tail = Tail::new(disk, policy, journal, recorded, now);
-        if has_new_store {
-            tail.begin_anew(now);
-        }
-        tail
-    });
-    Ok((
-        tailer.context("cannot create the eventfd of the thread that reads logs")?,
-        known,
-    ))
+
+    let tailer = Tailer::new(config, store, journal, disk, recorded)
+        .context("cannot create the eventfd of the thread that reads logs")?;
+    if has_new_store {
+        tailer.lock().begin_anew(tailer.now());
+    }
+    Ok((tailer, known))
 }
 
 /// Opens the state directory. Waits while another process has locked it, as when a sidecar is replaced.

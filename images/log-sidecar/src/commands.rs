@@ -66,7 +66,7 @@ pub(crate) fn run(name: &str, matches: &ArgMatches, config: &Config) -> Result<E
         && let Some(dir) = missing_store_dir(config)
     {
         let reason = format!("the directory {dir} does not exist, so nothing is saved there");
-        return Ok(report_store_error(Failure::away(reason).into()));
+        return Ok(report_store_error(Failure::unavailable(reason).into()));
     }
 
     let store = Remote::new(&config.store, runtime.handle().clone())?;
@@ -102,7 +102,7 @@ pub(crate) fn run(name: &str, matches: &ArgMatches, config: &Config) -> Result<E
 fn exit_code(result: Result<bool>) -> Result<ExitCode> {
     match result {
         Ok(finding) => Ok(ExitCode::from(if finding { FINDING } else { 0 })),
-        // The reader of the output has ended, as `head` does.
+        // The reader of the output has exited, as `head` does.
         Err(error) if is_closed(&error) => Ok(ExitCode::SUCCESS),
         Err(error) if error.downcast_ref::<Failure>().is_some() => Ok(report_store_error(error)),
         Err(error) => Err(error),
@@ -213,7 +213,7 @@ impl StoreCommand<'_> {
             format!("{name}:{}", counts.collect::<String>())
         };
         match writeln!(io::stdout(), "{line}") {
-            // The exit code still says what was found.
+            // The exit code still reports the result.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
             result => result,
         }
@@ -223,10 +223,10 @@ impl StoreCommand<'_> {
 /// Reads the journal, limited to a stream if one is given.
 fn read_journal(config: &Config, stream: Option<&str>) -> io::Result<JournalState> {
     let mut recorded = StateDir::read(&config.state)?;
-    let is_asked_for = |name: &str| stream.is_none_or(|stream| stream == name);
+    let is_selected = |name: &str| stream.is_none_or(|stream| stream == name);
     recorded
         .generations
-        .retain(|_, generation| is_asked_for(&generation.stream));
+        .retain(|_, generation| is_selected(&generation.stream));
     Ok(recorded)
 }
 

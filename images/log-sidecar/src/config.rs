@@ -59,7 +59,7 @@ pub(crate) enum DateFrom {
 /// Resource limits that protect the application.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Spare {
-    /// Maximum number of bytes that are read in a second. `None` stands for no limit.
+    /// Maximum number of bytes that are read in a second. `None` means no limit.
     pub(crate) rate: Option<u64>,
     /// The limits are lifted while an upload is overdue by more than this.
     pub(crate) max_lag: Duration,
@@ -138,7 +138,7 @@ impl Config {
     /// Reads the file that `--config` names.
     ///
     /// # Errors
-    /// A value is wrong. The error names the first one and its line.
+    /// A value is invalid. The error names the first one and its line.
     pub(crate) fn load(path: Option<&Path>) -> Result<Self, ConfigError> {
         file::load(path, &ProcessEnvironment)
     }
@@ -159,7 +159,7 @@ impl Config {
 /// Reads flags, environment and file.
 ///
 /// # Errors
-/// A value is wrong, or the user has asked for the help text.
+/// A value is invalid, or the user requested the help text.
 pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {
     let argv = std::env::args_os();
     management::load(&IMAGE, command(), argv, &ProcessEnvironment, read_settings)

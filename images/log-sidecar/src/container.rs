@@ -2,7 +2,7 @@
 //! driver `json-file`.
 //!
 //! Runtimes split a line that is longer than 16 KiB. Each part is a line of its own in the log, and
-//! [`Entry::is_complete`] tells which one is the last.
+//! [`Entry::is_complete`] marks the last one.
 
 use std::borrow::Cow;
 
@@ -94,7 +94,7 @@ impl<'l> Entry<'l> {
             b"stderr" => Output::Stderr,
             _ => return None,
         };
-        // Runtimes may add more tags behind the first one.
+        // Runtimes may add more tags after the first one.
         let is_complete = match fields.next()?.split(|byte| *byte == b':').next()? {
             b"F" => true,
             b"P" => false,

@@ -25,7 +25,7 @@ pub(crate) struct StateDir {
 /// The lock of the journal, as it appears in `ctl locks` and in the metrics.
 pub(crate) struct NamedLock(NamedMutex<UploadLines>);
 
-// === impl Directory ===
+// === impl StateDir ===
 
 impl StateDir {
     /// Creates the directory if it is missing, and locks it for this process; `None` while another

@@ -1,4 +1,4 @@
-//! Tells from the prefix of a saved log to which namespace, pod and container the log belongs.
+//! Derives the namespace, pod and container of a saved log from its key prefix.
 //!
 //! Labels of objects do not have these names. The prefix has them if `store.url` or the stream has `{namespace}`,
 //! `{pod}` or `{container}`, so the prefix is compared with the templates from which it was made.
@@ -53,7 +53,7 @@ impl Templates {
     }
 }
 
-/// Returns the names about which the possible owners of a log do not disagree.
+/// Returns the names on which all possible owners of a log agree.
 pub(crate) fn certain_names(owners: &[Owner]) -> Owner {
     let mut certain = Owner::new();
     for kind in KINDS {

@@ -2,7 +2,7 @@
 //!
 //! `*`, `?`, `[a-z]` and `{log,txt}` are as in a shell, and match no hidden file; `**` is any number of directories.
 //! `{name}` matches the same text as `*`, and the text can be used in the name of the stream and in its place in the
-//! store. A character behind a backslash stands for itself, as in `x\[1\].log`.
+//! store. A backslash escapes the next character, as in `x\[1\].log`.
 
 mod exclude;
 mod name;
@@ -64,7 +64,7 @@ impl Pattern {
     /// Parses a pattern.
     ///
     /// # Errors
-    /// The text is not a pattern. The error says what was expected.
+    /// The text is not a pattern. The error describes the expected value.
     pub(crate) fn new(text: &str) -> Result<Self, String> {
         let path = Path::new(text);
         if !path.is_absolute() || text.ends_with('/') {

@@ -2,7 +2,7 @@
 //!
 //! Threads that read and compress logs use the policy `SCHED_IDLE`, so they and their disk accesses wait while other
 //! threads of the same cgroup are busy. Between containers, the weights of their cgroups decide, and only
-//! the user can set these. So the log says at the start which weight this container has.
+//! the user can set these. The weight of this container is therefore logged at startup.
 
 use std::sync::Mutex;
 use std::thread;
@@ -46,7 +46,7 @@ pub(crate) fn set_idle_priority() {
     }
 }
 
-/// A sentence that says whether the application has priority over this process.
+/// Describes whether the application has priority over this process.
 #[must_use]
 pub(crate) fn describe_cpu_weight() -> String {
     let cgroup = Cgroup::own("cpu");
@@ -66,7 +66,7 @@ pub(crate) fn describe_cpu_weight() -> String {
     }
 }
 
-// === impl Pace ===
+// === impl RateLimiter ===
 
 impl RateLimiter {
     /// Allows `rate` bytes per second; `None` means no limit.
@@ -78,9 +78,9 @@ impl RateLimiter {
         }
     }
 
-    /// Waits until `bytes` more bytes may be read, or until `is_over` says that the backlog has lifted the
-    /// limit.
-    pub(crate) fn wait(&self, bytes: usize, is_over: impl Fn() -> bool) {
+    /// Waits until `bytes` more bytes may be read, or until `is_lifted` reports that the limit was lifted because of a
+    /// backlog.
+    pub(crate) fn wait(&self, bytes: usize, is_lifted: impl Fn() -> bool) {
         let Some(rate) = self.rate else { return };
         let cost = Duration::from_secs_f64(bytes as f64 / rate as f64);
         let now = Instant::now();
@@ -91,7 +91,7 @@ impl RateLimiter {
             allowed_at
         };
         while let Some(remaining) = allowed_at.checked_duration_since(Instant::now()) {
-            if is_over() {
+            if is_lifted() {
                 // Otherwise the bytes of a backlog would delay all lines that follow it.
                 *lock(&self.free) = None;
                 return;

@@ -1,4 +1,4 @@
-//! Tells when each line of a log was written, from the timestamps in the lines.
+//! Determines when each line of a log was written, from the timestamps in the lines.
 
 mod json;
 mod moment;
@@ -20,7 +20,7 @@ pub(crate) use partitions::PartitionTimes;
 use position::Position;
 use stamp::{Context, Format, Stamp, from_epoch, latest, stamps};
 
-/// How far into a line its timestamp may stand, if all formats are recognised.
+/// Number of bytes at the start of a line that are searched for a timestamp of any format.
 const TIMESTAMP_AT_MAX: usize = 1024;
 
 /// How many lines are sampled to decide whether most lines have a timestamp.
@@ -46,7 +46,7 @@ pub(crate) enum TimeFormat {
 /// Reads the name of a time zone, or an offset such as `+05:30`.
 ///
 /// # Errors
-/// The text is neither a known time zone nor an offset. The error says what was expected.
+/// The text is neither a known time zone nor an offset. The error describes the expected value.
 pub(crate) fn parse_zone(text: &str) -> Result<TimeZone, String> {
     let parser = DateTimeParser::new();
     let zone = match text {
@@ -173,7 +173,7 @@ impl LineTimes {
     }
 
     fn time_of_format(&mut self, line: &[u8], format: Format) -> Option<Timestamp> {
-        // The message of a JSON line may stand before its timestamp, and may have dates of the same format.
+        // The message of a JSON line may come before its timestamp, and may have dates of the same format.
         if line.starts_with(b"{")
             && let Ok(Some(JsonTime::Text(stamp))) = json::time(line)
             && stamp.format == format

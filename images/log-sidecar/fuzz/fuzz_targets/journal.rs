@@ -1,4 +1,4 @@
-//! A journal, as a crash or somebody else may have left it.
+//! Parses arbitrary bytes as a journal, which a crash or another process may have damaged.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -6,6 +6,6 @@ use tailing::journal::JournalState;
 
 fuzz_target!(|input: &[u8]| {
     let recorded = JournalState::parse(input);
-    // What was understood is written again, and says the same.
+    // Each parsed generation must yield an entry when the journal is rewritten.
     assert!(recorded.entries().count() >= recorded.generations.len());
 });

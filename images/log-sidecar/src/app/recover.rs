@@ -1,4 +1,4 @@
-//! Asks the store what was saved before the start, while the files are watched already.
+//! Recovers from the store what earlier processes have saved. The files are already watched meanwhile.
 
 use tailing::recovery::{self, Encoding, KnownFiles};
 use tailing::store::Failure;
@@ -18,7 +18,7 @@ impl Tailer {
         }
         // After a timeout the test is postponed, because a second timeout would delay the logs as long again.
         let test_error = match result {
-            Err(Failure::Silent { .. }) => None,
+            Err(Failure::Timeout { .. }) => None,
             _ => self.test_store().err(),
         };
         // A store that could not be read either is in an outage, which is over when the loop below ends.
@@ -39,7 +39,7 @@ impl Tailer {
 
     fn try_to_recover(&self, known: &KnownFiles) -> Result<(), Failure> {
         let disk = Local::new(self.config.logs.clone());
-        let packing = Encoding {
+        let encoding = Encoding {
             redaction: &self.config.redaction,
             raw: self.config.policy.raw,
         };
@@ -51,7 +51,7 @@ impl Tailer {
         let pod_parents = lasting_logs
             .filter_map(|logs| logs.pod_parent.clone())
             .collect();
-        let request = recovery::recover(&self.store, &disk, packing, known, &pod_parents);
+        let request = recovery::recover(&self.store, &disk, encoding, known, &pod_parents);
         let recovered = self.store.wait(request)?;
         self.lock().learn(recovered, self.now());
         Ok(())

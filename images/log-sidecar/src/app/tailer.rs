@@ -14,7 +14,7 @@ use management::{Drain, Handle, Loaded, LoggedReasons, NamedMutex, Reloaded};
 use rustix::event::{EventfdFlags, eventfd};
 use serde_json::json;
 use tailing::generation::Cause;
-use tailing::journal::Journal;
+use tailing::journal::{Journal, JournalState};
 use tailing::tail::{Now, Policy, Tail};
 
 use crate::clock::wall_ms;
@@ -45,9 +45,9 @@ pub(crate) struct Tailer {
     started: Instant,
     /// Wakes the thread that looks at files.
     pub(super) wake: OwnedFd,
-    /// When the process was asked to save everything and stop; 0 if it was not.
+    /// When the drain began; 0 if no drain is in progress.
     draining_ms: AtomicU64,
-    is_ending: AtomicBool,
+    is_exiting: AtomicBool,
     /// Number of the current group of upload threads. See [`Tailer::adjust_priority`].
     pub(super) upload_group: AtomicU64,
 }
@@ -59,10 +59,17 @@ impl Tailer {
         config: Config,
         store: Remote,
         journal: Arc<Journal>,
-        tail: impl FnOnce(Arc<Journal>, Now) -> Tail<Local>,
+        disk: Local,
+        recorded: JournalState,
     ) -> std::io::Result<Self> {
         let started = Instant::now();
-        let tail = tail(Arc::clone(&journal), now(started));
+        let tail = Tail::new(
+            disk,
+            config.policy,
+            Arc::clone(&journal),
+            recorded,
+            now(started),
+        );
         Ok(Self {
             rate_limiter: RateLimiter::new(config.spare.rate),
             config,
@@ -77,12 +84,12 @@ impl Tailer {
             started,
             wake: eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?,
             draining_ms: AtomicU64::new(0),
-            is_ending: AtomicBool::new(false),
+            is_exiting: AtomicBool::new(false),
             upload_group: AtomicU64::new(0),
         })
     }
 
-    /// Starts the threads, which end with the process.
+    /// Starts the threads, which run until the process exits.
     pub(crate) fn start(self: &Arc<Self>, handle: &Handle) -> std::io::Result<()> {
         for _ in 0..self.config.spare.uploads {
             self.start_upload_thread()?;
@@ -97,22 +104,22 @@ impl Tailer {
         now(self.started)
     }
 
-    pub(super) fn is_ending(&self) -> bool {
-        self.is_ending.load(Ordering::Relaxed)
+    pub(super) fn is_exiting(&self) -> bool {
+        self.is_exiting.load(Ordering::Relaxed)
     }
 
-    /// Whether the process was asked to save everything and stop.
+    /// Whether a drain is in progress.
     pub(super) fn is_draining(&self) -> bool {
         self.draining_ms.load(Ordering::Relaxed) > 0
     }
 
     /// Whether a new upload may begin. Files are watched and held open in any case: during a pause, and before the
-    /// store has said what was saved.
+    /// offsets have been recovered from the store.
     pub(super) fn may_upload(&self) -> bool {
         self.is_recovered.load(Ordering::Relaxed) && !self.snapshot.lock().pauses.is_paused()
     }
 
-    /// Notes that the store has said what was saved before the start.
+    /// Allows uploads, once the offsets have been recovered from the store.
     pub(super) fn allow_uploads(&self) {
         self.is_recovered.store(true, Ordering::Relaxed);
         // The thread that looks at files wakes the upload threads if lines are due.
@@ -191,7 +198,7 @@ impl Tailer {
         })
     }
 
-    /// Bytes that are not saved at the end of the process, also of files that cannot be read.
+    /// Bytes that are unsaved when the process exits, including those of files that cannot be read.
     pub(crate) fn unsaved(&self) -> u64 {
         // If something is unsaved, its exact size does not matter, and looking at thousands of files again could
         // take longer than the process has.
@@ -207,7 +214,7 @@ impl Tailer {
         snapshot.lag.unsaved_bytes + unread_bytes
     }
 
-    /// The termination message for so many unsaved bytes, with the reason if one is known.
+    /// The termination message for this number of unsaved bytes, with the reason if one is known.
     pub(super) fn describe_loss(&self, unsaved_bytes: u64) -> Option<String> {
         let snapshot = self.snapshot.lock();
         let mut losses = Vec::new();
@@ -269,7 +276,7 @@ impl Drain for Tailer {
     }
 
     fn close(&self) {
-        self.is_ending.store(true, Ordering::Relaxed);
+        self.is_exiting.store(true, Ordering::Relaxed);
         self.changed.notify_all();
         self.wake();
     }

@@ -84,7 +84,7 @@ impl Tailer {
         };
 
         let mut tail = self.lock();
-        while !self.is_ending() && is_current() {
+        while !self.is_exiting() && is_current() {
             let job = if self.may_upload() {
                 tail.next(self.now())
             } else {
@@ -108,7 +108,7 @@ impl Tailer {
                 self.store_has_responded();
             }
             tail = self.lock();
-            // A store that did not answer at the start is tested before the first upload.
+            // A store that did not respond at startup is tested before the first upload.
             if let Some(fencing) = self.store.tested_fencing() {
                 tail.note_store(self.config.store.id(), fencing);
             }
@@ -140,7 +140,7 @@ impl Tailer {
 
         let pause = Pause::after(attempt, failure, self.now().wall_ms);
         let started = Instant::now();
-        while !self.is_ending() {
+        while !self.is_exiting() {
             match pause.next_step(started.elapsed(), self.is_draining()) {
                 Some(step) => thread::park_timeout(step),
                 None => return true,

@@ -38,7 +38,7 @@ impl Tailer {
         let mut next_look_ms = 0;
         let mut postponed_ms = None;
         let mut has_reported_shortage = false;
-        while !self.is_ending() {
+        while !self.is_exiting() {
             heartbeat.beat();
             self.lock().disk().read_events();
             let is_search_due = postponed_ms.is_none()
@@ -140,13 +140,11 @@ impl Tailer {
 }
 
 fn open_inotify() -> Option<OwnedFd> {
-    match inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC) {
-        Ok(events) => Some(events),
-        Err(error) => {
-            warn!(%error, "inotify is not available; new files are found only by periodic scans");
-            None
-        }
+    let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC);
+    if let Err(error) = &events {
+        warn!(%error, "inotify is not available; new files are found only by periodic scans");
     }
+    events.ok()
 }
 
 /// Watches the directories in which files may appear. Returns the watches, of which a directory always gets the same.

@@ -82,7 +82,7 @@ impl StoreCommand<'_> {
             };
             is_incomplete |= self.for_each_object(objects.into_iter(), print).await?;
             printer.end_file()?;
-            notes.add(&name.display().to_string(), &printer);
+            printer.add_notes(&name.display().to_string(), &mut notes);
         }
         printer.finish()?;
         notes.print(&request);
@@ -196,21 +196,6 @@ impl Request<'_> {
 // === impl Notes ===
 
 impl Notes {
-    fn add<W>(&mut self, file: &str, printer: &Printer<'_, W>) {
-        if printer.lacks_times() {
-            self.without_times.push(file.to_owned());
-        }
-        if printer.lacks_zone() {
-            self.without_zone.push(file.to_owned());
-        }
-        if printer.has_late_lines() {
-            self.with_late_lines.push(file.to_owned());
-        }
-        if printer.lacks_output() {
-            self.without_output.push(file.to_owned());
-        }
-    }
-
     fn print(&self, request: &Request<'_>) {
         if !self.without_times.is_empty() {
             let files = listed(&self.without_times);

@@ -1,4 +1,4 @@
-//! `ls`: lists the objects in the store. Programs get columns that stay the same, and people get a table.
+//! `ls`: lists the objects in the store. The output has stable columns for scripts, or is a table on a terminal.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, UNIX_EPOCH};

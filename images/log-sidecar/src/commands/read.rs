@@ -30,7 +30,7 @@ const NAME_BYTES_MAX: usize = 255;
 /// Bytes reserved for additions to a name: a dot before it while the file is written, and `.START.gz` after it
 /// for exported objects.
 const ADDED_BYTES_MAX: usize = 1 + ".01234567890123456789.gz".len();
-/// Room for the extensions of a name that is cut, such as `.log.2026-01-31.gz`.
+/// Bytes reserved for the extensions of a truncated name, such as `.log.2026-01-31.gz`.
 const EXTENSIONS_BYTES_MAX: usize = 32;
 
 /// A downloaded object whose label matches its key.
@@ -42,7 +42,7 @@ pub(super) struct Part<'p> {
     damage: RefCell<Option<String>>,
 }
 
-/// A reader that records its own errors, so that a damaged object can be told from a failure of the consumer.
+/// A reader that records its own errors, so that a damaged object can be distinguished from a failure of the consumer.
 struct Readable<'p> {
     content: Box<dyn Read + 'p>,
     damage: &'p RefCell<Option<String>>,
@@ -55,10 +55,8 @@ impl StoreCommand<'_> {
         objects: impl Iterator<Item = &'s Object> + 's,
     ) -> impl Stream<Item = Result<(&'s Object, Option<Bytes>), Failure>> + Unpin + 's {
         let fetch = async |object: &'s Object| {
-            self.store
-                .read(&object.listed.key)
-                .await
-                .map(|compressed| (object, compressed))
+            let compressed = self.store.read(&object.listed.key).await?;
+            Ok((object, compressed))
         };
         stream::iter(objects)
             .map(fetch)
@@ -183,7 +181,7 @@ impl StoreCommand<'_> {
     fn dir(&self) -> Result<&Path> {
         let dir = self
             .matches
-            .get_one::<PathBuf>("folder")
+            .get_one::<PathBuf>("dir")
             .context("missing argument DIR: the directory to write to")?;
         ensure!(
             dir.is_dir() || !dir.exists(),

@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of looks that `status` waits for. The limit is needed because some files can never be read.
 const POLLS_MAX: u32 = 1500;
 
-/// Prints how much is not saved yet. The store is not asked, because the journal records its content.
+/// Prints how much is not saved yet. The store is not queried, because the journal records its content.
 pub(super) async fn status(matches: &ArgMatches, config: &Config) -> Result<bool> {
     let stream = matches.get_one::<String>("stream").map(String::as_str);
     if let Some(stream) = stream {

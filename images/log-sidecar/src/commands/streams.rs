@@ -18,7 +18,7 @@ use crate::journal::StateDir;
 const NAMED_MAX: usize = 20;
 
 impl StoreCommand<'_> {
-    /// Refuses the stream that was asked for, unless the store has logs of it or this machine saves it.
+    /// Refuses the stream that `--stream` names, unless the store has logs of it or this machine saves it.
     pub(super) async fn require_stream(&self) -> Result<()> {
         let Some(stream) = self.stream() else {
             return Ok(());

@@ -219,7 +219,7 @@ impl StoreCommand<'_> {
 }
 
 impl Findings {
-    /// Reports generations that have fewer objects in the store than the journal says. Sealed generations are
+    /// Reports generations that have fewer objects in the store than the journal records. Sealed generations are
     /// skipped, because they may have been deleted on purpose.
     fn check_against_journal(&mut self, journal: &JournalState, saved: &[Saved]) {
         let is_open =

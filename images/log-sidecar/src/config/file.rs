@@ -179,16 +179,13 @@ fn logs(
     let mut place = store.prefix.clone();
     // The logs that the presets find belong to a machine, and do not move from pod to pod.
     let pod_parent = pod_parent(&place, &path, env).filter(|_| keys.preset.is_none());
-    for named in names(&format!("{stream}/{place}"))
-        .map(str::to_owned)
-        .collect::<Vec<_>>()
-    {
-        let is_filled_later = PLACE_NAMES.contains(&named.as_str());
+    for named in names(&format!("{stream}/{}", store.prefix)) {
+        let is_filled_later = PLACE_NAMES.contains(&named);
         if is_filled_later || path.names().any(|known| known == named) {
             continue;
         }
-        if !["namespace", "pod", "host"].contains(&named.as_str()) {
-            if is_variable(&named, &store.prefix) {
+        if !["namespace", "pod", "host"].contains(&named) {
+            if is_variable(named, &store.prefix) {
                 continue;
             }
             return Err(item.error(format!(
@@ -197,7 +194,7 @@ fn logs(
             )));
         }
         // Commands that only read the store may run on another machine, where this directory does not exist.
-        let value = placeholder_value(&named, env).unwrap_or_else(|| format!("no-{named}"));
+        let value = placeholder_value(named, env).unwrap_or_else(|| format!("no-{named}"));
         place = place.replace(&format!("{{{named}}}"), &value);
     }
     if names(&stream).any(|named| path.names().all(|known| known != named)) {
@@ -285,21 +282,20 @@ fn exclude(field: &Field<'_>, path: &Pattern, is_docker: bool) -> Result<Exclude
     } else {
         Exclude::default()
     };
-    let mut add_files = |field: &Field<'_>| -> Result<(), ConfigError> {
-        for (text, place) in texts(field)? {
+    let files = if field.is_mapping() {
+        field.get("files").or(field.get("file"))
+    } else {
+        Some(field.clone())
+    };
+    if let Some(files) = files {
+        for (text, place) in texts(&files)? {
             exclude
                 .add_files(&text, path.base())
                 .map_err(|expected| place.invalid_value(expected))?;
         }
-        Ok(())
-    };
-    if !field.is_mapping() {
-        add_files(field)?;
-        return Ok(exclude);
     }
-
-    if let Some(files) = field.get("files").or(field.get("file")) {
-        add_files(&files)?;
+    if !field.is_mapping() {
+        return Ok(exclude);
     }
     let owners: Vec<&str> = if is_docker {
         vec!["namespace", "pod", "container", "service", "image", "id"]
@@ -335,11 +331,9 @@ fn texts<'f>(field: &Field<'f>) -> Result<Vec<(String, Field<'f>)>, ConfigError>
         } else {
             text.split(',').map(str::trim).collect()
         };
-        texts.extend(
-            parts
-                .into_iter()
-                .map(|part| (part.to_owned(), field.clone())),
-        );
+        for part in parts {
+            texts.push((part.to_owned(), field.clone()));
+        }
     }
     Ok(texts)
 }

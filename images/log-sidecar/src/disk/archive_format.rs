@@ -1,4 +1,4 @@
-//! Formats in which other programs pack rotated logs.
+//! Formats in which other programs compress rotated logs.
 
 use std::fs;
 use std::io::{self, Read};
@@ -144,7 +144,7 @@ mod tests {
 
     const TEXT: &str = "one\ntwo\n";
 
-    fn unpacked(compressed: &[u8]) -> io::Result<String> {
+    fn decompressed(compressed: &[u8]) -> io::Result<String> {
         let mut file = tempfile::tempfile()?;
         file.write_all(compressed)?;
         let magic = compressed[..4].try_into().unwrap();
@@ -174,17 +174,17 @@ mod tests {
                 .write_all(TEXT.as_bytes())
                 .unwrap();
             let compressed = child.wait_with_output().unwrap().stdout;
-            assert_eq!(unpacked(&compressed).unwrap(), TEXT, "{program}");
+            assert_eq!(decompressed(&compressed).unwrap(), TEXT, "{program}");
         }
     }
 
     #[test]
-    fn a_log_that_was_packed_twice_is_read() {
+    fn a_log_that_was_compressed_twice_is_read() {
         let mut once = GzEncoder::new(Vec::new(), Compression::fast());
         once.write_all(TEXT.as_bytes()).unwrap();
         let mut twice = GzEncoder::new(Vec::new(), Compression::fast());
         twice.write_all(&once.finish().unwrap()).unwrap();
-        assert_eq!(unpacked(&twice.finish().unwrap()).unwrap(), TEXT);
+        assert_eq!(decompressed(&twice.finish().unwrap()).unwrap(), TEXT);
     }
 
     /// Python's `zipfile` writes archives as Java does.
@@ -207,7 +207,7 @@ mod tests {
         if testing::skip::lacks(&["python3"]) {
             return;
         }
-        assert_eq!(unpacked(&zipped(&["app.log"])).unwrap(), TEXT);
-        assert!(unpacked(&zipped(&["a.log", "b.log"])).is_err());
+        assert_eq!(decompressed(&zipped(&["app.log"])).unwrap(), TEXT);
+        assert!(decompressed(&zipped(&["a.log", "b.log"])).is_err());
     }
 }

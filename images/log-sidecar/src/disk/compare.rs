@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use management::lock;
-use tailing::disk::{Beginning, Inode};
+use tailing::disk::{Beginning, Inode, Stat};
 use tailing::prefix::Prefix;
 
 use crate::spare;
@@ -26,7 +26,7 @@ pub(super) struct Comparisons(Mutex<State>);
 #[derive(Default)]
 struct State {
     results: BTreeMap<Key, CachedResult>,
-    /// Number of answers after old ones were last removed. They are removed again when that number has doubled.
+    /// Number of results after old ones were last removed. They are removed again when that number has doubled.
     cleaned_count: usize,
     waiting: VecDeque<Task>,
     /// Whether the thread with idle priority is running.
@@ -46,29 +46,34 @@ struct CachedResult {
 }
 
 /// A file that is to be read.
-pub(super) struct Task {
-    pub(super) inode: Inode,
+struct Task {
+    key: Key,
     /// The file's modification time from before the read.
-    pub(super) modified_ns: u64,
-    /// Number of bytes to read from the beginning of the file.
-    pub(super) end: u64,
+    modified_ns: u64,
     /// All bytes of the file, decompressed if it is compressed.
-    pub(super) content: Box<dyn Read + Send>,
+    content: Box<dyn Read + Send>,
 }
 
 // === impl Comparisons ===
 
 impl Comparisons {
-    /// Returns the result if it is ready, and otherwise starts reading in the background. `modified_ns` is the
-    /// file's current modification time.
+    /// Returns the fingerprint of a file's first `end` bytes if it is ready, and otherwise starts reading in the
+    /// background. `stat` is the file's current metadata, and `open` returns a reader of its content.
     pub(super) fn request(
         self: &Arc<Self>,
-        inode: Inode,
-        modified_ns: u64,
+        stat: &Stat,
         end: u64,
-        task: impl FnOnce() -> io::Result<Task>,
+        open: impl FnOnce() -> io::Result<Box<dyn Read + Send>>,
     ) -> io::Result<Option<Beginning>> {
-        let key = (inode, end);
+        let key = (stat.inode, end);
+        let modified_ns = stat.modified_ns;
+        let task = || {
+            open().map(|content| Task {
+                key,
+                modified_ns,
+                content,
+            })
+        };
         let mut state = lock(&self.0);
         if let Some(cached) = state.results.get_mut(&key) {
             match &cached.beginning {
@@ -141,8 +146,8 @@ impl Comparisons {
     }
 
     fn read(&self, task: Task) {
-        let key = (task.inode, task.end);
-        let prefix = Prefix::read(task.content, task.end);
+        let (_, end) = task.key;
+        let prefix = Prefix::read(task.content, end);
         let beginning = prefix.map(|prefix| Beginning {
             prefix,
             modified_ns: task.modified_ns,
@@ -151,6 +156,6 @@ impl Comparisons {
             beginning: Some(beginning),
             at: Instant::now(),
         };
-        lock(&self.0).results.insert(key, cached);
+        lock(&self.0).results.insert(task.key, cached);
     }
 }

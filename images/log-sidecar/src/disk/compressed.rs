@@ -85,7 +85,7 @@ fn last_write(file: &fs::File) -> io::Result<(u64, SystemTime)> {
     Ok((metadata.len(), metadata.modified()?))
 }
 
-// === impl Packed ===
+// === impl Compressed ===
 
 impl Compressed {
     /// Recognises a compressed file by its first bytes.

@@ -13,7 +13,8 @@ use rustix::fs::{SeekFrom, seek};
 
 use super::offset_reader::OffsetReader;
 
-/// A hole has at least so many zeros, and as many bytes after it are text. Other zeros belong to binary content.
+/// Minimum number of zeros in a hole. The same number of bytes after the hole must be text. Other zeros belong to
+/// binary content.
 const HOLE_BYTES_MIN: u64 = 16;
 
 /// The length of the hole in an uncompressed file.

@@ -19,7 +19,7 @@ use tailing::disk::{
 };
 
 use super::archive_format::Format;
-use super::compare::{Comparisons, Task};
+use super::compare::Comparisons;
 use super::compressed::{Compressed, Contents, may_be_incomplete};
 use super::hole::LeadingHole;
 use super::offset_reader::OffsetReader;
@@ -33,11 +33,11 @@ use crate::pattern::Entry;
 const READ_AT_ONCE_BYTES: u64 = 256 * 1024;
 /// Maximum number of files to search for a log that rotation has moved, if no file matches a pattern.
 const NEIGHBOURS_MAX: usize = 10_000;
-/// For each file that matches a pattern, so many more files are searched: the file itself and its rotations.
+/// Number of additional files to search for each file that matches a pattern: the file itself and its rotations.
 const NEIGHBOURS_PER_FILE: usize = 10;
 /// With fewer descriptors, no log can be opened and uploaded.
 const DESCRIPTORS_MIN: u64 = 40;
-/// Fewest descriptors that are left for connections, uploads and comparisons.
+/// Minimum number of descriptors that are reserved for connections, uploads and comparisons.
 const SPARE_DESCRIPTORS_MIN: usize = 64;
 
 /// The files of this machine that the configuration names.
@@ -148,7 +148,7 @@ impl Local {
         self.logs.iter().any(|logs| logs.path.matches(path))
     }
 
-    /// Finds the files of one stream alone.
+    /// Restricts the search to the files of one stream.
     #[must_use]
     pub(crate) fn only(self, stream: Option<&str>) -> Self {
         Self {
@@ -178,13 +178,9 @@ impl Local {
         let is_allowed = self.logs.iter().any(|logs| {
             let base = logs.path.base();
 
-            // Beside the target of a link, rotation may have left the log that the link led to.
-            let is_beside_target = !is_named_by_any && logs.follow_links;
-            if is_beside_target {
-                return true;
-            }
             if !is_named(base) {
-                return false;
+                // Rotation may have left the log that a link led to beside the link's target.
+                return !is_named_by_any && logs.follow_links;
             }
             logs.follow_links
                 || fs::canonicalize(base).is_ok_and(|base| real_path.starts_with(base))
@@ -501,35 +497,24 @@ impl File for LocalFile {
     }
 
     fn window(&self, end: u64) -> io::Result<Option<Window>> {
-        let cached_window = match self.compressed() {
-            Some(compressed) => compressed.window(&metadata::of_file(&self.file)?, end),
-            None => None,
-        };
-        match cached_window {
-            Some(window) => Ok(Some(window)),
-            None => Window::read(self, end),
+        if let Some(compressed) = self.compressed()
+            && let Some(cached) = compressed.window(&metadata::of_file(&self.file)?, end)
+        {
+            return Ok(Some(cached));
         }
+        Window::read(self, end)
     }
 
     fn beginning(&self, end: u64) -> io::Result<Option<Beginning>> {
         if end <= READ_AT_ONCE_BYTES {
             return beginning_now(self, end).map(Some);
         }
-        let Stat {
-            inode, modified_ns, ..
-        } = metadata::of_file(&self.file)?;
-        self.comparisons.request(inode, modified_ns, end, || {
-            let content = match self.compressed() {
-                Some(compressed) => compressed.reader()?,
-                None => Box::new(OffsetReader(Arc::clone(&self.file), self.hole.length())),
-            };
-            Ok(Task {
-                inode,
-                modified_ns,
-                end,
-                content,
-            })
-        })
+        let stat = metadata::of_file(&self.file)?;
+        let open = || match self.compressed() {
+            Some(compressed) => compressed.reader(),
+            None => Ok(Box::new(OffsetReader(Arc::clone(&self.file), self.hole.length())) as _),
+        };
+        self.comparisons.request(&stat, end, open)
     }
 
     fn writers(&self) -> Writers {

@@ -1,4 +1,4 @@
-//! Reads what the mounts of this process say about the logs.
+//! Reads the mount table of this process to find out how the logs are mounted.
 
 use std::fs;
 use std::path::{Path, PathBuf};

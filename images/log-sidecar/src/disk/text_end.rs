@@ -1,8 +1,8 @@
-//! Finds where the text of a log ends, if only zeros stand behind it.
+//! Finds where the text of a log ends, if only zeros follow it.
 //!
 //! Some programs give a log its full length from the start, and write lines over the zeros: log4j2 with a
 //! memory-mapped file, and programs that call `fallocate`. On network file systems, new lines can read as zeros
-//! for a moment. In both cases the zeros are room for lines, and not lines.
+//! for a moment. In both cases the zeros are reserved space, not log content.
 
 use std::fs::File;
 use std::io;

@@ -1,6 +1,6 @@
 //! Finds out whether a program has a log open, and may therefore write to it again.
 //!
-//! Neither the name nor the age of a file answers that question. Two sources do, each of them in part:
+//! Neither the name nor the age of a file shows that. Two sources each give partial evidence:
 //!
 //! - `openings` counts how often files are opened and closed. The kernel reports this for all containers, but only
 //!   while log-sidecar runs.
@@ -87,7 +87,7 @@ impl WriterWatch {
 // === impl WatchedFile ===
 
 impl WatchedFile {
-    /// Returns what the events of the kernel say about the writers of the file.
+    /// Returns the state of the file's writers according to inotify events.
     pub(super) fn counted_writers(&self, file: &fs::File) -> Writers {
         match (&self.watch.openings, self.number) {
             (Some(openings), Some(number)) => lock(openings).writers(number, file),
@@ -95,7 +95,7 @@ impl WatchedFile {
         }
     }
 
-    /// Returns what the events of the kernel and the visible processes say about the writers of the file.
+    /// Returns the state of the file's writers according to inotify events and the visible processes.
     pub(super) fn writers(&self, file: &fs::File, stat: &Stat) -> Writers {
         let counted = self.counted_writers(file);
         let Some(processes) = &self.watch.processes else {

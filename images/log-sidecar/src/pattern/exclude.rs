@@ -35,6 +35,14 @@ const OWNERS: [&str; 7] = [
     "service",
 ];
 
+/// The container label that names each kind of owner.
+const OWNER_LABELS: [(&str, &str); 4] = [
+    ("container", "io.kubernetes.container.name"),
+    ("pod", "io.kubernetes.pod.name"),
+    ("namespace", "io.kubernetes.pod.namespace"),
+    ("service", "com.docker.compose.service"),
+];
+
 /// Matches the name of a rotated file, such as `debug.log.1` or `debug.log-20261222.gz`, and captures the
 /// original name.
 static ROTATED: LazyLock<Regex> = LazyLock::new(|| {
@@ -61,20 +69,16 @@ enum Rule {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "PascalCase")]
 struct Container {
-    #[serde(rename = "Name")]
     name: String,
-    #[serde(rename = "Config")]
     config: ContainerConfig,
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "PascalCase")]
 struct ContainerConfig {
-    #[serde(rename = "Image")]
     image: String,
-    #[serde(rename = "Labels")]
     labels: BTreeMap<String, String>,
 }
 
@@ -99,7 +103,7 @@ impl Exclude {
     /// Excludes the files or directories that a pattern matches. `base` is the directory that contains the logs.
     ///
     /// # Errors
-    /// The pattern is invalid. The error says what was expected.
+    /// The pattern is invalid. The error describes the expected value.
     pub(crate) fn add_files(&mut self, text: &str, base: &Path) -> Result<(), String> {
         let looks_like_regex = text.starts_with('^') || text.ends_with('$') || text.contains(r"\.");
         if looks_like_regex || text.is_empty() {
@@ -143,7 +147,7 @@ impl Exclude {
     /// Excludes the logs whose owner of this `kind`, such as `namespace`, matches the pattern `text`.
     ///
     /// # Errors
-    /// The pattern is invalid. The error says what was expected.
+    /// The pattern is invalid. The error describes the expected value.
     pub(crate) fn add_owner(&mut self, kind: &str, text: &str) -> Result<(), String> {
         self.rules
             .push(Rule::Value(kind.to_owned(), owner_expression(kind, text)?));
@@ -204,23 +208,18 @@ impl Exclude {
             return Owners::new();
         };
         let container: Container = serde_json::from_slice(&text).unwrap_or_default();
-        let label = |name: &str| container.config.labels.get(name).cloned();
-        let name = container.name.trim_start_matches('/').to_owned();
-        let owners = [
-            ("name", Some(name.clone()).filter(|name| !name.is_empty())),
-            (
-                "container",
-                label("io.kubernetes.container.name").or(Some(name)),
-            ),
-            ("pod", label("io.kubernetes.pod.name")),
-            ("namespace", label("io.kubernetes.pod.namespace")),
-            ("service", label("com.docker.compose.service")),
-            ("image", Some(container.config.image.clone())),
-        ];
-        let owners = owners
-            .into_iter()
-            .filter_map(|(kind, value)| Some((kind, value?)));
-        let owners: Owners = owners.collect();
+        let name = container.name.trim_start_matches('/');
+        let mut owners = Owners::new();
+        if !name.is_empty() {
+            owners.insert("name", name.to_owned());
+        }
+        owners.insert("container", name.to_owned());
+        owners.insert("image", container.config.image);
+        for (kind, label) in OWNER_LABELS {
+            if let Some(value) = container.config.labels.get(label) {
+                owners.insert(kind, value.clone());
+            }
+        }
         if cache.len() >= CACHED_CONTAINERS_MAX {
             // Most of these containers are gone. The others are read again.
             cache.clear();

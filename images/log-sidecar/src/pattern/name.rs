@@ -20,7 +20,7 @@ impl NamePattern {
     /// Parses a pattern for names of this `kind`, such as `pod`.
     ///
     /// # Errors
-    /// The pattern is invalid. The error says what was expected.
+    /// The pattern is invalid. The error describes the expected value.
     pub(crate) fn new(kind: &str, text: &str) -> Result<Self, String> {
         let expression =
             owner_expression(kind, text).map_err(|expected| format!("expected {expected}"))?;

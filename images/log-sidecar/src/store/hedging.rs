@@ -15,7 +15,8 @@ use tokio::time::{Instant, sleep, timeout};
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// During a drain, a request is sent again when nothing was sent or received for this long.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
-/// Maximum number of copies of a request that wait at the same time. So many are sent within the default grace period.
+/// Maximum number of copies of a request that wait at the same time. That is as many as are sent within the default
+/// grace period.
 const REQUESTS_MAX: usize = 12;
 
 /// Shortens the waits for a store during a drain.

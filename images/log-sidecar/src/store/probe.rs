@@ -9,7 +9,7 @@ use super::remote::Remote;
 use crate::clock::wall_ms;
 
 /// Number of concurrent requests that create the same object, to test whether only one succeeds.
-const RACERS: usize = 8;
+const CONCURRENT_REQUESTS: usize = 8;
 
 impl Remote {
     /// Tests the store with an empty object. The object stays in the store if the credentials do not allow
@@ -22,7 +22,7 @@ impl Remote {
         let name = format!("{root}/.probe/{}-{}", wall_ms(), std::process::id());
         let key = name.trim_start_matches('/');
         let fencing = self.race(key).await;
-        if !matches!(fencing, Err(Failure::Silent { .. })) {
+        if !matches!(fencing, Err(Failure::Timeout { .. })) {
             // The result is valid even if deleting the test object fails.
             let _ = self.delete(key).await;
         }
@@ -32,26 +32,26 @@ impl Remote {
     /// Creates an object with several requests at the same time, and then once more.
     async fn race(&self, key: &str) -> Result<Fencing, Failure> {
         let empty = Bytes::new();
-        let racers = (0..RACERS).map(|_| self.put(key, &empty, PutMode::Create));
-        let results = join_all(racers).await;
+        let requests = (0..CONCURRENT_REQUESTS).map(|_| self.put(key, &empty, PutMode::Create));
+        let results = join_all(requests).await;
 
         let created_count = results.iter().filter(|result| result.is_ok()).count();
         if created_count > 1 {
             return Ok(Fencing::None);
         }
         if results.iter().all(|result| *result == Err(Failure::Exists)) {
-            return Err(Failure::away(
+            return Err(Failure::unavailable(
                 "the store refused every test object, as if they existed already",
             ));
         }
 
-        let is_silent =
-            |result: &Result<(), Failure>| matches!(result, Err(Failure::Silent { .. }));
-        if let Some(Err(failure)) = results.into_iter().find(is_silent) {
+        let is_timeout =
+            |result: &Result<(), Failure>| matches!(result, Err(Failure::Timeout { .. }));
+        if let Some(Err(failure)) = results.into_iter().find(is_timeout) {
             return Err(failure);
         }
 
-        // Busy stores answer some of the racers with errors. So the object is created now, if it is missing.
+        // A busy store may fail all of the concurrent requests. So the object is created now, if it is missing.
         if created_count == 0 {
             match self.put_with_retries(key, &empty, PutMode::Create).await {
                 Ok(()) | Err(Failure::Exists) => {}

@@ -1,4 +1,4 @@
-//! Object stores and directories, by the crate `object-storage`.
+//! Accesses object stores and store directories through the crate `object-storage`.
 //!
 //! Objects are created with a single request. Only the code that saves logs knows what a lost response means,
 //! so that code retries these requests itself. Requests that read or delete are retried here.
@@ -25,10 +25,10 @@ use super::hedging::Hedging;
 
 /// Delays before each retry of a request. Google Cloud Storage accepts one write per second to the same object.
 const PAUSES_MS: [u64; 4] = [200, 400, 800, 1600];
-/// Longest delay before a retry, even if a busy store asks for more.
+/// Longest delay before a retry, even if a busy store requests a longer one.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// Objects are sent in pieces of this size, so that a slow upload can be told from a silent store.
+/// Objects are sent in pieces of this size, so that a slow upload can be distinguished from an unresponsive store.
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// A store as configured.
@@ -107,13 +107,13 @@ impl Remote {
         *lock(&self.fencing)
     }
 
-    /// Says whether a drain is in progress, during which pauses are short and unanswered requests are repeated.
+    /// Sets whether a drain is in progress. During a drain, retry delays are short and stalled requests are sent again.
     pub(crate) fn set_draining(&self, is_draining: bool) {
         self.hedging.set_draining(is_draining);
     }
 
-    /// Whether the store prevents two processes from creating the same object. Tests the store, unless the
-    /// answer is known.
+    /// Whether the store prevents two processes from creating the same object. Tests the store, unless the result is
+    /// known.
     ///
     /// # Errors
     /// The store does not respond, or refuses objects.
@@ -138,7 +138,7 @@ impl Remote {
         self.runtime.block_on(future)
     }
 
-    /// Writes an object with a single request. `mode` says whether the object may replace another one.
+    /// Writes an object with a single request. `mode` determines whether the object may replace another one.
     ///
     /// # Errors
     /// The store does not respond, or refuses.
@@ -150,7 +150,7 @@ impl Remote {
     ) -> Result<(), Failure> {
         // While a file system is not mounted, its directory is empty and would be filled with new objects.
         if self.dir.as_ref().is_some_and(StoreDir::was_replaced) {
-            return Err(Failure::away(
+            return Err(Failure::unavailable(
                 "the store's directory was removed or replaced; restart log-sidecar if that was intended",
             ));
         }
@@ -214,7 +214,7 @@ impl Remote {
     ) -> Result<T, Failure> {
         for pause in PAUSES_MS {
             match self.hedging.send(&request).await {
-                Err(Failure::Away { after, .. }) => {
+                Err(Failure::Unavailable { after, .. }) => {
                     let pause = after.unwrap_or(Duration::from_millis(pause));
                     let longest = management::for_tests::fixed_time("STORE_PAUSE_MAX", PAUSE_MAX);
                     self.hedging.pause(Pause::new(pause.min(longest))).await;
@@ -233,7 +233,8 @@ impl Reader for Remote {
         prefix: &str,
         is_wanted: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<Vec<Listed>, Failure> {
-        let prefix = Path::parse(prefix).map_err(|error| Failure::away(error.to_string()))?;
+        let prefix =
+            Path::parse(prefix).map_err(|error| Failure::unavailable(error.to_string()))?;
         let list = async || {
             let objects = self.inner.list(Some(&prefix)).map_ok(|meta| Listed {
                 key: meta.location.to_string(),
@@ -320,7 +321,7 @@ fn found<T>(response: object_store::Result<T>, permission: &str) -> Result<Optio
     }
 }
 
-/// Converts an error to a [`Failure`]. If access was denied, the message names `right`, the permission that the
+/// Converts an error to a [`Failure`]. If access was denied, the message names the `permission` that the
 /// request needs.
 fn failure(error: &object_store::Error, permission: &str) -> Failure {
     let Problem {
@@ -335,12 +336,12 @@ fn failure(error: &object_store::Error, permission: &str) -> Failure {
         },
         ProblemKind::Refused => Failure::Refused { reason },
         ProblemKind::NotSupported => Failure::NotSupported { reason },
-        ProblemKind::Silent => Failure::Silent { reason },
-        ProblemKind::NotFound | ProblemKind::Unavailable => Failure::Away { reason, after },
+        ProblemKind::Silent => Failure::Timeout { reason },
+        ProblemKind::NotFound | ProblemKind::Unavailable => Failure::Unavailable { reason, after },
     }
 }
 
-// === impl Directory ===
+// === impl StoreDir ===
 
 impl StoreDir {
     /// Whether another directory has this path since the store was opened.
@@ -391,7 +392,7 @@ impl Permissions {
                 }
                 Self {
                     list: "the permission s3:ListBucket",
-                    // S3 answers 403 for a missing object if the bucket may not be listed.
+                    // S3 responds with 403 for a missing object if the bucket may not be listed.
                     read: "the permissions s3:GetObject and s3:ListBucket",
                     write,
                     delete: "the permission s3:DeleteObject",

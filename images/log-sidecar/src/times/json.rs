@@ -14,7 +14,7 @@ use super::stamp::{Stamp, from_epoch, stamps};
 const NAMES: [&str; 4] = ["@timestamp", "timestamp", "time", "ts"];
 /// Parts of names that other libraries use, such as `dateTime` and `timeMillis`.
 const LIKELY_PARTS: [&str; 2] = ["time", "instant"];
-/// Parts of names that may tell the time of something else, such as `started_at` and `updateDate`.
+/// Parts of names that may refer to the time of another event, such as `started_at` and `updateDate`.
 const POSSIBLE_PARTS: [&str; 2] = ["date", "_at"];
 
 /// A time in a line of JSON.
@@ -39,16 +39,18 @@ enum Likelihood {
 #[derive(Deserialize)]
 struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
 
-/// The members of an object, of which only the likeliest time is kept.
-struct Members(Option<(Likelihood, JsonTime)>);
+/// Visits the members of an object, and keeps only the likeliest time.
+struct TimeVisitor;
 
 /// The time of a line that is a JSON object, if it has one.
 ///
 /// # Errors
 /// The line is not a JSON object.
 pub(super) fn time(line: &[u8]) -> serde_json::Result<Option<JsonTime>> {
-    let Members(time) = serde_json::from_slice(line)?;
-    Ok(time.map(|(_, time)| time))
+    let mut deserializer = serde_json::Deserializer::from_slice(line);
+    let time = deserializer.deserialize_map(TimeVisitor)?;
+    deserializer.end()?;
+    Ok(time)
 }
 
 fn read(value: &Value) -> Option<JsonTime> {
@@ -105,37 +107,25 @@ impl Likelihood {
     }
 }
 
-impl<'de> Deserialize<'de> for Members {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Object;
+impl<'de> Visitor<'de> for TimeVisitor {
+    type Value = Option<JsonTime>;
 
-        impl<'de> Visitor<'de> for Object {
-            type Value = Members;
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON object")
+    }
 
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a JSON object")
-            }
-
-            fn visit_map<M: MapAccess<'de>>(self, mut members: M) -> Result<Members, M::Error> {
-                let mut best: Option<(Likelihood, JsonTime)> = None;
-                while let Some(Name(name)) = members.next_key()? {
-                    let likelihood = Likelihood::of(&name);
-                    let likelihood_to_beat = best
-                        .as_ref()
-                        .map_or(Likelihood::None, |(best_likelihood, _)| *best_likelihood);
-                    if likelihood <= likelihood_to_beat {
-                        members.next_value::<IgnoredAny>()?;
-                        continue;
-                    }
-                    let value: Value = members.next_value()?;
-                    if let Some(time) = read(&value) {
-                        best = Some((likelihood, time));
-                    }
-                }
-                Ok(Members(best))
+    fn visit_map<M: MapAccess<'de>>(self, mut members: M) -> Result<Self::Value, M::Error> {
+        let mut best_time = None;
+        let mut best_likelihood = Likelihood::None;
+        while let Some(Name(name)) = members.next_key()? {
+            let likelihood = Likelihood::of(&name);
+            if likelihood <= best_likelihood {
+                members.next_value::<IgnoredAny>()?;
+            } else if let Some(time) = read(&members.next_value()?) {
+                best_time = Some(time);
+                best_likelihood = likelihood;
             }
         }
-
-        deserializer.deserialize_map(Object)
+        Ok(best_time)
     }
 }

@@ -21,7 +21,7 @@ pub(crate) enum TimeArg {
     Stamp(Stamp),
 }
 
-// === impl Moment ===
+// === impl TimeArg ===
 
 impl TimeArg {
     /// Parses the time formats that `docker logs`, `kubectl logs` and `journalctl` accept.
@@ -114,8 +114,7 @@ fn read_length(text: &str) -> Option<Span> {
     if is_time_of_day || !text.starts_with(|first: char| first.is_ascii_digit()) {
         return None;
     }
-    let length = duration::parse(text).ok();
-    if let Some(length) = length {
+    if let Ok(length) = duration::parse(text) {
         return Span::try_from(length).ok();
     }
     text.parse().ok()

@@ -1,4 +1,4 @@
-//! Gives the times of lines to the uploads, for `date-from: lines`.
+//! Supplies the timestamps of lines to the uploads, for `date-from: lines`.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! Tells the timestamp of a line from dates in its message, by their position in the line.
+//! Distinguishes the timestamp of a line from dates in its message, by their position in the line.
 //!
 //! The timestamp of a line begins the line, has a name such as `ts=`, or is a field of its own before the message.
 
@@ -34,10 +34,10 @@ static TIME_NAME: LazyLock<Regex> = LazyLock::new(|| compile(TIME_NAME_PATTERN))
 static VALUE: LazyLock<Regex> = LazyLock::new(|| compile(VALUE_PATTERN));
 static SENTENCE: LazyLock<Regex> = LazyLock::new(|| compile(SENTENCE_PATTERN));
 
-/// Where the timestamp of a line stands.
+/// The position of a timestamp in its line.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Position {
-    /// At the beginning, behind a name such as `ts=`, or in the brackets of an access log.
+    /// At the beginning, after a name such as `ts=`, or in the brackets of an access log.
     Usual,
     /// Between other fields and the message. A date in a message may look the same.
     Possible,
@@ -58,7 +58,7 @@ pub(super) fn of(stamp: &Stamp, line: &[u8]) -> Option<Position> {
     if VALUE.is_match(before) {
         return None;
     }
-    // Web servers write their timestamp behind the address of the client.
+    // Web servers write their timestamp after the address of the client.
     if stamp.format == Format::Common && before.ends_with(b"[") {
         return Some(Position::Usual);
     }
@@ -78,7 +78,7 @@ fn ends_in_quoted_text(text: &[u8]) -> bool {
     parts.is_multiple_of(2)
 }
 
-/// Whether the rest of a line has more than blanks and closing punctuation.
+/// Whether the rest of a line has more than spaces and closing punctuation.
 fn has_text(rest: &[u8]) -> bool {
     rest.iter()
         .any(|byte| !byte.is_ascii_whitespace() && !br#")]}>"'.,;"#.contains(byte))

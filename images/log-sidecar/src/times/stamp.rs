@@ -10,8 +10,8 @@ use jiff::tz::{Offset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
 use regex::bytes::{Captures, Regex};
 
-/// Dates with the time of day that follows, and seconds since the epoch. `\x20` is a blank: in this
-/// notation, blanks and line breaks have no meaning.
+/// Dates with the time of day that follows, and seconds since the epoch. `\x20` is a space, because the verbose mode
+/// ignores literal whitespace.
 const PATTERN: &str = r#"(?x-u)
 (?:
   # Colours of a terminal may stand before a date.
@@ -53,6 +53,22 @@ const PATTERN: &str = r#"(?x-u)
 
 static STAMPS: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(PATTERN).unwrap_or_else(|_| unreachable!("a constant")));
+
+/// The format of each kind of date in [`PATTERN`], and the names of its groups for the year, the month and the day.
+const DATE_GROUPS: [(Format, [&str; 3]); 8] = [
+    (Format::Rfc3339, ["iso_year", "iso_month", "iso_day"]),
+    (Format::Other, ["iso_year", "iso_month_2", "iso_day"]),
+    (
+        Format::Common,
+        ["common_year", "common_month", "common_day"],
+    ),
+    (Format::Other, ["dot_year", "dot_month", "dot_day"]),
+    (Format::Other, ["name_year", "name_month", "name_day"]),
+    (Format::Other, ["us_year", "us_month", "us_day"]),
+    // klog writes no year.
+    (Format::Other, ["", "klog_month", "klog_day"]),
+    (Format::Other, ["short_year", "short_month", "short_day"]),
+];
 
 const MONTHS: [&[u8]; 12] = [
     b"Jan", b"Feb", b"Mar", b"Apr", b"May", b"Jun", b"Jul", b"Aug", b"Sep", b"Oct", b"Nov", b"Dec",
@@ -103,7 +119,7 @@ pub(crate) struct Stamp {
     time: Written,
 }
 
-/// Formats that can be asked for by name.
+/// The formats that `--times` can select.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Format {
     /// `2026-12-22T07:00:00Z`
@@ -209,46 +225,21 @@ fn read_clock(found: &Captures<'_>) -> Option<(Format, Written)> {
 }
 
 fn read_date(found: &Captures<'_>) -> Option<(Format, Option<i16>, i8, i8)> {
-    if let Some(year) = number(found, "iso_year") {
-        let dashed_month = number(found, "iso_month");
-        let format = if dashed_month.is_some() {
-            Format::Rfc3339
-        } else {
-            Format::Other
-        };
-        let month = dashed_month.or_else(|| number(found, "iso_month_2"))?;
-        return Some((format, Some(year), month, number(found, "iso_day")?));
-    }
-    if let Some(month) = month(found, "common_month") {
-        let year: Option<i16> = number(found, "common_year");
-        let format = if year.is_some() {
-            Format::Common
-        } else {
-            Format::Other
-        };
-        return Some((format, year, month, number(found, "common_day")?));
-    }
-    if let Some(year) = number(found, "dot_year") {
-        let month = number(found, "dot_month")?;
-        return Some((Format::Other, Some(year), month, number(found, "dot_day")?));
-    }
-    if let Some(month) = month(found, "name_month") {
-        let year = number(found, "name_year");
-        return Some((Format::Other, year, month, number(found, "name_day")?));
-    }
-    if let Some(year) = number(found, "us_year") {
-        found.name("half")?;
-        let month = number(found, "us_month")?;
-        return Some((Format::Other, Some(year), month, number(found, "us_day")?));
-    }
-    if let Some(month) = number(found, "klog_month") {
-        return Some((Format::Other, None, month, number(found, "klog_day")?));
+    let (format, [year_group, month_group, day_group]) = DATE_GROUPS
+        .into_iter()
+        .find(|(_, [_, month_group, _])| found.name(month_group).is_some())?;
+    // Without AM or PM, the date may also have the day first.
+    if month_group == "us_month" && found.name("half").is_none() {
+        return None;
     }
 
-    let year = number(found, "short_year")?;
-    let month = number(found, "short_month")?;
-    let day = number(found, "short_day")?;
-    Some((Format::Other, Some(year), month, day))
+    let year = number(found, year_group);
+    let month = number(found, month_group).or_else(|| month_by_name(found, month_group))?;
+    let day = number(found, day_group)?;
+    match year {
+        Some(_) => Some((format, year, month, day)),
+        None => Some((Format::Other, None, month, day)),
+    }
 }
 
 fn read_zone(found: &Captures<'_>) -> Option<TimeZone> {
@@ -283,7 +274,7 @@ fn number<N: std::str::FromStr>(found: &Captures<'_>, name: &str) -> Option<N> {
     digits.parse().ok()
 }
 
-fn month(found: &Captures<'_>, name: &str) -> Option<i8> {
+fn month_by_name(found: &Captures<'_>, name: &str) -> Option<i8> {
     let name = found.name(name)?.as_bytes();
     let index = MONTHS.iter().position(|month| *month == name)?;
     i8::try_from(index + 1).ok()

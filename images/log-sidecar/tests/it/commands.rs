@@ -1,4 +1,4 @@
-//! Reading back, and what the exit codes say.
+//! Tests the commands that read logs back, and their exit codes.
 
 use std::fs;
 use std::net::TcpListener;
@@ -44,12 +44,12 @@ fn saved_lines_are_read_back_unchanged() {
         (0, bytes, 0, 0)
     );
 
-    let said = |args: &[&str]| String::from_utf8(rig.run(args).stdout).unwrap();
-    assert_eq!(said(&["cat", "--grep", "line 19[89]"]), lines(198..200));
-    assert_eq!(said(&["cat", "--until", "1h"]), "");
-    let named = said(&["cat", "--json", "--grep", "without"]);
+    let printed = |args: &[&str]| String::from_utf8(rig.run(args).stdout).unwrap();
+    assert_eq!(printed(&["cat", "--grep", "line 19[89]"]), lines(198..200));
+    assert_eq!(printed(&["cat", "--until", "1h"]), "");
+    let named = printed(&["cat", "--json", "--grep", "without"]);
     assert_eq!(named, "{\"line\":\"without an end\",\"stream\":\"web\"}\n");
-    let listed = said(&["ls", "--json"]);
+    let listed = printed(&["ls", "--json"]);
     let first: serde_json::Value = serde_json::from_str(listed.lines().next().unwrap()).unwrap();
     assert_eq!(
         (&first["stream"], &first["start"]),
@@ -59,14 +59,14 @@ fn saved_lines_are_read_back_unchanged() {
         listed.lines().count() > 3,
         "an object a kilobyte:\n{listed}"
     );
-    // Any program that reads such files reads these.
+    // Standard decompressors can read the objects.
     let object = rig.path("store").join(first["key"].as_str().unwrap());
-    let unpacked = zstd::decode_all(&fs::read(&object).unwrap()[..]).unwrap();
-    assert!(text.as_bytes().starts_with(&unpacked));
+    let decompressed = zstd::decode_all(&fs::read(&object).unwrap()[..]).unwrap();
+    assert!(text.as_bytes().starts_with(&decompressed));
 
     let exported = rig.path("exported");
     assert_eq!(
-        said(&["export", "--gzip", &exported.display().to_string()])
+        printed(&["export", "--gzip", &exported.display().to_string()])
             .lines()
             .count(),
         1
@@ -166,17 +166,17 @@ fn drain_reports_unsaved_bytes_and_unreadable_files() {
         Some(3),
         "a link leads out of the directory"
     );
-    let said = String::from_utf8(drained.stderr).unwrap();
+    let printed = String::from_utf8(drained.stderr).unwrap();
     assert!(
-        said.lines().last().unwrap().ends_with(" code=3") && !said.contains("code=0"),
-        "{said}"
+        printed.lines().last().unwrap().ends_with(" code=3") && !printed.contains("code=0"),
+        "{printed}"
     );
     let status = rig.run(&["status"]);
-    let said = String::from_utf8(status.stdout).unwrap();
-    assert!(said.contains("b.log: a link to "), "{said}");
+    let printed = String::from_utf8(status.stdout).unwrap();
+    assert!(printed.contains("b.log: a link to "), "{printed}");
     assert_eq!(status.status.code(), Some(1));
 
-    // It takes connections, and never says a word.
+    // The server accepts connections and never responds.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let rig = Rig::s3(
         &format!("http://{}", silent.local_addr().unwrap()),
@@ -214,7 +214,7 @@ fn verify_finds_damaged_objects() {
     assert_eq!((found.code, found.holes, found.bad), (1, 0, 1));
     rig.write("b.log", "whole\n");
     assert_eq!(rig.run(&["drain"]).status.code(), Some(0));
-    // Half a file would be taken for a whole one; others are restored.
+    // An incomplete file must not look complete. The other files are restored.
     for command in ["restore", "export"] {
         let to = rig.path(command);
         assert_eq!(
@@ -242,7 +242,7 @@ fn verify_finds_damaged_objects() {
     let found = rig.verify(&[]);
     assert_eq!((found.code, found.holes, found.bad), (1, 1, 0));
 
-    // The last one is known to the journal alone.
+    // Only the journal knows of the last object.
     let (last, first) = (objects.last().unwrap(), &objects[0]);
     let bytes = fs::read(last).unwrap();
     fs::remove_file(last).unwrap();
@@ -268,7 +268,7 @@ fn forged_objects_are_not_restored_outside_the_dir() {
     let listed = String::from_utf8(rig.run(&["ls"]).stdout).unwrap();
     let key = |line: &str| rig.path("store").join(line.rsplit(' ').next().unwrap());
     let objects: Vec<_> = listed.lines().map(key).collect();
-    // Somebody who can write to the store must not write elsewhere on this machine.
+    // Write access to the store must not allow writing files elsewhere on this machine.
     let seal = objects[1].with_file_name("seal");
     let object = fs::read(&objects[1]).unwrap();
     let text = String::from_utf8_lossy(&object);
@@ -341,7 +341,7 @@ fn a_store_dir_that_vanishes_is_not_created_again() {
 }
 
 #[test]
-fn exit_codes_say_what_is_wrong() {
+fn exit_codes_identify_the_failure() {
     let rig = Rig::s3("http://127.0.0.1:1", "bucket", "");
     rig.write("a.log", "a line\n");
     let code = |args: &[&str]| rig.run(args).status.code();
@@ -349,11 +349,11 @@ fn exit_codes_say_what_is_wrong() {
     assert_eq!(code(&["ls"]), Some(69));
     assert_eq!(code(&["verify", "--depth"]), Some(2));
     let output = rig.run(&["cat", "--grep", "("]);
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(2), "{said}");
+    let printed = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(2), "{printed}");
     assert!(
-        said.contains("--grep") && said.contains("unclosed group"),
-        "{said}"
+        printed.contains("--grep") && printed.contains("unclosed group"),
+        "{printed}"
     );
 }
 
@@ -394,11 +394,11 @@ fn a_wrong_configuration_is_refused_with_its_place() {
     for (logs, more, expected) in cases {
         fs::write(rig.config(), format!("logs: [{logs}]\n{more}\n")).unwrap();
         let output = rig.run(&["check"]);
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(2), "{said}");
+        let printed = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(2), "{printed}");
         assert!(
-            said.contains(&format!("log-sidecar.yml:{expected}")),
-            "{said}"
+            printed.contains(&format!("log-sidecar.yml:{expected}")),
+            "{printed}"
         );
     }
 }
@@ -407,7 +407,7 @@ fn a_wrong_configuration_is_refused_with_its_place() {
 fn secrets_are_not_uploaded() {
     let rig = Rig::new("redact: [card, email, {name: order, pattern: 'order=\\d+'}]");
     let secrets = "paid with 4111 1111 1111 1111 by anna@example.org, order=17\n";
-    // One that lies across the end of a piece, in a line without an end for long.
+    // This secret crosses the end of a piece, in a very long line.
     let long = format!(
         "{}4111111111111111{}\n",
         "x ".repeat(131_064),
@@ -435,7 +435,7 @@ fn secrets_are_not_uploaded() {
     assert_eq!((verified.code, verified.bad), (0, 0));
 }
 
-/// The files of a node: what the application wrote stands in JSON strings, or is split.
+/// The files of a node: the application's text is in JSON strings, or is split.
 #[test]
 fn secrets_in_the_logs_of_containers_are_not_uploaded() {
     let rig = Rig::new("redact: [token, email]");
@@ -469,7 +469,7 @@ fn secrets_in_the_logs_of_containers_are_not_uploaded() {
     assert!(text.contains(r#"F ","n":2}"#), "{text}");
     assert_eq!(text.lines().count(), 6);
 
-    // Without the journal, all of it is known again.
+    // Without the journal, all saved content is recognised.
     fs::remove_dir_all(rig.state()).unwrap();
     assert_eq!(rig.run(&["drain"]).status.code(), Some(0));
     assert_eq!(rig.text(), text);

@@ -1,4 +1,4 @@
-//! A process that is killed at any moment, a journal that is lost, and one that takes over.
+//! Tests kills at any moment, a lost journal, and a takeover by a second process.
 
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,7 +8,7 @@ use testing::{Rng, wait};
 
 use crate::harness::{Rig, assert_same, lines};
 
-/// `TEST_SEEDS=100` for longer.
+/// Set `TEST_SEEDS=100` for a longer run.
 const KILLS: u64 = 10;
 
 #[test]
@@ -24,7 +24,7 @@ fn kills_during_writes_and_rotations_lose_no_line() {
             while !done.load(Ordering::Relaxed) {
                 rig.write("a.log", &lines(number..number + 500));
                 number += 500;
-                // As many as a busy server writes.
+                // The rate of lines is that of a busy server.
                 std::thread::park_timeout(Duration::from_millis(8));
                 if number % 50_000 == 0 {
                     fs::rename(&log, rig.logs().join(format!("a.log.{number}"))).unwrap();

@@ -1,5 +1,5 @@
-//! What the environment must not change: variables of an application, which a shared `env_file` passes
-//! on, and a system without CA certificates.
+//! Tests that neither an application's variables from a shared `env_file` nor missing CA certificates affect
+//! log-sidecar.
 
 use testing::{Child, child, free_address, seaweed};
 
@@ -15,13 +15,13 @@ const FOREIGN: [(&str, &str); 6] = [
     ("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true"),
 ];
 
-/// Both lead to nothing, which hides the certificates of the machine.
+/// Both variables name missing paths, which hides the certificates of the machine.
 const NO_CERTIFICATES: [(&str, &str); 2] = [
     ("SSL_CERT_FILE", "/nonexistent/ca.crt"),
     ("SSL_CERT_DIR", "/nonexistent"),
 ];
 
-/// Starts the program with more variables than the other tests set.
+/// Starts log-sidecar with more variables than the other tests set.
 fn start(rig: &Rig, variables: &[(&str, &str)]) -> Child {
     let config = rig.config().display().to_string();
     let probe = free_address().to_string();

@@ -1,4 +1,4 @@
-//! A directory with logs, a store, and the program between them.
+//! The test rig: a log directory, a store, and the log-sidecar binary.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -17,7 +17,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_log-sidecar");
 /// Variable that keeps upload threads at normal priority. At idle priority they would hardly run beside other tests.
 pub(crate) const NORMAL_PRIORITY: (&str, &str) = ("TEST_NORMAL_PRIORITY", "1");
 
-/// A user of Debian who owns nothing.
+/// The id of Debian's user `nobody`, who owns no files.
 const NOBODY: u32 = 65534;
 
 /// Logs that are saved.
@@ -25,16 +25,16 @@ pub(crate) struct Rig {
     dir: TempDir,
     /// `store:` of the configuration.
     store: String,
-    /// Further lines of it.
+    /// Further lines of the configuration.
     more: String,
     env: Vec<(String, String)>,
-    /// Who the program runs as, if not as the user of the test.
+    /// The user that log-sidecar runs as, if it differs from the user of the test.
     user: Option<u32>,
     /// The hard limit of open files, if it is not that of the test.
     descriptors: Option<u32>,
 }
 
-/// What `verify` found.
+/// The totals that `verify` printed.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Verified {
     pub(crate) code: i32,
@@ -52,9 +52,9 @@ impl Rig {
         Self::with(dir, store, more, Vec::new())
     }
 
-    /// The program runs as `nobody`, who may write to no directory but those of the store and the state.
+    /// Runs log-sidecar as the user `nobody`, who may write to no directory but those of the store and the state.
     /// Returns `None` if the test does not run as root; it is then skipped.
-    pub(crate) fn of_nobody(more: &str) -> Option<Self> {
+    pub(crate) fn unprivileged(more: &str) -> Option<Self> {
         if fs::metadata("/proc/self").unwrap().uid() != 0 {
             testing::skip::because("only root can run a program as another user");
             return None;
@@ -162,13 +162,13 @@ impl Rig {
         rig
     }
 
-    /// Gives the program a further environment variable.
+    /// Gives log-sidecar a further environment variable.
     pub(crate) fn with_variable(mut self, name: &str, value: &str) -> Self {
         self.env.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// Gives the program a hard limit of open files.
+    /// Gives log-sidecar a hard limit of open files.
     pub(crate) fn with_descriptors(mut self, limit: u32) -> Self {
         self.descriptors = Some(limit);
         self
@@ -219,7 +219,7 @@ impl Rig {
         self.start_at(free_address())
     }
 
-    /// The same, with its probes here.
+    /// Starts saving, with the probes at this address.
     pub(crate) fn start_at(&self, probe: SocketAddr) -> Child {
         self.start_with_ports(probe, free_address())
     }
@@ -235,7 +235,7 @@ impl Rig {
         child
     }
 
-    /// Runs a command to its end.
+    /// Runs a command until it exits.
     pub(crate) fn run(&self, args: &[&str]) -> Output {
         self.command(args).output().unwrap()
     }
@@ -258,15 +258,15 @@ impl Rig {
         }
     }
 
-    /// Its last line, in words.
+    /// Runs a command, and parses the last line of its output.
     pub(crate) fn verify(&self, args: &[&str]) -> Verified {
         let output = self.run(&[&["verify", "--json"], args].concat());
         let text = String::from_utf8(output.stdout).unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
+        let printed = String::from_utf8_lossy(&output.stderr);
         let line = text
             .lines()
             .last()
-            .unwrap_or_else(|| panic!("no answer: {said}"));
+            .unwrap_or_else(|| panic!("no result: {printed}"));
         let value: Value = serde_json::from_str(line).unwrap();
         let number = |name: &str| value[name].as_u64().unwrap();
         Verified {
@@ -278,16 +278,16 @@ impl Rig {
         }
     }
 
-    /// Tells the process to end, which saves what there is.
+    /// Shuts the process down gracefully, which saves all pending lines.
     pub(crate) fn stop(&self, mut child: Child) -> i32 {
         child.signal(Signal::SIGTERM);
         let code = child.end().code().unwrap();
-        // Shown if the test fails for it.
+        // The output is shown if the test fails.
         println!("{}", child.log().join("\n"));
         code
     }
 
-    /// Ends the process: so many lines must then be saved, once and in order.
+    /// Stops the process, and checks that this number of lines is saved once and in order.
     pub(crate) fn finish(&self, child: Child, written: u32) {
         assert_eq!(self.stop(child), 0);
         assert_same(&self.text(), &lines(0..written), "once and in order");
@@ -314,7 +314,7 @@ impl Rig {
         String::from_utf8(all).unwrap()
     }
 
-    /// Waits until so many bytes are in the store.
+    /// Waits until this number of bytes is in the store.
     pub(crate) fn until_saved(&self, bytes: u64) {
         wait::until("it is saved", || self.verify(&[]).bytes >= bytes);
     }
@@ -331,7 +331,7 @@ fn read_all(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     entries.map(read).collect()
 }
 
-/// Compares long texts; says where they differ first.
+/// Compares long texts, and reports the first difference.
 #[track_caller]
 pub(crate) fn assert_same(text: &str, expected: &str, case: &str) {
     let differ = text.lines().zip(expected.lines()).position(|(a, b)| a != b);

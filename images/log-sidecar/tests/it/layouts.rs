@@ -1,4 +1,4 @@
-//! Where people have their logs, who may read them, and what the process does beside them.
+//! Tests common log locations, file permissions, reloads and rate limits.
 
 mod dates;
 mod excluded;
@@ -18,7 +18,7 @@ use crate::harness::{Rig, assert_same, lines};
 /// Debian's logrotate gives logs to a group, and other users nothing.
 #[test]
 fn unreadable_files_are_reported() {
-    let Some(rig) = Rig::of_nobody("cut: {age: 100ms}") else {
+    let Some(rig) = Rig::unprivileged("cut: {age: 100ms}") else {
         return;
     };
     rig.write("a.log", &lines(0..10));
@@ -28,10 +28,10 @@ fn unreadable_files_are_reported() {
     let why = "a.log: permission denied: mode 0640, user 0, group 0; this process is user 65534";
     for (command, code) in [("check", 0), ("status", 1)] {
         let output = rig.run(&[command]);
-        let said = String::from_utf8(output.stdout).unwrap();
+        let printed = String::from_utf8(output.stdout).unwrap();
         assert!(
-            said.contains(why) && output.status.code() == Some(code),
-            "{command}: {said}"
+            printed.contains(why) && output.status.code() == Some(code),
+            "{command}: {printed}"
         );
     }
     let probe = free_address();
@@ -48,7 +48,7 @@ fn unreadable_files_are_reported() {
     fs::set_permissions(&log, Permissions::from_mode(0o644)).unwrap();
     wait::until("it is read", || ready().status == 200);
     assert_eq!(rig.stop(child), 0);
-    // Whoever reads back needs no right to write.
+    // Reading logs back needs no write permission.
     fs::set_permissions(rig.path("store"), Permissions::from_mode(0o555)).unwrap();
     let mut all: Vec<_> = rig.restored().into_values().collect();
     all.sort();
@@ -58,7 +58,7 @@ fn unreadable_files_are_reported() {
 
 #[test]
 fn a_store_that_cannot_be_written_is_named_before_the_first_upload() {
-    let Some(rig) = Rig::of_nobody("cut: {age: 1h}") else {
+    let Some(rig) = Rig::unprivileged("cut: {age: 1h}") else {
         return;
     };
     fs::set_permissions(rig.path("store"), Permissions::from_mode(0o555)).unwrap();
@@ -74,10 +74,10 @@ fn a_store_that_cannot_be_written_is_named_before_the_first_upload() {
     });
 }
 
-/// Without a journal the store is asked at each start.
+/// Without a journal, the offsets are recovered from the store at each start.
 #[test]
 fn lines_are_saved_once_without_a_writable_state_dir() {
-    let Some(rig) = Rig::of_nobody("cut: {age: 100ms}") else {
+    let Some(rig) = Rig::unprivileged("cut: {age: 100ms}") else {
         return;
     };
     fs::set_permissions(rig.state(), Permissions::from_mode(0o000)).unwrap();
@@ -119,8 +119,8 @@ fn logs_of_the_kubelet_are_saved_by_pod_and_day() {
         "{}",
         String::from_utf8_lossy(&drained.stderr)
     );
-    let said = String::from_utf8(drained.stderr).unwrap();
-    let last = said.lines().last().unwrap();
+    let printed = String::from_utf8(drained.stderr).unwrap();
+    let last = printed.lines().last().unwrap();
     assert!(
         last.contains("stopped saving logs") && last.contains("unsaved_bytes=0"),
         "{last}"
@@ -155,8 +155,8 @@ fn the_configurations_of_the_manifests_are_valid() {
             )
             .unwrap();
             let output = rig.run(&["check"]);
-            let said = String::from_utf8_lossy(&output.stderr);
-            assert_eq!(output.status.code(), Some(0), "{manifest}: {said}");
+            let printed = String::from_utf8_lossy(&output.stderr);
+            assert_eq!(output.status.code(), Some(0), "{manifest}: {printed}");
             checked += 1;
         }
     }
@@ -190,7 +190,7 @@ fn a_changed_configuration_is_noticed() {
     rig.until_saved(7);
 }
 
-/// At its pace, this would take three minutes.
+/// At the configured rate, the upload would take three minutes.
 #[test]
 fn the_rate_limit_is_lifted_when_uploads_are_overdue() {
     let rig = Rig::new("cut: {raw: 64KiB, age: 100ms}\nspare: {rate: 1KiB, max-lag: 100ms}");

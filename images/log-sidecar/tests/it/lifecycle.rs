@@ -36,8 +36,8 @@ impl Sidecar {
 
     fn request(&self, action: &str, body: &str) {
         let path = format!("/mgmt/v1/lifecycle/{action}");
-        let answer = http::post(self.admin, &path, body).unwrap();
-        assert_eq!(answer.status, 202, "{}", answer.text());
+        let response = http::post(self.admin, &path, body).unwrap();
+        assert_eq!(response.status, 202, "{}", response.text());
     }
 
     fn pause(&self) {
@@ -109,7 +109,7 @@ fn the_check_saving_does_not_count_a_pause() {
 }
 
 #[test]
-fn a_preemption_uploads_the_last_lines_and_ends_with_0() {
+fn a_preemption_uploads_the_last_lines_and_exits_with_0() {
     for is_paused in [false, true] {
         let rig = Rig::new("cut: {age: 10m}");
         rig.write("a.log", &lines(0..100));

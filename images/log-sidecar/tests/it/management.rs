@@ -1,4 +1,4 @@
-//! What the image has in common with all others.
+//! Tests the management interface that all images share.
 
 use std::path::Path;
 
@@ -13,11 +13,11 @@ testing::conformance!(Subject {
     resting: &[
         (
             "save",
-            "it waits for its store as long as that takes; what is late shows in readiness"
+            "it waits for the store without a time limit; overdue uploads fail the readiness check"
         ),
         (
             "open",
-            "it waits for the store and another process; until it ends, nothing is ready"
+            "it waits for the store and for another process; log-sidecar is not ready until it finishes"
         ),
     ],
     misnamed: &[],
@@ -38,7 +38,7 @@ fn setup(dir: &Path, host: &str) -> Setup {
             ("AWS_ACCESS_KEY_ID".to_owned(), "a".to_owned()),
             ("AWS_SECRET_ACCESS_KEY".to_owned(), CANARY.to_owned()),
             (NORMAL_PRIORITY.0.to_owned(), NORMAL_PRIORITY.1.to_owned()),
-            // Each start would ask the missing store for 6 seconds.
+            // Each start would retry the missing store for 6 seconds.
             ("TEST_STORE_PAUSE_MAX".to_owned(), "5ms".to_owned()),
         ],
         ..Setup::default()

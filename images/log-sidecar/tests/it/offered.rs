@@ -13,7 +13,7 @@ fn keys_offered_by_released_versions() {
 }
 
 #[test]
-fn answers_offered_by_released_versions() {
+fn responses_offered_by_released_versions() {
     let mut offered = Offered::new(PROGRAM);
     offered.add_exit(
         "the configuration file is missing",

@@ -1,4 +1,4 @@
-//! Starts and stops while the store is away. The store is a real server behind a proxy.
+//! Starts and stops while the store is unavailable. The store is a real server behind a proxy.
 
 use std::fs;
 use std::io;
@@ -14,9 +14,9 @@ use crate::harness::{Rig, lines};
 /// How the store fails.
 #[derive(Clone, Copy)]
 enum Failure {
-    /// The store asks for a pause that is longer than the grace period.
+    /// The store requests a retry delay that is longer than the grace period.
     Busy,
-    /// Requests never get an answer, not even when the store is back.
+    /// Requests never get a response, not even when the store is back.
     Silent,
 }
 
@@ -96,8 +96,8 @@ fn stop_as_a_sidecar_of_a_pod(outage: &Outage) {
     outage.begin(Failure::Busy);
     rig.write("a.log", &lines(5..10));
     wait::until("the process is ready, and shows the outage", || {
-        let answer = http::get(probe, "/readyz").unwrap();
-        answer.status == 200 && answer.json()["checks"]["store"]["status"] == "fail"
+        let response = http::get(probe, "/readyz").unwrap();
+        response.status == 200 && response.json()["checks"]["store"]["status"] == "fail"
     });
 
     child.signal(Signal::SIGTERM);
@@ -126,7 +126,7 @@ fn stop_in_a_long_pause(outage: &Outage) {
     rig.finish(child, 10);
 }
 
-/// The first request is never answered, so the lines are saved only if the stop sends another one.
+/// The first request never gets a response, so the lines are saved only if the stop sends another one.
 fn start_with_a_silent_store(outage: &Outage) {
     let rig = outage.rig("start");
     outage.begin(Failure::Silent);

@@ -50,7 +50,7 @@ fn saved_by_node_agent(tag: &str) -> Rig {
     rig.with_variable("NODE_NAME", "laptop")
 }
 
-/// The lines that `cat --message` prints with these flags, sorted and joined with blanks.
+/// The lines that `cat --message` prints with these flags, sorted and joined with spaces.
 fn messages(rig: &Rig, flags: &[&str]) -> String {
     let text = printed(rig, &[&["cat", "--message"], flags].concat());
     let mut lines: Vec<&str> = text.lines().collect();

@@ -19,7 +19,7 @@ fn saved(files: &[(&str, &str)]) -> Rig {
     rig
 }
 
-/// What a command prints that succeeds.
+/// Returns the output of a command that must succeed.
 #[track_caller]
 pub(crate) fn printed(rig: &Rig, args: &[&str]) -> String {
     let output = rig.run(args);
@@ -36,7 +36,7 @@ pub(crate) fn errors(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// So many minutes ago, as a clock with this offset shows it.
+/// Formats the time this number of minutes ago, in a zone with this offset.
 fn minutes_ago(minutes: i64, offset_minutes: i32, format: &str) -> String {
     let time = Timestamp::now() - SignedDuration::from_mins(minutes);
     let zone = TimeZone::fixed(Offset::from_seconds(offset_minutes * 60).unwrap());

@@ -1,7 +1,7 @@
 //! Stores that do not respond, refuse something, or lack a function.
 //!
-//! Most of them are a real server behind a proxy that changes answers, because no real server can be
-//! told to be a certain one of another company.
+//! Most of them are a real server behind a proxy that changes responses, because the local server cannot imitate the
+//! stores of other vendors.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -48,7 +48,7 @@ fn behind(
 }
 
 #[test]
-fn commands_end_when_the_store_is_silent() {
+fn commands_exit_when_the_store_does_not_respond() {
     let store = Server::start(|_| (200, String::new()));
     store.set_open(false);
     let rig = Rig::s3(&endpoint(&store), "bucket", "").with_store_keys("timeout: 600ms");
@@ -64,17 +64,17 @@ fn commands_end_when_the_store_is_silent() {
     }
 }
 
-/// A missing right is no outage. Users have to know which one it is.
+/// A missing permission is not an outage, and the error must name the permission.
 #[test]
-fn a_missing_right_is_named() {
+fn a_missing_permission_is_named() {
     let store = Server::start(|_| (403, refusal("AccessDenied", "Access Denied")));
     let rig = Rig::s3(&endpoint(&store), "bucket", "");
-    for (command, right) in [("ls", "s3:ListBucket"), ("probe", "s3:PutObject")] {
+    for (command, permission) in [("ls", "s3:ListBucket"), ("probe", "s3:PutObject")] {
         let before = store.requests();
         let output = rig.run(&[command]);
         assert_eq!(output.status.code(), Some(69), "{command}");
         let error = error(&output);
-        assert!(error.contains(right), "{command}: {error}");
+        assert!(error.contains(permission), "{command}: {error}");
         assert!(error.contains("AccessDenied"), "{command}: {error}");
         let requests = store.requests() - before;
         assert!(
@@ -91,7 +91,7 @@ fn a_missing_right_is_named() {
     assert!(reason.contains("s3:ListBucket"), "{reason}");
 }
 
-/// Stores of Alibaba and Backblaze answer 501 to a condition, and others may answer 400.
+/// Stores of Alibaba and Backblaze respond to a conditional write with 501, and others may respond with 400.
 #[test]
 fn a_store_without_conditional_writes_is_used() {
     let dir = tempfile::tempdir().unwrap();
@@ -113,7 +113,7 @@ fn a_store_without_conditional_writes_is_used() {
     }
 }
 
-/// Google answers 429 if the same object is written more often than once a second.
+/// Google responds with 429 if the same object is written more often than once a second.
 #[test]
 fn a_busy_store_is_not_taken_for_one_without_conditional_writes() {
     let dir = tempfile::tempdir().unwrap();
@@ -138,7 +138,7 @@ fn a_busy_store_is_not_taken_for_one_without_conditional_writes() {
     assert_eq!(output.stdout, b"fencing=atomic\n", "{}", error(&output));
 }
 
-/// As when all containers of a group start at the same time.
+/// This happens when all containers of a group start at the same time.
 #[test]
 fn a_store_that_starts_later_is_tested_then() {
     let dir = tempfile::tempdir().unwrap();
@@ -205,8 +205,8 @@ fn objects_have_the_configured_settings() {
     let _server = testing::Child::start(command);
     let lock = [("x-amz-bucket-object-lock-enabled", "true")];
     testing::wait::until("there is a bucket", || {
-        let answer = http::call(address, "PUT", "/bucket", &lock, "");
-        answer.is_ok_and(|answer| answer.status == 200)
+        let response = http::call(address, "PUT", "/bucket", &lock, "");
+        response.is_ok_and(|response| response.status == 200)
     });
 
     let keys = "storage-class: STANDARD_IA, tags: {team: web}, metadata: {cluster: eu-1}, \

@@ -1,4 +1,4 @@
-//! What users of other log shippers have lost lines by, or had them twice, as they reported it.
+//! Tests scenarios in which users of other log shippers have reported lost or duplicate lines.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -65,7 +65,7 @@ fn a_log_whose_compression_was_interrupted_is_saved_once() {
     assert_eq!(
         rig.stop(child),
         3,
-        "what is half packed is not saved, and told"
+        "a half-compressed file is reported and not saved"
     );
     assert_same(&rig.text(), &lines(0..30), "");
 }
@@ -77,8 +77,14 @@ fn logs_of_all_restarts_of_a_container_are_saved() {
     rig.configure("*/*.log*");
     fs::create_dir(rig.logs().join("app")).unwrap();
     rig.write("app/1.log.20200604-081517", &lines(0..10));
-    let packed = rig.logs().join("app/1.log.20200604-081517");
-    assert!(Command::new("gzip").arg(packed).status().unwrap().success());
+    let compressed = rig.logs().join("app/1.log.20200604-081517");
+    assert!(
+        Command::new("gzip")
+            .arg(compressed)
+            .status()
+            .unwrap()
+            .success()
+    );
     rig.write("app/1.log", &lines(10..20));
     let child = rig.start();
     rig.write("app/2.log", &lines(20..30));
@@ -91,7 +97,7 @@ fn logs_of_all_restarts_of_a_container_are_saved() {
     assert_eq!(all, expected);
 }
 
-/// beats#17396: the application is told to end as well, and has something to say for seconds.
+/// beats#17396: the application is shutting down too, and keeps logging for some seconds.
 #[test]
 fn lines_written_after_the_request_to_stop_are_saved() {
     let rig = Rig::new("");

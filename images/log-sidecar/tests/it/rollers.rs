@@ -1,4 +1,4 @@
-//! Runs real programs that write, rotate and pack logs, and compares their lines with the saved ones.
+//! Runs real programs that write, rotate and compress logs, and compares their lines with the saved ones.
 //!
 //! Each test has the same three parts. Logs are rotated while log-sidecar runs, while it is stopped, and
 //! while it runs again. At the end, `restore` must give all lines, once and in order.
@@ -51,7 +51,7 @@ fn compare_in_three_parts(rig: &Rig, case: &str, write: impl FnMut(Range<u32>)) 
     assert_eq!((verified.code, verified.gaps), (0, 0), "{case}");
 }
 
-/// All that was saved. Bytes that are not text can only come from a fault, and are shown as `�`.
+/// All that was saved. Bytes that are not text can only come from a bug, and are shown as `�`.
 fn saved_text(rig: &Rig) -> String {
     let bytes: Vec<u8> = rig.restored().into_values().flatten().collect();
     String::from_utf8_lossy(&bytes).into_owned()
@@ -111,7 +111,7 @@ impl Program {
         }
     }
 
-    /// Closes the standard input, and waits until the program has written everything and ends.
+    /// Closes the standard input, and waits until the program has written everything and exits.
     fn finish(&mut self) {
         self.0.stdin = None;
         wait::until("the program ends", || self.0.try_wait().unwrap().is_some());

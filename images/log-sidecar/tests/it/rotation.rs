@@ -29,7 +29,7 @@ fn renamed_files_are_read_to_their_end() {
     assert_same(&rig.text(), &lines(0..8), "");
 }
 
-/// Whatever the process sees of it.
+/// No line is lost, whichever steps of the rotation the process sees.
 #[test]
 fn copytruncate_right_after_a_write_loses_no_line() {
     let rig = Rig::new("cut: {age: 10s}");
@@ -44,7 +44,7 @@ fn copytruncate_right_after_a_write_loses_no_line() {
     rig.finish(child, 110);
 }
 
-/// The end waits until it is known what is in a file.
+/// A drain waits until the content of each file is known.
 #[test]
 fn a_log_compressed_just_before_a_drain_is_saved() {
     let rig = Rig::new("");
@@ -80,7 +80,7 @@ fn copytruncate_between_two_starts_loses_no_line() {
         }
         fs::copy(&log, rotated(1)).unwrap();
         File::create(&log).unwrap();
-        // It may be found empty, or not.
+        // log-sidecar may or may not see the file while it is empty.
         if round % 2 == 0 {
             assert_eq!(rig.run(&["drain"]).status.code(), Some(0));
         }
@@ -109,7 +109,7 @@ fn copies_are_not_saved_again() {
                 .unwrap()
                 .set_len(0)
                 .unwrap();
-            // More than before, so that sizes tell nothing.
+            // The file gets longer than before, so its size does not reveal the truncation.
             rig.write("a.log", &lines(written..written + 50));
             rig.until_saved(lines(0..written + 50).len() as u64);
         }
@@ -130,11 +130,11 @@ fn logs_rotated_and_compressed_between_two_starts_are_saved() {
     drop(child);
     rig.write("a.log", &lines(3..6));
     fs::rename(rig.logs().join("a.log"), rig.logs().join("a.log.1")).unwrap();
-    let packed = Command::new("gzip")
+    let compressed = Command::new("gzip")
         .arg(rig.logs().join("a.log.1"))
         .status()
         .unwrap();
-    assert!(packed.success());
+    assert!(compressed.success());
     rig.write("a.log", &lines(6..9));
     let child = rig.start();
     // A file that is being compressed is left alone for a moment.
@@ -156,11 +156,11 @@ fn logs_from_before_the_first_start_are_restored_in_order() {
             .unwrap();
         file.set_modified(written).unwrap();
         if age > 1 {
-            let packed = Command::new("gzip")
+            let compressed = Command::new("gzip")
                 .arg(rig.logs().join(name))
                 .status()
                 .unwrap();
-            assert!(packed.success());
+            assert!(compressed.success());
         }
     }
     let torn = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 3, 1, 2, 3];
@@ -192,7 +192,7 @@ fn a_new_log_may_begin_as_the_deleted_one_did() {
     assert_same(&rig.text(), &(lines(0..200) + &lines(0..220)), "");
 }
 
-/// What is in a log, and what names it has, is the application's matter.
+/// A log may have any content and any name.
 #[test]
 fn binary_content_is_restored_unchanged() {
     let rig = Rig::new("");
@@ -205,8 +205,8 @@ fn binary_content_is_restored_unchanged() {
     let text = [b"a line\r\n\0\xff\xfe\n\n", &any[..], b"\nthe end\n"].concat();
     fs::write(rig.logs().join("a.log"), &text).unwrap();
     fs::hard_link(rig.logs().join("a.log"), rig.logs().join("b.log")).unwrap();
-    let packed = zstd::encode_all(lines(0..20).as_bytes(), 3).unwrap();
-    fs::write(rig.logs().join("c.log.1.zst"), packed).unwrap();
+    let compressed = zstd::encode_all(lines(0..20).as_bytes(), 3).unwrap();
+    fs::write(rig.logs().join("c.log.1.zst"), compressed).unwrap();
     let child = rig.start();
     assert_eq!(rig.stop(child), 0);
     let mut all: Vec<_> = rig.restored().into_values().collect();
@@ -225,7 +225,7 @@ fn an_emptied_file_loses_nothing_that_was_seen() {
     let child = rig.start();
     let unsaved = || String::from_utf8(rig.run(&["status"]).stdout).unwrap();
     wait::until("it was looked at", || unsaved().contains("files=1"));
-    // As an application does that opens its log anew.
+    // An application that reopens its log does the same.
     fs::write(rig.logs().join("a.log"), lines(3..4)).unwrap();
     assert_eq!(rig.stop(child), 0);
     assert_same(&rig.text(), &lines(0..4), "");
@@ -239,7 +239,7 @@ fn lost_bytes_are_reported() {
     let child = rig.start();
     let unsaved = || String::from_utf8(rig.run(&["status"]).stdout).unwrap();
     wait::until("it was looked at", || unsaved().contains("files=1"));
-    // More than is kept in memory, and nobody has a copy.
+    // More than is kept in memory, and no copy exists.
     fs::write(rig.logs().join("a.log"), "new\n").unwrap();
     assert_eq!(rig.stop(child), 0);
     let verified = rig.verify(&[]);
@@ -252,7 +252,7 @@ fn lost_bytes_are_reported() {
     );
 }
 
-/// A machine that lost its power, and with it what nobody had waited for: lines that were seen only.
+/// A power failure removes unsynced lines that log-sidecar had seen but not saved.
 #[test]
 fn a_log_that_a_power_failure_has_shortened_is_continued() {
     let rig = Rig::new(QUICK);
@@ -300,7 +300,7 @@ fn logrotate_as_debian_uses_it() {
     });
 }
 
-/// The directives that a package has, without the scripts, which speak to its service.
+/// The directives that a package has, without the scripts, which signal its service.
 fn shipped(package: &str) -> Option<String> {
     let text = fs::read_to_string(format!("/etc/logrotate.d/{package}")).ok()?;
     let (mut directives, mut script) = (String::new(), false);
@@ -342,7 +342,7 @@ fn rotated_by(way: &str) {
     assert_eq!(rig.verify(&["--deep"]).code, 0, "{way}");
 }
 
-/// Begins and ends as all of its kind do, for longer than what is remembered of a file's ends.
+/// Returns a text whose beginning and end never vary, and are longer than the windows that log-sidecar compares.
 fn report(middle: &str) -> String {
     let banner = "=".repeat(2000);
     format!("{banner}\n{middle}\n{banner}\n")
@@ -354,10 +354,10 @@ fn times_saved(rig: &Rig, line: &str) -> usize {
     text.lines().filter(|saved| *saved == line).count()
 }
 
-/// While no process looks, a file is written anew: only what lies between its ends tells.
+/// A file is rewritten while log-sidecar is stopped, and only its middle differs.
 #[test]
 fn a_rewritten_file_with_the_same_first_and_last_bytes_is_saved_again() {
-    // Long ones are compared on a thread of their own.
+    // Long files are compared on a thread of their own.
     for padding in [0, 3_000_000] {
         let rig = Rig::new("");
         let log = rig.logs().join("report.log");
@@ -398,7 +398,7 @@ fn a_rewritten_file_with_the_same_first_and_last_bytes_is_saved_again() {
     }
 }
 
-/// The same while a process looks, and before anything is saved.
+/// A file is rewritten while log-sidecar runs, before anything is saved.
 #[test]
 fn a_file_that_is_written_anew_loses_nothing() {
     let rig = Rig::new("cut: {age: 1h}");
@@ -461,7 +461,7 @@ fn only_saved_files_are_deleted() {
     for day in 1..=4 {
         fs::write(log(day), report(&format!("orders of day {day}"))).unwrap();
         if day > 1 {
-            // The one before is deleted at any moment while this one is met.
+            // The previous file may be deleted at any moment while log-sidecar finds this one.
             wait::until("the last one is deleted", || !log(day - 1).exists());
         }
     }
@@ -535,7 +535,8 @@ fn a_log_that_has_only_the_first_letter_of_a_signature_is_saved() {
     assert_eq!(rig.text(), "P");
 }
 
-/// logrotate renames, packs and shreds a log within milliseconds, perhaps before log-sidecar has seen the new name.
+/// logrotate renames, compresses and shreds a log within milliseconds, perhaps before log-sidecar has seen the new
+/// name.
 #[test]
 fn a_log_that_is_renamed_and_shredded_between_two_looks_adds_no_random_bytes() {
     let rig = Rig::new(QUICK);
@@ -602,7 +603,7 @@ fn with_default_settings_a_truncated_megabyte_is_saved() {
 
 #[test]
 fn a_drain_fails_if_the_directory_of_the_logs_cannot_be_read() {
-    let Some(rig) = Rig::of_nobody("") else {
+    let Some(rig) = Rig::unprivileged("") else {
         return;
     };
     rig.write("a.log", &lines(0..10));

@@ -1,4 +1,4 @@
-//! A real server that speaks S3, and a bad way to it.
+//! Tests uploads to a real S3 server over an unreliable network.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -48,7 +48,7 @@ fn rotations_during_an_outage_lose_no_line() {
         while start.elapsed().as_secs() <= rotated as u64 {
             rig.write("a.log", &lines(written..written + 500));
             written += 500;
-            // As many as a busy server writes.
+            // The rate of lines is that of a busy server.
             std::thread::park_timeout(Duration::from_millis(100));
         }
         let (log, kept) = (
@@ -63,7 +63,7 @@ fn rotations_during_an_outage_lose_no_line() {
     rig.finish(child, written);
 }
 
-/// Nothing tells at the start which files are copies.
+/// At startup, neither a journal nor the store shows which files are copies.
 #[test]
 fn lines_are_saved_once_after_a_start_without_journal_and_store() {
     let dir = tempfile::tempdir().unwrap();
@@ -99,7 +99,7 @@ fn lines_are_saved_once_after_a_start_without_journal_and_store() {
     rig.finish(child, 210);
 }
 
-/// Another server, which takes everything that is signed anyhow, behind a way that loses conditions.
+/// The server accepts any signature, and a proxy removes the conditions from requests.
 #[test]
 fn lines_are_saved_once_in_a_store_that_ignores_conditional_writes() {
     let Some(programs) = python::programs(python::MOTO) else {
@@ -113,7 +113,7 @@ fn lines_are_saved_once_in_a_store_that_ignores_conditional_writes() {
     });
     let bucket = || http::call(([127, 0, 0, 1], port).into(), "PUT", "/bucket", &[], "");
     wait::until("there is a bucket", || {
-        bucket().is_ok_and(|answer| answer.status == 200)
+        bucket().is_ok_and(|response| response.status == 200)
     });
     let way = Server::streaming(move |request, client| {
         let mut request = request.clone();
@@ -135,7 +135,7 @@ fn lines_are_saved_once_in_a_store_that_ignores_conditional_writes() {
     rig.finish(child, 120);
 }
 
-/// As when a volume was cloned, or one of two has lost its journal.
+/// This happens when a volume was cloned, or one of two processes has lost its journal.
 #[test]
 fn two_processes_with_the_same_files_save_each_line_once() {
     let rig = Rig::new("cut: {raw: 1KiB, age: 100ms}");
@@ -154,7 +154,7 @@ fn two_processes_with_the_same_files_save_each_line_once() {
     assert_eq!((rig.stop(first), rig.stop(second)), (0, 0));
     assert_same(&rig.text(), &lines(0..300), "once and in order");
 
-    // What is there is not what the file has.
+    // The object in the store differs from the file.
     let listed = String::from_utf8(rig.run(&["ls"]).stdout).unwrap();
     let last: Vec<_> = listed.lines().last().unwrap().split(' ').collect();
     let (end, key) = (last[3], rig.path("store").join(last[4]));
@@ -173,7 +173,7 @@ fn two_processes_with_the_same_files_save_each_line_once() {
     );
 }
 
-/// When a request arrives, when the store has carried it out, and when the answer is on its way; for the
+/// When a request arrives, when the store has carried it out, and when the response is on its way; for the
 /// first object of a file, for others, and for seals.
 #[test]
 fn a_kill_at_any_step_of_an_upload_loses_no_line() {
@@ -189,12 +189,12 @@ fn a_kill_at_any_step_of_an_upload_loses_no_line() {
     ];
     let next = Arc::new(Mutex::new(None));
     let (reached, is_reached) = mpsc::channel();
-    let asked = Arc::clone(&next);
+    let next_kill = Arc::clone(&next);
     let way = Server::streaming(move |request, client| {
         let due = |(_, object): &mut (usize, fn(&str) -> bool)| {
             request.method == "PUT" && object(&request.path)
         };
-        let Some((step, _)) = asked.lock().unwrap().take_if(due) else {
+        let Some((step, _)) = next_kill.lock().unwrap().take_if(due) else {
             return request.forward(store, client);
         };
         match step {
@@ -276,7 +276,7 @@ fn refused_uploads_are_retried() {
     );
 }
 
-/// An administrator who has ended one fault must hear of the next, but not of each try.
+/// An administrator who has fixed one cause must see the next one in the log, but not each retry.
 #[test]
 fn each_reason_of_failing_uploads_is_logged_once() {
     let dir = tempfile::tempdir().unwrap();
@@ -319,7 +319,7 @@ fn each_reason_of_failing_uploads_is_logged_once() {
     rig.finish(child, 10);
 }
 
-/// Answers are lost and cut short; requests arrive.
+/// Requests arrive, but responses are lost or truncated.
 fn on_a_bad_way(port: u16) {
     let way = FaultProxy::start(([127, 0, 0, 1], port).into(), |connection, _| {
         match connection % 4 {
@@ -344,7 +344,7 @@ fn on_a_bad_way(port: u16) {
     assert_eq!(rig.run(&["prune", "--keep", "0s"]).status.code(), Some(0));
 }
 
-/// Logs wait where they are.
+/// During an outage, unsaved lines stay in their files.
 fn while_it_is_away(port: u16) {
     let rig = Rig::s3("http://127.0.0.1:1", "bucket", "grace: 2s");
     rig.write("b.log", &lines(0..10));

@@ -1,4 +1,4 @@
-//! The baseline of the presets: plain patterns whose matches are replaced whatever stands around them.
+//! The baseline of the presets: plain patterns whose matches are replaced regardless of the surrounding text.
 //!
 //! Users of released versions rely on these patterns, and an uploaded secret cannot be taken back. So the other
 //! rules only add to the baseline, and their exceptions for harmless text do not apply to it. Timestamps among card
@@ -115,7 +115,7 @@ pub(crate) fn add_tokens(line: &[u8], rule: usize, edits: &mut Vec<Edit>) {
     add_uncovered(edits, further.collect());
 }
 
-/// Adds the values that stand a line below their names, as in `Enter password:\n…`. Only for the decoded text of one
+/// Adds the values that are one line below their names, as in `Enter password:\n…`. Only for the decoded text of one
 /// string: in a file, the next line is another message.
 pub(crate) fn add_tokens_below_names(text: &[u8], rule: usize, edits: &mut Vec<Edit>) {
     let mut matches = PATTERNS.prompt.captures_iter(text).peekable();
@@ -136,7 +136,7 @@ pub(crate) fn add_tokens_below_names(text: &[u8], rule: usize, edits: &mut Vec<E
 }
 
 /// Whether the member of a JSON object with this name and value is a secret. In an object or a list, the baseline
-/// covers only a number or a word that stands first in it.
+/// covers only a number or a word that comes first in it.
 pub(crate) fn is_secret_member(name: &[u8], value: &[u8]) -> bool {
     let is_text = value.starts_with(b"\"") && value.len() > 2;
     let first = value.iter().find(|byte| **byte != b'[');
@@ -145,7 +145,7 @@ pub(crate) fn is_secret_member(name: &[u8], value: &[u8]) -> bool {
 }
 
 /// Returns the replacement for the `value` of the name at `name_at`. The name, the quotes and the syntax around the
-/// value are no secrets, and stay. `known` has the merged replacements of the other rules.
+/// value are not secret, and are kept. `known` has the merged replacements of the other rules.
 fn value_edit(line: &[u8], name_at: usize, value: Range<usize>, known: &[Edit]) -> Option<Edit> {
     if matches!(line[value.start], b'"' | b'\'') {
         let inner = value.start + 1..value.end - 1;

@@ -1,5 +1,5 @@
 //! Secrets that go on over several lines, such as private keys, and pretty-printed JSON and YAML in which a
-//! secret name stands on one line and its value on the next ones.
+//! secret name is on one line and its value on the next ones.
 
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -25,7 +25,8 @@ pub(crate) struct Block {
 enum Kind {
     /// An array or an object in JSON. `depth` counts the brackets that are open.
     Json { depth: usize },
-    /// A value in YAML: all lines that are indented more than its name. `is_text` if the name is followed by `|` or `>`.
+    /// A value in YAML: all lines that are indented more than its name. `is_text` if the name is followed by `|` or
+    /// `>`.
     Yaml { indent: usize, is_text: bool },
     /// A private key in PEM format.
     PrivateKey,
@@ -98,24 +99,16 @@ impl Block {
         if !patterns.yaml.is_match(line) && !patterns.name.is_match(line) {
             return None;
         }
-        if let Some(captures) = patterns
-            .yaml
-            .captures(line)
-            .filter(|captures| is_secret(&captures[2]))
+        if let Some(captures) = patterns.yaml.captures(line)
+            && is_secret(&captures[2])
         {
             let is_text = captures.get(3).is_some();
-            let indent = captures[1]
-                .iter()
-                .take_while(|byte| byte.is_ascii_whitespace())
-                .count();
+            let indent = captures[1].len() - captures[1].trim_ascii_start().len();
             return Some(Self::new(Kind::Yaml { indent, is_text }));
         }
 
-        let named = patterns
-            .name
-            .captures(line)
-            .filter(|captures| is_secret(&captures[1]));
-        named.map(|_| Self::new(Kind::Named))
+        let captures = patterns.name.captures(line)?;
+        is_secret(&captures[1]).then(|| Self::new(Kind::Named))
     }
 
     /// Whether a line may belong to the block. Otherwise the application has begun another message.

@@ -33,7 +33,7 @@ static TIMESTAMP: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(&pattern).expect("a constant pattern, which the tests use")
 });
 
-/// Adds the card numbers in a run of digits. Other numbers may stand before and behind a card.
+/// Adds the card numbers in a run of digits. Other numbers may precede and follow a card number.
 pub(crate) fn find(line: &[u8], run: Range<usize>, parts: &mut Vec<Range<usize>>) {
     let mut groups = Vec::new();
     let mut group_start = run.start;

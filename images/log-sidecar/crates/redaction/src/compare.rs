@@ -1,4 +1,4 @@
-//! Tells whether a log file has what was saved of it, though the rules have changed since.
+//! Checks whether a log file matches its saved content, even if the rules have changed since.
 //!
 //! The rules of an earlier version or configuration are unknown. But all rules replace parts of lines by their
 //! name in brackets and leave everything else unchanged.

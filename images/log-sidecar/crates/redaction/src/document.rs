@@ -12,7 +12,7 @@ use crate::suspects::Suspicion;
 use crate::{Edit, Redaction, baseline, fields};
 
 /// Keys whose value names a sibling value, as in `{"name": "DB_PASSWORD", "value": "…"}`.
-const NAMES_OF_NAME: [&str; 9] = [
+const NAME_KEYS: [&str; 9] = [
     "name",
     "key",
     "k",
@@ -48,7 +48,7 @@ pub(crate) fn find(
     };
     walk.value(Meaning::Harmless, 0);
     // Custom patterns may also match the JSON syntax between strings.
-    for (rule, custom_rule) in redaction.own_rules() {
+    for (rule, custom_rule) in redaction.custom_rules() {
         for found in custom_rule.pattern.find_iter(line) {
             walk.replace_across(rule, &custom_rule.name, found.range());
         }
@@ -90,7 +90,7 @@ enum Kind {
 impl<'l> Walk<'l> {
     /// Whether the preset `token` is configured and the line may contain the name of a secret.
     fn has_token(&self) -> bool {
-        (self.suspicion.token || self.suspicion.is_disguised) && self.redaction.has_token()
+        (self.suspicion.token || self.suspicion.has_escapes) && self.redaction.has_token()
     }
 
     /// Skips white space and returns the next byte without consuming it.
@@ -100,7 +100,7 @@ impl<'l> Walk<'l> {
         self.line.get(self.at).copied()
     }
 
-    /// Walks one value. `meaning` is what the name of the value says about it, and `name_at` is the offset of
+    /// Walks one value. `meaning` is the classification of the value's name, and `name_at` is the offset of
     /// that name.
     fn value(&mut self, meaning: Meaning, name_at: usize) {
         let is_item = std::mem::take(&mut self.is_item);
@@ -198,7 +198,7 @@ impl<'l> Walk<'l> {
                     .iter()
                     .any(|candidate| name.eq_ignore_ascii_case(candidate.as_bytes()))
             };
-            if let Some(text) = text.filter(|_| is_any_of(&NAMES_OF_NAME)) {
+            if let Some(text) = text.filter(|_| is_any_of(&NAME_KEYS)) {
                 name_meaning = name_meaning.max(names::meaning(text));
             } else if is_any_of(&["value", "val", "v"]) {
                 // OpenTelemetry has the text in an object: `"value": {"stringValue": "…"}`.
@@ -238,18 +238,15 @@ impl<'l> Walk<'l> {
             self.value(meaning, name_at);
             items.push(item_at..self.at);
 
-            let text = text_of(&self.line[item_at..self.at]).filter(|_| self.has_token());
+            // A secret value never counts as the name of the next item.
+            let may_be_name = self.has_token() && meaning == Meaning::Harmless;
+            let text = text_of(&self.line[item_at..self.at]).filter(|_| may_be_name);
             let is_name = |text: &&[u8]| {
                 text.starts_with(b"-") && !text.contains(&b'=') || fields::is_header(text)
             };
-            // A secret value never counts as the name of the next item.
-            meaning = match text
+            meaning = text
                 .filter(is_name)
-                .filter(|_| meaning == Meaning::Harmless)
-            {
-                Some(name) => names::meaning(name),
-                None => Meaning::Harmless,
-            };
+                .map_or(Meaning::Harmless, names::meaning);
             name_at = item_at;
         }
         self.at += 1;
@@ -340,30 +337,21 @@ impl<'l> Walk<'l> {
             .presets(&self.line[range.clone()], self.suspicion, &mut found);
 
         if let Some(first) = found.into_iter().next() {
-            self.edits.push(Edit {
-                found_at: range.start,
-                start: range.start,
-                end: range.end,
-                text: [b"\"", &first.text[..], b"\""].concat(),
-                rule: first.rule,
-            });
+            let text = [b"\"", &first.text[..], b"\""].concat();
+            let edit = Edit::new(range.start, range, text, first.rule);
+            self.edits.push(edit);
         }
     }
 
     fn note(&mut self, range: Range<usize>, kind: Kind) {
-        if self.redaction.has_own_rules() {
+        if self.redaction.has_custom_rules() {
             self.values.push(Value { range, kind });
         }
     }
 
     fn replace_secret(&mut self, found_at: usize, range: Range<usize>, text: &[u8]) {
-        self.edits.push(Edit {
-            found_at,
-            start: range.start,
-            end: range.end,
-            text: text.to_vec(),
-            rule: self.redaction.token_rule(),
-        });
+        let edit = Edit::new(found_at, range, text.to_vec(), self.redaction.token_rule());
+        self.edits.push(edit);
     }
 
     /// Replaces a match within one string, unless the decoded string had this match. The pattern may be written for
@@ -386,13 +374,8 @@ impl<'l> Walk<'l> {
         let decoded = Encoding::JsonString.decode(&self.line[string.clone()]);
         let range = decoded.whole_characters(found.start - string.start..found.end - string.start);
         if !range.is_empty() {
-            let edit = Edit {
-                found_at: range.start,
-                start: range.start,
-                end: range.end,
-                text: escaped(format!("[{name}]").as_bytes()),
-                rule,
-            };
+            let text = escaped(format!("[{name}]").as_bytes());
+            let edit = Edit::new(range.start, range, text, rule);
             self.edits.push(edit.moved(string.start));
         }
     }
@@ -419,21 +402,15 @@ impl<'l> Walk<'l> {
 
         let has_value = values.iter().any(|value| value.kind != Kind::Name);
         let name = String::from_utf8(escaped(name.as_bytes())).unwrap_or_default();
-        let edits = values
-            .into_iter()
-            .filter(|value| !has_value || value.kind != Kind::Name);
-        let edits = edits.map(|value| Edit {
-            found_at: value.range.start,
-            start: value.range.start,
-            end: value.range.end,
-            text: match value.kind {
-                Kind::Number => format!("\"[{name}]\"").into_bytes(),
-                _ => format!("[{name}]").into_bytes(),
-            },
-            rule,
-        });
-        let edits: Vec<Edit> = edits.collect();
-        self.edits.extend(edits);
+        for value in values {
+            let text = match value.kind {
+                Kind::Name if has_value => continue,
+                Kind::Name | Kind::Text => format!("[{name}]"),
+                Kind::Number => format!("\"[{name}]\""),
+            };
+            let edit = Edit::new(value.range.start, value.range.clone(), text.into(), rule);
+            self.edits.push(edit);
+        }
     }
 }
 

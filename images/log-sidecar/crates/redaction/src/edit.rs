@@ -15,6 +15,16 @@ pub(crate) struct Edit {
 }
 
 impl Edit {
+    pub(crate) fn new(found_at: usize, range: Range<usize>, text: Vec<u8>, rule: usize) -> Self {
+        Self {
+            found_at,
+            start: range.start,
+            end: range.end,
+            text,
+            rule,
+        }
+    }
+
     /// Returns this edit with `by` added to all its offsets.
     pub(crate) fn moved(self, by: usize) -> Self {
         Self {

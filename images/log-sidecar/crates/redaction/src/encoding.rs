@@ -25,7 +25,7 @@ pub(crate) enum Encoding {
     Unicode,
     /// The escapes of C with a character's number, which nginx and rsyslog use: `\x22` stands for a quotation mark.
     Numbered,
-    /// The escapes of C for white space, in a quoted text that is no part of a JSON document: `\n` and `\t`.
+    /// The escapes of C for white space, in a quoted text that is not part of a JSON document: `\n` and `\t`.
     WhiteSpace,
     /// CSV quoting: two quotation marks stand for one within a quoted field.
     Csv,
@@ -191,7 +191,7 @@ fn byte_of(digits: &[u8], radix: u32) -> Option<u8> {
     u8::from_str_radix(std::str::from_utf8(digits).ok()?, radix).ok()
 }
 
-/// Returns the text behind the backslashes with which it begins, and their number.
+/// Returns the text after the backslashes with which it begins, and their number.
 fn after_backslashes(text: &[u8]) -> Option<(&[u8], usize)> {
     let first_bytes = text.iter().take(BACKSLASHES_MAX);
     let count = first_bytes.take_while(|byte| **byte == b'\\').count();
@@ -235,7 +235,7 @@ fn unicode(text: &[u8]) -> Option<(u8, usize)> {
 }
 
 fn numbered(text: &[u8]) -> Option<(u8, usize)> {
-    // rsyslog writes only control characters so, such as `#011` for a tab.
+    // rsyslog uses this notation only for control characters, such as `#011` for a tab.
     if let Some(digits) = text.strip_prefix(b"#") {
         let byte = byte_of(digits.get(..3)?, 8)?;
         return (byte < b' ').then_some((byte, 4));

@@ -41,7 +41,7 @@ struct Patterns {
     program: Regex,
     /// Values of headers that have several parts: `Digest username="eve", response="…"`.
     parameters: Regex,
-    /// The answer to a challenge of HTTP Digest, whatever stands between the scheme and `response=`.
+    /// The response to an HTTP Digest challenge, with any text between the scheme and `response=`.
     digest: Regex,
     /// The cookies of a header, from the first one on.
     cookies: Regex,
@@ -55,7 +55,7 @@ static PATTERNS: LazyLock<Patterns> = LazyLock::new(|| {
     let content = r"(?:[ \t]*<!\[CDATA\[(.*?)(?:\]\]>|$)|([^<]+))";
     Patterns {
         named: regex([
-            // The name, and quotes and brackets behind it
+            // The name, and quotes and brackets after it
             format!(r#"(?i-u)({STEM}[a-z0-9_.\x80-\xff-]*)((?:{quote}|\])*)(?:"#),
             // `name=value`, `name: value`, `name => value`
             r"[ \t]*(?:=>|->|\xe2\x86\x92|:=|={1,3}|:)[ \t]*".to_owned(),
@@ -201,15 +201,11 @@ fn find_named(line: &[u8], edits: &mut Vec<Edit>) -> Option<usize> {
     let mut at = 0;
     while let Some(found) = named.find_at(line, at) {
         let groups = named.captures_at(line, found.start())?;
-        let place = |group: usize| {
-            groups
-                .get(group)
-                .map_or(found.end()..found.end(), |capture| capture.range())
-        };
-        let name = place(1);
+        // The groups for the name and for its closing quotes are part of every match.
+        let name = groups.get(1)?.range();
         let field = Field {
             name: name_start(line, name.start)..name.end,
-            closing: place(2),
+            closing: groups.get(2)?.range(),
             is_apart: groups.get(3).is_some(),
             value_at: found.end(),
         };
@@ -290,9 +286,9 @@ fn is_port(text: &[u8]) -> bool {
 /// A name that may be that of a secret.
 struct Field {
     name: Range<usize>,
-    /// Quotes and brackets behind the name.
+    /// Quotes and brackets after the name.
     closing: Range<usize>,
-    /// Whether only a space or a comma stands between the name and what follows.
+    /// Whether only a space or a comma separates the name from what follows.
     is_apart: bool,
     value_at: usize,
 }
@@ -359,7 +355,7 @@ impl Field {
             && names::is_of_signature(&line[self.name.clone()])
     }
 
-    /// The value behind `=`, `:` and the like.
+    /// The value after `=`, `:` and the like.
     fn value(&self, line: &[u8]) -> Option<Value> {
         let is_url_or_email = line[self.value_at..].starts_with(b"//");
         if is_url_or_email {
@@ -415,7 +411,7 @@ impl Field {
         may_have_spaces && (is_first || is_header)
     }
 
-    /// The value behind a space or a comma, if this notation is one of names and values.
+    /// The value after a space or a comma, if this notation is one of names and values.
     fn value_apart(&self, line: &[u8]) -> Option<Value> {
         let name = &line[self.name.clone()];
         let separator = &line[self.closing.end..self.value_at];
@@ -514,14 +510,14 @@ pub(crate) fn is_harmless(name: &[u8], value: &[u8], is_quoted: bool) -> bool {
 
     let name = name.to_ascii_lowercase();
     // `PWD` is also the environment variable that holds the current directory.
-    let is_folder = name.ends_with(b"pwd") && value.starts_with('/');
+    let is_directory = name.ends_with(b"pwd") && value.starts_with('/');
     // `"token": 5` is a position or a count. Only passwords and one-time or card codes can be such short
     // numbers.
     let is_small = value.len() <= 3 && value.bytes().all(|byte| byte.is_ascii_digit());
     let may_be_short = [&b"passw"[..], b"passcode", b"pwd", b"cvv", b"cvc", b"otp"]
         .iter()
         .any(|part| memmem::find(&name, part).is_some());
-    is_folder || is_small && !may_be_short
+    is_directory || is_small && !may_be_short
 }
 
 /// Whether the value of a name such as `session` is a secret.
@@ -531,13 +527,8 @@ pub(crate) fn is_random_secret(value: &[u8]) -> bool {
 
 /// The replacement of a secret. The caller sets the rule.
 pub(crate) fn edit(found_at: usize, range: Range<usize>, quote: &[u8]) -> Edit {
-    Edit {
-        found_at,
-        start: range.start,
-        end: range.end,
-        text: [quote, b"[", TOKEN.as_bytes(), b"]", quote].concat(),
-        rule: 0,
-    }
+    let text = [quote, b"[", TOKEN.as_bytes(), b"]", quote].concat();
+    Edit::new(found_at, range, text, 0)
 }
 
 fn unquoted(range: Range<usize>) -> Value {

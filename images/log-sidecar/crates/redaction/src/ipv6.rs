@@ -1,4 +1,4 @@
-//! Finds IPv6 addresses, also between a label and a port, and tells them from paths such as `std::fs`.
+//! Finds IPv6 addresses, also between a label and a port, and distinguishes them from paths such as `std::fs`.
 
 use std::net::Ipv6Addr;
 use std::ops::Range;

@@ -29,7 +29,7 @@ pub(crate) fn quote_numbers(line: &[u8], edits: &mut [Edit]) {
         edit.start = number.start;
         edit.end = number.end;
 
-        // In a document within a string, quotes stand behind backslashes.
+        // In a document within a string, quotes are escaped with backslashes.
         let before = &line[..edit.start];
         let Some(last_quote) = memrchr(b'"', before) else {
             edit.text = [b"\"", &edit.text[..], b"\""].concat();

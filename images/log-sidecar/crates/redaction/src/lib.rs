@@ -49,7 +49,7 @@ pub use compare::Comparison;
 /// Longest match that is never split when a long line is cut into pieces.
 const MATCH_BYTES_MAX: usize = 64 * 1024;
 /// Version of the redaction logic. Raise it whenever the same configuration gives a different result. The
-/// version is part of the fingerprint of an object, which says whether its digests can be compared with those
+/// version is part of the fingerprint of an object, which determines whether its digests can be compared with those
 /// of a file.
 const VERSION: u32 = 5;
 
@@ -84,8 +84,7 @@ impl Redaction {
     /// Adds the preset called `name`, or a custom `pattern` whose matches are replaced by `[name]`.
     ///
     /// # Errors
-    /// The preset is unknown, or the pattern is invalid or matches empty text. The error says what was
-    /// expected.
+    /// The preset is unknown, or the pattern is invalid or matches empty text. The error describes the expected value.
     pub fn add(&mut self, name: &str, pattern: Option<&str>) -> Result<(), String> {
         let preset = PRESETS.iter().find(|(preset, ..)| *preset == name);
         let (text, parts) = match (pattern, preset) {
@@ -196,18 +195,10 @@ impl Redaction {
         let mut cut = margin.max(part.len() / 2);
         if memrchr(b'\n', part).is_some() {
             let ends: Vec<usize> = memchr_iter(b'\n', part).map(|at| at + 1).collect();
-            let earlier_end = ends
-                .iter()
-                .rev()
-                .find(|end| **end <= cut && split_secret_start(**end).is_none());
-            let later_end = ends
-                .iter()
-                .find(|end| **end > cut && split_secret_start(**end).is_none());
-            return earlier_end
-                .or(later_end)
-                .or(ends.last())
-                .copied()
-                .unwrap_or(cut);
+            let is_safe = |end: &&usize| split_secret_start(**end).is_none();
+            let earlier_end = ends.iter().rev().filter(|end| **end <= cut).find(is_safe);
+            let later_end = ends.iter().filter(|end| **end > cut).find(is_safe);
+            return *earlier_end.or(later_end).or(ends.last()).unwrap_or(&cut);
         }
 
         loop {
@@ -246,7 +237,7 @@ impl Redaction {
                 Some(line) => suspects.of(&line),
                 None => Suspicion::ALL,
             };
-            if block.is_none() && suspicion.is_none() && !self.has_own_rules() {
+            if block.is_none() && suspicion.is_none() && !self.has_custom_rules() {
                 continue;
             }
 
@@ -275,7 +266,7 @@ impl Redaction {
         let mut found_at = part.line.start;
         if !part.is_in_json() {
             // Custom patterns may match the tags that the container runtime puts before a line.
-            for (rule_index, rule) in self.own_rules() {
+            for (rule_index, rule) in self.custom_rules() {
                 rule.find(rule_index, line, &mut found);
             }
         } else if json::is_json(line) {
@@ -298,7 +289,7 @@ impl Redaction {
     /// Scans some lines quickly for possible matches of the presets. Custom patterns are not searched here.
     fn suspects(&self, text: &[u8]) -> Suspects {
         let mut suspects = Suspects::default();
-        suspects.add_disguises(text);
+        suspects.add_escapes(text);
         for rule in self.rules.iter().filter(|rule| rule.is_preset) {
             match rule.name.as_str() {
                 TOKEN => suspects.add_tokens(text),
@@ -313,24 +304,23 @@ impl Redaction {
 
     /// Adds the matches of the presets in a JSON number.
     fn presets(&self, number: &[u8], suspicion: Suspicion, edits: &mut Vec<Edit>) {
-        let presets = self
-            .rules
-            .iter()
-            .enumerate()
-            .filter(|(_, rule)| rule.is_preset && rule.may_match(suspicion));
-        presets.for_each(|(rule_index, rule)| rule.find(rule_index, number, edits));
+        for (rule_index, rule) in self.rules.iter().enumerate() {
+            if rule.is_preset && rule.may_match(suspicion) {
+                rule.find(rule_index, number, edits);
+            }
+        }
     }
 
     /// The custom rules, each with its index among all rules.
-    fn own_rules(&self) -> impl Iterator<Item = (usize, &Rule)> {
+    fn custom_rules(&self) -> impl Iterator<Item = (usize, &Rule)> {
         self.rules
             .iter()
             .enumerate()
             .filter(|(_, rule)| !rule.is_preset)
     }
 
-    fn has_own_rules(&self) -> bool {
-        self.own_rules().next().is_some()
+    fn has_custom_rules(&self) -> bool {
+        self.custom_rules().next().is_some()
     }
 
     /// Whether the preset `token` is configured, which replaces values by the names of their fields.
@@ -402,13 +392,8 @@ impl Rule {
 
     /// The replacement of a range by the name of this rule.
     fn edit(&self, rule_index: usize, range: Range<usize>) -> Edit {
-        Edit {
-            found_at: range.start,
-            start: range.start,
-            end: range.end,
-            text: format!("[{}]", self.name).into_bytes(),
-            rule: rule_index,
-        }
+        let text = format!("[{}]", self.name).into_bytes();
+        Edit::new(range.start, range, text, rule_index)
     }
 }
 

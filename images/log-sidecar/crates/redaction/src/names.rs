@@ -1,4 +1,4 @@
-//! Tells from the name of a field whether its value is a secret: `DB_PASSWORD` is the name of one,
+//! Decides from the name of a field whether its value is a secret: `DB_PASSWORD` is the name of one,
 //! `password_changed` and `token_count` are not.
 
 use std::sync::LazyLock;
@@ -16,10 +16,10 @@ pub(crate) enum Meaning {
     Secret,
 }
 
-/// Longer names are judged by their last bytes, which say what the value is.
+/// Longer names are judged by their last bytes, which describe the value.
 const NAME_BYTES_MAX: usize = 96;
 
-/// Parts of names, in lower case and without `_`, `-`, `.` and spaces. Anything may stand around them, as in
+/// Parts of names, in lower case and without `_`, `-`, `.` and spaces. Any text may surround them, as in
 /// `newPassword` and `X-Api-Key`.
 const SECRET_PARTS: &[&str] = &[
     "password",
@@ -112,7 +112,7 @@ const SECRET_WORDS: &[&str] = &[
 ];
 
 /// Prefixes that make `pass` or `pwd` a secret, as in `PGPASS`, `dbpass` and `mysqlpwd`.
-const PASS_OF: &[&str] = &[
+const PASS_PREFIXES: &[&str] = &[
     "admin", "bind", "db", "ftp", "http", "imap", "ldap", "mail", "my", "mysql", "old", "new",
     "pg", "postgres", "proxy", "redis", "root", "smtp", "ssh", "store", "sudo", "user", "wifi",
 ];
@@ -231,7 +231,7 @@ const HARMLESS_ENDS: &[&str] = &[
     "version",
 ];
 
-/// Last words of the names of files and classes, which stand before a colon in stack traces and at the beginning
+/// Last words of the names of files and classes, which precede a colon in stack traces and at the beginning
 /// of lines: `PasswordEncoder.java:42`, `TokenService: started`.
 const SOURCE_ENDS: &[&str] = &[
     "cpp",
@@ -384,7 +384,7 @@ pub(crate) fn is_of_signature(name: &[u8]) -> bool {
     matches!(words.last().map(String::as_str), Some("sig" | "signature"))
 }
 
-/// Whether a field says something about other fields, by their names: `"errors": {"password": ["is too short"]}`.
+/// Whether a field describes other fields by their names: `"errors": {"password": ["is too short"]}`.
 pub(crate) fn describes_fields(name: &[u8]) -> bool {
     let ends = [
         "errors",
@@ -397,15 +397,12 @@ pub(crate) fn describes_fields(name: &[u8]) -> bool {
         "rules",
     ];
     ends.iter().any(|end| {
-        let last = name
-            .len()
-            .checked_sub(end.len())
-            .map(|start| &name[start..]);
-        last.is_some_and(|last| last.eq_ignore_ascii_case(end.as_bytes()))
+        let start = name.len().saturating_sub(end.len());
+        name[start..].eq_ignore_ascii_case(end.as_bytes())
     })
 }
 
-/// Whether `key` stands behind a word that makes it a secret.
+/// Whether `key` follows a word that makes it a secret.
 fn has_key(whole: &str) -> bool {
     whole.match_indices("key").any(|(at, _)| {
         let before = &whole[..at];
@@ -419,7 +416,7 @@ fn has_pass(word: &str) -> bool {
     let prefix = word
         .strip_suffix("pass")
         .or_else(|| word.strip_suffix("pwd"));
-    prefix.is_some_and(|prefix| PASS_OF.contains(&prefix))
+    prefix.is_some_and(|prefix| PASS_PREFIXES.contains(&prefix))
 }
 
 fn is_digit(character: char) -> bool {
@@ -433,11 +430,11 @@ fn words(name: &[u8]) -> Vec<String> {
     let mut words = Vec::new();
     let mut word = String::new();
     for (at, character) in characters.iter().enumerate() {
-        let follows_small = at > 0 && characters[at - 1].is_lowercase();
-        let is_before_small = characters
+        let follows_lowercase = at > 0 && characters[at - 1].is_lowercase();
+        let is_before_lowercase = characters
             .get(at + 1)
             .is_some_and(|next| next.is_lowercase());
-        let begins_word = character.is_uppercase() && (follows_small || is_before_small);
+        let begins_word = character.is_uppercase() && (follows_lowercase || is_before_lowercase);
         if (begins_word || !character.is_alphanumeric()) && !word.is_empty() {
             words.push(std::mem::take(&mut word));
         }

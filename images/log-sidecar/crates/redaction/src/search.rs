@@ -1,6 +1,6 @@
 //! Searches the text that an application wrote, line by line.
 //!
-//! Each line is searched as it stands, and again without colour codes and with its escapes undone. So the rules
+//! Each line is searched as it is, and again without colour codes and with its escapes undone. So the rules
 //! know only plain text, and each further notation works for all of them.
 
 use memchr::{memchr, memchr_iter};
@@ -23,7 +23,7 @@ impl Redaction {
     pub(crate) fn edits_of_text(&self, text: &[u8], suspicion: Suspicion, depth: u32) -> Vec<Edit> {
         let mut edits = Vec::new();
         self.find_in_lines(text, suspicion, depth, &mut None, &mut edits);
-        let may_have_token = suspicion.token || suspicion.is_disguised;
+        let may_have_token = suspicion.token || suspicion.has_escapes;
         if may_have_token && self.has_token() && memchr(b'\n', text).is_some() {
             baseline::add_tokens_below_names(text, self.token_rule(), &mut edits);
         }
@@ -54,7 +54,7 @@ impl Redaction {
 
     /// Repeats the quick scan for decoded text, in which it may find words that the encoding had hidden.
     fn rescanned(&self, text: &[u8], suspicion: Suspicion) -> Suspicion {
-        if !suspicion.is_disguised {
+        if !suspicion.has_escapes {
             return suspicion;
         }
         suspicion.with_decoded(self.suspects(text).of(&(0..text.len())))
@@ -68,7 +68,7 @@ impl Redaction {
         depth: u32,
         block: &mut Option<Block>,
     ) -> Vec<Edit> {
-        let visible = suspicion.is_disguised.then(|| Visible::of(line));
+        let visible = suspicion.has_escapes.then(|| Visible::of(line));
         let Some(visible) = visible.flatten() else {
             return self.edits_with_block(line, suspicion, depth, block);
         };
@@ -80,7 +80,7 @@ impl Redaction {
 
         // A code may be all that separates a secret from the next word, and custom patterns may expect codes.
         let suspicion = Suspicion {
-            is_disguised: false,
+            has_escapes: false,
             ..suspicion
         };
         let mut further = Vec::new();
@@ -137,7 +137,7 @@ impl Redaction {
         edits: &mut Vec<Edit>,
     ) -> Option<Block> {
         let suspicion = suspicion.of_part(line);
-        if suspicion.is_none() && !self.has_own_rules() {
+        if suspicion.is_none() && !self.has_custom_rules() {
             return None;
         }
         if depth < DEPTH_MAX && json::is_json(line) {

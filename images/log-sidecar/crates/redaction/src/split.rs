@@ -1,11 +1,10 @@
 //! Finds the lines that applications wrote in a log file, which may have them in JSON, in parts, or in UTF-16.
 //!
 //! The container runtime splits a line at 16 KiB and writes the parts as lines of their own, each with a
-//! time and the name of its stream. With CRI, the tags `P` (partial) and `F` (full) tell where the line
+//! time and the name of its stream. With CRI, the tags `P` (partial) and `F` (full) mark where the line
 //! ends. In Docker's json-file, only the last part ends with `\n`. Lines of the two streams may come in
 //! between.
 
-use std::borrow::Cow;
 use std::ops::Range;
 
 use memchr::{memchr, memmem};
@@ -66,7 +65,7 @@ enum Format {
 /// A line of a log file that the container runtime wrote.
 struct Entry {
     format: Format,
-    is_stderr: bool,
+    source: Source,
     is_last: bool,
     text: Range<usize>,
 }
@@ -74,8 +73,7 @@ struct Entry {
 /// A line whose last part has not come yet.
 struct Open {
     format: Format,
-    is_stderr: bool,
-    parts: Vec<Part>,
+    line: Line,
     lines_since: usize,
 }
 
@@ -103,7 +101,7 @@ impl Lines {
             for abandoned_line in
                 open_lines.extract_if(.., |open_line| open_line.lines_since > LINES_BETWEEN_MAX)
             {
-                lines.all.push(abandoned_line.into());
+                lines.all.push(abandoned_line.line);
             }
 
             start = end + 1;
@@ -115,11 +113,13 @@ impl Lines {
                 lines.whole_end = Some(start);
             }
         }
-        lines.all.extend(open_lines.into_iter().map(Line::from));
+        lines
+            .all
+            .extend(open_lines.into_iter().map(|open| open.line));
         lines
     }
 
-    /// Adds a line of the file. `next` is the byte behind its end.
+    /// Adds a line of the file. `next` is the byte after its end.
     fn add(&mut self, line: &[u8], start: usize, next: Option<&u8>, open_lines: &mut Vec<Open>) {
         let whole = start..start + line.len();
         open_lines
@@ -151,46 +151,28 @@ impl Lines {
             text: start + entry.text.start..start + entry.text.end,
             encoding: (entry.format == Format::JsonFile).then_some(Encoding::JsonString),
         };
-        let is_same = |open_line: &Open| {
-            (open_line.format, open_line.is_stderr) == (entry.format, entry.is_stderr)
-        };
-        let open_index = open_lines.iter().position(is_same);
-        match (open_index, entry.is_last) {
-            (Some(at), true) => {
-                let mut line = open_lines.remove(at);
-                line.parts.push(part);
-                self.all.push(line.into());
+        let is_same = |open: &Open| open.format == entry.format && open.line.source == entry.source;
+        if let Some(index) = open_lines.iter().position(is_same) {
+            open_lines[index].line.parts.push(part);
+            open_lines[index].lines_since = 0;
+            if entry.is_last {
+                self.all.push(open_lines.remove(index).line);
             }
-            (Some(at), false) => {
-                open_lines[at].parts.push(part);
-                open_lines[at].lines_since = 0;
-            }
-            (None, is_last) => {
-                let line = Open {
-                    format: entry.format,
-                    is_stderr: entry.is_stderr,
-                    parts: vec![part],
-                    lines_since: 0,
-                };
-                if is_last {
-                    self.all.push(line.into());
-                } else {
-                    open_lines.push(line);
-                }
-            }
+            return;
         }
-    }
-}
 
-impl From<Open> for Line {
-    fn from(open: Open) -> Self {
-        Self {
-            source: if open.is_stderr {
-                Source::Stderr
-            } else {
-                Source::Stdout
-            },
-            parts: open.parts,
+        let line = Line {
+            source: entry.source,
+            parts: vec![part],
+        };
+        if entry.is_last {
+            self.all.push(line);
+        } else {
+            open_lines.push(Open {
+                format: entry.format,
+                line,
+                lines_since: 0,
+            });
         }
     }
 }
@@ -218,19 +200,12 @@ impl Line {
     /// in the file.
     pub(crate) fn edits(&self, file: &[u8], find: impl FnOnce(&[u8], &mut Vec<Edit>)) -> Vec<Edit> {
         let mut found = Vec::new();
-        if let [
-            Part {
-                text,
-                encoding: None,
-                ..
-            },
-        ] = &self.parts[..]
+        if let [part] = &self.parts[..]
+            && part.encoding.is_none()
         {
-            find(&file[text.clone()], &mut found);
-            return found
-                .into_iter()
-                .map(|edit| edit.moved(text.start))
-                .collect();
+            find(&file[part.text.clone()], &mut found);
+            let edits = found.into_iter().map(|edit| edit.moved(part.text.start));
+            return edits.collect();
         }
 
         let mut line = Vec::new();
@@ -238,11 +213,8 @@ impl Line {
         for part in &self.parts {
             let text = &file[part.text.clone()];
             let decoded = part.encoding.map(|encoding| encoding.decode(text));
-            let decoded_text = decoded.as_ref().map_or(Cow::Borrowed(text), |decoded| {
-                Cow::Borrowed(&decoded.text[..])
-            });
             let start = line.len();
-            line.extend_from_slice(&decoded_text);
+            line.extend_from_slice(decoded.as_ref().map_or(text, |decoded| &decoded.text));
             parts.push((part, start..line.len(), decoded));
         }
         find(&line, &mut found);
@@ -325,9 +297,9 @@ impl Entry {
         let tags = words.next()?;
         let text = words.next().unwrap_or_default();
         let is_time = time.len() >= 20 && time[0].is_ascii_digit() && time[10] == b'T';
-        let is_stderr = match stream {
-            b"stdout" => false,
-            b"stderr" => true,
+        let source = match stream {
+            b"stdout" => Source::Stdout,
+            b"stderr" => Source::Stderr,
             _ => return None,
         };
         let is_last = match tags.split(|byte| *byte == b':').next()? {
@@ -337,7 +309,7 @@ impl Entry {
         };
         is_time.then_some(Self {
             format: Format::Cri,
-            is_stderr,
+            source,
             is_last,
             text: line.len() - text.len()..line.len(),
         })
@@ -348,10 +320,11 @@ impl Entry {
         let text = line.strip_prefix(br#"{"log":""#)?;
         let length = json::string_length(text)?;
         let (text, rest) = text.split_at(length);
-        let is_stderr = memmem::find(rest, br#""stream":"stderr""#).is_some();
-        if !is_stderr && memmem::find(rest, br#""stream":"stdout""#).is_none() {
-            return None;
-        }
+        let source = if memmem::find(rest, br#""stream":"stderr""#).is_some() {
+            Source::Stderr
+        } else {
+            memmem::find(rest, br#""stream":"stdout""#).map(|_| Source::Stdout)?
+        };
 
         // The last part ends with the escape `\n`, which must not be confused with the end of `\\n`.
         let is_last = text.strip_suffix(b"n").is_some_and(|text| {
@@ -361,7 +334,7 @@ impl Entry {
         let start = line.len() - rest.len() - length;
         Some(Self {
             format: Format::JsonFile,
-            is_stderr,
+            source,
             is_last,
             text: start..start + length,
         })

@@ -1,5 +1,4 @@
-//! A quick look through some lines: which of them may have something that a rule is about. Most lines have
-//! nothing, and need no closer look.
+//! Scans lines quickly for text that a rule might match. Most lines have none, and skip the full search.
 //!
 //! The words are searched all at once, which takes a small part of the time that a regular expression takes.
 
@@ -20,7 +19,7 @@ pub(crate) struct Suspicion {
     pub(crate) address: bool,
     pub(crate) card: bool,
     /// Whether the line has colour codes or escapes, behind which the quick scan may have missed a secret.
-    pub(crate) is_disguised: bool,
+    pub(crate) has_escapes: bool,
 }
 
 /// For each preset, the sorted offsets at which the quick scan found a possible match.
@@ -30,11 +29,11 @@ pub(crate) struct Suspects {
     emails: Vec<usize>,
     addresses: Vec<usize>,
     cards: Vec<usize>,
-    disguises: Vec<usize>,
+    escapes: Vec<usize>,
 }
 
 /// Substrings of the names of secrets, and prefixes of tokens whose letter case does not matter.
-const OF_NAMES: [&[&str]; 2] = [
+const NAME_KEYWORDS: [&[&str]; 2] = [
     &[
         "pass", "pwd", "secret", "token", "cred", "bearer", "auth", "cookie", "srf", "sess", "jwt",
         "key", "sig", "sid", "pin", "otp", "cvv", "cvc", "ssn", "psk",
@@ -71,9 +70,9 @@ const OF_NAMES: [&[&str]; 2] = [
     ],
 ];
 
-/// Prefixes of the secrets that are recognised by their format, except those that [`OF_NAMES`] covers. The last
+/// Prefixes of the secrets that are recognised by their format, except those that [`NAME_KEYWORDS`] covers. The last
 /// entries are programs that take a secret as an unnamed argument.
-const OF_SECRETS: &[&str] = &[
+const SECRET_PREFIXES: &[&str] = &[
     "ABIA",
     "ACCA",
     "AIza",
@@ -126,30 +125,33 @@ const OF_SECRETS: &[&str] = &[
 ];
 
 /// Signs of colour codes, and of escapes that may stand for a letter, a digit or a sign within an address.
-const OF_DISGUISES: &str = concat!(
+const ESCAPE_PATTERN: &str = concat!(
     r"\x1b[\[\](]|\^\[\[|#0[0-3]|\\(?:x[0-9A-Fa-f]|u00|u\{1b|[01][0-7]|[eE]\[)",
     "|%(?:1[Bb]|2[356DEde]|[3-7][0-9A-Fa-f])|[&;]#|&commat;",
 );
 
 struct Patterns {
-    /// [`OF_NAMES`], for a text in lower case.
+    /// [`NAME_KEYWORDS`], for a text in lower case.
     names: [Regex; 2],
     secrets: Regex,
-    /// IPv4 addresses, also directly behind an escape such as `\t` or `%20`.
+    /// IPv4 addresses, also directly after an escape such as `\t` or `%20`.
     ipv4: Regex,
-    disguises: Regex,
+    escapes: Regex,
 }
 
 static PATTERNS: LazyLock<Patterns> = LazyLock::new(|| {
     let regex = |text: &str| {
         Regex::new(&format!("(?-u){text}")).expect("a constant pattern, which the tests use")
     };
-    let secrets: Vec<String> = OF_SECRETS.iter().map(|text| regex::escape(text)).collect();
+    let secrets: Vec<String> = SECRET_PREFIXES
+        .iter()
+        .map(|text| regex::escape(text))
+        .collect();
     Patterns {
-        names: OF_NAMES.map(|names| regex(&names.join("|"))),
+        names: NAME_KEYWORDS.map(|names| regex(&names.join("|"))),
         secrets: regex(&secrets.join("|")),
         ipv4: regex(IPV4),
-        disguises: regex(OF_DISGUISES),
+        escapes: regex(ESCAPE_PATTERN),
     }
 });
 
@@ -162,7 +164,7 @@ impl Suspicion {
         email: true,
         address: true,
         card: true,
-        is_disguised: true,
+        has_escapes: true,
     };
 
     /// Adds the suspicion of the decoded text to that of the encoded one.
@@ -172,7 +174,7 @@ impl Suspicion {
             email: self.email || decoded.email,
             address: self.address || decoded.address,
             card: self.card || decoded.card,
-            is_disguised: decoded.is_disguised,
+            has_escapes: decoded.has_escapes,
         }
     }
 
@@ -193,12 +195,12 @@ impl Suspicion {
             email: self.email && (is_encoded || has(b'@')),
             address: self.address && (is_encoded || has(b'.') || has(b':')),
             card: self.card && text.len() >= cards::DIGITS_MIN,
-            is_disguised: self.is_disguised,
+            has_escapes: self.has_escapes,
         }
     }
 
     pub(crate) fn is_none(self) -> bool {
-        !(self.token || self.email || self.address || self.card || self.is_disguised)
+        !(self.token || self.email || self.address || self.card || self.has_escapes)
     }
 }
 
@@ -219,8 +221,8 @@ impl Suspects {
         self.tokens.sort_unstable();
     }
 
-    pub(crate) fn add_disguises(&mut self, text: &[u8]) {
-        first_matches_of_lines(text, &PATTERNS.disguises, &mut self.disguises);
+    pub(crate) fn add_escapes(&mut self, text: &[u8]) {
+        first_matches_of_lines(text, &PATTERNS.escapes, &mut self.escapes);
     }
 
     pub(crate) fn add_emails(&mut self, text: &[u8]) {
@@ -277,7 +279,7 @@ impl Suspects {
             email: has(&self.emails),
             address: has(&self.addresses),
             card: has(&self.cards),
-            is_disguised: has(&self.disguises),
+            has_escapes: has(&self.escapes),
         }
     }
 }

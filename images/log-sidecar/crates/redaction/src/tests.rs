@@ -1,4 +1,4 @@
-//! What is replaced, and what only looks like it.
+//! Tests which text is replaced, and which only resembles a secret.
 
 mod notations;
 mod released;

@@ -1,4 +1,4 @@
-//! Lists the generations in a store with their objects. Needs only the right to read.
+//! Lists the generations in a store with their objects. Needs only read permission.
 //!
 //! Keys are read from their end, so logs are found below any directory of the store:
 //! `…/STREAM/GENERATION/START.zst`, and the seal beside them.
@@ -66,13 +66,10 @@ impl Saved {
     #[must_use]
     pub fn missing(&self) -> u64 {
         // A lifecycle rule deletes the older objects first, so the seal of an expired generation may be left.
-        let expired = self.objects.is_empty();
-        let listed = if expired {
-            u64::MAX
-        } else {
-            self.objects.len() as u64
-        };
-        u64::from(self.seal.objects).saturating_sub(listed)
+        if self.objects.is_empty() {
+            return 0;
+        }
+        u64::from(self.seal.objects).saturating_sub(self.objects.len() as u64)
     }
 }
 
@@ -90,17 +87,16 @@ pub(crate) fn parse(key: &str) -> Option<(GenerationKey, Option<u64>)> {
         return Some((generation_key, None));
     }
     Compression::of_key(file)?;
-    let start = file.split_once('.')?.0;
-    (start.len() == 20)
-        .then(|| start.parse().ok())
-        .flatten()
-        .map(|start| (generation_key, Some(start)))
+    let (start, _) = file
+        .split_once('.')
+        .filter(|(start, _)| start.len() == 20)?;
+    Some((generation_key, Some(start.parse().ok()?)))
 }
 
 /// Names of all streams below a prefix.
 ///
 /// # Errors
-/// The store does not answer.
+/// The store does not respond.
 pub async fn streams(store: &impl Reader, root: &str) -> Result<BTreeSet<String>, Failure> {
     let objects = store.list(root).await?;
     let places = objects.iter().filter_map(|listed| parse(&listed.key));
@@ -110,7 +106,7 @@ pub async fn streams(store: &impl Reader, root: &str) -> Result<BTreeSet<String>
 /// Lists the generations below a directory of the store, of one stream or of all.
 ///
 /// # Errors
-/// The store does not answer.
+/// The store does not respond.
 pub async fn list(
     store: &impl Reader,
     root: &str,
@@ -136,7 +132,7 @@ pub async fn list(
 /// Reads the seal of a generation, or its last object with a readable label. `None` if it has neither.
 ///
 /// # Errors
-/// The store does not answer.
+/// The store does not respond.
 pub async fn open(
     store: &impl Reader,
     (stream, generation, dir): GenerationKey,
@@ -198,7 +194,7 @@ fn so_far(label: Label, start: u64, bytes: u64) -> Seal {
 /// directories of generations without a readable object.
 ///
 /// # Errors
-/// The store does not answer.
+/// The store does not respond.
 pub async fn open_all(
     store: &impl Reader,
     all: BTreeMap<GenerationKey, Objects>,

@@ -23,7 +23,7 @@ const COMPRESSED_EXTENSIONS: [&[u8]; 7] =
     [b".gz", b".zst", b".xz", b".bz2", b".zip", b".lz4", b".Z"];
 
 /// Identifies a file on this machine. When a file is deleted, a new one may get its number at once. The time of birth
-/// tells the two apart.
+/// distinguishes the two.
 #[derive(
     Clone, Copy, Debug, Default, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize,
 )]
@@ -78,13 +78,13 @@ pub enum Writers {
 
 /// An open file.
 pub trait File: Send + Sync {
-    /// Asks the system for the size and the times of the file.
+    /// Returns the size and the times of the file.
     ///
     /// # Errors
     /// The system call fails.
     fn stat(&self) -> io::Result<Stat>;
 
-    /// Reads bytes at an offset. Returns fewer than asked for only at the end of the file.
+    /// Reads bytes at an offset. Returns fewer than requested only at the end of the file.
     ///
     /// # Errors
     /// The system call fails.
@@ -112,7 +112,7 @@ pub trait File: Send + Sync {
     }
 
     /// Returns the fingerprint of the first `end` bytes. Reading them may take minutes. Until that is done, the result
-    /// is `None`, and the caller asks again later.
+    /// is `None`, and the caller tries again later.
     ///
     /// # Errors
     /// The system call fails.
@@ -128,7 +128,7 @@ pub trait File: Send + Sync {
 pub fn beginning_now<F: File + ?Sized>(file: &F, end: u64) -> io::Result<Beginning> {
     // The time is read before the content, so lines that are written meanwhile have a later time.
     let modified_ns = file.stat()?.modified_ns;
-    let prefix = Prefix::read(FromStart { file, at: 0 }, end)?;
+    let prefix = Prefix::read(FileReader { file, at: 0 }, end)?;
     Ok(Beginning {
         prefix,
         modified_ns,
@@ -161,13 +161,13 @@ pub struct Neighbour {
     pub number: u64,
 }
 
-/// Reads a file from its beginning.
-struct FromStart<'f, F: ?Sized> {
-    file: &'f F,
-    at: u64,
+/// Reads a file sequentially, beginning at the offset `at`.
+pub(crate) struct FileReader<'f, F: ?Sized> {
+    pub(crate) file: &'f F,
+    pub(crate) at: u64,
 }
 
-impl<F: File + ?Sized> Read for FromStart<'_, F> {
+impl<F: File + ?Sized> Read for FileReader<'_, F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.file.read_at(buffer, self.at)?;
         self.at += length as u64;
@@ -208,8 +208,8 @@ pub trait Disk {
         false
     }
 
-    /// The directory in the store that [`Disk::find`] would name for a file at `path`. `None` if no pattern of this stream
-    /// matches the path.
+    /// The directory in the store that [`Disk::find`] would name for a file at `path`. `None` if no pattern of this
+    /// stream matches the path.
     fn dir(&self, _path: &Path, _stream: &str) -> Option<Arc<str>> {
         None
     }
@@ -218,7 +218,7 @@ pub trait Disk {
     /// the directory of its target if it is a link.
     fn neighbours(&self, path: &Path) -> Vec<Neighbour>;
 
-    /// Asks the system for the size and the times of a file without opening it, as [`Disk::find`] does.
+    /// Returns the size and the times of a file without opening it, as [`Disk::find`] does.
     ///
     /// # Errors
     /// No file has this path.
@@ -240,7 +240,7 @@ pub trait Disk {
     fn remove(&self, path: &Path, inode: Inode) -> io::Result<bool>;
 }
 
-/// A short hash of the bytes before an offset. Files that differ there are told apart without reading them whole.
+/// A short hash of the bytes before an offset. Files that differ there can be distinguished without reading them whole.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Window {
     /// Offset of the end.
@@ -319,7 +319,7 @@ impl Window {
     /// Whether a file has the same bytes at this place.
     ///
     /// # Errors
-    /// The file cannot be read, so the answer is not known.
+    /// The file cannot be read, so the result is unknown.
     pub(crate) fn is_in(&self, file: &impl File) -> io::Result<bool> {
         Ok(file.window(self.end)? == Some(*self))
     }

@@ -115,8 +115,8 @@ pub struct Generation {
     /// Time of the last write to the file when it had this content, in nanoseconds since the epoch.
     #[serde(default)]
     pub modified_ns: u64,
-    /// Time of the last write to the file when its last writer was seen to close it. After a restart, only this
-    /// record says that `delete-after` may delete the file.
+    /// Time of the last write to the file when its last writer was seen to close it. After a restart, only this record
+    /// shows that `delete-after` may delete the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub closed_ns: Option<u64>,
     /// Number of objects in the store.
@@ -160,7 +160,7 @@ pub struct Intent {
     #[serde(default)]
     pub tail: Window,
     /// Fingerprint of all bytes of the file before `end`. It identifies the file if the process crashes before the
-    /// store has answered. `None` if an earlier version has written the journal.
+    /// store has responded. `None` if an earlier version has written the journal.
     #[serde(default, rename = "prefix")]
     pub content: Option<Fingerprint>,
 }
@@ -351,8 +351,8 @@ impl Generation {
     }
 }
 
-/// Reads the day and the hour from the directory of a generation. `place` is the template of the directory, and `name` the
-/// name of the log file. Returns 0 for a value that the template does not have.
+/// Reads the day and the hour from the directory of a generation. `place` is the template of the directory, and `name`
+/// the name of the log file. Returns 0 for a value that the template does not have.
 #[must_use]
 pub(crate) fn time_in_dir(place: &str, name: &str, dir: &str) -> (u32, u8) {
     let lengths = [10, 4, 2, 2, 2, name.len()];

@@ -1,7 +1,7 @@
 //! The journal: a file that records which content is saved.
 //!
 //! Each line has the whole state of one generation and a checksum. If a generation has several lines, the last one
-//! counts. If a crash has damaged a line, the store is asked for the state of that generation. If the whole journal
+//! counts. If a crash has damaged a line, the state of that generation is read from the store. If the whole journal
 //! is lost, `recovery` restores it from the store.
 
 use std::collections::BTreeMap;
@@ -85,7 +85,7 @@ pub trait Medium: Send + Sync {
     /// The disk reports an error. The old lines are kept.
     fn replace(&self, lines: &mut dyn Iterator<Item = Vec<u8>>) -> io::Result<()>;
 
-    /// Gets the result of each write of the journal, to report failures to the user. `None` stands for success.
+    /// Receives the result of each journal write, to report failures to the user. `None` means success.
     fn report(&self, _error: Option<&str>) {}
 }
 
@@ -111,7 +111,7 @@ pub struct Journal {
     last_error: Mutex<Option<String>>,
 }
 
-/// Keeps no lines. Used if the journal cannot be written; the store is then asked at each start.
+/// Keeps no lines. Used if the journal cannot be written; the offsets are then recovered from the store at each start.
 pub struct NullMedium;
 
 // === impl JournalState ===
@@ -146,15 +146,6 @@ impl JournalState {
     #[must_use]
     pub fn is_of_another(&self, url: &str) -> bool {
         !self.stores.is_empty() && !self.stores.contains_key(url)
-    }
-
-    /// Adds the generations that were recovered from the store. Generations that the journal knows stay as they
-    /// are.
-    pub fn take(&mut self, other: Self) {
-        for (dir, generation) in other.generations {
-            self.generations.entry(dir).or_insert(generation);
-        }
-        self.sequences.extend(other.sequences);
     }
 
     /// The entries from which an equal value can be parsed.
@@ -263,7 +254,7 @@ impl Journal {
         self.note(self.append(entry).and_then(|()| self.medium.sync()));
     }
 
-    /// Whether most lines are outdated, so that the journal should be written anew.
+    /// Whether most lines are outdated, so that the journal should be compacted.
     #[must_use]
     pub(crate) fn is_long(&self) -> bool {
         let compact_size = self.compact_size.load(Ordering::Relaxed);

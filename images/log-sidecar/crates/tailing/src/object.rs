@@ -1,6 +1,6 @@
-//! The format of an object: compressed log lines, and a label that says which lines they are.
+//! The format of an object: compressed log lines, and a label that identifies them.
 //!
-//! The label stands behind the lines, where `zstdcat` and `zcat` skip it: in a skippable frame of
+//! The label follows the lines, where `zstdcat` and `zcat` skip it: in a skippable frame of
 //! Zstandard (RFC 8878, section 3.1.2), or in the extra field of an empty gzip member (RFC 1952).
 
 use std::io::{self, Read, Write};
@@ -31,7 +31,7 @@ const GZIP_EXTRA: [u8; 10] = [0x1f, 0x8b, 8, 4, 0, 0, 0, 0, 0, 255];
 /// The rest of a gzip member without content: compressed data, checksum and length.
 const GZIP_EMPTY: [u8; 10] = [3, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 
-/// Says which lines an object has, and where they belong.
+/// Identifies the lines of an object and their position in the log.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Label {
     /// The generation to which the object belongs.
@@ -61,8 +61,8 @@ pub struct Label {
     pub redaction: Option<String>,
 }
 
-/// Last object of a generation. It says how many objects there must be and which size they have in
-/// total, so a listing of the store shows whether one is missing.
+/// Last object of a generation. It records the number of objects and their total size, so a listing of the store shows
+/// whether one is missing.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Seal {
     /// The generation that is complete.
@@ -107,7 +107,7 @@ pub struct Content {
     pub sha256: Digest,
     /// Whether the content ends in the middle of a line.
     pub split: bool,
-    /// The compressed lines; empty if only the digest was asked for.
+    /// The compressed lines; empty if only the digest was requested.
     pub compressed: Vec<u8>,
     /// Fingerprint of the whole file up to `end`, without redaction. `None` if the caller did not know the
     /// fingerprint of the content before the range.
@@ -118,7 +118,7 @@ pub struct Content {
 pub struct Encoder<'a> {
     /// The read buffer. A line that is longer than this buffer is redacted in parts.
     pub piece: Vec<u8>,
-    /// Most bytes of a log in one object. Only a longer line is spread over several objects.
+    /// Maximum number of log bytes in one object. Only a longer line is spread over several objects.
     pub raw: u64,
     /// Rules that replace secrets.
     pub redaction: &'a Redaction,
@@ -179,7 +179,7 @@ impl Compression {
     }
 }
 
-// === impl Packer ===
+// === impl Encoder ===
 
 impl<'a> Encoder<'a> {
     /// Makes objects of at most `raw` bytes before compression.
@@ -217,8 +217,7 @@ impl<'a> Encoder<'a> {
             Some(_) => self.redaction,
             None => &no_rules,
         };
-        self.compress_by(redaction, source, range, None, before)
-            .ok()
+        self.compress(redaction, source, range, None, before).ok()
     }
 
     /// Reads lines, replaces secrets and compresses the result. Without `compression`, only the digest is
@@ -227,16 +226,6 @@ impl<'a> Encoder<'a> {
     /// # Errors
     /// The file cannot be read, or is shorter than the range.
     pub(crate) fn compress<F: File>(
-        &mut self,
-        source: &Source<F>,
-        range: Range,
-        compression: Option<Compression>,
-        before: Option<Prefix>,
-    ) -> io::Result<Content> {
-        self.compress_by(self.redaction, source, range, compression, before)
-    }
-
-    fn compress_by<F: File>(
         &mut self,
         redaction: &Redaction,
         source: &Source<F>,

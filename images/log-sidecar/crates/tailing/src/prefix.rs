@@ -1,4 +1,4 @@
-//! A fingerprint of the first bytes of a file, by which a log is known again.
+//! A fingerprint of the first bytes of a file, by which a log is recognised.
 //!
 //! Every saved byte is fingerprinted, so the hash must be fast, and it must be resumable after a restart.
 //! POLYVAL (RFC 8452) is both: its whole state is one block. Two different files of the same length collide

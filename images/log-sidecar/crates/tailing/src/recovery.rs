@@ -30,7 +30,7 @@ const COMPARED: usize = 32;
 /// How many times files are searched for. Rotation may rename them meanwhile.
 const PASSES: usize = 5;
 
-/// The files about which the journal needs no help from the store.
+/// The files that the journal knows, and that need no recovery from the store.
 pub struct KnownFiles {
     /// Whether the journal may lack logs that this sidecar has saved.
     is_journal_lost: bool,
@@ -59,7 +59,7 @@ struct Recovery<'a, R> {
     recovered: JournalState,
 }
 
-/// A generation behind the time of its last upload, so that the latest one sorts first.
+/// A generation, preceded by the time of its last upload, so that the latest one sorts first.
 type LatestFirst = (Reverse<Option<u64>>, GenerationKey);
 
 /// How a file is related to a generation.
@@ -71,11 +71,11 @@ enum Relation {
     Copy,
 }
 
-/// Finds the generations of existing files that the journal does not know. `pod_parents` are the directories of the store
-/// in which each pod has a directory of its own.
+/// Finds the generations of existing files that the journal does not know. `pod_parents` are the directories of the
+/// store in which each pod has a directory of its own.
 ///
 /// # Errors
-/// The store does not answer.
+/// The store does not respond.
 pub async fn recover(
     store: &impl Reader,
     disk: &impl Disk,
@@ -168,7 +168,7 @@ impl KnownFiles {
     #[must_use]
     pub fn new(recorded: &JournalState) -> Self {
         let generations = recorded.generations.values();
-        // A process that ended before the store had answered has left a journal that only lists files.
+        // A process that exited before the store had responded has left a journal that only lists files.
         let has_uploads = generations.clone().any(|generation| generation.is_begun());
         let is_decided = |generation: &&Generation| has_uploads || generation.id.round > 0;
         let decided = generations.filter(is_decided);
@@ -294,10 +294,10 @@ async fn compare(
     let mut encoder = Encoder::new(encoding.redaction, encoding.raw, &|_| ());
     let label =
         |object: Object| async move { store.label(&object.listed.key, object.listed.bytes).await };
-    let mut objects = match all.get(place) {
-        Some(listing) => listing.objects.clone(),
-        None => return Ok(None),
+    let Some(listing) = all.get(place) else {
+        return Ok(None);
     };
+    let mut objects = listing.objects.clone();
     // The last two objects are compared first, because most unrelated files differ there.
     let mut end = None;
     for _ in 0..2 {
@@ -317,9 +317,7 @@ async fn compare(
     }
 
     let Some(end) = end else { return Ok(None) };
-    let is_shorter = all
-        .get(place)
-        .is_some_and(|listing| listing.objects.len() > objects.len());
+    let is_shorter = listing.objects.len() > objects.len();
     if is_shorter && file.stat().is_ok_and(|stat| stat.size > end) {
         // The rest of the file may have other lines than the store.
         return Ok(None);

@@ -26,8 +26,8 @@ const COMPARED_BYTES: u64 = 1024 * 1024;
 
 /// A part of a log that is to be uploaded.
 pub struct Part<F> {
-    /// The state of the log. In the phase `Ending`, the seal is written; in the phase `Sealed`, the store is
-    /// asked for the seal.
+    /// The state of the log. In the phase `Ending`, the seal is written; in the phase `Sealed`, the seal is looked up
+    /// in the store.
     pub generation: Generation,
     /// Where the lines are read.
     pub source: Source<F>,
@@ -237,9 +237,16 @@ impl<S: Store> Saver<'_, S> {
         compression: Compression,
     ) -> Option<Lines> {
         let saved_content = part.generation.content.clone();
+        let redaction = self.encoder.redaction;
         let content = self
             .encoder
-            .compress(&part.source, range, Some(compression), saved_content)
+            .compress(
+                redaction,
+                &part.source,
+                range,
+                Some(compression),
+                saved_content,
+            )
             .ok()?;
         let head = window(part, content.end.min(WINDOW_BYTES));
         let tail = window(part, content.end);
@@ -350,7 +357,7 @@ impl<S: Store> Saver<'_, S> {
         (content.sha256 == existing_label.sha256).then_some(content.original)
     }
 
-    /// Asks the store whether an interrupted upload has arrived, if its lines are not on the disk any more.
+    /// Checks in the store whether an interrupted upload has arrived, if its lines are not on the disk any more.
     fn confirm<F>(&self, part: &Part<F>) -> Result<Outcome, Stopped> {
         let mut generation = part.generation.clone();
         if let Some(intent) = &generation.intent
@@ -373,16 +380,15 @@ impl<S: Store> Saver<'_, S> {
             return Ok(Outcome::Conflict);
         };
 
-        let sent_content = part.generation.sent_content();
-        if let Some(sent_content) =
-            sent_content.filter(|sent_content| sent_content.end == label.end)
+        if let Some(sent_content) = part.generation.sent_content()
+            && sent_content.end == label.end
         {
             generation.content = Some(sent_content);
         }
         Ok(acknowledged(generation, &label, existing.bytes))
     }
 
-    /// Asks the store for the seal of a log, before its file is deleted.
+    /// Looks up the seal of a log in the store, before its file is deleted.
     fn find_seal<F>(&self, part: &Part<F>) -> Result<Outcome, Stopped> {
         if !self.is_sealed(&part.generation)? {
             return Ok(Outcome::Lost);
@@ -402,7 +408,7 @@ impl<S: Store> Saver<'_, S> {
         Ok(false)
     }
 
-    /// Writes the seal, which says that the log is complete.
+    /// Writes the seal, which marks the log as complete.
     fn seal<F>(&self, part: &Part<F>) -> Result<Outcome, Stopped> {
         let generation = part.generation.clone();
         let seal = Seal {
@@ -436,7 +442,7 @@ impl<S: Store> Saver<'_, S> {
             Err(Failure::Exists) => match self.store.find(key)? {
                 Some(found) => Ok(Some(found)),
                 // Some stores report a conflict while another request is still creating the object.
-                None => Err(Failure::away(
+                None => Err(Failure::unavailable(
                     "another process is writing an object of the same name",
                 )),
             },
@@ -448,7 +454,7 @@ impl<S: Store> Saver<'_, S> {
     fn retry<T>(&self, request: impl Fn() -> Result<T, Failure>) -> Result<T, Stopped> {
         for attempt in 0.. {
             match request() {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(failure) if !(self.wait)(attempt, &failure) => return Err(Stopped),
                 Err(_) => {}
             }

@@ -1,6 +1,6 @@
 //! The names and the formats of the seal, the last object of a generation.
 //!
-//! All formats are read, whatever the configuration says, because an archive may have been written with each of them.
+//! All formats are read, regardless of the configuration, because an archive may have been written with each of them.
 
 use crate::generation::Compression;
 use crate::object::{self, Seal};

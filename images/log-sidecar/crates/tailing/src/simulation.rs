@@ -1,9 +1,10 @@
 //! Runs log-sidecar's core in a simulated world, one world for each seed. Applications write, rotate, copy, compress
 //! and delete logs. The process crashes at any step, the disk loses what was not synced, and the store loses
-//! responses or carries out requests late. Further worlds have quiet periods and the file times of logrotate, have quiet
-//! workers with numbered logs, have fewer descriptors than files, or end with a stop during an outage of the store.
+//! responses or carries out requests late. Further worlds have quiet periods and the file times of logrotate, have
+//! quiet workers with numbered logs, have fewer descriptors than files, or end with a stop during an outage of the
+//! store.
 //!
-//! `judge` says which lines must be in the store exactly once. `TEST_SEEDS=100000` runs that many worlds, and
+//! `judge` defines which lines must be in the store exactly once. `TEST_SEEDS=100000` runs that many worlds, and
 //! `TEST_SEED=7` begins with seed 7. A single seed prints every event.
 
 mod dates;
@@ -60,7 +61,7 @@ struct Life {
 enum Extra {
     /// Workers keep `w-1.log` and `w-2.log` open and rarely write, while `delete-after` is set.
     Workers,
-    /// The process is asked to stop shortly before or after the end of a long outage.
+    /// The process receives a stop request shortly before or after the end of a long outage.
     Outage,
     /// The process may keep only one to four files open.
     FewDescriptors,
@@ -168,8 +169,8 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
             "these files are never saved:\n{}",
             tail.describe_unsaved()
         );
-        let is_ending = busy_turns.is_some_and(|busy_turns| turns > busy_turns);
-        if is_ending {
+        let is_exiting = busy_turns.is_some_and(|busy_turns| turns > busy_turns);
+        if is_exiting {
             if life.extra == Some(Extra::Outage) {
                 world.begin_outage();
             }
@@ -178,7 +179,7 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
         }
         world.pass_time();
 
-        let action = if !is_ending {
+        let action = if !is_exiting {
             random_action(world, jobs.len())
         } else if turns.is_multiple_of(LOOK_TURNS) {
             // Looks take most of the test's time, so they are rare once no more faults can happen.
@@ -208,7 +209,7 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
         }
 
         tail.assert_lists_are_right(now(world));
-        let is_quiet = is_ending && jobs.is_empty() && tail.lag(now(world)).unsaved_bytes == 0;
+        let is_quiet = is_exiting && jobs.is_empty() && tail.lag(now(world)).unsaved_bytes == 0;
         quiet_turns = if is_quiet { quiet_turns + 1 } else { 0 };
     }
 
@@ -410,7 +411,7 @@ fn planted_bugs_are_found() {
         let is_red = |seed, bug| catch_unwind(|| play(seed, life, bug, false)).is_err();
         // The search begins at a seed that has found the bug before. Changes of the simulation may move it.
         let first = match bug {
-            Bug::NoWindow | Bug::EarlyAnswer | Bug::TimeInKey => 3,
+            Bug::NoWindow | Bug::EarlyResponse | Bug::TimeInKey => 3,
             Bug::NameAlone | Bug::LongPause => 1,
             Bug::NoSync => 6,
             Bug::EndsAlone => 10,

@@ -20,7 +20,7 @@ pub enum Fencing {
     #[default]
     Atomic,
     /// The second process may replace the object of the first one. This is safe as long as a single
-    /// process saves the logs of a volume, because its journal says what it has sent.
+    /// process saves the logs of a volume, because its journal records what it has sent.
     None,
 }
 
@@ -52,22 +52,22 @@ pub enum Failure {
     Exists,
     /// The store cannot be reached or is busy. It may have carried out the request.
     #[error("{reason}")]
-    Away {
+    Unavailable {
         /// The error message for users.
         reason: String,
-        /// How long the store has asked to wait before a retry.
+        /// The delay before a retry that the store has requested.
         after: Option<Duration>,
     },
     /// The request timed out. The store may have carried it out.
     #[error("{reason}")]
-    Silent {
+    Timeout {
         /// The error message for users.
         reason: String,
     },
     /// The store refuses such requests until a user changes permissions, credentials or the configuration.
     #[error("{reason}")]
     Refused {
-        /// The error message for users, which says what to change.
+        /// The error message for users, which explains what to change.
         reason: String,
     },
     /// The store does not support the requested operation.
@@ -98,7 +98,7 @@ pub trait Reader {
     /// Lists all objects in a directory and the directories in it, sorted by their keys.
     ///
     /// # Errors
-    /// The store does not answer, or refuses.
+    /// The store does not respond, or refuses.
     fn list(&self, dir: &str) -> impl Future<Output = Result<Vec<Listed>, Failure>> {
         self.list_some(dir, &|_| true)
     }
@@ -106,7 +106,7 @@ pub trait Reader {
     /// Lists as [`Reader::list`] does, and keeps only the objects whose keys are wanted.
     ///
     /// # Errors
-    /// The store does not answer, or refuses.
+    /// The store does not respond, or refuses.
     fn list_some(
         &self,
         dir: &str,
@@ -116,13 +116,13 @@ pub trait Reader {
     /// Reads an object. Returns `None` if the key does not exist.
     ///
     /// # Errors
-    /// The store does not answer, or refuses.
+    /// The store does not respond, or refuses.
     fn read(&self, key: &str) -> impl Future<Output = Result<Option<Bytes>, Failure>>;
 
     /// Reads the label at the end of an object that has this length.
     ///
     /// # Errors
-    /// The store does not answer, or refuses.
+    /// The store does not respond, or refuses.
     fn label(&self, key: &str, bytes: u64) -> impl Future<Output = Result<Option<Label>, Failure>>;
 }
 
@@ -143,8 +143,8 @@ impl Fencing {
 
 impl Failure {
     /// Creates a temporary failure, after which the request can be retried at any time.
-    pub fn away(reason: impl Into<String>) -> Self {
-        Self::Away {
+    pub fn unavailable(reason: impl Into<String>) -> Self {
+        Self::Unavailable {
             reason: reason.into(),
             after: None,
         }

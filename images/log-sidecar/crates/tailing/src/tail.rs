@@ -1,4 +1,4 @@
-//! Follows logs through rotation, and says what is to be saved next.
+//! Follows logs through rotation, and decides what to upload next.
 //!
 //! A file name does not identify a log: files are renamed, copied and emptied, compressed and deleted, and
 //! their inode numbers are reused. Five invariants decide what is saved:
@@ -72,7 +72,7 @@ const QUIET_LOOK_MS: u64 = 3_000;
 const STILL_MS: u64 = 1000;
 /// Delay before an upload is retried after its file changed during the read or could not be read.
 const RETRY_MS: u64 = 1000;
-/// Delay before the store is asked again for the missing seal of a log that is to be deleted.
+/// Delay before the missing seal of a log that is to be deleted is looked up again.
 const PROOF_MS: u64 = 3_600_000;
 
 /// The settings that decide when lines are uploaded, logs are sealed and files are deleted.
@@ -147,7 +147,7 @@ pub struct Lag {
     pub unrecorded_losses: u64,
     /// The last time at which any file was seen to have grown.
     pub grown_ms: u64,
-    /// Whether the last search could not yet tell if a rotated copy has further lines of a log.
+    /// Whether the last search could not yet determine whether a rotated copy has further lines of a log.
     pub is_search_incomplete: bool,
     /// Whether a drain is in progress, during which all lines are saved without delay.
     pub draining: bool,
@@ -222,7 +222,7 @@ impl<D: Disk> Tail<D> {
             name_lengths: BTreeSet::new(),
             paths_beside: BTreeMap::new(),
             grown_ms: 0,
-            sequences: recorded.sequences.into_iter().collect(),
+            sequences: recorded.sequences,
             recalled_sequences: BTreeMap::new(),
             stores: recorded.stores,
             unread: BTreeMap::new(),
@@ -251,8 +251,8 @@ impl<D: Disk> Tail<D> {
         self.rescan = true;
     }
 
-    /// Writes the result of a store's test to the journal, which also tells the next start whether the store is
-    /// still the same.
+    /// Writes the result of a store's test to the journal, from which the next process also detects a change of the
+    /// store.
     pub fn note_store(&mut self, url: String, fencing: Fencing) {
         if self.stores.insert(url.clone(), fencing) != Some(fencing) {
             self.journal.write(&Entry::Store { url, fencing });
@@ -349,7 +349,7 @@ impl<D: Disk> Tail<D> {
         }
         self.check_unidentified(now);
         self.look_at_unseen(now);
-        self.give_up_pinned(now);
+        self.abandon_pinned(now);
         self.paths_beside.clear();
         self.update_lists(now);
     }
@@ -372,7 +372,7 @@ impl<D: Disk> Tail<D> {
 
     /// Closes the oldest deleted files until they fit `pinned_max`, and first those that are saved. A running upload
     /// is not interrupted.
-    fn give_up_pinned(&mut self, now: Now) {
+    fn abandon_pinned(&mut self, now: Now) {
         let Some(pinned_max) = self.policy.pinned_max else {
             return;
         };
@@ -396,7 +396,7 @@ impl<D: Disk> Tail<D> {
                 Some(rest) => budget_bytes = rest,
                 None => {
                     self.report_unknown_writers(slot);
-                    self.release(slot, Event::GivenUp, now);
+                    self.release(slot, Event::Abandoned, now);
                 }
             }
         }
@@ -407,7 +407,7 @@ impl<D: Disk> Tail<D> {
             }
             if let Some(log) = self.logs.get(&slot).filter(|log| !log.is_uploading()) {
                 pinned_bytes -= log.pinned();
-                self.release(slot, Event::GivenUp, now);
+                self.release(slot, Event::Abandoned, now);
             }
         }
     }
@@ -561,8 +561,8 @@ impl<D: Disk> Tail<D> {
         };
 
         let generation = &log.generation;
-        // `shred` overwrites a log before it deletes it, and the log's new name may not be known yet. If the file stays,
-        // a search finds it as a new one.
+        // `shred` overwrites a log before it deletes it, and the log's new name may not be known yet. If the file
+        // stays, a search finds it as a new one.
         let is_wiped = stat.size >= log.end() && is_random(file.as_ref());
         let found = Found {
             path: generation.path.clone(),
@@ -653,7 +653,7 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// Whether the search for a file that continues this log can be given up.
+    /// Whether the search for a file that continues this log can stop.
     fn is_over(&self, slot: usize, log: &Log<D::File>, now: Now) -> bool {
         let Some(ended) = log.state.ended() else {
             return false;
@@ -700,7 +700,7 @@ impl<D: Disk> Tail<D> {
             // The object may still arrive, and the journal knows about it.
             Outcome::Stopped => return,
             Outcome::Lost if log.proof == Proof::Wanted => {
-                log.proof = Proof::Unasked;
+                log.proof = Proof::Unchecked;
                 log.upload.retry_ms = now.ms + PROOF_MS;
                 let path = log.generation.path.display();
                 tracing::error!(target: LOG_TARGET, %path, "keeping a log that should be deleted: its objects are missing in the store");
@@ -759,10 +759,8 @@ impl<D: Disk> Tail<D> {
         };
         let is_uncertain = generation.modified_ns == UNCERTAIN_NS;
         log.generation = generation;
-        if log
-            .state
-            .followed()
-            .is_some_and(|followed| followed.has_vague_time)
+        if let Some(followed) = log.state.followed()
+            && followed.has_vague_time
         {
             log.generation.modified_ns = 0;
         }
@@ -777,8 +775,8 @@ impl<D: Disk> Tail<D> {
             recent.saved_ms = now.ms;
         }
 
-        // Saved bytes are kept only while there is room for those that are not saved. Beside other logs, the last object
-        // is enough.
+        // Saved bytes are kept only while there is room for those that are not saved. Beside other logs, the last
+        // object is enough.
         if other_bytes > BUFFER_BYTES / 16 {
             log.forget_saved(log.generation.saved.saturating_sub(previous_end));
         }
@@ -945,11 +943,7 @@ impl Generation {
     /// Rereads the last bytes of the saved content, which the journal does not keep, so that the digest can be
     /// extended.
     fn resume_content(&mut self, file: &impl File) {
-        let Some(content) = self
-            .content
-            .as_mut()
-            .filter(|content| !content.is_resumed())
-        else {
+        let Some(content) = self.content.as_mut().filter(|it| !it.is_resumed()) else {
             return;
         };
         let length = usize::try_from(content.end - content.resumes_at()).unwrap_or_default();

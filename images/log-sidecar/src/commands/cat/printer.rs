@@ -7,7 +7,7 @@ use memchr::memchr;
 use serde_json::json;
 use tailing::generation::Origin;
 
-use super::{Request, stored};
+use super::{Notes, Request, stored};
 use crate::commands::read::Part;
 use crate::container::{Entry, Output};
 use crate::owner::Owner;
@@ -34,13 +34,21 @@ pub(super) struct Printer<'a, W> {
     is_uploaded_in_time: bool,
     /// Beginning of a line whose end is in the next piece.
     line: Vec<u8>,
-    /// Lines that a container wrote to each of its outputs, as far as their parts have come.
+    /// Lines that a container wrote to each of its outputs, joined from the parts that were read so far.
     messages: [Message; 2],
     /// Whether the last line that was printed has an end.
     is_at_line_start: bool,
+    findings: FileFindings,
+}
+
+/// Properties of the current file that the user may need a note about.
+#[derive(Default)]
+struct FileFindings {
     has_parts_with_times: bool,
     has_parts_without_times: bool,
+    /// Whether `--only` was given and some lines do not name their output.
     has_lines_without_output: bool,
+    /// Whether lines were skipped because of their timestamps, although they were uploaded within the range.
     has_late_lines: bool,
 }
 
@@ -54,7 +62,7 @@ struct Message {
 
 // === impl Printer ===
 
-impl<'a, W> Printer<'a, W> {
+impl<'a, W: Write> Printer<'a, W> {
     pub(super) fn new(out: W, request: &'a Request<'a>) -> Self {
         let times = request.line_times();
         Self {
@@ -68,38 +76,29 @@ impl<'a, W> Printer<'a, W> {
             line: Vec::new(),
             messages: <[Message; 2]>::default(),
             is_at_line_start: true,
-            has_parts_with_times: false,
-            has_parts_without_times: false,
-            has_lines_without_output: false,
-            has_late_lines: false,
+            findings: FileFindings::default(),
         }
     }
 
-    /// Whether lines of the file could not be chosen by their own times.
-    pub(super) fn lacks_times(&self) -> bool {
-        match self.request.times {
-            Some(TimeFormat::Auto) => self.has_parts_without_times,
-            _ => self.has_parts_without_times && !self.has_parts_with_times,
+    /// Adds the name of the current file to the notes that apply to it.
+    pub(super) fn add_notes(&self, file: &str, notes: &mut Notes) {
+        let findings = &self.findings;
+        let is_auto = self.request.times == Some(TimeFormat::Auto);
+        if findings.has_parts_without_times && (is_auto || !findings.has_parts_with_times) {
+            notes.without_times.push(file.to_owned());
+        }
+        if self.times.as_ref().is_some_and(LineTimes::lacks_zone) {
+            notes.without_zone.push(file.to_owned());
+        }
+        if findings.has_late_lines {
+            notes.with_late_lines.push(file.to_owned());
+        }
+        if findings.has_lines_without_output {
+            notes.without_output.push(file.to_owned());
         }
     }
 
-    /// Whether timestamps of the file name no time zone.
-    pub(super) fn lacks_zone(&self) -> bool {
-        self.times.as_ref().is_some_and(LineTimes::lacks_zone)
-    }
-
-    /// Whether lines of the file were left out for their timestamps, although they were uploaded within the range.
-    pub(super) fn has_late_lines(&self) -> bool {
-        self.has_late_lines
-    }
-
-    /// Whether `--only` was given and some lines of the file do not name their output.
-    pub(super) fn lacks_output(&self) -> bool {
-        self.has_lines_without_output
-    }
-}
-
-impl<W: Write> Printer<'_, W> {
+    /// Ends the output of the previous file, and resets the state for the next one.
     pub(super) fn begin_file(&mut self, origin: &Origin) -> io::Result<()> {
         let file = (origin.stream.clone(), origin.name.clone());
         // When a runtime rotates its log, the parts of a line may be in two files of the same name.
@@ -116,10 +115,7 @@ impl<W: Write> Printer<'_, W> {
             times.begin_file();
         }
 
-        self.has_parts_with_times = false;
-        self.has_parts_without_times = false;
-        self.has_lines_without_output = false;
-        self.has_late_lines = false;
+        self.findings = FileFindings::default();
         Ok(())
     }
 
@@ -140,8 +136,8 @@ impl<W: Write> Printer<'_, W> {
         let is_uploaded_in_time = self.request.contains(stored(part.object));
         self.is_part_wanted = is_judged_by_upload.then_some(is_uploaded_in_time);
         self.is_uploaded_in_time = is_auto && is_uploaded_in_time;
-        self.has_parts_with_times |= has_times;
-        self.has_parts_without_times |= !has_times;
+        self.findings.has_parts_with_times |= has_times;
+        self.findings.has_parts_without_times |= !has_times;
         Ok(())
     }
 
@@ -163,13 +159,13 @@ impl<W: Write> Printer<'_, W> {
     /// Takes a line with its line break.
     fn line(&mut self, line: &[u8]) -> io::Result<()> {
         let is_in_time = self.is_in_time(line);
-        self.has_late_lines |= self.is_uploaded_in_time && !is_in_time;
+        self.findings.has_late_lines |= self.is_uploaded_in_time && !is_in_time;
         if !self.request.is_message {
             return if is_in_time { self.text(line) } else { Ok(()) };
         }
         let Some(entry) = Entry::parse(line) else {
             let is_wanted = self.request.output.is_none();
-            self.has_lines_without_output |= !is_wanted;
+            self.findings.has_lines_without_output |= !is_wanted;
             return if is_in_time && is_wanted {
                 self.text(line)
             } else {
@@ -215,23 +211,18 @@ impl<W: Write> Printer<'_, W> {
     }
 
     fn end_message(&mut self, output: Output) -> io::Result<()> {
-        let Message {
-            mut text,
-            is_wanted,
-        } = std::mem::take(&mut self.messages[output as usize]);
-        if is_wanted != Some(true) {
+        let mut message = std::mem::take(&mut self.messages[output as usize]);
+        if message.is_wanted != Some(true) {
             return Ok(());
         }
-        text.push(b'\n');
-        self.text(&text)
+        message.text.push(b'\n');
+        self.text(&message.text)
     }
 
     /// Prints a line of the wanted time, if its text is wanted too.
     fn text(&mut self, line: &[u8]) -> io::Result<()> {
-        if self
-            .request
-            .pattern
-            .is_some_and(|pattern| !pattern.is_match(line))
+        if let Some(pattern) = self.request.pattern
+            && !pattern.is_match(line)
         {
             return Ok(());
         }

@@ -185,12 +185,12 @@ fn an_archive_with_an_unrelated_name_is_a_copy_only_if_it_is_long() {
         volume.append("db1.log", &TEXT.repeat(line_count));
         volume.run(3);
         volume.stop();
-        volume.open_packed(name, &TEXT.repeat(line_count));
+        volume.open_compressed(name, &TEXT.repeat(line_count));
         volume.remove("db1.log");
         volume
     });
     for (mut volume, (name, _, saved_count)) in volumes.into_iter().zip(cases) {
-        volume.run_until_unpacked();
+        volume.run_until_decompressed();
         volume.run(30);
         assert_eq!(volume.saved().len(), saved_count, "{name}");
     }
@@ -239,9 +239,9 @@ fn a_hole_after_copytruncate_is_not_saved() {
         writeln!(application, "{line}").unwrap();
         volume.run(3);
         let content = fs::read_to_string(volume.path("app.log")).unwrap();
-        volume.open_packed(&format!("app.log.{round}.zst"), &content);
+        volume.open_compressed(&format!("app.log.{round}.zst"), &content);
         application.set_len(0).unwrap();
-        volume.run_until_unpacked();
+        volume.run_until_decompressed();
         volume.run(15);
     }
     assert_eq!(volume.saved(), lines);
@@ -256,7 +256,7 @@ fn a_file_that_comes_and_goes_between_two_searches_is_counted() {
     volume.append("notes.txt", "no log\n");
     volume.remove("notes.txt");
     volume.append("app.log.2", "compressed\n");
-    volume.open_packed("app.log.2.zst", "compressed\n");
+    volume.open_compressed("app.log.2.zst", "compressed\n");
     volume.remove("app.log.2");
     volume.run(1);
     assert_eq!(volume.count(Incident::Missed), 0);

@@ -172,10 +172,10 @@ fn a_log_that_is_opened_again_between_two_starts_stays() {
 fn an_open_compressed_log_stays() {
     let mut volume = Volume::new("*.log*", DELETE);
     volume.run(1);
-    let worker = volume.open_packed("worker-1.log.zst", "first\n");
+    let worker = volume.open_compressed("worker-1.log.zst", "first\n");
     volume.run(1);
-    volume.open_packed("worker-2.log.zst", "second\n");
-    volume.run_until_unpacked();
+    volume.open_compressed("worker-2.log.zst", "second\n");
+    volume.run_until_decompressed();
     volume.run(20);
     assert_eq!(volume.names().len(), 2);
 

@@ -85,10 +85,10 @@ impl Volume {
     }
 
     /// Creates a compressed log, and leaves the file open.
-    pub(super) fn open_packed(&self, name: &str, text: &str) -> fs::File {
+    pub(super) fn open_compressed(&self, name: &str, text: &str) -> fs::File {
         let mut file = self.open(name, "");
-        let packed = zstd::encode_all(text.as_bytes(), 1).unwrap();
-        file.write_all(&packed).unwrap();
+        let compressed = zstd::encode_all(text.as_bytes(), 1).unwrap();
+        file.write_all(&compressed).unwrap();
         file
     }
 
@@ -118,7 +118,7 @@ impl Volume {
     }
 
     /// Runs log-sidecar until it has read all compressed files, which takes real time.
-    pub(super) fn run_until_unpacked(&mut self) {
+    pub(super) fn run_until_decompressed(&mut self) {
         testing::wait::until("the compressed files are read", || {
             self.run(1);
             !self.tail().is_unclear()

@@ -31,7 +31,7 @@ const DIR_EVENTS: WatchFlags = FILE_EVENTS
     .union(WatchFlags::DELETE)
     .union(WatchFlags::EXCL_UNLINK);
 
-/// The inotify instance, and what its events have said so far.
+/// The inotify instance, and the counts derived from its events.
 pub(super) struct OpenCounter {
     events: OwnedFd,
     /// The watches of directories.
@@ -74,11 +74,11 @@ struct Count {
     was_followed: bool,
     /// Whether any writer has closed the file.
     was_closed: bool,
-    /// The size at the first question after the last writer closed the file. A later change proves another writer.
+    /// The size at the first query after the last writer closed the file. A later change proves another writer.
     closed_size: Option<u64>,
 }
 
-// === impl Openings ===
+// === impl OpenCounter ===
 
 impl OpenCounter {
     /// Returns `None` if the kernel refuses inotify.
@@ -227,7 +227,7 @@ impl Counts {
         }
     }
 
-    /// Takes its name from a new file.
+    /// Records that a new file has lost this name.
     fn remove(&mut self, name: Name) -> Option<Count> {
         let count = self.created.remove(&name)?;
         if !count.was_followed && self.departures.len() < NAMES_MAX {

@@ -30,7 +30,7 @@ const LOCAL_FILE_SYSTEMS: [u32; 6] = [
     0x0102_1994,
 ];
 
-/// The last list of open files, which is made anew when it is needed and too old.
+/// The last list of open files, which is rebuilt on demand once it has expired.
 #[derive(Default)]
 pub(super) struct Processes {
     /// Device and inode number of each file that is open for writing, with one of its descriptors in `/proc`.
@@ -101,7 +101,7 @@ impl Processes {
 
 /// Returns device and inode number of the file behind a descriptor, if the descriptor allows writing.
 fn written_file(descriptor: &Path) -> io::Result<Option<(u64, u64)>> {
-    // The permissions of the link say how the file was opened.
+    // The permissions of the link show how the file was opened.
     if fs::symlink_metadata(descriptor)?.mode() & 0o200 == 0 {
         return Ok(None);
     }

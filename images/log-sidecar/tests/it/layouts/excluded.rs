@@ -26,8 +26,8 @@ fn configure(rig: &Rig, entry: &str) {
 
 fn checked(rig: &Rig) -> String {
     let output = rig.run(&["check"]);
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(0), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(0), "{printed}");
     String::from_utf8(output.stdout).unwrap()
 }
 

@@ -1,4 +1,4 @@
-//! Configurations as people write them who come from other programs and from Windows.
+//! Tests configurations in the notations of other log shippers and of Windows.
 
 use std::fs;
 
@@ -19,8 +19,8 @@ fn sizes_and_durations_have_usual_spellings() {
         "cut: {raw: 64 MiB, age: 1 min, idle: 24 hours}\nmax-pinned: 10GB\ndelete-after: 1w",
         "cut: {raw: \"1.5 MB\"}\nspare: {rate: 20 MB, max-lag: 5 minutes}",
     ] {
-        let (code, said) = check(&Rig::new(more));
-        assert_eq!(code, Some(0), "{more}: {said}");
+        let (code, printed) = check(&Rig::new(more));
+        assert_eq!(code, Some(0), "{more}: {printed}");
     }
 }
 
@@ -44,11 +44,13 @@ fn notations_of_other_programs_are_named_with_a_remedy() {
             format!("{}{url}{}", &text[..store], &text[end..]),
         )
         .unwrap();
-        let (code, said) = check(&rig);
-        assert_eq!(code, Some(0), "{url}: {said}");
+        let (code, printed) = check(&rig);
+        assert_eq!(code, Some(0), "{url}: {printed}");
         assert!(
-            said.contains("store.url: found") && said.contains(found) && said.contains(remedy),
-            "{said}"
+            printed.contains("store.url: found")
+                && printed.contains(found)
+                && printed.contains(remedy),
+            "{printed}"
         );
     }
     for key in ["metadata: {team: \"${TEAM}\"}", "tags: {day: \"%Y-%m-%d\"}"] {
@@ -57,8 +59,8 @@ fn notations_of_other_programs_are_named_with_a_remedy() {
             text.replace("store: {", &format!("store: {{{key}, ")),
         )
         .unwrap();
-        let (code, said) = check(&rig);
-        assert!(code == Some(2) && said.contains("not "), "{said}");
+        let (code, printed) = check(&rig);
+        assert!(code == Some(2) && printed.contains("not "), "{printed}");
     }
     // A percent sign with two digits is a character.
     fs::write(
@@ -70,10 +72,10 @@ fn notations_of_other_programs_are_named_with_a_remedy() {
 
     for pattern in ["app-%Y-%m-%d.log", "${APP}/*.log"] {
         rig.configure(pattern);
-        let (code, said) = check(&rig);
+        let (code, printed) = check(&rig);
         assert!(
-            code == Some(0) && said.contains("logs[0].path: found"),
-            "{said}"
+            code == Some(0) && printed.contains("logs[0].path: found"),
+            "{printed}"
         );
     }
 }
@@ -85,8 +87,8 @@ fn a_configuration_in_utf_16_is_read() {
     let units = format!("\u{feff}{text}");
     let bytes: Vec<u8> = units.encode_utf16().flat_map(u16::to_le_bytes).collect();
     fs::write(rig.config(), bytes).unwrap();
-    let (code, said) = check(&rig);
-    assert_eq!(code, Some(0), "{said}");
+    let (code, printed) = check(&rig);
+    assert_eq!(code, Some(0), "{printed}");
 }
 
 /// Athena and people look for logs by time and by name. Archives of an earlier `store.url` stay readable.
@@ -111,7 +113,7 @@ fn the_dir_in_the_store_has_the_hour_and_the_name_of_the_file() {
     });
     assert!(is_in_place, "{listed}");
 
-    // Without the journal, the lines are known again, and further ones follow them.
+    // Without the journal, the saved lines are recognised, and further ones follow them.
     let saved = rig.text();
     fs::remove_dir_all(rig.state()).unwrap();
     assert_eq!(rig.run(&["drain"]).status.code(), Some(0));

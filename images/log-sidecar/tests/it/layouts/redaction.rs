@@ -1,4 +1,4 @@
-//! Secrets do not leave, and lines are saved once whichever rules replace them.
+//! Tests that secrets are not uploaded, and that lines are saved once whichever rules replace them.
 
 use std::fs;
 
@@ -24,7 +24,7 @@ fn set_rules(rig: &Rig, before: &str, rules: &str) {
     fs::write(rig.config(), text.replace(before, rules)).unwrap();
 }
 
-/// The rules are a part of what was saved: when they change, the digests of objects say nothing about files.
+/// The rules are a part of what was saved: when they change, the digests of objects cannot be compared with files.
 #[test]
 fn changed_rules_save_no_line_twice() {
     let rig = Rig::new("cut: {raw: 2KiB}\nredact: [token]");
@@ -40,7 +40,7 @@ fn changed_rules_save_no_line_twice() {
     ];
     for (round, change) in rules.windows(2).enumerate() {
         set_rules(&rig, change[0], change[1]);
-        // Without the journal, only the objects say what was saved.
+        // Without the journal, only the objects record what was saved.
         fs::remove_dir_all(rig.state()).unwrap();
         let saved = rig.text();
         assert_eq!(rig.run(&["drain"]).status.code(), Some(0));

@@ -160,7 +160,7 @@ fn log4j_with_direct_write() {
     );
 }
 
-/// log4j fills the end of the log with zeros until the application ends.
+/// log4j fills the end of the log with zeros until the application exits.
 #[test]
 fn log4j_with_a_memory_mapped_file() {
     compare_log4j(

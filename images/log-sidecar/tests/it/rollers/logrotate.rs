@@ -20,16 +20,16 @@ const LINES_PER_LOG: u32 = 100;
 /// Pause between two lines. Each log then lasts for a second.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// What an application does while its log is rotated.
+/// The behaviour of an application while its log is rotated.
 #[derive(Clone, Copy, PartialEq)]
 enum Writer {
-    /// Goes on writing to the renamed log, until a script of logrotate tells it to open a new one.
+    /// Goes on writing to the renamed log, until a script of logrotate signals it to open a new one.
     Reopens,
     /// Goes on writing, and opens the log anew for each line.
     OpensForEachLine,
     /// Goes on writing to the same file.
     KeepsOpen,
-    /// Writes nothing until logrotate has ended, and goes on with the same file.
+    /// Writes nothing until logrotate has exited, and goes on with the same file.
     Waits,
 }
 
@@ -88,7 +88,7 @@ impl Application {
             if self.writer == Writer::OpensForEachLine {
                 self.open_for_a_line();
             }
-            self.open_new_log_if_asked();
+            self.open_new_log_if_requested();
 
             let line = lines(number..number + 1);
             self.file.write_all(line.as_bytes()).unwrap();
@@ -112,7 +112,7 @@ impl Application {
             return;
         };
         let status = wait::until_some("the log is rotated", || {
-            self.open_new_log_if_asked();
+            self.open_new_log_if_requested();
             rotation.try_wait().unwrap()
         });
         assert!(status.success());
@@ -128,7 +128,7 @@ impl Application {
         };
     }
 
-    fn open_new_log_if_asked(&mut self) {
+    fn open_new_log_if_requested(&mut self) {
         if self.reopen.exists() {
             self.file = open(&self.log);
             fs::remove_file(&self.reopen).unwrap();
@@ -140,7 +140,7 @@ fn open(log: &Path) -> File {
     File::options().create(true).append(true).open(log).unwrap()
 }
 
-/// Tests logrotate with these directives. `pattern` says which files are logs.
+/// Tests logrotate with these directives. `pattern` selects the log files.
 fn compare(pattern: &str, writer: Writer, directives: &str) {
     let rig = Rig::new("cut: {age: 100ms}");
     rig.configure(pattern);
@@ -268,7 +268,7 @@ fn dateext() {
     );
 }
 
-/// Packed logs keep their extension, as in `app.1.log.gz`.
+/// Compressed logs keep their extension, as in `app.1.log.gz`.
 #[test]
 fn extension() {
     compare(
@@ -278,7 +278,7 @@ fn extension() {
     );
 }
 
-/// Packed logs are overwritten with random bytes before they are deleted.
+/// Compressed logs are overwritten with random bytes before they are deleted.
 #[test]
 fn shred() {
     compare(

@@ -25,7 +25,7 @@ const OPTIONS: [&str; 4] = [
     "dateext\ndateformat -%s",
     "olddir old\ncreateolddir",
 ];
-/// So many combinations run at the same time.
+/// Number of combinations that run at the same time.
 const CONCURRENCY: usize = 8;
 
 #[derive(Debug)]
@@ -55,7 +55,7 @@ impl<'r> Application<'r> {
         self.written += count;
     }
 
-    /// Writes on if the log is busy, and reopens the log when the script of logrotate asks for that.
+    /// Writes on if the log is busy, and reopens the log when the script of logrotate requests that.
     fn step(&mut self, is_busy: bool) {
         if self.rig.path("reopen").exists() {
             self.log = open(self.rig);

@@ -54,7 +54,7 @@ fn timed_rotating_file_handler() {
 }
 
 /// The handler opens a new log when another program has renamed the old one. `savelog` gives a log two names for a
-/// moment, and packs it when it is rotated again.
+/// moment, and compresses it when it is rotated again.
 #[test]
 fn watched_file_handler_with_savelog() {
     compare_handler(

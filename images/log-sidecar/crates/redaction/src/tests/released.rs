@@ -205,7 +205,8 @@ fn lookalikes_that_2c55cfe_replaced_are_replaced() {
     }
 }
 
-/// Commit 7fc959d also found cards among other numbers. The other additions of that commit are the lines of `secrets.txt`.
+/// Commit 7fc959d also found cards among other numbers. The other additions of that commit are the lines of
+/// `secrets.txt`.
 #[test]
 fn cards_among_other_numbers_are_replaced() {
     let redaction = redaction(&["card"]);

@@ -28,7 +28,7 @@ fn a_damaged_line_does_not_affect_other_lines() {
     assert_eq!((recorded.stores.len(), recorded.damaged_lines), (2, 1));
 }
 
-/// A disk with room for so many bytes.
+/// A disk with a limited number of free bytes.
 #[derive(Clone, Default)]
 struct Small(Arc<Mutex<(usize, Vec<u8>)>>);
 

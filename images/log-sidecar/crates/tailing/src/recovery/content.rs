@@ -1,26 +1,19 @@
-//! Tells whether a log file has the lines of an object, whichever rules of `redact` made the object.
+//! Checks whether a log file has the lines of an object, whichever rules of `redact` made the object.
 
 use std::io::{self, BufRead, BufReader, Read};
 
 use redaction::Comparison;
 
-use crate::disk::{File, Source};
+use crate::disk::{File, FileReader, Source};
 use crate::generation::Compression;
 use crate::object::{Content, Encoder, Label};
 use crate::prefix::Prefix;
 use crate::store::{Failure, Listed, Reader};
 
-/// A part of a log file.
-struct Part<'s, F> {
-    source: &'s Source<F>,
-    at: u64,
-    end: u64,
-}
-
 /// Reads the range of a file that an object covers. Returns `None` if the file has other lines there.
 ///
 /// # Errors
-/// The store does not answer.
+/// The store does not respond.
 pub async fn same_content<F: File>(
     store: &impl Reader,
     encoder: &mut Encoder<'_>,
@@ -44,11 +37,8 @@ pub async fn same_content<F: File>(
     let Some(compressed) = store.read(&object.key).await? else {
         return Ok(None);
     };
-    let part = Part {
-        source: file,
-        at: label.start,
-        end: label.end,
-    };
+    let at = label.start;
+    let part = FileReader { file, at }.take(label.end.saturating_sub(at));
     let is_same = Compression::of_key(&object.key)
         .and_then(|compression| compression.decompress(&compressed[..]).ok())
         .is_some_and(|saved| has_same_lines(part, saved).unwrap_or(false));
@@ -73,15 +63,5 @@ fn has_same_lines(original: impl Read, saved: impl Read) -> io::Result<bool> {
         if !comparison.may_be_same(&line, &saved_line) {
             return Ok(false);
         }
-    }
-}
-
-impl<F: File> Read for Part<'_, F> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let remaining = usize::try_from(self.end - self.at).unwrap_or(usize::MAX);
-        let length = remaining.min(buffer.len());
-        let length = self.source.read_at(&mut buffer[..length], self.at)?;
-        self.at += length as u64;
-        Ok(length)
     }
 }

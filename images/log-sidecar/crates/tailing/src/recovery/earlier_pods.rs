@@ -40,7 +40,7 @@ async fn pod_dirs(
     parent: &str,
     files: &[Found],
 ) -> Result<BTreeSet<String>, Failure> {
-    // Without a time of birth, the number of a file says nothing about the volume that it is on.
+    // Without a time of birth, an inode number does not identify the volume that the file is on.
     let file_ids: BTreeSet<(u64, u64)> = files
         .iter()
         .filter(|file| file.stat.size > 0 && file.stat.inode.born_ns > 0)

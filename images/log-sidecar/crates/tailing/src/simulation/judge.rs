@@ -27,7 +27,7 @@ pub(super) struct Record {
     pub(super) erased_unchecked: BTreeSet<String>,
     /// Lines that were erased without a copy after a check, or were written to a deleted file, and when that happened.
     pub(super) endangered: BTreeMap<String, u64>,
-    /// Lines of a file that cannot be told from a rewritten one.
+    /// Lines of a file that cannot be distinguished from a rewritten one.
     pub(super) ambiguous: BTreeSet<String>,
     /// Whether there are fewer descriptors than files, which puts all lines outside ordinary rotation.
     pub(super) lacks_descriptors: bool,

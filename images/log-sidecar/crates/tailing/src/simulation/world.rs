@@ -38,7 +38,7 @@ pub(super) enum Bug {
     /// Files of which the first and the last kilobyte are equal are taken for the same.
     EndsAlone,
     /// An upload is confirmed before the object is in the store.
-    EarlyAnswer,
+    EarlyResponse,
     /// The key of an object has the time of the upload, so that a repeated upload makes a second object.
     TimeInKey,
     /// Lines are uploaded before they are safe on the disk.
@@ -68,7 +68,7 @@ struct State {
     is_saving: bool,
     /// How many more things may happen to files before time passes again.
     actions_left: u32,
-    /// There are no more faults, and applications have ended.
+    /// There are no more faults, and applications have exited.
     is_calm: bool,
 
     files: Vec<SimInode>,
@@ -134,7 +134,7 @@ impl Bug {
     pub(super) const ALL: [Self; 7] = [
         Self::NoWindow,
         Self::EndsAlone,
-        Self::EarlyAnswer,
+        Self::EarlyResponse,
         Self::TimeInKey,
         Self::NoSync,
         Self::NameAlone,
@@ -421,7 +421,7 @@ impl State {
 
     /// Applies a power failure to the logs, which lose some of their unsynced lines.
     fn lose_unsynced_lines(&mut self) {
-        // A file that is being copied keeps its lines: it could not be told from its copy.
+        // A file that is being copied keeps its lines: it could not be distinguished from its copy.
         let copied_file = self.copying.map(|copying| copying.file);
         for (number, file) in self.files.iter_mut().enumerate() {
             if copied_file == Some(number) {

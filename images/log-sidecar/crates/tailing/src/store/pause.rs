@@ -1,4 +1,4 @@
-//! Says how long to wait before a failed request to the store is tried again.
+//! Computes the delay before a failed request to the store is retried.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ const RETRY: RetryPolicy = RetryPolicy {
     first_pause: Duration::from_millis(100),
     pause_max: Duration::from_secs(30),
 };
-/// Longest pause during a drain. The store may be back at any moment, and the process ends with the grace.
+/// Longest pause during a drain. The store may be back at any moment, and the process exits when the grace period ends.
 const LONGEST_IN_DRAIN: Duration = Duration::from_millis(500);
 
 /// The pause between two tries. A drain that begins during the pause shortens it.
@@ -30,7 +30,7 @@ impl Pause {
     #[must_use]
     pub fn after(attempt: u32, failure: &Failure, wall_ms: u64) -> Self {
         let length = match failure {
-            Failure::Away {
+            Failure::Unavailable {
                 after: Some(after), ..
             } => *after,
             _ => RETRY.pause(attempt),
@@ -39,7 +39,7 @@ impl Pause {
         Self(length.min(RETRY.pause_max).mul_f64(0.75 + jitter))
     }
 
-    /// How long to sleep before asking again; `None` if the pause is over. The steps are short, so that the caller
+    /// How long to sleep before the next call; `None` if the pause is over. The steps are short, so that the caller
     /// notices a drain.
     #[must_use]
     pub fn next_step(self, waited: Duration, is_draining: bool) -> Option<Duration> {

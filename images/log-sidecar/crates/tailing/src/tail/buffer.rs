@@ -13,7 +13,7 @@ use crate::disk::chunks::Chunks;
 
 /// Size of the buffer. Half of it is for a minute of lines at 100 KB/s, and the rest for uploads in progress.
 pub(super) const BUFFER_BYTES: u64 = 16 * 1024 * 1024;
-/// So many saved bytes of a log stay in the buffer, to recognise a copy that lacks the last lines.
+/// Maximum number of saved bytes of a log that stay in the buffer, to recognise a copy that lacks the last lines.
 pub(super) const SAVED_BYTES_MAX: u64 = BUFFER_BYTES / 4;
 /// Saved bytes are kept for this long.
 pub(super) const SAVED_MS: u64 = 60_000;

@@ -249,7 +249,7 @@ impl<D: Disk> Tail<D> {
         };
         if is_deleted {
             self.report_unknown_writers(slot);
-            self.release(slot, Event::GivenUp, now);
+            self.release(slot, Event::Abandoned, now);
         }
         if let Some(log) = self.logs.get_mut(&slot) {
             log.is_unwatched = is_unwatched;
@@ -274,7 +274,7 @@ impl<D: Disk> Tail<D> {
         };
         // A file that `delete-after` is about to delete must stay open for late lines.
         let may_close = log.state.followed().is_some_and(|it| it.file().is_some())
-            && log.proof == Proof::Unasked
+            && log.proof == Proof::Unchecked
             && log.grown_ms + ROTATED_OPEN_MS <= now.ms;
         if !may_close || !self.needs_no_descriptor(log, now) {
             return;
@@ -355,8 +355,8 @@ impl<D: Disk> Tail<D> {
         self.write(slot);
     }
 
-    /// Returns the path to which rotation has moved the file that was at `path`. Each directory is listed once in a look
-    /// or a search.
+    /// Returns the path to which rotation has moved the file that was at `path`. Each directory is listed once in a
+    /// look or a search.
     pub(super) fn path_beside(&mut self, path: &Path, inode: Inode) -> Option<PathBuf> {
         let paths = self.paths_beside.entry(dir_of(path)).or_insert_with(|| {
             let neighbours = self.disk.neighbours(path).into_iter();

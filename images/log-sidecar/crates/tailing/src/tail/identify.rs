@@ -74,7 +74,7 @@ impl<D: Disk> Tail<D> {
         self.logs.with_hashes(&names).next().is_some()
     }
 
-    /// Checks the unassigned files that may have changed.
+    /// Checks the unidentified files that may have changed.
     pub(super) fn check_unidentified(&mut self, now: Now) {
         self.update_lists(now);
         let mut inodes = self.unidentified_files.up_to(List::Look, now.ms);
@@ -118,7 +118,7 @@ impl<D: Disk> Tail<D> {
 
         let identity = match self.identify(&mut unidentified, &file, now) {
             Identity::New if !self.is_current => {
-                // The file may be a copy of a log whose own file has just vanished. The next search tells.
+                // The file may be a copy of a log whose own file has just vanished. The next search will show that.
                 self.rescan = true;
                 Identity::Unknown
             }
@@ -381,13 +381,8 @@ impl<D: Disk> Tail<D> {
             }
         };
 
-        let mut slots =
-            self.related_logs(
-                &found.stream,
-                &found.path,
-                &stat,
-                || Ok(first_bytes.clone()),
-            );
+        let known_bytes = || Ok(first_bytes.clone());
+        let mut slots = self.related_logs(&found.stream, &found.path, &stat, known_bytes);
         slots.extend(self.logs_that_begin_with(&found.stream, &first_bytes));
         let logs = slots.iter().filter_map(|slot| self.logs.get(slot));
         stat.size > 0

@@ -48,7 +48,7 @@ impl<F: File> Log<F> {
         if !is_same_file && !self.may_have_moved_to(path, stat) {
             return Verdict::No;
         }
-        // The first kilobyte tells most files apart at once. Comparing the whole content may take a while.
+        // The first kilobyte rules out most files at once. Comparing the whole content may take a while.
         let head = &self.generation.head;
         if head.end > 0 && head.end <= stat.size && !head.is_in(file).unwrap_or(false) {
             return Verdict::No;
@@ -159,7 +159,7 @@ impl<F: File> Log<F> {
             return Verdict::Later;
         }
         if *saved == 0 {
-            // If nothing is saved yet, a wrong answer only causes a few lines to be saved again.
+            // If nothing is saved yet, a wrong verdict only causes a few lines to be saved again.
             if head.end == 0 || !has_window(head) {
                 return Verdict::No;
             }
@@ -204,7 +204,7 @@ impl<F: File> Log<F> {
 
     /// Whether rotation may have put the content of this log, whose file is emptied or gone, into the file at `path`.
     pub(super) fn may_have_moved_to(&self, path: &Path, stat: &Stat) -> bool {
-        // Without times of birth, an emptied file cannot be told from a missing one after a restart.
+        // Without times of birth, an emptied file cannot be distinguished from a missing one after a restart.
         let is_emptied = match self.state {
             State::Replaced(_) => true,
             State::Missing(_) => self.generation.inode.born_ns == 0,
@@ -236,7 +236,7 @@ pub(crate) fn may_be_copy(original: &[u8], path: &Path, stat: &Stat) -> bool {
     is_copy_name(original, name, stat.is_compressed)
 }
 
-/// Whether a file is compressed although its name does not say so, as after a processor of svlogd has run.
+/// Whether a file is compressed although its name does not show that, as when svlogd has run a compressor on it.
 fn is_compressed_in_place(path: &Path, stat: &Stat) -> bool {
     stat.is_compressed && !has_compressed_extension(file_name(path))
 }

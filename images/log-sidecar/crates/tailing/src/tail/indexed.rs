@@ -1,10 +1,10 @@
-//! A map whose items also stand in sorted lists, so that no question needs a walk through all items.
+//! A map whose items are also indexed in sorted lists, so that no query has to visit all items.
 //!
-//! The map notes which items were borrowed for a change. `lists` enters these anew before the next question.
+//! The map notes which items were borrowed for a change. `lists` indexes them again before the next query.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The lists in which an item may stand. Each entry has a number, by which its list is sorted.
+/// The lists in which an item may be indexed. Each entry has a number, by which its list is sorted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum List {
     /// Items whose other entries become outdated at this time.
@@ -21,13 +21,13 @@ pub(super) enum List {
     AwaitsSearch,
     /// Logs with a loss that is not recorded yet.
     UnrecordedLoss,
-    /// Items with so many unsaved bytes.
+    /// Items by their number of unsaved bytes.
     Unsaved,
-    /// Logs with an incomplete line of so many bytes.
+    /// Logs by the length of their incomplete last line.
     Unfinished,
-    /// Logs with so many bytes in the buffer.
+    /// Logs by their number of bytes in the buffer.
     Buffered,
-    /// Deleted files with so many unsaved bytes.
+    /// Deleted files by their number of unsaved bytes.
     Pinned,
     /// Deleted files of this size that are saved and stay open.
     Held,
@@ -139,7 +139,7 @@ impl<K: Copy + Default + Ord, V> Indexed<K, V> {
         self.changed = self.items.keys().copied().collect();
     }
 
-    /// Returns an item that must be entered anew, because it has changed or its time has come.
+    /// Returns an item that must be indexed again, because it has changed or its entries have expired.
     pub(super) fn next_outdated(&mut self, now_ms: u64) -> Option<K> {
         self.changed.pop_first().or_else(|| {
             let (outdated_ms, key) = self.first(List::Outdated)?;

@@ -1,4 +1,4 @@
-//! Says in which sorted lists each log and each unidentified file stands, and reads the totals from these lists.
+//! Assigns each log and each unidentified file to the sorted lists, and reads the totals from these lists.
 
 use super::indexed::{Entry, List};
 use super::log::Log;

@@ -9,7 +9,7 @@ use crate::disk::{Source, Stat, Window};
 use crate::generation::{Cause, Generation, Phase, UNCERTAIN_NS, unescaped};
 use crate::prefix::Prefix;
 
-/// At most so many unsaved bytes are compared with the file at each check.
+/// Maximum number of unsaved bytes that are compared with the file at each check.
 const COMPARED_BYTES: u64 = 512 * 1024;
 
 /// A log from its first line until it is rotated, emptied or deleted.
@@ -56,7 +56,7 @@ pub(super) enum Rotation {
 /// The state of a log's file.
 #[derive(Debug)]
 pub(super) enum State<F> {
-    /// log-sidecar has not found the file since it started or closed it, or has given it up.
+    /// log-sidecar has not found the file since it started or closed it, or has abandoned it.
     Missing(Ended),
     /// The file exists, perhaps under a new name, and may grow.
     Followed(Followed<F>),
@@ -82,7 +82,7 @@ pub(super) enum Event<F> {
     /// A check has shown that the file has different content.
     Replaced,
     /// The deleted file was closed, because deleted files take too much space or too many descriptors.
-    GivenUp,
+    Abandoned,
     /// The file was closed, and no search finds it again.
     Vanished,
     /// The configuration has changed, and excludes the file.
@@ -171,10 +171,10 @@ pub(super) struct Upload {
     pub(super) is_early: bool,
 }
 
-/// Whether the store was asked for the seal of a log that is to be deleted.
+/// Whether the seal of a log that is to be deleted was looked up in the store.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Proof {
-    Unasked,
+    Unchecked,
     Wanted,
     Found,
 }
@@ -185,7 +185,7 @@ impl<F> State<F> {
     /// Returns the state after an event. An empty cell means that the state does not change: the file of a log
     /// that was succeeded, for example, belongs to its successor ([`State::hand_over`]).
     ///
-    /// | | `Found` | `Unlinked` | `Replaced` | `GivenUp` | `Vanished` | `Excluded` |
+    /// | | `Found` | `Unlinked` | `Replaced` | `Abandoned` | `Vanished` | `Excluded` |
     /// | --- | --- | --- | --- | --- | --- | --- |
     /// | `Missing` | `Followed` | | | | | `Excluded` |
     /// | `Followed` | | `Deleted` | `Replaced` | | `Missing` | `Excluded` |
@@ -209,7 +209,7 @@ impl<F> State<F> {
             (Self::Followed(_) | Self::Deleted(..), Event::Replaced) => {
                 Self::Replaced(ended(Cause::Overwritten))
             }
-            (Self::Deleted(_, deletion), Event::GivenUp) => Self::Missing(Ended {
+            (Self::Deleted(_, deletion), Event::Abandoned) => Self::Missing(Ended {
                 cause: Cause::Pinned,
                 ..deletion
             }),
@@ -302,7 +302,7 @@ impl<F> Log<F> {
             grown_ms: now_ms,
             due_since: None,
             is_unwritten: false,
-            proof: Proof::Unasked,
+            proof: Proof::Unchecked,
             rotation: Rotation::None,
             rotated_ms: None,
             is_kept: false,
@@ -319,7 +319,7 @@ impl<F> Log<F> {
         self.state = self.state.hand_over().next(event, now_ms, scans);
     }
 
-    /// Restarts the count of scans that must pass before a log without a file is given up.
+    /// Restarts the count of scans that must pass before a log without a file is abandoned.
     pub(super) fn wait_for_search(&mut self, scans: u64) {
         if let Some(ended) = self.state.ended_mut() {
             ended.scans = scans;
@@ -348,7 +348,8 @@ impl<F> Log<F> {
         self.unsaved() > 0 && self.upload.unfinished == self.end()
     }
 
-    /// Whether bytes that were seen cannot be read any more, and the store does not have the seal that says so.
+    /// Whether bytes that were seen cannot be read any more, and the store does not have the seal that records the
+    /// loss.
     pub(super) fn has_unrecorded_loss(&self) -> bool {
         match self.generation.phase {
             Phase::Open => {
@@ -415,12 +416,8 @@ impl<F> Log<F> {
     /// The first unsaved bytes, as far as they are in memory. A file that no longer has them was rewritten.
     pub(super) fn unsaved_bytes(&self) -> Vec<u8> {
         let saved = self.generation.saved;
-        let mut bytes = vec![
-            0;
-            self.buffered_end()
-                .saturating_sub(saved)
-                .min(COMPARED_BYTES) as usize
-        ];
+        let buffered_bytes = self.buffered_end().saturating_sub(saved);
+        let mut bytes = vec![0; buffered_bytes.min(COMPARED_BYTES) as usize];
         let recent = self.recent.as_ref();
         let length = recent.map_or(0, |it| it.bytes.read_at(&mut bytes, saved));
         bytes.truncate(length);
@@ -559,7 +556,7 @@ mod tests {
             ]
         );
         assert_eq!(
-            after(|| Event::GivenUp),
+            after(|| Event::Abandoned),
             [
                 "missing",
                 "followed",
@@ -597,12 +594,12 @@ mod tests {
     fn a_loss_has_the_cause_for_which_its_file_is_missing() {
         let deleted = State::Followed(followed()).next(Event::Unlinked, 5, 3);
         assert_eq!(deleted.ended().unwrap().cause, Cause::Gone);
-        let given_up = deleted.next(Event::GivenUp, 9, 9);
+        let abandoned = deleted.next(Event::Abandoned, 9, 9);
         let expected = Ended {
             since_ms: 5,
             scans: 3,
             cause: Cause::Pinned,
         };
-        assert_eq!(given_up.ended(), Some(&expected));
+        assert_eq!(abandoned.ended(), Some(&expected));
     }
 }

@@ -1,8 +1,8 @@
 //! Finds the few logs of which a file may be a copy, without comparing the file with all logs.
 //!
 //! Logs are found by their names and by their first bytes. Either may be the same for thousands of logs, as with an
-//! `app.log` in each directory or with a banner, so the lookup takes whichever gives fewer logs. The result may have too
-//! many logs: `identity` decides.
+//! `app.log` in each directory or with a banner, so the lookup takes whichever gives fewer logs. The result may have
+//! too many logs: `identity` decides.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -107,13 +107,8 @@ impl<D: Disk> Tail<D> {
         let name = file_name(&copy.path);
         let names = self.original_names(&copy.stream, name);
         let has_few_logs = self.logs.with_hashes(&names).nth(FEW_LOGS).is_none();
-        if has_few_logs
-            && self
-                .unidentified_files
-                .with_hashes(&names)
-                .nth(FEW_LOGS)
-                .is_none()
-        {
+        let files = &self.unidentified_files;
+        if has_few_logs && files.with_hashes(&names).nth(FEW_LOGS).is_none() {
             return names;
         }
         let dirs = copy.path.ancestors().skip(1);

@@ -1,4 +1,4 @@
-//! Looks at the file of a log, and says what has become of it.
+//! Checks the file of a log, and determines how it has changed.
 
 use super::log::{Followed, Log, Trust};
 use super::opening::{Opening, read_opening};

@@ -28,7 +28,7 @@ impl Opening {
         usize::from(self.length) < OPENING_BYTES && u64::from(self.length) < size
     }
 
-    /// Whether a file with these first bytes begins alike. `None` if too few bytes are known to tell.
+    /// Whether a file with these first bytes begins alike. `None` if too few bytes are known to decide.
     pub(super) fn is_in(&self, first_bytes: &[u8]) -> Option<bool> {
         let bytes = first_bytes.get(..usize::from(self.length))?;
         (!bytes.is_empty()).then(|| Self::new(bytes).hash == self.hash)

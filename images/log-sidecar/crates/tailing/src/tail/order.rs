@@ -46,7 +46,7 @@ impl<D: Disk> Tail<D> {
             let generation = &log.generation;
             // The number is a part of each object, so it cannot change after the first upload has begun.
             let is_unsent = generation.objects == 0 && !log.is_busy();
-            // A file that changed while it was read may have later lines than its time says.
+            // A file that changed while it was read may have later lines than its modification time suggests.
             let may_be_later = followed.has_vague_time || has_later_lines(&followed.stat, copy);
             generation.stream == copy.stream
                 && generation.sequence < sequence
@@ -94,7 +94,7 @@ impl<D: Disk> Tail<D> {
     }
 }
 
-/// Whether the lines of a file are not older than those of the copy. The time of an empty file says nothing: Linux
+/// Whether the lines of a file are not older than those of the copy. The time of an empty file is unreliable: Linux
 /// changes it only a moment after the length, and a file that could not be read yet has none.
 fn has_later_lines(original: &Stat, copy: &Found) -> bool {
     original.size == 0 || original.modified_ns >= copy.stat.modified_ns

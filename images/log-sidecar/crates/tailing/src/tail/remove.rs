@@ -74,7 +74,7 @@ impl<D: Disk> Tail<D> {
             return self.end(slot);
         }
         if log.proof != Proof::Found {
-            // The journal says that the log is saved, but the store must confirm it.
+            // The journal records the log as saved, but the store must confirm it.
             if let Some(log) = self.logs.get_mut(&slot) {
                 log.proof = Proof::Wanted;
             }
@@ -126,8 +126,9 @@ impl<D: Disk> Tail<D> {
             return;
         };
         let modified_ns = Some(followed.stat.modified_ns);
-        let is_news = log.rotation != Rotation::None && log.generation.closed_ns != modified_ns;
-        if is_news && followed.file().is_some_and(|file| file.was_closed()) {
+        let is_unrecorded =
+            log.rotation != Rotation::None && log.generation.closed_ns != modified_ns;
+        if is_unrecorded && followed.file().is_some_and(|file| file.was_closed()) {
             log.generation.closed_ns = modified_ns;
             self.write(slot);
         }

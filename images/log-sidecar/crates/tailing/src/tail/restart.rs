@@ -65,8 +65,7 @@ impl<D: Disk> Tail<D> {
             .or_default();
         *last_sequence = generation.sequence.max(*last_sequence);
         let inode = generation.inode;
-        // An interrupted upload has been waiting since its first attempt, for example for a store that did not
-        // answer.
+        // An interrupted upload has been waiting since its first attempt, for example for a store that did not respond.
         let due_since = generation.intent.as_ref().map(|intent| {
             let waited_ms = now.wall_ms.saturating_sub(intent.at_ms);
             now.ms.saturating_sub(waited_ms)
@@ -92,8 +91,8 @@ impl<D: Disk> Tail<D> {
         Some(slot)
     }
 
-    /// Adopts the logs that the store has revealed. Their files were treated as new until now, but nothing of them is
-    /// saved yet.
+    /// Adopts the logs that were recovered from the store. Their files were treated as new until now, but nothing of
+    /// them is saved yet.
     pub fn learn(&mut self, found: JournalState, now: Now) {
         self.number_after(&found);
 
@@ -167,7 +166,7 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// Takes a file, if it is open, and its path away from the log or the unassigned file that has it, and forgets these.
+    /// Forgets the log or the unidentified file with this inode. Returns its path, and its file if that is open.
     fn take_file(&mut self, inode: Inode) -> Option<(PathBuf, Option<Arc<D::File>>)> {
         if let Some(unidentified) = self.unidentified_files.remove(&inode) {
             return Some((unidentified.found.path, unidentified.file));

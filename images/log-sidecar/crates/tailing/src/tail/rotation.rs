@@ -12,7 +12,8 @@
 //! | as before, but seems to be open | it has been quiet for [`Tail::writer_timeout_ms`]: the program may only read |
 //! | is open for writing | never |
 //!
-//! Most of these facts are no proof, so a deleted file without a successor stays open for late lines; see [`Tail::must_hold`].
+//! Most of these facts are not conclusive, so a deleted file without a successor stays open for late lines; see
+//! [`Tail::must_hold`].
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -48,7 +49,7 @@ type Series<'t> = (&'t str, Option<&'t Path>, Vec<u8>);
 
 impl<D: Disk> Tail<D> {
     /// Notes for each log how rotation has replaced it. Only deleting and closing files, and saving an incomplete
-    /// line, depend on that. `has_unnamed_files` says that files are followed which no pattern matches.
+    /// line, depend on that. `has_unnamed_files` means that files are followed which no pattern matches.
     pub(super) fn mark_rotated(&mut self, has_unnamed_files: bool, now: Now) {
         let is_concerned = |log: &Log<_>| {
             let is_open = log.state.followed().is_some_and(|it| it.file().is_some());
@@ -100,7 +101,7 @@ impl<D: Disk> Tail<D> {
             && !matches!(log.writers(), Writers::Present | Writers::Likely)
     }
 
-    /// Whether the facts say that no program will write to the file of this log again.
+    /// Whether the evidence shows that no program will write to the file of this log again.
     pub(super) fn is_left_by_writers(&self, log: &Log<D::File>, now: Now) -> bool {
         let Some(followed) = log.state.followed() else {
             return true;
@@ -137,7 +138,7 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// Whether the deleted file of this log must stay open. `has_copy` says that rotation has left a copy of it.
+    /// Whether the deleted file of this log must stay open. `has_copy` means that rotation has left a copy of it.
     pub(super) fn must_hold(&self, log: &Log<D::File>, has_copy: bool, now: Now) -> bool {
         let State::Deleted(followed, ended) = &log.state else {
             return false;

@@ -1,4 +1,4 @@
-//! Searches for files, and knows those that are followed already under other names.
+//! Searches for files, and recognises those that are already followed under other names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ const LOG_TARGET: &str = "log_sidecar::tail::scan";
 
 /// A file that was written within this time may be a copy whose original is still written to.
 const FRESH_MS: u64 = 10_000;
-/// However few descriptors there are, so many logs may be compared with the files beside them at the same time.
+/// Number of logs that may be compared with neighbouring files at the same time, however few descriptors there are.
 const COMPARISONS_MIN: usize = 4;
 
 /// A file beside a log, whose name no pattern matches.
@@ -259,7 +259,8 @@ impl<D: Disk> Tail<D> {
             return;
         }
 
-        // Asked last: a file that has just got a name that matches is an unidentified file as soon as it is found.
+        // This search comes last: a file that has just got a name that matches is an unidentified file as soon as it is
+        // found.
         let (named, _) = self.disk.find();
         let named: BTreeSet<PathBuf> = named.into_iter().map(|found| found.path).collect();
         self.update_lists(now);
@@ -322,11 +323,11 @@ impl<D: Disk> Tail<D> {
                 is_comparing = true;
                 continue;
             }
-            let mut answer = log.continues_in(&candidate.path, &candidate.file, &candidate.stat);
-            if answer == Verdict::Yes && log.is_known_by_head(candidate.stat.size) {
-                answer = self.is_free_copy(slot, &candidate);
+            let mut verdict = log.continues_in(&candidate.path, &candidate.file, &candidate.stat);
+            if verdict == Verdict::Yes && log.is_known_by_head(candidate.stat.size) {
+                verdict = self.is_free_copy(slot, &candidate);
             }
-            match answer {
+            match verdict {
                 Verdict::No => {}
                 Verdict::Later | Verdict::AfterUpload => is_comparing = true,
                 // If there are several copies, the longest has the last lines.
@@ -397,7 +398,7 @@ impl<D: Disk> Tail<D> {
         })
     }
 
-    /// Continues a log in its own file, which was found again after a restart. The first look tells whether
+    /// Continues a log in its own file, which was found again after a restart. The first look shows whether
     /// the file still has the log's content, and opens the file if none is given.
     pub(super) fn take_own(
         &mut self,

@@ -17,7 +17,7 @@ const SHORTAGE_AGE_MS: u64 = 5_000;
 pub(super) enum Urgency {
     /// An interrupted upload, whose object may have arrived already.
     Sent,
-    /// Lines of a deleted or overwritten file, which are lost if this process ends.
+    /// Lines of a deleted or overwritten file, which are lost if this process exits.
     Endangered,
     /// A log that is complete and needs its seal.
     Seal,

@@ -1,4 +1,4 @@
-//! Tests how often the disk is asked, which files are deleted, and clocks that jump.
+//! Tests how often the disk is accessed, which files are deleted, and clocks that jump.
 
 mod buffer;
 mod closing;
@@ -38,7 +38,7 @@ struct State {
     /// Text and time of the last write.
     texts: BTreeMap<PathBuf, (String, u64)>,
     /// Number of `stat` calls on single files.
-    asked: usize,
+    stat_calls: usize,
     open_max: Option<usize>,
     deleted: Vec<PathBuf>,
     /// Deleted by others, and still open.
@@ -141,7 +141,7 @@ impl Disk for Files {
 
     fn stat(&self, path: &Path) -> io::Result<Stat> {
         let mut state = lock(&self.0);
-        state.asked += 1;
+        state.stat_calls += 1;
         let file = state.texts.get(path);
         let file = file.filter(|_| !state.unlinked.iter().any(|it| it == path));
         Ok(stat(path, file.ok_or(io::ErrorKind::NotFound)?))
@@ -171,7 +171,7 @@ impl File for Open {
     fn stat(&self) -> io::Result<Stat> {
         self.0.count_access();
         let mut state = lock(&self.0.0);
-        state.asked += 1;
+        state.stat_calls += 1;
         let there = state.texts.get(&self.1).map(|file| stat(&self.1, file));
         let links = u32::from(there.is_some() && !state.unlinked.contains(&self.1));
         Ok(Stat {
@@ -296,12 +296,12 @@ fn quiet_files_are_checked_rarely() {
     };
     (0..40).for_each(|second| save(&mut tail, &store, at(second)));
     assert_eq!(tail.lag(at(40)).unsaved_bytes, 0);
-    let before = lock(&files.0).asked;
+    let before = lock(&files.0).stat_calls;
     for second in 40..70 {
         tail.look(at(second));
     }
-    let asked = lock(&files.0).asked - before;
-    assert!(asked < 1200, "100 files in 30 seconds: {asked}");
+    let stat_calls = lock(&files.0).stat_calls - before;
+    assert!(stat_calls < 1200, "100 files in 30 seconds: {stat_calls}");
     // So a line is seen a little later.
     files.write("7.log", "another\n", 70_000);
     save(&mut tail, &store, at(70));

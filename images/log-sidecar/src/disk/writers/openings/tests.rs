@@ -94,7 +94,7 @@ fn a_writer_from_before_the_start_is_known_by_its_writes() {
     let log = dir.follow("a.log");
     assert_eq!(dir.writers(&log), Writers::Unknown);
 
-    // Other programs that come and go say nothing about the application.
+    // Other programs that open and close the file prove nothing about the application.
     drop(dir.writer("a.log"));
     fs::read(dir.path("a.log")).unwrap();
     assert_eq!(dir.writers(&log), Writers::Unknown);

@@ -126,9 +126,9 @@ impl State {
         }
     }
 
-    /// Whether lines may be written between a copy and the emptying of its file. Only then can the process tell
-    /// them from lines of the next log: it has compared both files, or it knows a long copy, and the first lines
-    /// after that come at once.
+    /// Whether lines may be written between a copy and the emptying of its file. Only then can the process distinguish
+    /// them from lines of the next log: it has compared both files, or it knows a long copy, and the first lines after
+    /// that come at once.
     fn may_write_during(&self, copying: &Copying) -> bool {
         let is_long_copy = self.files[copying.copy].text.len() as u64 > 2 * WINDOW_BYTES;
         let is_at_once = self.crashes_left == 0 && self.now_ms == copying.begun_ms;
@@ -255,7 +255,7 @@ impl State {
     }
 
     /// Empties the file that was copied, unless the copy takes longer to reach the disk. A copy never takes
-    /// longer while the process may still crash, because a new process could not tell which file it was copied
+    /// longer while the process may still crash, because a new process could not determine which file it was copied
     /// from.
     pub(super) fn continue_copy(&mut self) {
         let may_take_longer =

@@ -29,7 +29,7 @@ pub(super) struct SimInode {
     pub(super) checked: Range<usize>,
     /// For a copy, the time of the last write to its original.
     pub(super) original_modified_ms: Option<u64>,
-    /// Hashes of windows that were asked for. Computing them again would take most of the time.
+    /// Hashes of windows that were requested. Computing them again would take most of the time.
     windows: BTreeMap<u64, Window>,
 }
 

@@ -1,4 +1,4 @@
-//! A long outage of the store, near whose end the process is asked to stop.
+//! A long outage of the store, near whose end the process receives a stop request.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,7 +15,7 @@ const STOP_NEAR_END_MS: u64 = 3_000;
 #[derive(Clone, Copy)]
 pub(super) struct Outage {
     ends_ms: u64,
-    /// When the process is asked to stop.
+    /// When the process receives a stop request.
     stop_ms: u64,
 }
 
@@ -33,7 +33,9 @@ impl World {
 
         let ends_ms = state.now_ms + 60_000 + state.rng.draw() % 60_000;
         let stop_ms = ends_ms - STOP_NEAR_END_MS + state.rng.draw() % (2 * STOP_NEAR_END_MS);
-        state.print(|| format!("the store is away until {ends_ms}; the stop comes at {stop_ms}"));
+        state.print(|| {
+            format!("the store is unavailable until {ends_ms}; the stop comes at {stop_ms}")
+        });
         state.outage = Some(Outage { ends_ms, stop_ms });
     }
 
@@ -64,7 +66,7 @@ impl State {
     /// Fails during the outage.
     pub(super) fn require_store(&self) -> Result<(), Failure> {
         match self.outage {
-            Some(outage) if self.now_ms < outage.ends_ms => Err(Failure::away("status 503")),
+            Some(outage) if self.now_ms < outage.ends_ms => Err(Failure::unavailable("status 503")),
             _ => Ok(()),
         }
     }

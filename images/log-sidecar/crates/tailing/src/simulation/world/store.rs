@@ -25,7 +25,7 @@ impl Store for SimStore {
         };
         state
             .step()
-            .map_err(|error| Failure::away(error.to_string()))?;
+            .map_err(|error| Failure::unavailable(error.to_string()))?;
         state.require_store()?;
         if state.rng.one_in(4) {
             state.carry_out_late_uploads();
@@ -38,20 +38,20 @@ impl Store for SimStore {
         };
         let exists = state.objects.contains_key(&key);
         match fault {
-            0 => return Err(Failure::away("refused")),
-            // In a store without conditional writes, the process asks for the object first.
+            0 => return Err(Failure::unavailable("refused")),
+            // In a store without conditional writes, the process looks up the object first.
             _ if state.replaces_objects && exists => return Err(Failure::Exists),
             1 => {
                 state.late_uploads.push((key, object.clone()));
-                return Err(Failure::away("no answer yet"));
+                return Err(Failure::unavailable("no response yet"));
             }
             _ if exists => return Err(Failure::Exists),
-            2 if state.bug == Some(Bug::EarlyAnswer) => return Ok(()),
+            2 if state.bug == Some(Bug::EarlyResponse) => return Ok(()),
             _ => {}
         }
         state.objects.insert(key, object.clone());
         match fault {
-            3 => Err(Failure::away("the answer was lost")),
+            3 => Err(Failure::unavailable("the response was lost")),
             _ => Ok(()),
         }
     }
@@ -60,10 +60,10 @@ impl Store for SimStore {
         let mut state = self.0.state();
         state
             .step()
-            .map_err(|error| Failure::away(error.to_string()))?;
+            .map_err(|error| Failure::unavailable(error.to_string()))?;
         state.require_store()?;
         if !state.is_calm && state.rng.one_in(10) {
-            return Err(Failure::away("refused"));
+            return Err(Failure::unavailable("refused"));
         }
         Ok(state.objects.get(key).map(|object| Stored {
             label: Label::parse(object),

@@ -54,7 +54,7 @@ fn restored(store: &Objects) -> String {
     parts.into_values().collect()
 }
 
-/// Lets log-sidecar know the log as the case says. Returns the lines that were written for that.
+/// Lets log-sidecar know the log as the case specifies. Returns the lines that were written for that.
 fn prepare(known: Known, files: &Files, tail: &mut Tail<Files>, store: &Objects) -> &'static str {
     match known {
         Known::NotAtAll => "",
@@ -73,7 +73,7 @@ fn prepare(known: Known, files: &Files, tail: &mut Tail<Files>, store: &Objects)
     }
 }
 
-/// Acts as the thread that watches files: it searches if it is told of a new file, or if a look asks for a search.
+/// Acts as the thread that watches files: it searches if it is notified of a new file, or if a look requests a search.
 /// Returns a description of the result if it is wrong.
 fn play(case: Case) -> Option<String> {
     let files = Files::default();

@@ -12,10 +12,11 @@ fn at(second: u64) -> Now {
 }
 
 fn work(files: &Files) -> u64 {
-    VISITS.get() + lock(&files.0).asked as u64
+    VISITS.get() + lock(&files.0).stat_calls as u64
 }
 
-/// The work of saving, rotating and deleting so many logs with 10 descriptors. `log` gives the name and the text of each.
+/// The work of saving, rotating and deleting a number of logs with 10 descriptors. `log` gives the name and the text of
+/// each.
 fn work_of_a_life(count: usize, log: fn(usize) -> (String, String)) -> u64 {
     let files = Files::default();
     let store = Objects::default();
