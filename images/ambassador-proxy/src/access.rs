@@ -1,7 +1,7 @@
 //! The TLS settings and passwords with which the proxy connects to the servers of a pool.
 //!
-//! The files with certificates and passwords are read for each new connection. So a changed file takes effect at once, and
-//! open connections stay as they are.
+//! The files with certificates and passwords are read for each new connection. So a changed file takes effect at once,
+//! and open connections stay as they are.
 
 mod connector;
 mod error;

@@ -27,10 +27,10 @@ use crate::worker::Worker;
 use crate::workers::{ServedPool, Workers};
 use crate::{addresses, discovery, docs, health_check, metrics};
 
-/// How long the workers may still send replies after the shutdown has ended, before the process ends.
+/// How long the workers may still send replies after the graceful shutdown, before the process exits.
 const LAST_REPLIES_MAX: Duration = management::CLEANUP_TIME;
 
-/// Most connections to the statistics port. A further one replaces the one that has been idle for longest.
+/// Maximum number of connections to the statistics port. A further one replaces the one that has been idle for longest.
 const STATISTICS_CONNECTIONS_MAX: usize = 64;
 
 /// The response to `ctl state`.
@@ -57,7 +57,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Runs the command that the command line asks for.
+/// Runs the command given on the command line.
 fn dispatch(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
     if loaded.args.version || loaded.args.describe_stats {
         return offline::describe(&loaded.args);
@@ -91,7 +91,7 @@ fn dispatch(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// Serves the pools until a signal or a request ends the process.
+/// Serves the pools until a signal or a request stops the process.
 fn run(loaded: Loaded<Args>, pools: Pools) -> anyhow::Result<ExitCode> {
     let Loaded {
         args,
@@ -142,7 +142,7 @@ fn run(loaded: Loaded<Args>, pools: Pools) -> anyhow::Result<ExitCode> {
     if let Some(statistics) = statistics {
         handle.spawn("statistics", statistics.run());
     }
-    background::tell_parent(&args)?;
+    background::notify_parent(&args)?;
     handle.set_ready(true);
     let reason = handle.run(workers);
     wait_for_last_replies(threads);
@@ -196,11 +196,11 @@ fn connect_management(handle: &Handle, workers: &Arc<Workers>) {
     handle.show("pools", move || {
         source.pools().iter().map(pool_json).collect()
     });
-    // Without a handler, this signal would end the process.
+    // Without a handler, this signal would terminate the process.
     handle.on_signal(Signal::Usr2, || {});
 }
 
-/// Loads the configuration file again when it changes, and when a signal or a request asks for that.
+/// Loads the configuration file again when it changes, and on a signal or a reload request.
 fn reload_on_changes(handle: &Handle, workers: &Arc<Workers>, args: &Args) {
     let workers = Arc::clone(workers);
     let moved_max = args.reload_moved_max;

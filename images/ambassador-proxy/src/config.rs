@@ -57,8 +57,8 @@ pub struct Pools(pub Vec<PoolConfig>);
 pub struct Config {
     /// The pools, at least one.
     pub pools: Pools,
-    /// The settings of the process under the key `ambassador-proxy`, by the names of their flags. They are checked later,
-    /// together with the command line.
+    /// The settings of the process under the key `ambassador-proxy`, by the names of their flags. They are checked
+    /// later, together with the command line.
     pub settings: FileSettings,
     /// Problems that do not keep the file from being used.
     pub warnings: Vec<ConfigError>,

@@ -1,6 +1,6 @@
 //! Finds the primaries of pools with `sentinel` or `cluster`, and gives them to the workers.
 //!
-//! Each such pool has a task that asks at intervals, and at once when a worker or a Sentinel has seen a sign of a
+//! Each such pool has a task that polls at intervals, and at once when a worker or a Sentinel has seen a sign of a
 //! change. Workers never wait for it: they use the servers that were found last.
 
 mod cluster;
@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use routing::Failure;
+use routing::config::Address;
 use routing::ejection::Server;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -19,26 +20,29 @@ use tracing::{info, warn};
 use crate::access::ServerError;
 use crate::addresses;
 use crate::config::Pools;
+use crate::session::Target;
 use crate::source::PoolSource;
 use crate::topology::{Discovery, Topology};
 use crate::workers::{ServedPool, Workers};
 
-/// Longest wait for the first answer, before a pool is served without it.
-const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(5);
-/// Least pause between two rounds of questions.
+/// Longest time to connect to a Sentinel, a node or a primary, and to wait for each reply.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Longest wait for the first discovery result, before a pool is served without it.
+const FIRST_RESULT_WITHIN: Duration = Duration::from_secs(5);
+/// Minimum pause between two rounds of discovery.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 /// Pause while a change is expected.
 const PAUSE_EXPECTING: Duration = Duration::from_millis(250);
 /// How long a change is expected after a sign of it. The nodes of a cluster learn of a change one after the other.
 const EXPECTING_FOR: Duration = Duration::from_secs(3);
-/// Pause while there is no usable answer, or a primary fails.
+/// Pause while there is no usable result, or a primary fails.
 const PAUSE_FAILING: Duration = Duration::from_secs(1);
 /// Pause while everything works.
 const PAUSE_AT_REST: Duration = Duration::from_secs(10);
 /// How long a server that has stopped being a primary may still reply to the requests that it has got.
 const LAST_REPLIES_WITHIN: Duration = Duration::from_secs(1);
 
-/// Makes the sources for the pools of a file, and asks for the primaries of those that are new. `served` are the pools
+/// Makes the sources for the pools of a file, and discovers the primaries of those that are new. `served` are the pools
 /// that the workers have at present.
 pub(crate) async fn prepare(pools: Pools, served: &[ServedPool]) -> Vec<PoolSource> {
     let mut sources = Vec::new();
@@ -61,14 +65,14 @@ async fn initial_refresh(source: PoolSource, previous: Option<PoolSource>) {
     if discovery.topology().is_some() {
         return;
     }
-    if timeout(FIRST_ANSWER_WITHIN, refresh(&source, discovery))
+    if timeout(FIRST_RESULT_WITHIN, refresh(&source, discovery))
         .await
         .is_err()
     {
         note_error(&source, discovery, Failure::TimedOut.into());
     }
 
-    // If the file names other Sentinels or nodes and they do not answer yet, the known primaries still work.
+    // If the file names other Sentinels or nodes and they do not respond yet, the known primaries still work.
     if discovery.topology().is_none()
         && let Some(previous) = previous
         && previous.configured.sentinel == source.configured.sentinel
@@ -112,7 +116,7 @@ pub(crate) async fn run(workers: Arc<Workers>) {
     }
 }
 
-/// Asks for the primaries of one pool again and again.
+/// Polls for the primaries of one pool.
 async fn follow(workers: Arc<Workers>, source: PoolSource, discovery: Arc<Discovery>) {
     let mut expecting_until = Instant::now();
     let mut disconnects = JoinSet::new();
@@ -152,7 +156,7 @@ async fn follow(workers: Arc<Workers>, source: PoolSource, discovery: Arc<Discov
     }
 }
 
-/// Asks once, and stores the answer. Returns whether the workers need it.
+/// Runs one round of discovery, and stores the result. Returns whether the workers need it.
 async fn refresh(source: &PoolSource, discovery: &Discovery) -> bool {
     let pool = &source.configured.name;
     let known = discovery.topology();
@@ -182,6 +186,32 @@ async fn refresh(source: &PoolSource, discovery: &Discovery) -> bool {
     let has_changed = found.primaries != known.primaries || found.slots != known.slots;
     discovery.set_topology(found);
     has_changed
+}
+
+/// How to connect to a Sentinel, a node or a primary of a pool.
+fn target<'a>(source: &'a PoolSource, address: &'a Address) -> Target<'a> {
+    Target {
+        address,
+        only_first_address: false,
+        access: &source.access,
+        timeout: QUERY_TIMEOUT,
+    }
+}
+
+/// Diagnoses and logs the failure of a query to one Sentinel or node. Returns the result with the diagnosed error.
+async fn log_result<T>(
+    source: &PoolSource,
+    address: &Address,
+    result: Result<T, ServerError>,
+) -> Result<T, ServerError> {
+    let result = match result {
+        Ok(value) => Ok(value),
+        Err(error) => Err(target(source, address).explain(error).await),
+    };
+    if let Some(discovery) = &source.discovery {
+        discovery.note_result(&source.configured.name, address, result.as_ref().err());
+    }
+    result
 }
 
 fn note_error(source: &PoolSource, discovery: &Discovery, error: ServerError) {

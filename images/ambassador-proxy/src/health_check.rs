@@ -1,4 +1,4 @@
-//! Checks whether servers that have failed work again, and asks all servers for their version.
+//! Checks whether servers that have failed work again, and queries the version of all servers.
 //!
 //! Without these checks, the request of a client would have to try whether an ejected server works. The proxy needs the
 //! version of Redis servers for its replies to `HELLO` and `INFO`. The version of memcached decides which commands a
@@ -18,13 +18,13 @@ use crate::access::ServerError;
 use crate::session::{Role, Target};
 use crate::workers::{ServedPool, Workers};
 
-/// Least pause between two probes of a server.
+/// Minimum pause between two probes of a server.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 /// Longest wait for a reply if the pool has no timeout.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause between two checks of a server that fails and is not ejected.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How often a memcached server without recent commands is asked for its version again. It may have been updated.
+/// How often a memcached server without recent commands is queried for its version again. It may have been updated.
 const OLD_VERSION_PAUSE: Duration = Duration::from_secs(10);
 
 /// The request that a health check sends to a server.
@@ -35,7 +35,7 @@ enum Probe {
     Version,
 }
 
-/// Checks all servers for as long as the process runs. Each server has a task of its own, so a slow one does not delay
+/// Checks all servers for as long as the process runs. Each server has its own task, so a slow one does not delay
 /// the others.
 pub(crate) async fn run(workers: Arc<Workers>) {
     let mut reloaded = workers.reloaded.subscribe();
@@ -124,7 +124,7 @@ async fn check_failing(pool: &ServedPool, index: usize) {
     }
 }
 
-/// Takes an ejected server back if it replies.
+/// Restores an ejected server if it replies.
 async fn check_ejected(pool: &ServedPool, index: usize, workers: &Workers) {
     let server = &pool.health.servers[index];
     match query(pool, index, Probe::Ping).await {
@@ -141,7 +141,7 @@ async fn check_ejected(pool: &ServedPool, index: usize, workers: &Workers) {
     }
 }
 
-/// Asks a server for its version and stores it.
+/// Queries the version of a server and stores it.
 async fn query_version(pool: &ServedPool, index: usize) {
     let server = &pool.health.servers[index];
     let link = &pool.links[index];
@@ -152,7 +152,7 @@ async fn query_version(pool: &ServedPool, index: usize) {
                 link.note_recovery();
             }
         }
-        // A server that replies with an error does not tell its version.
+        // A server that replies with an error does not report its version.
         Err(error) if matches!(error.failure, Failure::Invalid | Failure::Handshake) => {
             server.set_version(Version::UNKNOWN);
         }
@@ -165,7 +165,7 @@ async fn query_version(pool: &ServedPool, index: usize) {
     }
 }
 
-/// Connects to a server and asks it. Returns the text of the reply, which for [`Probe::Version`] is the version.
+/// Connects to a server and sends a probe. Returns the text of the reply, which for [`Probe::Version`] is the version.
 async fn query(pool: &ServedPool, index: usize, probe: Probe) -> Result<String, ServerError> {
     let server = &pool.health.servers[index];
     let target = Target {

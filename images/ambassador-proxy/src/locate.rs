@@ -9,7 +9,7 @@ mod tests;
 use std::fmt;
 
 use routing::config::PoolConfig;
-use routing::placement::{Hash, Slot};
+use routing::placement::Slot;
 use serde::Serialize;
 
 pub(crate) use discovered::Discovered;
@@ -33,38 +33,12 @@ pub(crate) struct Explanation {
     /// Name of the distribution.
     pub distribution: String,
     /// The place to which the distribution has assigned the hash.
-    pub found: Found,
+    pub found: Slot,
     /// The server that has the key. Missing for the distribution `random`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<Server>,
     /// The explanation in one sentence.
     pub why: String,
-}
-
-/// The place to which a distribution has assigned a hash.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Found {
-    /// The pool has only one server, which has all keys.
-    OnlyServer,
-    /// The next point on the ring of `ketama`.
-    Point {
-        point: u32,
-        /// Number of the point on the ring, counted from 0.
-        position: u32,
-        /// Number of all points on the ring.
-        points: u32,
-        /// Whether the hash is larger than the last point, so that the first point counts.
-        wrapped: bool,
-    },
-    /// The hash modulo the sum of all weights, for `modula`.
-    Remainder {
-        remainder: u32,
-        /// The sum of all weights.
-        weights: u32,
-    },
-    /// Any server, for `random`.
-    AnyServer,
 }
 
 /// The server of a key.
@@ -88,10 +62,14 @@ pub(crate) fn locate(pool: &PoolConfig, key: &[u8]) -> Explanation {
     let rules = placement.rules();
     let hashed = rules.hashed_part(key);
     let hash_value = rules.hash(key);
-    let slot = placement.ring().slot(hash_value);
+    // `None` is not possible, because a pool has at least one server.
+    let found = placement
+        .ring()
+        .slot(hash_value)
+        .unwrap_or(Slot::OnlyServer);
     let owner = placement
         .locate(key, || 0)
-        .filter(|_| !matches!(slot, Some(Slot::Any { .. })));
+        .filter(|_| found != Slot::AnyServer);
     let server = owner.map(|index| {
         let server = &pool.servers[index as usize];
         Server {
@@ -103,7 +81,7 @@ pub(crate) fn locate(pool: &PoolConfig, key: &[u8]) -> Explanation {
             line: server.line,
         }
     });
-    let found = Found::from(slot);
+
     Explanation {
         pool: pool.name.clone(),
         key: String::from_utf8_lossy(key).into_owned(),
@@ -112,60 +90,36 @@ pub(crate) fn locate(pool: &PoolConfig, key: &[u8]) -> Explanation {
         hash: rules.hash.to_string(),
         hash_value: (!placement.ring().ignores_hash()).then_some(hash_value),
         distribution: rules.distribution.to_string(),
-        why: explain(found, hash_value, hashed, rules.hash, pool),
+        why: explain(found, hash_value, hashed, pool),
         found,
         server,
     }
 }
 
-impl From<Option<Slot>> for Found {
-    fn from(slot: Option<Slot>) -> Self {
-        match slot {
-            Some(Slot::Point {
-                index,
-                of,
-                point,
-                wrapped,
-            }) => Found::Point {
-                point,
-                position: index,
-                points: of,
-                wrapped,
-            },
-            Some(Slot::Remainder { remainder, of }) => Found::Remainder {
-                remainder,
-                weights: of,
-            },
-            Some(Slot::Any { .. }) => Found::AnyServer,
-            // `None` is not possible, because a pool has at least one server.
-            Some(Slot::OnlyMember) | None => Found::OnlyServer,
-        }
-    }
-}
-
 /// Explains in one sentence why the key is on its server.
-fn explain(found: Found, hash_value: u32, hashed: &[u8], hash: Hash, pool: &PoolConfig) -> String {
+fn explain(found: Slot, hash_value: u32, hashed: &[u8], pool: &PoolConfig) -> String {
+    let hash = pool.rules.hash;
     let text = hashed.escape_ascii();
     let hashing = match hashed {
         [] => "the hash of an empty key is 0".to_owned(),
         _ => format!("the {hash} hash of \"{text}\" is {hash_value}"),
     };
     match found {
-        Found::OnlyServer => "the pool has only this server".into(),
-        Found::AnyServer => {
+        Slot::OnlyServer => "the pool has only this server".into(),
+        Slot::AnyServer => {
             format!(
                 "each request goes to any of the {} servers, whatever its key",
                 pool.servers.len()
             )
         }
-        Found::Point {
+        Slot::Point {
             point,
             wrapped: false,
             ..
         } => {
             format!("{hashing}, and the next point on the ring, {point}, belongs to this server")
         }
-        Found::Point {
+        Slot::Point {
             point,
             wrapped: true,
             ..
@@ -175,7 +129,7 @@ fn explain(found: Found, hash_value: u32, hashed: &[u8], hash: Hash, pool: &Pool
                  counts; it belongs to this server"
             )
         }
-        Found::Remainder { remainder, weights } => {
+        Slot::Remainder { remainder, weights } => {
             format!("{hashing}, and slot {remainder} of {weights} belongs to this server")
         }
     }
@@ -192,7 +146,7 @@ impl fmt::Display for Explanation {
             writeln!(f, "hash     {} = {value}", self.hash)?;
         }
         match self.found {
-            Found::Point {
+            Slot::Point {
                 point,
                 position,
                 points,
@@ -203,13 +157,13 @@ impl fmt::Display for Explanation {
                     "point    {point} (number {position} of {points} on the ring, counted from 0)"
                 )?;
             }
-            Found::Remainder { remainder, weights } => {
+            Slot::Remainder { remainder, weights } => {
                 writeln!(
                     f,
                     "slot     {remainder} (the hash modulo {weights}, the sum of all weights)"
                 )?;
             }
-            Found::OnlyServer | Found::AnyServer => {}
+            Slot::OnlyServer | Slot::AnyServer => {}
         }
         if let Some(Server {
             label,

@@ -147,16 +147,12 @@ pub(crate) fn read(
         "Successful configuration reloads; prefer `mgmt_reloads_total`",
         reloads,
     );
-    let ejected_at = |server: &[u64]| {
-        let mut columns = ServerStats::DESCRIPTIONS.iter().zip(server);
-        let column = columns.find(|(column, _)| column.metric.ends_with("ejected_at_seconds"));
-        column.map_or(0, |(_, microseconds)| *microseconds)
-    };
+
     families.gauges(
         "ambassador_proxy_server_ejected_at_microseconds",
         &["pool", "server"],
         "Alias of `ambassador_proxy_server_ejected_at_seconds`, in microseconds",
-        servers().map(|(pool, index, _, labels)| (labels, ejected_at(&server_values(pool, index)))),
+        servers().map(|(pool, index, _, labels)| (labels, pool.links[index].ejected_at_us())),
     );
 }
 

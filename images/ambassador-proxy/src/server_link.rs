@@ -86,7 +86,7 @@ impl ServerLink {
         Arc::clone(&lock(&self.source).access)
     }
 
-    /// Why the last questions to the Sentinels or the cluster have had no usable answer.
+    /// Why the last round of discovery failed.
     pub(crate) fn discovery_error(&self) -> Option<ServerError> {
         lock(&self.source).discovery_error()
     }
@@ -116,7 +116,7 @@ impl ServerLink {
         self.is_replaced.load(Relaxed)
     }
 
-    /// Why the server fails. `None` if it has answered since its last failure.
+    /// Why the server fails. `None` if it has replied since its last failure.
     pub(crate) fn failure_reason(&self) -> Option<String> {
         Some(lock(&self.failing).as_ref()?.reason.clone())
     }
@@ -133,8 +133,8 @@ impl ServerLink {
             .is_some_and(|it| it.tls_failures.contains(&Failure::TlsExpected))
     }
 
-    /// Notes why the server fails. The first reason is logged, and each reason that is about TLS, which says more than
-    /// a closed connection does.
+    /// Notes why the server fails. The first reason is logged, and each reason that is about TLS, which is more
+    /// informative than a closed connection.
     pub(crate) fn note_error(&self, error: &ServerError) {
         let is_tls = is_about_tls(error.failure);
         self.note_failure(error, is_tls.then_some(error.failure));

@@ -1,4 +1,4 @@
-//! A connection on which the proxy asks a server questions of its own, for health checks and discovery.
+//! A connection on which the proxy sends its own queries to a server, for health checks and discovery.
 
 mod reply;
 
@@ -26,7 +26,7 @@ pub(crate) use reply::Reply;
 const REPLY_BYTES_MAX: usize = 16 << 20;
 /// After this time without traffic, the kernel checks that the server still exists.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(15);
-/// Pause between such checks while the server does not answer. Linux gives up after nine.
+/// Pause between such checks while the server does not respond. Linux drops the connection after nine.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(3);
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -50,7 +50,7 @@ pub(crate) enum Role {
     Primary,
     /// A replica or a Sentinel.
     Other,
-    /// The server does not answer, or the user may not ask.
+    /// The server does not respond, or the user lacks permission for `ROLE`.
     Unknown,
 }
 
@@ -84,7 +84,7 @@ impl Target<'_> {
         })
     }
 
-    /// Connects, and logs in if the pool has a password.
+    /// Connects, and authenticates if the pool has a password.
     pub(crate) async fn open_and_log_in(self) -> Result<Session, ServerError> {
         let mut session = self.open().await?;
         if let Some(login) = &self.access.login {
@@ -101,7 +101,7 @@ impl Target<'_> {
         error
     }
 
-    /// Begins a TLS handshake that trusts no authority. A server with TLS gets as far as its certificate, or an alert.
+    /// Begins a TLS handshake that trusts no CA. A server with TLS gets as far as its certificate, or an alert.
     async fn speaks_tls(self) -> bool {
         let verifier = Verifier::new(tls::authorities(&[]), NameCheck::Never);
         let Ok(config) = Setup::default().client(verifier, None) else {
@@ -160,7 +160,7 @@ impl Target<'_> {
 // === impl Session ===
 
 impl Session {
-    /// Logs in to a Redis server or a Sentinel.
+    /// Authenticates to a Redis server or a Sentinel.
     pub(crate) async fn log_in(&mut self, login: &Login) -> Result<(), ServerError> {
         let mut attempt = LoginAttempt::default();
         let mut refusal = "the password file cannot be read".to_owned();
@@ -213,8 +213,7 @@ impl Session {
     pub(crate) async fn query_line(&mut self, command: &str) -> Result<String, ServerError> {
         self.send(command.as_bytes()).await?;
         while !self.input.contains(&b'\n') {
-            let received = timeout(self.timeout, self.receive()).await;
-            received.map_err(|_| Failure::TimedOut)??;
+            within(self.timeout, self.receive()).await?;
         }
         let text = String::from_utf8_lossy(&self.input);
         Ok(text.lines().next().unwrap_or_default().to_owned())
@@ -237,8 +236,7 @@ impl Session {
     }
 
     async fn reply(&mut self) -> Result<Reply, ServerError> {
-        let reply = timeout(self.timeout, self.message()).await;
-        reply.map_err(|_| Failure::TimedOut)?
+        within(self.timeout, self.message()).await
     }
 
     async fn send(&mut self, bytes: &[u8]) -> Result<(), ServerError> {
@@ -276,11 +274,11 @@ pub(crate) fn keep_alive(socket: &impl AsFd) -> std::io::Result<()> {
     SockRef::from(socket).set_tcp_keepalive(&keepalive)
 }
 
+/// Runs a step with a timeout.
 async fn within<T>(
     limit: Duration,
-    step: impl Future<Output = std::io::Result<T>>,
+    step: impl Future<Output = Result<T, impl Into<ServerError>>>,
 ) -> Result<T, ServerError> {
-    Ok(timeout(limit, step)
-        .await
-        .map_err(|_| Failure::TimedOut)??)
+    let result = timeout(limit, step).await.map_err(|_| Failure::TimedOut)?;
+    result.map_err(Into::into)
 }

@@ -54,7 +54,7 @@ impl PoolSource {
         }
     }
 
-    /// Why the last questions to the Sentinels or the cluster have had no usable answer.
+    /// Why the last round of discovery failed.
     pub(crate) fn discovery_error(&self) -> Option<ServerError> {
         self.discovery.as_ref()?.error()
     }
@@ -81,7 +81,7 @@ impl PoolSource {
     }
 }
 
-/// Whether both configurations ask the same Sentinels or nodes the same question.
+/// Whether both configurations send the same queries to the same Sentinels or nodes.
 fn has_same_seeds(old: &PoolConfig, new: &PoolConfig) -> bool {
     let old_addresses = old.servers.iter().map(|server| &server.address);
     let new_addresses = new.servers.iter().map(|server| &server.address);

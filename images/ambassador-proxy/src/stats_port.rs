@@ -35,10 +35,10 @@ pub(crate) struct StatsPort {
     workers: Arc<Workers>,
     metrics: ImageMetrics,
     listener: Listener,
-    /// The last line of statistics, for clients that ask at the same time.
+    /// The last line of statistics, which concurrent clients share.
     lines: Pages,
-    /// The last page of metrics, for clients that ask at the same time.
-    pages: Pages,
+    /// The last `/metrics` response, which concurrent clients share.
+    metrics_responses: Pages,
     started: Instant,
     /// Host name of this machine.
     source: String,
@@ -60,7 +60,7 @@ impl StatsPort {
             metrics,
             listener,
             lines: Pages::default(),
-            pages: Pages::default(),
+            metrics_responses: Pages::default(),
             started: Instant::now(),
             source,
         }
@@ -153,8 +153,9 @@ async fn metrics(
     Extension(slot): Extension<Slot>,
 ) -> Result<impl IntoResponse, Problem> {
     let metrics = statistics.metrics.clone();
-    let page = statistics.pages.page(slot, move || metrics.text()).await?;
-    Ok(([(CONTENT_TYPE, TEXT_FORMAT)], Body::from(page)))
+    let responses = &statistics.metrics_responses;
+    let text = responses.page(slot, move || metrics.text()).await?;
+    Ok(([(CONTENT_TYPE, TEXT_FORMAT)], Body::from(text)))
 }
 
 /// Number of connections of clients and to servers.

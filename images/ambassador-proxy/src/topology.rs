@@ -1,6 +1,6 @@
 //! Remembers which servers the Sentinels or the cluster of a pool have named.
 //!
-//! The tasks of [`crate::discovery`] write this state. Workers read it, and ask for a refresh.
+//! The tasks of [`crate::discovery`] write this state. Workers read it, and request refreshes.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Mutex;
@@ -21,15 +21,15 @@ pub(crate) struct Topology {
     pub primaries: Vec<Address>,
     /// Which of the primaries has which slots. Empty with Sentinel.
     pub slots: Vec<SlotRange>,
-    /// Grows with each failover, so that the more recent of two answers can be told.
+    /// Grows with each failover, which identifies the more recent of two reports.
     pub epoch: u64,
-    /// All nodes of a cluster that can be asked, beginning with the one that has given this answer.
+    /// All nodes of a cluster that can be queried, beginning with the one that reported this topology.
     pub nodes: Vec<Address>,
-    /// The IDs of the nodes of a cluster, which tell it from other clusters.
+    /// The IDs of the nodes of a cluster, which distinguish it from other clusters.
     pub node_ids: BTreeSet<String>,
 }
 
-/// A replica that a Sentinel has told to become the primary.
+/// A replica that a Sentinel has instructed to become the primary.
 #[derive(Clone, Debug)]
 pub(crate) struct Promotion {
     pub replica: Address,
@@ -40,22 +40,22 @@ pub(crate) struct Promotion {
 /// The state of the discovery for one pool.
 #[derive(Debug, Default)]
 pub(crate) struct Discovery {
-    /// Notified when the Sentinels or the cluster should be asked.
+    /// Notified when the Sentinels or the cluster should be queried.
     pub wanted: Notify,
-    /// Whether there is a sign of a change, so that asking once may not be enough.
+    /// Whether there is a sign of a change, so that one query may not be enough.
     expects_change: AtomicBool,
-    /// `None` until the first usable answer.
+    /// `None` until the first usable result.
     topology: Mutex<Option<Topology>>,
     /// The last promotion that a Sentinel has announced.
     promotion: Mutex<Option<Promotion>>,
-    /// Why the last round of questions has had no usable answer.
+    /// Why the last round of discovery failed.
     error: Mutex<Option<ServerError>>,
-    /// The last logged error of each Sentinel or node that has not answered since.
+    /// The last logged error of each Sentinel or node that has not responded since.
     logged_errors: Mutex<HashMap<Address, ServerError>>,
 }
 
 impl Discovery {
-    /// Asks for a refresh, because keys may be on another server.
+    /// Requests a refresh, because keys may be on another server.
     pub(crate) fn expect_change(&self) {
         self.expects_change.store(true, Relaxed);
         self.wanted.notify_one();
@@ -82,18 +82,18 @@ impl Discovery {
         *lock(&self.topology) = Some(topology);
     }
 
-    /// Why the last round of questions has had no usable answer.
+    /// Why the last round of discovery failed.
     pub(crate) fn error(&self) -> Option<ServerError> {
         lock(&self.error).clone()
     }
 
-    /// Sets the result of a round of questions. Returns whether the round before it had failed.
+    /// Sets the result of a round of discovery. Returns whether the round before it had failed.
     pub(crate) fn set_error(&self, error: Option<ServerError>) -> bool {
         std::mem::replace(&mut *lock(&self.error), error).is_some()
     }
 
-    /// Logs the error of a Sentinel or a node once, and again only after an answer or with another reason.
-    pub(crate) fn note_answer(&self, pool: &str, address: &Address, error: Option<&ServerError>) {
+    /// Logs the error of a Sentinel or a node once, and again only after a success or with another reason.
+    pub(crate) fn note_result(&self, pool: &str, address: &Address, error: Option<&ServerError>) {
         let mut logged = lock(&self.logged_errors);
         let Some(error) = error else {
             logged.remove(address);

@@ -45,7 +45,8 @@ use opening::Opening;
 
 /// Size of the buffer for reading from sockets, in bytes.
 const READ_BYTES: usize = 64 * 1024;
-/// Most reads from one socket in one turn, so that a client or server that sends much does not delay others.
+/// Maximum number of reads from one socket in one turn, so that a client or server that sends much does not delay
+/// others.
 const READS_PER_TURN: usize = 4;
 /// How often the gauges of the statistics are updated while there is traffic, in µs.
 const GAUGES_INTERVAL_US: u64 = 100_000;
@@ -55,7 +56,7 @@ const IDLE_CHECK_INTERVAL_US: u64 = 50_000;
 /// CPU time.
 const SLEEP_MAX: Duration = Duration::from_secs(5);
 
-// The two lowest bits of a token say what kind of socket has an event. The other bits are its index.
+// The two lowest bits of a token encode what kind of socket has an event. The other bits are its index.
 const KIND_CLIENT: usize = 0;
 const KIND_UPSTREAM: usize = 1;
 const KIND_LISTENER: usize = 2;
@@ -133,7 +134,11 @@ impl Worker {
         let waker = Waker::from(Arc::new(LoopWaker(waker)));
         let (sender, commands) = mpsc::channel();
         let stats = Arc::<WorkerStats>::default();
-        let handle = Handle::new(sender, waker.clone(), Arc::clone(&stats));
+        let handle = Handle {
+            commands: sender,
+            waker: waker.clone(),
+            stats: Arc::clone(&stats),
+        };
         let worker = Worker {
             poll,
             core: Core::new(Vec::new(), budget, seed, Arc::clone(&stats)),
@@ -164,7 +169,7 @@ impl Worker {
         Ok((worker, handle))
     }
 
-    /// Runs the event loop until a command ends it.
+    /// Runs the event loop until a command stops it.
     ///
     /// # Errors
     /// Waiting for events has failed, or a listener could not be added to epoll.
@@ -232,12 +237,10 @@ impl Worker {
     /// Reads everything that has arrived, handles timeouts, and writes all output.
     fn turn(&mut self, events: &Events) -> io::Result<()> {
         self.stats.turns.add(1);
-        let mut unread_clients = std::mem::take(&mut self.unread_clients);
-        for index in unread_clients.drain(..) {
+        for index in std::mem::take(&mut self.unread_clients) {
             self.read_listed_client(index);
         }
-        let mut unread_upstreams = std::mem::take(&mut self.unread_upstreams);
-        for index in unread_upstreams.drain(..) {
+        for index in std::mem::take(&mut self.unread_upstreams) {
             self.read_listed_upstream(index);
         }
 

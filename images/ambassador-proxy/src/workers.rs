@@ -1,6 +1,5 @@
 //! Starts all workers, gives them new pools, and stops them.
 
-use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
@@ -205,7 +204,7 @@ impl Workers {
         let listeners = self.bind_missing_listeners(&pools, &old_pools)?;
         let receivers = self.send_pools(&mut self.state.lock(), pools, listeners);
         for done in receivers {
-            // An error means that the worker has stopped. The process then ends anyway.
+            // An error means that the worker has stopped. The process then exits anyway.
             let _ = done.recv();
         }
         self.reloaded.send_replace(());
@@ -245,7 +244,7 @@ impl Workers {
         self.broadcast(|| Command::Disconnect(Arc::clone(server)));
     }
 
-    /// Binds one listener per worker. `is_bound` says whether the workers still listen on this address.
+    /// Binds one listener per worker. `is_bound` is true if the workers still listen on this address.
     fn bind_pool(&self, pool: &PoolConfig, is_bound: bool) -> Result<Vec<Listener>, ReloadError> {
         worker::bind(pool, self.handles.len(), is_bound).map_err(|error| ReloadError::Bind {
             pool: pool.name.clone(),
@@ -288,15 +287,11 @@ impl Workers {
         pools: Vec<PoolSource>,
         listeners: Vec<Option<Vec<Listener>>>,
     ) -> Vec<mpsc::Receiver<()>> {
-        let old_pools: HashMap<&str, &ServedPool> = state
-            .pools
-            .iter()
-            .map(|pool| (pool.conf.name.as_str(), pool))
-            .collect();
         let workers = self.handles.len();
         let mut new_pools = Vec::with_capacity(pools.len());
         for (source, listeners) in pools.into_iter().zip(&listeners) {
-            let old = old_pools.get(source.configured.name.as_str()).copied();
+            let name = &source.configured.name;
+            let old = state.pools.iter().find(|old| old.conf.name == *name);
             let mut pool = ServedPool::new(source, old, workers);
             if let Some(listeners) = listeners {
                 pool.bound_address = listeners.first().and_then(Listener::address);
@@ -334,8 +329,8 @@ impl Workers {
         receivers
     }
 
-    /// Tells the workers that the address of a server has changed. Connections to the old address finish their requests
-    /// and close.
+    /// Notifies the workers that the address of a server has changed. Connections to the old address finish their
+    /// requests and close.
     pub(crate) fn leave_address(&self, server: &Arc<Server>) {
         self.broadcast(|| Command::LeaveAddress(Arc::clone(server)));
     }

@@ -5,12 +5,12 @@ use std::{fmt, io};
 use routing::Failure;
 use rustls::{AlertDescription, CertificateError};
 
-/// Why a server could not be reached or asked.
+/// Why a connection or a query to a server failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ServerError {
     /// The error for clients.
     pub failure: Failure,
-    /// The text for the log, if there is more to say.
+    /// Additional detail for the log.
     pub detail: Option<String>,
 }
 
@@ -22,7 +22,7 @@ impl ServerError {
         }
     }
 
-    /// Whether the server has closed the connection without saying why.
+    /// Whether the server has closed the connection without an error message.
     pub(crate) fn is_closed_connection(&self) -> bool {
         matches!(
             self.failure,

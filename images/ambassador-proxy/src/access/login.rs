@@ -1,4 +1,4 @@
-//! Chooses the password with which a new connection logs in.
+//! Chooses the password with which a new connection authenticates.
 //!
 //! The password file and the servers cannot change at the same moment. If the file is first, the proxy falls back on
 //! the passwords that the file had before. If a server is first, new connections wait a little for the file.
@@ -34,7 +34,7 @@ struct Passwords {
     accepted: Option<Secret>,
     /// Since when servers refuse all passwords.
     refused_since: Option<Instant>,
-    /// Whether the log says that a server refuses the newest password.
+    /// Whether the fallback to an earlier password has been logged.
     has_logged_fallback: bool,
 }
 

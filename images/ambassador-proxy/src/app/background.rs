@@ -1,7 +1,7 @@
 //! Starts the proxy in the background (`-d`).
 //!
-//! The program starts itself again as a child without a terminal, and waits until the child accepts connections. The
-//! exit code says whether it does. A fork would need unsafe code, and the child would not have the threads of its
+//! The binary starts itself again as a child without a terminal, and waits until the child accepts connections. The
+//! exit code reports whether it does. A fork would need unsafe code, and the child would not have the threads of its
 //! parent.
 
 use std::ffi::CString;
@@ -17,10 +17,10 @@ use crate::config::args::Args;
 
 /// Line that the child writes to its standard output when it accepts connections.
 const READY_LINE: &str = "up";
-/// Path of the running program. This path also works after the file of the program was replaced or deleted.
+/// Path of the running binary. This path also works after the file was replaced or deleted.
 const CURRENT_EXE: &str = "/proc/self/exe";
 
-/// Starts the child, and waits until it accepts connections or has ended.
+/// Starts the child, and waits until it accepts connections or has exited.
 pub(super) fn start(pid_file: Option<&Path>) -> anyhow::Result<ExitCode> {
     if let Some(directory) = pid_file.and_then(Path::parent) {
         let missing = !directory.as_os_str().is_empty() && !directory.is_dir();
@@ -55,9 +55,9 @@ pub(super) fn start(pid_file: Option<&Path>) -> anyhow::Result<ExitCode> {
     )
 }
 
-/// Writes the pid file. In a child that [`start`] has started, also leaves the session of the parent, and tells the
+/// Writes the pid file. In a child that [`start`] has started, also leaves the session of the parent, and notifies the
 /// parent that the proxy accepts connections.
-pub(super) fn tell_parent(args: &Args) -> anyhow::Result<()> {
+pub(super) fn notify_parent(args: &Args) -> anyhow::Result<()> {
     if let Some(path) = &args.pid_file {
         std::fs::write(path, format!("{}\n", std::process::id()))
             .with_context(|| format!("cannot write the pid file {}", path.display()))?;

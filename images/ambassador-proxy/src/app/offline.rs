@@ -87,7 +87,7 @@ fn format(value: &(impl Display + Serialize), as_json: bool) -> serde_json::Resu
 /// Reports an invalid configuration file with the words and the exit code of nutcracker (`-t`).
 pub(super) fn test_conf_failed(path: &Path) -> ExitCode {
     let path = path.display();
-    // If standard error is closed, the exit code still tells the result.
+    // If standard error is closed, the exit code still reports the result.
     let _ = writeln!(
         std::io::stderr(),
         "nutcracker: configuration file '{path}' syntax is invalid"

@@ -8,7 +8,7 @@ use routing::ejection::Server;
 use crate::server_link::ServerLink;
 use crate::workers::ServedPool;
 
-/// Adds the facts of these pools. Only counters are read, so no worker is asked.
+/// Adds the facts of these pools. Only counters are read, so no worker is interrupted.
 pub(super) fn describe(pools: &[ServedPool], facts: &mut Facts) {
     let mut servers = Table::new(
         "Servers",

@@ -14,7 +14,7 @@ use crate::{IMAGE, NUTCRACKER_VERSION};
 pub(crate) const CONFIG_FILE: &str = "/etc/nutcracker/nutcracker.yml";
 /// The place of the configuration file that the manual names for a container. If the file exists, it is the default.
 const CONFIG_FILE_OF_IMAGE: &str = "/etc/ambassador-proxy/nutcracker.yml";
-/// Most worker threads if `--workers` is not set. A sidecar should need few resources.
+/// Maximum number of worker threads if `--workers` is not set. A sidecar should need few resources.
 const WORKERS_DEFAULT_MAX: usize = 4;
 /// Largest value of `--workers`.
 const WORKERS_MAX: usize = 64;
@@ -142,7 +142,7 @@ pub(crate) fn command_for_container() -> Command {
     })
 }
 
-/// The default of `--memory-max` in a container with so many bytes of memory.
+/// The default of `--memory-max` in a container with `container_bytes` bytes of memory.
 pub(super) fn default_memory_max(container_bytes: u64) -> String {
     let bytes = (container_bytes / MEMORY_PARTS).clamp(MIB, MEMORY_DEFAULT_MAX);
     format!("{}M", bytes / MIB)

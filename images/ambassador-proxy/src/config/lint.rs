@@ -16,7 +16,7 @@ use routing::config::{Address, EjectMode, Listen, PoolConfig};
 use routing::placement::{Distribution, Hash};
 use sample::{Load, SAMPLE_KEYS, sample};
 
-/// There is a warning if the busiest server gets more than so many times its share of the keys.
+/// There is a warning if the busiest server gets more than this many times its share of the keys.
 const LOAD_RATIO_MAX: f64 = 1.4;
 /// There is a note if more keys than this share are on the same server as the key with the next number. Keys for which
 /// that happens by chance do not count.
@@ -151,12 +151,7 @@ impl Linter<'_> {
 
     /// Measures how often a key is on the same server as the key with the next number.
     fn check_neighbours(&mut self, loads: &[Load]) {
-        let weights: f64 = self
-            .pool
-            .servers
-            .iter()
-            .map(|server| f64::from(server.weight))
-            .sum();
+        let weights = self.pool.total_weight() as f64;
         let shares = self
             .pool
             .servers

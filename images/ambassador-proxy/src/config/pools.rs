@@ -100,7 +100,7 @@ impl Reader {
         let mut has_unindented_keys = false;
         for (name, body) in top.entries().into_iter().flatten() {
             if is_pool_key(name) && has_unindented_keys {
-                // The error for the pool above says that its settings must be indented.
+                // The error for the pool above already explains that its settings must be indented.
                 continue;
             }
             has_unindented_keys = false;
@@ -250,11 +250,7 @@ impl Reader {
                 self.wrong(pair[1].line, value.key(), found, "a different name");
             }
         }
-        let sum: u64 = pool
-            .servers
-            .iter()
-            .map(|server| u64::from(server.weight))
-            .sum();
+        let sum = pool.total_weight();
         if sum > u64::from(u32::MAX) {
             let found = format!("weights that add up to {sum}");
             self.problems

@@ -81,18 +81,13 @@ pub(super) fn host(text: &str) -> Option<&str> {
 /// Reads the address on which clients connect.
 pub(super) fn listen(text: &str) -> Result<Listen, String> {
     if text.starts_with('/') {
-        let Some((path, mode)) = text.rsplit_once(' ') else {
-            return Ok(Listen::Unix {
-                path: socket_path(text)?,
-                mode: None,
-            });
-        };
+        // The mode 0 means that the permissions are not changed. nutcracker reads it in the same way.
+        let (path, mode) = text.rsplit_once(' ').unwrap_or((text, "0"));
         let octal = mode.bytes().all(|byte| (b'0'..=b'7').contains(&byte));
         let mode = u32::from_str_radix(mode, 8)
             .ok()
             .filter(|mode| octal && *mode <= 0o777);
         let mode = mode.ok_or(LISTEN_FORM)?;
-        // The mode 0 means that the permissions are not changed. nutcracker reads it in the same way.
         return Ok(Listen::Unix {
             path: socket_path(path)?,
             mode: Some(mode).filter(|m| *m > 0),

@@ -1,4 +1,4 @@
-//! Asks the nodes of a Redis Cluster for its primaries, one after the other, until one gives a sound answer.
+//! Queries the nodes of a Redis Cluster for its primaries, one after the other, until one has a sound view.
 
 use std::time::Duration;
 
@@ -7,17 +7,16 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::view::View;
+use super::{log_result, target};
 use crate::access::ServerError;
 use crate::session::Target;
 use crate::source::PoolSource;
 use crate::topology::Topology;
 
-/// Longest time to connect to a node, and to wait for each reply.
-const TIMEOUT: Duration = Duration::from_secs(2);
-/// If a node has not answered after this time, the next one is asked too.
+/// If a node has not responded after this time, the next one is queried too.
 const NEXT_NODE_AFTER: Duration = Duration::from_millis(150);
 
-/// Asks the known nodes, and then those in the configuration file, because all nodes may have new addresses.
+/// Queries the known nodes, and then those in the configuration file, because all nodes may have new addresses.
 ///
 /// If no node has a sound view, for example during a failover, the best one counts.
 pub(super) async fn find(
@@ -39,7 +38,7 @@ pub(super) async fn find(
         if let Some(address) = nodes.next() {
             tasks.spawn(query_and_log(source.clone(), address, known.cloned()));
         }
-        let has_asked_all = nodes.len() == 0;
+        let has_queried_all = nodes.len() == 0;
         match timeout(NEXT_NODE_AFTER, tasks.join_next()).await {
             Ok(Some(Ok(Ok(view)))) if view.is_sound(known) => return Ok(view.topology),
             Ok(Some(Ok(Ok(view)))) => {
@@ -49,7 +48,7 @@ pub(super) async fn find(
             }
             Ok(Some(Ok(Err(error)))) => last_error = error,
             Ok(_) => break,
-            Err(_) if has_asked_all && best.is_some() => break,
+            Err(_) if has_queried_all && best.is_some() => break,
             Err(_) => {}
         }
     }
@@ -65,29 +64,19 @@ async fn query_and_log(
     address: Address,
     known: Option<Topology>,
 ) -> Result<View, ServerError> {
-    let target = Target {
-        address: &address,
-        only_first_address: false,
-        access: &source.access,
-        timeout: TIMEOUT,
-    };
     let is_configured = source
         .configured
         .servers
         .iter()
         .any(|it| it.address == address);
-    let result = match query(target).await {
-        // In Kubernetes, the address of a node that has ended may be given to any other pod.
+    let result = match query(target(&source, &address)).await {
+        // In Kubernetes, the address of a terminated node may be given to any other pod.
         Ok(view) if !is_configured && view.is_of_another_cluster(known.as_ref()) => {
             Err(ServerError::unusable("the node belongs to another cluster"))
         }
-        Ok(view) => Ok(view),
-        Err(error) => Err(target.explain(error).await),
+        result => result,
     };
-    if let Some(discovery) = &source.discovery {
-        discovery.note_answer(&source.configured.name, &address, result.as_ref().err());
-    }
-    result
+    log_result(&source, &address, result).await
 }
 
 async fn query(target: Target<'_>) -> Result<View, ServerError> {

@@ -1,29 +1,31 @@
-//! Asks Sentinels for the primary, and listens for their reports of a failover.
+//! Queries Sentinels for the primary, and listens for their reports of a failover.
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use retry_policy::RetryPolicy;
 use routing::Failure;
 use routing::config::Address;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::{log_result, target};
 use crate::access::ServerError;
 use crate::session::{Reply, Role, Session, Target};
 use crate::source::PoolSource;
 use crate::topology::{Promotion, Topology};
 
-/// Longest time to connect to a Sentinel or a primary, and to wait for each reply.
-const TIMEOUT: Duration = Duration::from_secs(2);
-/// The same for the present primary, which must not delay the news of a failover if it hangs.
+/// Timeout for the current primary. If that hangs, it must not delay the detection of a failover.
 const RECHECK_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long the other Sentinels may take after the first one has named a primary.
 const OTHERS_WITHIN: Duration = Duration::from_millis(200);
-/// Shortest and longest pause before subscribing again.
-const SUBSCRIBE_PAUSE_MIN: Duration = Duration::from_millis(500);
-const SUBSCRIBE_PAUSE_MAX: Duration = Duration::from_secs(10);
-/// The Sentinel that leads a failover publishes this when it has told a replica to become the primary. It names the
-/// new primary up to a second later, and writes to the former one would be lost meanwhile.
+/// Pauses before subscribing again.
+const RESUBSCRIBE: RetryPolicy = RetryPolicy {
+    first_pause: Duration::from_millis(500),
+    pause_max: Duration::from_secs(10),
+};
+/// The Sentinel that leads a failover publishes this when it has instructed a replica to become the primary. It names
+/// the new primary up to a second later, and writes to the former one would be lost meanwhile.
 const PROMOTION_CHANNEL: &str = "+failover-state-wait-promotion";
 const SUBSCRIBE: [&str; 4] = [
     "SUBSCRIBE",
@@ -42,7 +44,7 @@ struct PrimaryReport {
     epoch: u64,
 }
 
-/// Asks all Sentinels, and returns the most recent primary that `ROLE` confirms.
+/// Queries all Sentinels, and returns the most recent primary that `ROLE` confirms.
 pub(super) async fn find(
     source: &PoolSource,
     name: &str,
@@ -63,45 +65,45 @@ pub(super) async fn find(
         return Ok(PrimaryReport { primary, epoch }.into());
     }
 
-    let mut answers = query_all(source, name).await?;
+    let mut reports = query_all(source, name).await?;
     if promotion.is_some() {
-        // The Sentinels that have answered may not know of the last failover yet.
-        answers.extend(known.clone());
+        // The Sentinels that have responded may not know of the last failover yet.
+        reports.extend(known.clone());
     }
-    answers.sort_by_key(|answer| Reverse(answer.epoch));
-    answers.dedup_by(|a, b| a.primary == b.primary);
+    reports.sort_by_key(|report| Reverse(report.epoch));
+    reports.dedup_by(|a, b| a.primary == b.primary);
 
-    let is_known = |answer: &PrimaryReport| {
+    let is_known = |report: &PrimaryReport| {
         known
             .as_ref()
-            .is_some_and(|it| it.primary == answer.primary)
+            .is_some_and(|it| it.primary == report.primary)
     };
     let mut unconfirmed = None;
-    for answer in &answers {
-        let mut target = target(source, &answer.primary);
-        if answers.len() == 1 && is_known(answer) {
+    for report in &reports {
+        let mut target = target(source, &report.primary);
+        if reports.len() == 1 && is_known(report) {
             target.timeout = RECHECK_TIMEOUT;
         }
         match role(target).await {
-            Role::Primary => return Ok(answer.clone().into()),
-            Role::Unknown => unconfirmed = unconfirmed.or(Some(answer)),
+            Role::Primary => return Ok(report.clone().into()),
+            Role::Unknown => unconfirmed = unconfirmed.or(Some(report)),
             Role::Other => {}
         }
     }
-    if let Some(answer) = unconfirmed {
+    if let Some(report) = unconfirmed {
         // Each connection checks the role before its first request.
-        return Ok(answer.clone().into());
+        return Ok(report.clone().into());
     }
 
-    let primary = &answers[0].primary;
-    let detail = format!("Sentinel reports {primary}, which says that it is not a primary");
-    if answers.iter().any(is_known) {
+    let primary = &reports[0].primary;
+    let detail = format!("Sentinel names {primary}, which reports that it is not a primary");
+    if reports.iter().any(is_known) {
         return Err(ServerError::new(Failure::NotPrimary, detail));
     }
     Err(ServerError::unusable(detail))
 }
 
-/// Returns at least one answer, or else the error of the Sentinel that has failed last.
+/// Returns at least one report, or else the error of the Sentinel that has failed last.
 async fn query_all(source: &PoolSource, name: &str) -> Result<Vec<PrimaryReport>, ServerError> {
     let mut tasks = JoinSet::new();
     for server in &source.configured.servers {
@@ -117,12 +119,12 @@ async fn query_all(source: &PoolSource, name: &str) -> Result<Vec<PrimaryReport>
         match result {
             Err(error) => last_error = error,
             Ok(first) => {
-                let mut answers = vec![first];
+                let mut reports = vec![first];
                 let deadline = Instant::now() + OTHERS_WITHIN;
                 while let Ok(Some(Ok(result))) = timeout_at(deadline, tasks.join_next()).await {
-                    answers.extend(result.ok());
+                    reports.extend(result.ok());
                 }
-                return Ok(answers);
+                return Ok(reports);
             }
         }
     }
@@ -134,14 +136,8 @@ async fn query_and_log(
     address: Address,
     name: String,
 ) -> Result<PrimaryReport, ServerError> {
-    let result = match query(&source, &address, &name).await {
-        Ok(answer) => Ok(answer),
-        Err(error) => Err(target(&source, &address).explain(error).await),
-    };
-    if let Some(discovery) = &source.discovery {
-        discovery.note_answer(&source.configured.name, &address, result.as_ref().err());
-    }
-    result
+    let result = query(&source, &address, &name).await;
+    log_result(&source, &address, result).await
 }
 
 async fn query(
@@ -163,7 +159,7 @@ async fn query(
     let primary =
         primary.ok_or_else(|| ServerError::unusable("the Sentinel reported an invalid port"))?;
 
-    // A user who may only ask for the address gets no epoch.
+    // A user who may only query the address gets no epoch.
     let mut fields = state.items().chunks_exact(2);
     let epoch = fields.find(|field| field[0].text() == "config-epoch");
     Ok(PrimaryReport {
@@ -176,7 +172,7 @@ async fn query(
 
 /// Connects to a Sentinel and sends the first commands.
 ///
-/// Without `sentinel_password_file`, the password of the servers is sent only to a Sentinel that asks for one.
+/// Without `sentinel_password_file`, the password of the servers is sent only to a Sentinel that requires one.
 async fn open_and_query<const N: usize>(
     source: &PoolSource,
     address: &Address,
@@ -211,19 +207,18 @@ async fn role(target: Target<'_>) -> Role {
     }
 }
 
-/// Asks for a refresh whenever this Sentinel reports a failover. Never returns.
+/// Requests a refresh whenever this Sentinel reports a failover. Never returns.
 pub(super) async fn listen(source: PoolSource, address: Address) {
-    let mut pause = SUBSCRIBE_PAUSE_MIN;
+    let mut backoff = RESUBSCRIBE.backoff();
     loop {
-        // The regular questions log the errors of a Sentinel.
+        // The regular queries log the errors of a Sentinel.
         if let Ok((session, [Reply::List(_)])) =
             open_and_query(&source, &address, [&SUBSCRIBE]).await
         {
-            pause = SUBSCRIBE_PAUSE_MIN;
+            backoff.reset();
             report_failovers(&source, session).await;
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(SUBSCRIBE_PAUSE_MAX);
+        sleep(backoff.next_pause()).await;
     }
 }
 
@@ -269,20 +264,11 @@ fn address_of(host: &str, port: &str) -> Option<Address> {
     })
 }
 
-fn target<'a>(source: &'a PoolSource, address: &'a Address) -> Target<'a> {
-    Target {
-        address,
-        only_first_address: false,
-        access: &source.access,
-        timeout: TIMEOUT,
-    }
-}
-
 impl From<PrimaryReport> for Topology {
-    fn from(answer: PrimaryReport) -> Topology {
+    fn from(report: PrimaryReport) -> Topology {
         Topology {
-            primaries: vec![answer.primary],
-            epoch: answer.epoch,
+            primaries: vec![report.primary],
+            epoch: report.epoch,
             ..Topology::default()
         }
     }

@@ -1,7 +1,7 @@
 //! Reads how one node sees its cluster, and judges how far that view can be believed.
 //!
 //! `CLUSTER SLOTS` has the addresses as `MOVED` writes them, but only for primaries with slots. `CLUSTER NODES` adds
-//! the other nodes, and says which ones have failed. A user who may only send `CLUSTER SLOTS` gets a view too.
+//! the other nodes, and marks the failed ones. A user who may only send `CLUSTER SLOTS` gets a view too.
 
 #[cfg(test)]
 mod tests;
@@ -19,7 +19,7 @@ use crate::topology::Topology;
 #[derive(Debug)]
 pub(super) struct View {
     pub topology: Topology,
-    /// Whether the node says that the cluster does not work.
+    /// Whether the node reports the cluster as down.
     is_down: bool,
     /// Number of primaries with slots that the node cannot reach.
     unreachable: usize,
@@ -37,7 +37,7 @@ struct Node<'a> {
     has_slots: bool,
 }
 
-/// How the node that was asked writes hosts (`cluster-preferred-endpoint-type`).
+/// How the queried node writes hosts (`cluster-preferred-endpoint-type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Endpoints {
     Ip,
@@ -49,9 +49,9 @@ enum Endpoints {
 // === impl View ===
 
 impl View {
-    /// Reads the replies of the node at `asked` to `CLUSTER INFO`, `CLUSTER NODES` and `CLUSTER SLOTS`.
+    /// Reads the replies of the node at `queried` to `CLUSTER INFO`, `CLUSTER NODES` and `CLUSTER SLOTS`.
     pub(super) fn read(
-        asked: &Address,
+        queried: &Address,
         info: &Reply,
         nodes: &str,
         slots: &Reply,
@@ -79,7 +79,7 @@ impl View {
             }
             // A primary whose address was lost has the port 0.
             if port > 0 {
-                ranges.push((first..=last, address(host.text(), port, asked)));
+                ranges.push((first..=last, address(host.text(), port, queried)));
             }
         }
         if ranges.is_empty() {
@@ -89,24 +89,24 @@ impl View {
         }
 
         let mut primaries: Vec<Address> = ranges.iter().map(|(_, it)| it.clone()).collect();
-        let mut to_ask = vec![asked.clone()];
+        let mut to_query = vec![queried.clone()];
         for node in nodes.iter().filter(|node| node.is_usable()) {
-            let address = address(node.host(endpoints), node.port, asked);
+            let address = address(node.host(endpoints), node.port, queried);
             // A primary without slots may be importing its first one.
             if node.has_flag("master") && !node.has_slots {
                 primaries.push(address.clone());
             }
-            if !to_ask.contains(&address) {
-                to_ask.push(address);
+            if !to_query.contains(&address) {
+                to_query.push(address);
             }
         }
-        // The order must not depend on the node that was asked.
+        // The order must not depend on the queried node.
         primaries.sort_by_cached_key(ToString::to_string);
         primaries.dedup();
         ranges.sort_by_key(|(slots, _)| *slots.start());
         for primary in &primaries {
-            if !to_ask.contains(primary) {
-                to_ask.push(primary.clone());
+            if !to_query.contains(primary) {
+                to_query.push(primary.clone());
             }
         }
 
@@ -124,13 +124,13 @@ impl View {
                 slots: slots.collect(),
                 primaries,
                 epoch: epoch.and_then(|text| text.parse().ok()).unwrap_or(0),
-                nodes: to_ask,
+                nodes: to_query,
                 node_ids: nodes.iter().map(|node| node.id.to_owned()).collect(),
             },
         })
     }
 
-    /// Whether no other node needs to be asked: this one reaches all primaries, and knows as much as the proxy.
+    /// Whether no other node needs to be queried: this one reaches all primaries, and knows as much as the proxy.
     pub(super) fn is_sound(&self, known: Option<&Topology>) -> bool {
         let is_behind = known.is_some_and(|known| {
             self.topology.epoch < known.epoch || slot_count(&self.topology) < slot_count(known)
@@ -206,9 +206,9 @@ impl<'a> Node<'a> {
     }
 }
 
-/// The address of a node. An empty or unknown host means the host that was asked.
-fn address(host: &str, port: u16, asked: &Address) -> Address {
-    let host = match (host, asked) {
+/// The address of a node. An empty or unknown host means the queried host.
+fn address(host: &str, port: u16, queried: &Address) -> Address {
+    let host = match (host, queried) {
         ("" | "?", Address::Tcp { host, .. }) => host,
         ("" | "?", Address::Unix(_)) => "127.0.0.1",
         _ => host,

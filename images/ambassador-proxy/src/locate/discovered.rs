@@ -1,4 +1,4 @@
-//! Explains where a key is in a pool with Sentinel or a cluster. No server is asked, so the answer names none.
+//! Explains where a key is in a pool with Sentinel or a cluster. No server is queried, so the result names no server.
 
 use std::fmt;
 

@@ -2,7 +2,7 @@
 
 use crate::access::ServerError;
 
-/// Most lists inside each other. No reply that the proxy asks for has as many.
+/// Maximum nesting depth of lists. No reply to the proxy's own queries is this deep.
 const DEPTH_MAX: usize = 8;
 
 /// A reply of a Redis server.

@@ -11,7 +11,7 @@ use super::{KIND_CLIENT, Worker};
 
 /// Pause after accepting has failed, for example because the process has too many open files, in µs.
 const ACCEPT_PAUSE_US: u64 = 100_000;
-/// Least time between two warnings about clients that cannot be accepted, in µs.
+/// Minimum time between two warnings about clients that cannot be accepted, in µs.
 const WARNING_INTERVAL_US: u64 = 60_000_000;
 
 /// A listener with the pool whose clients connect there.
@@ -97,7 +97,8 @@ impl Worker {
         };
         let token = Token((id.index as usize) << 2 | KIND_CLIENT);
         let interest = Interest::READABLE | Interest::WRITABLE;
-        if let Err(error) = self.poll.registry().register(&mut socket, token, interest) {
+        let registry = self.poll.registry();
+        if let Err(error) = registry.register(socket.source(), token, interest) {
             tracing::warn!(%error, "closing a new client: its connection could not be added to epoll");
             self.core.remove_client(id.index);
             return;

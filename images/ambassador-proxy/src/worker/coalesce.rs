@@ -77,7 +77,7 @@ impl Coalescer {
     }
 }
 
-/// Lets this thread sleep for as short as it asks. By default, the kernel adds up to 50 µs.
+/// Lets this thread sleep for no longer than requested. By default, the kernel adds up to 50 µs.
 pub(super) fn prepare_thread() {
     // If this fails, pauses are longer than intended, which does no other harm.
     let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(1_000));

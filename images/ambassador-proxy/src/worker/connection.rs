@@ -30,7 +30,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// A socket that can be read and written if `ready`. Otherwise an event will tell when it can.
+    /// A socket that can be read and written if `ready`. Otherwise an event will report when it can.
     pub(super) fn new(socket: Socket, ready: bool) -> Connection {
         Connection {
             socket,
@@ -117,7 +117,7 @@ impl Connection {
         }
     }
 
-    /// Looks for a TLS alert that says why the server has closed the connection.
+    /// Looks for a TLS alert that explains why the server has closed the connection.
     #[cold]
     pub(super) fn explain_write_error(
         &mut self,
@@ -133,7 +133,7 @@ impl Connection {
         error.into()
     }
 
-    /// Tells a server that no further request follows.
+    /// Signals to a server that no further request follows.
     pub(super) fn half_close(&mut self) {
         if let Some(tls) = &mut self.tls {
             tls.close(&mut self.socket);

@@ -13,8 +13,8 @@ use super::accept::PoolListener;
 use super::listener::Listener;
 use super::{IDLE_CHECK_INTERVAL_US, KIND_LISTENER, Phase, Worker};
 
-/// During a shutdown, a client that has sent nothing for so long is disconnected, in µs. Most idle connections belong
-/// to connection pools, which would keep them open until the grace is over.
+/// During a shutdown, a client that has sent nothing for this long is disconnected, in µs. Most idle connections belong
+/// to connection pools, which would keep them open until the grace period is over.
 const IDLE_US: u64 = 5_000_000;
 const _: () = assert!(
     IDLE_US < 9_000_000,
@@ -51,26 +51,14 @@ pub(crate) enum Command {
 /// Sends commands to a worker, and reads its counters.
 #[derive(Debug)]
 pub(crate) struct Handle {
-    commands: mpsc::Sender<Command>,
-    waker: Waker,
+    pub(super) commands: mpsc::Sender<Command>,
+    pub(super) waker: Waker,
     pub stats: Arc<WorkerStats>,
 }
 
 // === impl Handle ===
 
 impl Handle {
-    pub(super) fn new(
-        commands: mpsc::Sender<Command>,
-        waker: Waker,
-        stats: Arc<WorkerStats>,
-    ) -> Handle {
-        Handle {
-            commands,
-            waker,
-            stats,
-        }
-    }
-
     /// Sends a command. Does nothing if the worker has stopped.
     pub(crate) fn send(&self, command: Command) {
         let _ = self.commands.send(command);
@@ -120,12 +108,7 @@ impl Worker {
         // Pools that were removed, or have another address, must not get clients from their old listeners.
         let pool_indices = self.pool_indices.clone();
         for slot in &mut self.listeners {
-            if slot
-                .as_ref()
-                .is_some_and(|listener| !pool_indices.contains(&listener.pool))
-            {
-                *slot = None;
-            }
+            slot.take_if(|listener| !pool_indices.contains(&listener.pool));
         }
         for (pool, listener) in pool_indices.into_iter().zip(listeners) {
             if let Some(listener) = listener {

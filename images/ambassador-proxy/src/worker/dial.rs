@@ -135,7 +135,7 @@ impl Worker {
         let interest = Interest::READABLE | Interest::WRITABLE;
         self.poll
             .registry()
-            .register(&mut socket, token, interest)?;
+            .register(socket.source(), token, interest)?;
 
         let server = self.core.server(index);
         let link = ServerLink::of(server);

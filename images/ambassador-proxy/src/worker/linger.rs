@@ -14,7 +14,7 @@ use super::{KIND_LINGERING, READS_PER_TURN};
 
 /// Longest wait for a client to close its side, in µs.
 const LINGER_US: u64 = 30_000_000;
-/// Most lingering connections. Further ones are closed at once.
+/// Maximum number of lingering connections. Further ones are closed at once.
 const LINGERING_MAX: usize = 4096;
 
 /// Connections whose last reply was written, and whose clients have not closed their side.
@@ -33,9 +33,9 @@ impl Lingering {
         let entry = self.sockets.vacant_entry();
         let token = Token(entry.key() << 2 | KIND_LINGERING);
         // This fails for a client that was refused, because its socket was not registered. That does no harm.
-        let _ = registry.deregister(&mut socket);
+        let _ = registry.deregister(socket.source());
         if registry
-            .register(&mut socket, token, Interest::READABLE)
+            .register(socket.source(), token, Interest::READABLE)
             .is_ok()
         {
             entry.insert((socket, now_us + LINGER_US));
@@ -60,7 +60,7 @@ impl Lingering {
         }
         // There may be more to read. Registering the socket again causes another event.
         let token = Token(index << 2 | KIND_LINGERING);
-        let _ = registry.reregister(socket, token, Interest::READABLE);
+        let _ = registry.reregister(socket.source(), token, Interest::READABLE);
     }
 
     /// Closes the connections that have waited too long for their clients.

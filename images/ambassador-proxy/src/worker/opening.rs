@@ -30,7 +30,7 @@ pub(super) struct Opening {
 /// How far a connection has come.
 #[derive(Debug)]
 pub(super) enum Progress {
-    /// The server has to answer. If it does not, clients get this error.
+    /// The server has to respond. If it does not, clients get this error.
     WaitsForServer(Failure),
     /// The server refuses all known passwords, and the file may be about to get the new one.
     WaitsForPassword,

@@ -7,9 +7,9 @@
 use cache_protocol::Scan;
 use cache_protocol::memcache::RequestScan;
 
-/// Most content of a TLS record, in bytes.
+/// Maximum payload of a TLS record, in bytes.
 const RECORD_BYTES_MAX: usize = 16 * 1024;
-/// Most bytes that are encrypted before they are written.
+/// Maximum number of bytes that are encrypted before they are written.
 pub(super) const WRITE_BYTES_MAX: usize = 4 * RECORD_BYTES_MAX;
 
 /// Follows the requests on one connection.

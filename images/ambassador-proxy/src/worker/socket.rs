@@ -5,8 +5,8 @@ use std::net::{Shutdown, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::path::Path;
 
+use mio::event::Source;
 use mio::net::{TcpStream, UnixStream};
-use mio::{Interest, Registry, Token};
 use socket2::SockRef;
 
 use crate::session::keep_alive;
@@ -31,6 +31,14 @@ impl Socket {
         Ok(Socket::Unix(UnixStream::connect(path)?))
     }
 
+    /// The socket as a source of events, to register it with epoll.
+    pub(crate) fn source(&mut self) -> &mut dyn Source {
+        match self {
+            Socket::Tcp(stream) => stream,
+            Socket::Unix(stream) => stream,
+        }
+    }
+
     /// Whether enough file descriptors are left to keep this socket, see [`management::listener::is_spare`].
     pub(crate) fn is_spare(&self) -> bool {
         management::listener::is_spare(match self {
@@ -39,7 +47,7 @@ impl Socket {
         })
     }
 
-    /// Whether the peer has accepted the connection. `false` if it has not answered yet.
+    /// Whether the peer has accepted the connection. `false` if it has not responded yet.
     ///
     /// # Errors
     /// Connecting has failed.
@@ -102,38 +110,5 @@ impl Write for Socket {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-impl mio::event::Source for Socket {
-    fn register(
-        &mut self,
-        registry: &Registry,
-        token: Token,
-        interest: Interest,
-    ) -> io::Result<()> {
-        match self {
-            Socket::Tcp(stream) => stream.register(registry, token, interest),
-            Socket::Unix(stream) => stream.register(registry, token, interest),
-        }
-    }
-
-    fn reregister(
-        &mut self,
-        registry: &Registry,
-        token: Token,
-        interest: Interest,
-    ) -> io::Result<()> {
-        match self {
-            Socket::Tcp(stream) => stream.reregister(registry, token, interest),
-            Socket::Unix(stream) => stream.reregister(registry, token, interest),
-        }
-    }
-
-    fn deregister(&mut self, registry: &Registry) -> io::Result<()> {
-        match self {
-            Socket::Tcp(stream) => stream.deregister(registry),
-            Socket::Unix(stream) => stream.deregister(registry),
-        }
     }
 }

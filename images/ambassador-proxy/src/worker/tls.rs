@@ -94,7 +94,7 @@ impl Tls {
         Ok(())
     }
 
-    /// Tells the server that the connection ends. Otherwise the server logs an error.
+    /// Sends `close_notify`. Otherwise the server logs an error.
     pub(super) fn close(&mut self, socket: &mut Socket) {
         self.session.send_close_notify();
         // The connection is closed in any case.

@@ -55,7 +55,7 @@ impl Worker {
         list_if_readable(&mut self.upstreams, &mut self.unread_upstreams, index);
     }
 
-    /// Writes the requests for a server. Opens or closes the connection first if the core asks for that.
+    /// Writes the requests for a server. Opens or closes the connection first if the core requires that.
     pub(super) fn flush_upstream(&mut self, index: u32) {
         if !self.core.has_upstream(index) {
             return;

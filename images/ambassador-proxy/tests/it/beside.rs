@@ -55,7 +55,7 @@ pub(crate) struct RunningProxy {
     _proxy: Option<Proxy>,
 }
 
-/// The program of a proxy, and the mode of its pools.
+/// The binary of a proxy, and the mode of its pools.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     Nutcracker,
@@ -275,8 +275,8 @@ impl Stage {
             server.flush();
         }
         let mut client = self.locked.client();
-        client.ask(&["AUTH", "secret"]);
-        client.ask(&["FLUSHALL"]);
+        client.query(&["AUTH", "secret"]);
+        client.query(&["FLUSHALL"]);
     }
 
     /// The key with this number on the first (0) or second (1) server.

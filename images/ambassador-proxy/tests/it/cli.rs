@@ -29,7 +29,7 @@ sessions:
    - 127.0.0.1:7415:2 two
 ";
 
-/// Runs the program with a configuration file, checks its exit code, and returns its output.
+/// Runs the binary with a configuration file, checks its exit code, and returns its output.
 fn ran(config: &str, arguments: &str, code: i32) -> String {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("file.yml"), config).unwrap();
@@ -177,7 +177,7 @@ fn keys_are_located() {
 }
 
 #[test]
-fn informational_flags_answer_as_nutcracker_does() {
+fn informational_flags_print_what_nutcracker_prints() {
     expect![[r#"
         This is nutcracker-0.5.0
         ambassador-proxy 0.1.0
@@ -238,15 +238,15 @@ fn healthcheck_reports_liveness_and_readiness() {
     let config = format!("p:\n  listen: 127.0.0.1:{port}\n  servers:\n   - 127.0.0.1:1:1 a\n");
     let proxy = Proxy::start(&config, &["--grace", "30s"]);
     let probe = proxy.probe;
-    let asks = |what: &str, code: i32| {
-        let asked = run(&format!("{what} --probe-addr {probe}"), Path::new("/"));
-        assert_eq!(asked.code, Some(code), "{what}: {}", asked.stderr);
+    let expect_exit = |what: &str, code: i32| {
+        let result = run(&format!("{what} --probe-addr {probe}"), Path::new("/"));
+        assert_eq!(result.code, Some(code), "{what}: {}", result.stderr);
     };
-    asks("healthcheck live", 0);
-    asks("healthcheck ready", 0);
+    expect_exit("healthcheck live", 0);
+    expect_exit("healthcheck ready", 0);
     assert_eq!(proxy.post("/mgmt/v1/lifecycle/drain").status, 202);
-    asks("healthcheck ready", 1);
-    asks("healthcheck live", 0);
+    expect_exit("healthcheck ready", 1);
+    expect_exit("healthcheck live", 0);
     drop(proxy);
-    asks("healthcheck", 1);
+    expect_exit("healthcheck", 1);
 }

@@ -71,13 +71,14 @@ fn run_with(interpreter: &Path, script: &str, ports: &[u16]) {
         .arg(path)
         .args(ports.iter().map(ToString::to_string));
     let output = checked(&mut command).unwrap_or_else(|error| panic!("{script}: {error}"));
-    let said = String::from_utf8_lossy(&output.stdout);
-    println!("{script}:\n{said}");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    println!("{script}:\n{printed}");
     assert!(
-        said.lines()
+        printed
+            .lines()
             .last()
             .is_some_and(|line| line.starts_with("all ok")),
-        "{said}"
+        "{printed}"
     );
 }
 
@@ -151,10 +152,10 @@ fn libmemcached() {
     let output = command
         .output()
         .expect("memccapable is installed (`cargo xtask setup`)");
-    let said = [&output.stdout[..], &output.stderr[..]].concat();
-    let said = String::from_utf8_lossy(&said);
+    let printed = [&output.stdout[..], &output.stderr[..]].concat();
+    let printed = String::from_utf8_lossy(&printed);
     assert!(
-        output.status.success() && said.contains("All tests passed"),
-        "{said}"
+        output.status.success() && printed.contains("All tests passed"),
+        "{printed}"
     );
 }

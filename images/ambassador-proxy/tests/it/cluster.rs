@@ -52,7 +52,7 @@ fn changes_cause_no_errors_and_no_loss(start: fn(&[&str]) -> Redis) {
         move_slot(&cluster, TAGS[2], 2, added, &writer);
     });
     assert!(proxy.metric("ambassador_proxy_redirects_total") > 0.0);
-    assert_eq!(client.ask(&["RPUSH", "{b}jobs", "j"]), ":1\r\n");
+    assert_eq!(client.query(&["RPUSH", "{b}jobs", "j"]), ":1\r\n");
     assert_eq!(blocked.resp().unwrap(), request(&["{b}jobs", "j"]));
 
     // The replica has to have all writes, because Redis loses the others.
@@ -69,10 +69,10 @@ fn changes_cause_no_errors_and_no_loss(start: fn(&[&str]) -> Redis) {
         cluster.nodes.iter().all(knows)
     });
     cluster.nodes[1].redis.kill();
-    assert!(client.ask(&["LLEN", "{c}0"]).starts_with("-ERR "));
+    assert!(client.query(&["LLEN", "{c}0"]).starts_with("-ERR "));
     cluster.nodes[4].order(&["cluster", "failover", "takeover"]);
     wait_until("the replica serves the slots", || {
-        client.ask(&["LLEN", "{c}0"]).starts_with(':')
+        client.query(&["LLEN", "{c}0"]).starts_with(':')
     });
     // With the long timeout, no node would notice in time that this one has failed.
     let killed = cluster.nodes.remove(1);
@@ -86,7 +86,7 @@ fn changes_cause_no_errors_and_no_loss(start: fn(&[&str]) -> Redis) {
         node.redis.ask(&["cluster", "forget", &killed.id]);
     }
     wait_until("the proxy forgets it too", || {
-        client.ask(&["DBSIZE"]).starts_with(':')
+        client.query(&["DBSIZE"]).starts_with(':')
     });
     writer.run_during(port, || writer.wait_for_rounds());
 
@@ -98,7 +98,7 @@ fn changes_cause_no_errors_and_no_loss(start: fn(&[&str]) -> Redis) {
         .flat_map(|round| [round.as_str(); 2])
         .collect();
     for list in lists() {
-        let found = client.ask(&["LRANGE", &list, "0", "-1"]);
+        let found = client.query(&["LRANGE", &list, "0", "-1"]);
         assert!(found.as_bytes() == request(&rounds), "{list}: {found:?}");
     }
     assert_eq!(scan(&mut client, "{?}[0-9]"), lists());
@@ -145,7 +145,7 @@ fn scan(client: &mut Client, pattern: &str) -> Vec<String> {
     let mut keys = Vec::new();
     let mut cursor = "0".to_owned();
     loop {
-        let reply = client.ask(&["SCAN", &cursor, "MATCH", pattern, "COUNT", "3"]);
+        let reply = client.query(&["SCAN", &cursor, "MATCH", pattern, "COUNT", "3"]);
         let mut strings = reply.lines().filter(|line| !line.starts_with(['*', '$']));
         cursor = strings.next().unwrap().to_owned();
         keys.extend(strings.map(str::to_owned));
@@ -196,12 +196,12 @@ impl Writer {
 
         // One list of each tag is in each transaction, because keys of one slot would wait for the end of its move.
         for number in 0..LISTS_PER_TAG {
-            assert_eq!(client.ask(&["MULTI"]), "+OK\r\n");
+            assert_eq!(client.query(&["MULTI"]), "+OK\r\n");
             for tag in TAGS {
                 let list = format!("{{{tag}}}{number}");
-                assert_eq!(client.ask(&["RPUSH", &list, &round]), "+QUEUED\r\n");
+                assert_eq!(client.query(&["RPUSH", &list, &round]), "+QUEUED\r\n");
             }
-            let reply = client.ask(&["EXEC"]);
+            let reply = client.query(&["EXEC"]);
             assert_eq!(reply.matches("\n:").count(), TAGS.len(), "{reply:?}");
         }
         self.rounds.fetch_add(1, SeqCst);

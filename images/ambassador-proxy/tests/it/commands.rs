@@ -1,6 +1,6 @@
 //! Tests commands that the proxy learns from real servers, commands without keys, and split transactions.
 
-use crate::own_connections::{Setting, ask};
+use crate::own_connections::{Setting, query};
 use crate::support::{Client, Proxy, Server, free_port, keys_of, wait_until};
 
 #[test]
@@ -8,17 +8,17 @@ fn a_command_that_the_table_lacks_reaches_the_server_of_its_key() {
     let setting = Setting::start(2, "");
     for protocol in ["2", "3"] {
         let mut client = setting.client();
-        client.ask(&["HELLO", protocol]);
+        client.query(&["HELLO", protocol]);
         for server in 0..2 {
             let key = setting.key_on(server);
-            client.ask(&["SET", &key, "v"]);
-            let reply = client.ask(&["MEMORY", "USAGE", &key]);
+            client.query(&["SET", &key, "v"]);
+            let reply = client.query(&["MEMORY", "USAGE", &key]);
             assert!(reply.starts_with(':'), "{reply}");
         }
-        let reply = ask(&mut client, "MEMORY STATS");
+        let reply = query(&mut client, "MEMORY STATS");
         assert!(reply.contains("concerns all servers"), "{reply}");
         assert_eq!(
-            ask(&mut client, "NOSUCH k"),
+            query(&mut client, "NOSUCH k"),
             "-ERR unknown command 'NOSUCH'\r\n"
         );
     }
@@ -48,17 +48,17 @@ fn the_flags_of_a_server_decide_how_a_command_is_served() {
     let mut blocked = Client::connect(port);
     blocked.send(format!("NEW.POP {a} 0\r\n").as_bytes());
     wait_until("the command blocks", || {
-        ask(&mut servers[0].client(), "INFO clients").contains("blocked_clients:1")
+        query(&mut servers[0].client(), "INFO clients").contains("blocked_clients:1")
     });
     let mut client = Client::connect(port);
-    assert_eq!(client.ask(&["RPUSH", &a, "job"]), ":1\r\n");
+    assert_eq!(client.query(&["RPUSH", &a, "job"]), ":1\r\n");
     assert!(blocked.resp().unwrap().ends_with(b"job\r\n"));
 
-    client.ask(&["ZADD", &b, "1", "m"]);
-    assert_eq!(client.ask(&["NEW.UNION", "1", &b]), "*1\r\n$1\r\nm\r\n");
-    let reply = client.ask(&["NEW.UNION", "2", &a, &b]);
+    client.query(&["ZADD", &b, "1", "m"]);
+    assert_eq!(client.query(&["NEW.UNION", "1", &b]), "*1\r\n$1\r\nm\r\n");
+    let reply = client.query(&["NEW.UNION", "2", &a, &b]);
     assert!(reply.contains("different servers"), "{reply}");
-    let reply = client.ask(&["NEW.SAVE"]);
+    let reply = client.query(&["NEW.SAVE"]);
     assert!(reply.contains("manages a single server"), "{reply}");
 }
 
@@ -69,11 +69,11 @@ fn a_split_transaction_reports_the_error_of_each_server() {
     let b = setting.key_on(1);
     let mut client = setting.client();
     let mut run = |lines: &[String]| {
-        ask(&mut client, "MULTI");
+        query(&mut client, "MULTI");
         for line in lines {
-            assert_eq!(ask(&mut client, line), "+QUEUED\r\n");
+            assert_eq!(query(&mut client, line), "+QUEUED\r\n");
         }
-        ask(&mut client, "EXEC")
+        query(&mut client, "EXEC")
     };
 
     let reply = run(&[
@@ -83,7 +83,7 @@ fn a_split_transaction_reports_the_error_of_each_server() {
     ]);
     assert_eq!(reply, "*3\r\n+OK\r\n:3\r\n*2\r\n$1\r\n3\r\n$1\r\n1\r\n");
 
-    ask(&mut setting.servers[1].client(), "CONFIG SET maxmemory 1");
+    query(&mut setting.servers[1].client(), "CONFIG SET maxmemory 1");
     let reply = run(&[format!("INCR {a}"), format!("INCR {b}")]);
     let expected = "*2\r\n:2\r\n-EXECABORT Transaction discarded because of: OOM";
     assert!(reply.starts_with(expected), "{reply}");
@@ -94,20 +94,20 @@ fn keys_that_a_server_does_not_own_are_not_listed_but_flushed() {
     let setting = Setting::start(2, "  keyspace_commands: true\n");
     let key = setting.key_on(1);
     for server in &setting.servers {
-        server.client().ask(&["SET", &key, "v"]);
+        server.client().query(&["SET", &key, "v"]);
     }
 
     let mut client = setting.client();
     let list = format!("*1\r\n${}\r\n{key}\r\n", key.len());
-    assert_eq!(ask(&mut client, "KEYS *"), list);
-    let first_page = ask(&mut client, "SCAN 0");
+    assert_eq!(query(&mut client, "KEYS *"), list);
+    let first_page = query(&mut client, "SCAN 0");
     assert!(first_page.ends_with("\r\n*0\r\n"), "{first_page}");
     let cursor = first_page.lines().nth(2).unwrap();
     assert_eq!(
-        ask(&mut client, &format!("SCAN {cursor}")),
+        query(&mut client, &format!("SCAN {cursor}")),
         format!("*2\r\n$1\r\n0\r\n{list}")
     );
-    assert_eq!(ask(&mut client, "DBSIZE"), ":2\r\n");
-    assert_eq!(ask(&mut client, "FLUSHDB"), "+OK\r\n");
-    assert_eq!(ask(&mut client, "DBSIZE"), ":0\r\n");
+    assert_eq!(query(&mut client, "DBSIZE"), ":2\r\n");
+    assert_eq!(query(&mut client, "FLUSHDB"), "+OK\r\n");
+    assert_eq!(query(&mut client, "DBSIZE"), ":0\r\n");
 }

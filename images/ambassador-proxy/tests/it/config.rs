@@ -1,7 +1,7 @@
 //! Tests which configuration files are accepted, and compares the results with those of the real nutcracker.
 //!
-//! Each value and each file below says who accepts it: this proxy, nutcracker or both. [`THEIRS`] has the reason for
-//! each value that only nutcracker accepts.
+//! Each value and each file below is marked with what accepts it: this proxy, nutcracker or both. [`THEIRS`] has the
+//! reason for each value that only nutcracker accepts.
 
 use std::fmt::Write as _;
 use std::fs;

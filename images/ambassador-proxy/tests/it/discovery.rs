@@ -43,7 +43,7 @@ fn primaries_are_followed_after_the_only_configured_node_has_died() {
     let mut number = 0;
     wait::until("the replica is a server of the pool", || {
         number += 1;
-        client.ask(&["GET", &format!("{number}:key")]);
+        client.query(&["GET", &format!("{number}:key")]);
         servers(&proxy).contains(&new_primary)
     });
     assert_eq!(proxy.metric("ambassador_proxy_proxy_reloads_total"), 1.0);

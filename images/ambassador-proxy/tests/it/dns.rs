@@ -35,21 +35,21 @@ fn connections_follow_a_dns_change_without_failed_requests() {
     names.set_addresses(&[old]);
     let _proxy = start(&names, &config, "1s");
     let mut clients: Vec<Client> = (0..10).map(|_| Client::connect(port)).collect();
-    let mut ask = || {
+    let mut increment = || {
         for client in &mut clients {
-            assert_eq!(client.ask(&["INCR", "k"]).as_bytes()[0], b':');
+            assert_eq!(client.query(&["INCR", "k"]).as_bytes()[0], b':');
         }
     };
     // The connections of the proxy, by id, with the address they lead to.
     let connections = || -> Vec<(String, bool)> {
-        let list = server.client().ask(&["CLIENT", "LIST"]);
+        let list = server.client().query(&["CLIENT", "LIST"]);
         let lines = list.lines().filter(|line| line.contains(" cmd=incr "));
         let is_new = |line: &str| line.contains(&format!(" laddr={new}:"));
         lines
             .map(|line| (line.split(' ').next().unwrap().to_owned(), is_new(line)))
             .collect()
     };
-    ask();
+    increment();
     let before = connections();
     assert!(
         !before.is_empty() && before.iter().all(|(_, is_new)| !is_new),
@@ -57,18 +57,18 @@ fn connections_follow_a_dns_change_without_failed_requests() {
     );
 
     // The proxy keeps its address while the name server still returns it.
-    for answers in [[new, old], [old, new], [new, old]] {
-        names.set_addresses(&answers);
-        let asked = names.questions();
+    for addresses in [[new, old], [old, new], [new, old]] {
+        names.set_addresses(&addresses);
+        let previous_queries = names.questions();
         wait_until("the name is looked up twice", || {
-            names.questions() >= asked + 4
+            names.questions() >= previous_queries + 4
         });
-        ask();
+        increment();
         assert_eq!(connections(), before);
     }
     names.set_addresses(&[new]);
     wait_until("all connections lead to the new address", || {
-        ask();
+        increment();
         connections().iter().all(|(_, is_new)| *is_new)
     });
 }
@@ -90,7 +90,7 @@ fn a_key_never_goes_to_an_address_that_another_server_has_taken() {
     names.set_records(&[("a.test", first), ("b.test", second)]);
     let proxy = start(&names, &config, "1h");
     let mut client = Client::connect(port);
-    assert_eq!(client.ask(&["SET", key, "1"]), "+OK\r\n");
+    assert_eq!(client.query(&["SET", key, "1"]), "+OK\r\n");
 
     // The addresses are swapped. Then DNS is down. Then only `b` is back, at the address of `a`.
     for (records, expected) in [
@@ -103,8 +103,8 @@ fn a_key_never_goes_to_an_address_that_another_server_has_taken() {
         names.set_records(records);
         server.revive();
 
-        let reply = client.ask(&["SET", key, "1"]);
-        let list = server.client().ask(&["CLIENT", "LIST"]);
+        let reply = client.query(&["SET", key, "1"]);
+        let list = server.client().query(&["CLIENT", "LIST"]);
         let writer = list.lines().find(|line| line.contains(" cmd=set "));
         let is_used =
             |it: &Ipv4Addr| writer.is_some_and(|line| line.contains(&format!("laddr={it}:")));

@@ -71,11 +71,11 @@ fn a_late_reply_fails_only_its_own_request() {
     let (a, b) = (pair.key("a"), pair.key("b"));
     let mut client = Client::connect(pair.port);
     for key in [&a, &b] {
-        assert_eq!(client.ask(&["SET", key, key]), "+OK\r\n");
+        assert_eq!(client.query(&["SET", key, key]), "+OK\r\n");
     }
-    // Only the connections for requests of clients. The proxy has others to ask for the version.
+    // Only the connections for requests of clients. The proxy has others to query the version.
     let connections = || {
-        let list = pair.servers[1].client().ask(&["CLIENT", "LIST"]);
+        let list = pair.servers[1].client().query(&["CLIENT", "LIST"]);
         let is_used = |line: &&str| line.contains(" cmd=set ") || line.contains(" cmd=get ");
         let lines = list.lines().filter(is_used);
         lines
@@ -91,11 +91,14 @@ fn a_late_reply_fails_only_its_own_request() {
         client.resp().unwrap(),
         format!("${}\r\n{a}\r\n", a.len()).as_bytes()
     );
-    assert_eq!(client.ask(&["GET", &b]), format!("${}\r\n{b}\r\n", b.len()));
+    assert_eq!(
+        client.query(&["GET", &b]),
+        format!("${}\r\n{b}\r\n", b.len())
+    );
     assert_eq!(
         connections(),
         before,
-        "the connection to the server was given up"
+        "the connection to the server was closed"
     );
     assert_eq!(proxy.metric("ambassador_proxy_late_replies_total"), 1.0);
     let timed_out = r#"ambassador_proxy_server_timedout_total{pool="p",server="b"}"#;
@@ -108,11 +111,11 @@ fn keys_of_an_ejected_server_move_and_return_without_an_error() {
     let proxy = Proxy::start(&pair.config, &[]);
     let b = pair.key("b");
     let mut client = Client::connect(pair.port);
-    assert_eq!(client.ask(&["SET", &b, "1"]), "+OK\r\n");
+    assert_eq!(client.query(&["SET", &b, "1"]), "+OK\r\n");
     pair.servers[1].kill();
     let mut errors = 0;
     wait_until("the key moves", || {
-        let reply = client.ask(&["GET", &b]);
+        let reply = client.query(&["GET", &b]);
         let known = [
             REFUSED,
             "-ERR unknown\r\n",
@@ -125,19 +128,19 @@ fn keys_of_an_ejected_server_move_and_return_without_an_error() {
     });
     assert!(errors >= 1, "ejected without a failure");
     assert!(!Pair::live(&proxy, "b"));
-    assert_eq!(client.ask(&["SET", &b, "2"]), "+OK\r\n");
+    assert_eq!(client.query(&["SET", &b, "2"]), "+OK\r\n");
     let ejects = r#"ambassador_proxy_pool_server_ejects_total{pool="p"}"#;
     assert_eq!(proxy.metric(ejects), 1.0);
 
     // Several retry timeouts pass, and no request of a client goes to the ejected server.
     let start = std::time::Instant::now();
     wait_until("three retry timeouts are over", || {
-        assert_eq!(client.ask(&["GET", &b]), "$1\r\n2\r\n");
+        assert_eq!(client.query(&["GET", &b]), "$1\r\n2\r\n");
         start.elapsed() > Duration::from_millis(1000)
     });
     pair.servers[1].revive();
     wait_until("the key is back", || {
-        let reply = client.ask(&["GET", &b]);
+        let reply = client.query(&["GET", &b]);
         assert!(reply == "$1\r\n2\r\n" || reply == "$-1\r\n", "{reply}");
         reply == "$-1\r\n"
     });
@@ -150,19 +153,19 @@ fn fail_fast_keeps_keys_where_they_are() {
     let proxy = Proxy::start(&pair.config, &[]);
     let (a, b) = (pair.key("a"), pair.key("b"));
     let mut client = Client::connect(pair.port);
-    assert_eq!(client.ask(&["MSET", &a, "1", &b, "1"]), "+OK\r\n");
+    assert_eq!(client.query(&["MSET", &a, "1", &b, "1"]), "+OK\r\n");
     pair.servers[1].kill();
     wait_until("the server is ejected", || {
-        client.ask(&["GET", &b]) == HOST_DOWN
+        client.query(&["GET", &b]) == HOST_DOWN
     });
-    assert_eq!(client.ask(&["SET", &b, "2"]), HOST_DOWN);
-    assert_eq!(client.ask(&["MGET", &a, &b]), HOST_DOWN);
-    assert_eq!(client.ask(&["GET", &a]), "$1\r\n1\r\n");
-    let found = pair.servers[0].client().ask(&["EXISTS", &b]);
+    assert_eq!(client.query(&["SET", &b, "2"]), HOST_DOWN);
+    assert_eq!(client.query(&["MGET", &a, &b]), HOST_DOWN);
+    assert_eq!(client.query(&["GET", &a]), "$1\r\n1\r\n");
+    let found = pair.servers[0].client().query(&["EXISTS", &b]);
     assert_eq!(found, ":0\r\n", "a key moved");
     pair.servers[1].revive();
     wait_until("the server is back", || {
-        let reply = client.ask(&["GET", &b]);
+        let reply = client.query(&["GET", &b]);
         assert!(reply == HOST_DOWN || reply == "$-1\r\n", "{reply}");
         reply == "$-1\r\n"
     });
@@ -179,7 +182,7 @@ fn strict_pools_fail_as_many_requests_as_nutcracker_before_an_ejection() {
         let mut client = Client::connect(port);
         let (mut rows, mut errors) = (Vec::new(), 0);
         wait_until("the server was tried three times", || {
-            match client.ask(&["GET", &b]).as_str() {
+            match client.query(&["GET", &b]).as_str() {
                 REFUSED => errors += 1,
                 "$-1\r\n" if errors > 0 => rows.push(std::mem::take(&mut errors)),
                 reply => assert_eq!(reply, "$-1\r\n"),
@@ -210,13 +213,13 @@ fn without_any_server_requests_are_refused() {
     let mut client = Client::connect(port);
     wait_until("both servers are ejected", || {
         for key in ["a", "b", "c", "d", "e", "f"] {
-            assert_eq!(client.ask(&["GET", key]), REFUSED);
+            assert_eq!(client.query(&["GET", key]), REFUSED);
         }
         !Pair::live(&proxy, "a") && !Pair::live(&proxy, "b")
     });
-    assert_eq!(client.ask(&["GET", "k"]), REFUSED);
-    assert_eq!(client.ask(&["MGET", "k", "l", "m"]), REFUSED);
-    assert_eq!(client.ask(&["PING"]), "+PONG\r\n");
+    assert_eq!(client.query(&["GET", "k"]), REFUSED);
+    assert_eq!(client.query(&["MGET", "k", "l", "m"]), REFUSED);
+    assert_eq!(client.query(&["PING"]), "+PONG\r\n");
     // The proxy stays ready, because a restart would not help.
     wait_until("the check fails", || {
         let ready = http::get(proxy.probe, "/readyz").unwrap();
@@ -233,8 +236,8 @@ fn a_server_that_was_restarted_is_connected_to_again() {
         let b = pair.key("b");
         let mut client = Client::connect(pair.port);
         let mut get = || match protocol {
-            Protocol::Redis => client.ask(&["GET", &b]),
-            Protocol::Memcache => client.ask_memcache(&format!("get {b}\r\n")),
+            Protocol::Redis => client.query(&["GET", &b]),
+            Protocol::Memcache => client.query_memcache(&format!("get {b}\r\n")),
         };
         let nothing = get();
         assert!(
@@ -256,7 +259,7 @@ fn the_status_names_a_failing_server_of_a_pool_that_never_ejects() {
     let key = pair.key("b");
     let mut client = Client::connect(pair.port);
     let mut service_after_request = || {
-        client.ask(&["GET", &key]);
+        client.query(&["GET", &key]);
         http::get(proxy.admin, "/mgmt/v1/status").unwrap().json()["service"].take()
     };
 
@@ -280,7 +283,7 @@ fn requests_in_flight_fail_when_their_server_dies() {
     let proxy = Proxy::start(&pair.config, &["--workers", "1"]);
     let (a, b) = (pair.key("a"), pair.key("b"));
     let mut client = Client::connect(pair.port);
-    assert_eq!(client.ask_memcache(&format!("get {b}\r\n")), "END\r\n");
+    assert_eq!(client.query_memcache(&format!("get {b}\r\n")), "END\r\n");
     pair.servers[1].freeze();
     client.send(format!("get {a}\r\nget {b}\r\nget {a}\r\nget {a} {b}\r\nget {a}\r\n").as_bytes());
     assert_eq!(client.memcache().unwrap(), b"END\r\n");
@@ -305,7 +308,7 @@ fn servers_are_found_by_name() {
         server.port
     );
     let _proxy = Proxy::start(&config, &[]);
-    assert_eq!(Client::connect(port).ask(&["SET", "k", "v"]), "+OK\r\n");
+    assert_eq!(Client::connect(port).query(&["SET", "k", "v"]), "+OK\r\n");
 }
 
 /// All requests to such a server fail, although the server replies.
@@ -319,10 +322,10 @@ fn a_refused_password_fails_a_health_check() {
     );
     let proxy = Proxy::start(&config, &[]);
     let mut client = Client::connect(port);
-    assert_eq!(client.ask(&["AUTH", "wrong"]), "+OK\r\n");
+    assert_eq!(client.query(&["AUTH", "wrong"]), "+OK\r\n");
     assert!(
         client
-            .ask(&["GET", "k"])
+            .query(&["GET", "k"])
             .starts_with("-ERR the server refused")
     );
 
@@ -334,7 +337,7 @@ fn a_refused_password_fails_a_health_check() {
 
     // Each request tries to log in again, and the log has the reason once.
     for _ in 0..10 {
-        client.ask(&["GET", "k"]);
+        client.query(&["GET", "k"]);
     }
     let log = proxy.child.log();
     let refusals = log

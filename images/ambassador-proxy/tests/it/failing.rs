@@ -13,12 +13,12 @@ fn check_reports(compat: &str) {
     );
     let proxy = Proxy::start(&config, &[]);
     let mut client = Client::connect(port);
-    assert_eq!(client.ask(&["SET", "key", "1"]), "+OK\r\n");
+    assert_eq!(client.query(&["SET", "key", "1"]), "+OK\r\n");
     assert_eq!(proxy.metric(FAILING), 0.0);
 
     server.kill();
     for _ in 0..20 {
-        assert!(client.ask(&["GET", "key"]).starts_with("-ERR"));
+        assert!(client.query(&["GET", "key"]).starts_with("-ERR"));
     }
     assert_eq!(proxy.metric(FAILING), 1.0);
     wait_until("the health check names the server", || {
@@ -31,7 +31,7 @@ fn check_reports(compat: &str) {
     wait_until("the server counts as working", || {
         // A strict pool has no health checks, so only requests show that a server works.
         if compat == "strict" {
-            client.ask(&["GET", "key"]);
+            client.query(&["GET", "key"]);
         }
         proxy.metric(FAILING) == 0.0
     });
@@ -46,7 +46,7 @@ fn check_reports(compat: &str) {
 }
 
 #[test]
-fn a_dead_server_is_logged_once_and_shown_until_it_answers() {
+fn a_dead_server_is_logged_once_and_shown_until_it_responds() {
     check_reports("friendly");
 }
 

@@ -81,7 +81,7 @@ fn quiet_moment(proxy: &Proxy, networks: &[Network], stray: &[u8]) {
         let series = "ambassador_proxy_server_out_queue{pool=\"p\",server=";
         proxy.metric(&format!("{series}\"{server}\"}}"))
     };
-    wait_until("late replies have come or are given up", || {
+    wait_until("late replies have arrived or timed out", || {
         queue("a") + queue("b") == 0.0
     });
     let strays = || proxy.metric("ambassador_proxy_stray_replies_total");

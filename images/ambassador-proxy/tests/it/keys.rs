@@ -85,7 +85,7 @@ fn keys_of_proxy(words: &[&str]) -> BTreeSet<String> {
 
 /// The keys that a server finds in a command. `None` if the server does not accept the command, or finds no key.
 fn keys_of_server(server: &mut Client, words: &[&str]) -> Option<BTreeSet<String>> {
-    let reply = server.ask(&[&["COMMAND", "GETKEYS"], words].concat());
+    let reply = server.query(&[&["COMMAND", "GETKEYS"], words].concat());
     let lines = reply.strip_prefix('*')?.lines().skip(2).step_by(2);
     let keys: BTreeSet<String> = lines.map(str::to_owned).collect();
     (!keys.is_empty()).then_some(keys)
@@ -179,26 +179,30 @@ fn a_command_is_served_only_if_one_server_has_all_its_keys() {
     let mut direct = setting.servers[1].client();
     for line in COMMANDS {
         let apart = with_keys(line, &first_keys[0], &second_keys[0]);
-        let reply = client.ask(&apart);
+        let reply = client.query(&apart);
         assert!(reply.contains("on different servers"), "{line}: {reply}");
 
-        assert_eq!(client.ask(&["MULTI"]), "+OK\r\n");
-        let reply = client.ask(&apart);
+        assert_eq!(client.query(&["MULTI"]), "+OK\r\n");
+        let reply = client.query(&apart);
         assert!(reply.contains("on another server"), "{line}: {reply}");
-        assert!(client.ask(&["EXEC"]).starts_with("-EXECABORT"), "{line}");
+        assert!(client.query(&["EXEC"]).starts_with("-EXECABORT"), "{line}");
         for server in &setting.servers {
-            assert_eq!(server.client().ask(&["DBSIZE"]), ":0\r\n", "{line}");
+            assert_eq!(server.client().query(&["DBSIZE"]), ":0\r\n", "{line}");
         }
 
         let together = with_keys(line, &second_keys[0], &second_keys[1]);
-        let expected = direct.ask(&together);
-        direct.ask(&["FLUSHALL"]);
-        assert_eq!(client.ask(&together), expected, "{line}");
-        direct.ask(&["FLUSHALL"]);
-        client.ask(&["MULTI"]);
-        assert_eq!(client.ask(&together), "+QUEUED\r\n", "{line}");
-        assert_eq!(client.ask(&["EXEC"]), format!("*1\r\n{expected}"), "{line}");
-        direct.ask(&["FLUSHALL"]);
+        let expected = direct.query(&together);
+        direct.query(&["FLUSHALL"]);
+        assert_eq!(client.query(&together), expected, "{line}");
+        direct.query(&["FLUSHALL"]);
+        client.query(&["MULTI"]);
+        assert_eq!(client.query(&together), "+QUEUED\r\n", "{line}");
+        assert_eq!(
+            client.query(&["EXEC"]),
+            format!("*1\r\n{expected}"),
+            "{line}"
+        );
+        direct.query(&["FLUSHALL"]);
     }
 }
 
@@ -207,10 +211,10 @@ fn a_strict_pool_refuses_rpoplpush_across_servers() {
     let setting = Setting::start("  compat: strict\n");
     let [source, target] = setting.keys.each_ref().map(|keys| keys[0].as_str());
     let mut client = Client::connect(setting.port);
-    client.ask(&["RPUSH", source, "job"]);
-    let reply = client.ask(&["RPOPLPUSH", source, target]);
+    client.query(&["RPUSH", source, "job"]);
+    let reply = client.query(&["RPOPLPUSH", source, target]);
     assert!(reply.contains("on different servers"), "{reply}");
-    assert_eq!(client.ask(&["EXISTS", target, source]), ":1\r\n");
+    assert_eq!(client.query(&["EXISTS", target, source]), ":1\r\n");
 }
 
 #[test]
@@ -222,10 +226,10 @@ fn sort_reads_other_keys_only_if_their_hash_tag_is_on_its_server() {
         .map(|keys| format!("{{{}}}", keys[0]));
     let list = format!("{tag}list");
     let mut client = Client::connect(setting.port);
-    client.ask(&["RPUSH", &list, "1"]);
-    client.ask(&["SET", &format!("{tag}name:1"), "one"]);
+    client.query(&["RPUSH", &list, "1"]);
+    client.query(&["SET", &format!("{tag}name:1"), "one"]);
 
-    let reply = client.ask(&["SORT", &list, "GET", &format!("{tag}name:*")]);
+    let reply = client.query(&["SORT", &list, "GET", &format!("{tag}name:*")]);
     assert_eq!(reply, "*1\r\n$3\r\none\r\n");
     for name in ["SORT", "SORT_RO"] {
         for option in ["BY", "GET"] {
@@ -235,7 +239,7 @@ fn sort_reads_other_keys_only_if_their_hash_tag_is_on_its_server() {
                 &format!("*{tag}"),
                 &format!("{other_tag}*"),
             ] {
-                let reply = client.ask(&[name, &list, option, pattern]);
+                let reply = client.query(&[name, &list, option, pattern]);
                 assert!(reply.contains("hash tag"), "{pattern}: {reply}");
             }
         }

@@ -98,8 +98,11 @@ fn hostile_requests_get_an_error_and_use_little_memory() {
         after < before + NOISE,
         "memory went from {before} to {after}"
     );
-    assert_eq!(Client::connect(redis).ask(&["SET", "k", "v"]), "+OK\r\n");
-    assert_eq!(Client::connect(cache).ask_memcache("get k\r\n"), "END\r\n");
+    assert_eq!(Client::connect(redis).query(&["SET", "k", "v"]), "+OK\r\n");
+    assert_eq!(
+        Client::connect(cache).query_memcache("get k\r\n"),
+        "END\r\n"
+    );
 }
 
 /// The servers reply to each request with wrong bytes, and close the connection.
@@ -142,11 +145,11 @@ fn hostile_replies_close_only_their_connection() {
                 assert!(!client.rest().ends_with(b"PONG\r\n"), "after {start:?}");
                 continue;
             }
-            let answer = client
+            let reply = client
                 .resp()
                 .unwrap_or_else(|error| panic!("{start:?}: {error}"));
-            let answer = String::from_utf8_lossy(&answer).into_owned();
-            assert!(answer.starts_with("-ERR "), "{start:?} became {answer:?}");
+            let reply = String::from_utf8_lossy(&reply).into_owned();
+            assert!(reply.starts_with("-ERR "), "{start:?} became {reply:?}");
             assert_eq!(client.resp().unwrap(), b"+PONG\r\n", "after {start:?}");
         }
         let after = proxy.memory_bytes("VmRSS");
@@ -167,7 +170,7 @@ fn client_connections_limits_the_clients_of_a_pool() {
     } = setting("  client_connections: 3\n", &[]);
     let mut clients: Vec<Client> = (0..3).map(|_| Client::connect(redis)).collect();
     for client in &mut clients {
-        assert_eq!(client.ask(&["PING"]), "+PONG\r\n");
+        assert_eq!(client.query(&["PING"]), "+PONG\r\n");
     }
     let refused = Client::connect(redis).rest();
     assert_eq!(refused, b"-ERR max number of clients reached\r\n");
@@ -175,7 +178,7 @@ fn client_connections_limits_the_clients_of_a_pool() {
     let mut others: Vec<Client> = (0..3).map(|_| Client::connect(cache)).collect();
     for client in &mut others {
         // The reply shows that the client was accepted before the next one connects.
-        assert_eq!(client.ask_memcache("get k\r\n"), "END\r\n");
+        assert_eq!(client.query_memcache("get k\r\n"), "END\r\n");
     }
     assert_eq!(
         Client::connect(cache).rest(),
@@ -201,9 +204,9 @@ fn server_connections_sets_the_connections_to_a_server() {
     } = setting("  server_connections: 20\n", &["--workers", "3"]);
     let mut clients: Vec<Client> = (0..200).map(|_| Client::connect(redis)).collect();
     for client in &mut clients {
-        assert_eq!(client.ask(&["GET", "k"]), "$-1\r\n");
+        assert_eq!(client.query(&["GET", "k"]), "$-1\r\n");
     }
-    let list = servers[0].client().ask(&["CLIENT", "LIST"]);
+    let list = servers[0].client().query(&["CLIENT", "LIST"]);
     let connections = list
         .lines()
         .filter(|line| line.contains(" cmd=get "))
@@ -224,7 +227,7 @@ fn a_slow_client_gets_its_replies_before_its_connection_ends() {
         ..
     } = setting("", &[]);
     let value = "v".repeat(20_000);
-    assert_eq!(servers[0].client().ask(&["SET", "k", &value]), "+OK\r\n");
+    assert_eq!(servers[0].client().query(&["SET", "k", &value]), "+OK\r\n");
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     socket.set_recv_buffer_size(4096).unwrap();
     socket
@@ -302,25 +305,25 @@ fn a_client_that_does_not_read_is_cut_off_only_when_others_wait() {
     } = setting("", &["--workers", "1"]);
     let value = "v".repeat(MIB as usize);
     let gets = 64;
-    assert_eq!(servers[0].client().ask(&["SET", "k", &value]), "+OK\r\n");
+    assert_eq!(servers[0].client().query(&["SET", "k", &value]), "+OK\r\n");
     let set = format!("set k 0 0 {}\r\n{value}\r\n", value.len());
-    assert_eq!(servers[1].client().ask_memcache(&set), "STORED\r\n");
+    assert_eq!(servers[1].client().query_memcache(&set), "STORED\r\n");
     let mut greedy = Client::connect(redis);
     greedy.send(&request(&["GET", "k"]).repeat(gets));
     let mut alone = Client::connect(cache);
     alone.send(&b"get k\r\n".repeat(gets));
     // The servers have the requests of this client, and its replies fill all buffers.
-    let asked = r#"ambassador_proxy_server_requests_total{pool="redis",server="a"}"#;
+    let requests_metric = r#"ambassador_proxy_server_requests_total{pool="redis",server="a"}"#;
     wait_until("the requests are on their way", || {
-        proxy.metric(asked) == gets as f64
+        proxy.metric(requests_metric) == gets as f64
     });
     let start = Instant::now();
     let mut other = Client::connect(redis);
-    assert_eq!(other.ask(&["STRLEN", "k"]), format!(":{MIB}\r\n"));
+    assert_eq!(other.query(&["STRLEN", "k"]), format!(":{MIB}\r\n"));
     let waited = start.elapsed();
     assert!(
         waited > Duration::from_secs(2),
-        "nobody was cut off: {waited:?}"
+        "no client was disconnected: {waited:?}"
     );
     assert_eq!(proxy.metric("ambassador_proxy_slow_clients_total"), 1.0);
     let rest = greedy.rest();
@@ -362,7 +365,7 @@ fn ten_thousand_idle_clients_use_little_memory() {
     let grown = proxy.memory_bytes("VmRSS") - before;
     assert!(grown < 100 * MIB, "{count} clients cost {grown} bytes");
     for client in clients.iter_mut().step_by(97) {
-        assert_eq!(client.ask(&["PING"]), "+PONG\r\n");
+        assert_eq!(client.query(&["PING"]), "+PONG\r\n");
     }
     drop(clients);
     wait_until("they are gone", || proxy.metric(connected) == 0.0);
@@ -371,7 +374,7 @@ fn ten_thousand_idle_clients_use_little_memory() {
 
 /// One client with one long pipeline, whose requests and replies exceed every buffer.
 #[test]
-fn a_pipeline_without_end_is_answered_in_order() {
+fn a_pipeline_without_end_gets_replies_in_order() {
     let Setting {
         servers: _servers,
         redis,

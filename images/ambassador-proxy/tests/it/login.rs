@@ -64,25 +64,25 @@ impl Setup {
 fn no_request_fails_whether_the_file_or_the_server_changes_first() {
     let setup = Setup::start("\u{feff}one\r\n", "  timeout: 1m\n");
     let mut client = Client::connect(setup.port);
-    assert_eq!(client.ask(&["AUTH", "anything"]), OK);
-    assert_eq!(client.ask(&["SET", "key", "1"]), OK);
+    assert_eq!(client.query(&["AUTH", "anything"]), OK);
+    assert_eq!(client.query(&["SET", "key", "1"]), OK);
     assert!(setup.redis.ask(&["client", "list"]).contains("user=app"));
 
     setup.write_file("two\n");
     assert_eq!(setup.proxy.post("/mgmt/v1/reload").status, 200);
-    assert_eq!(client.ask(&["SET", "key", "2"]), OK);
+    assert_eq!(client.query(&["SET", "key", "2"]), OK);
     assert!(setup.redis.ask(&["client", "list"]).contains("user=app"));
     setup.close_connections();
-    assert_eq!(client.ask(&["SET", "key", "3"]), OK);
+    assert_eq!(client.query(&["SET", "key", "3"]), OK);
     setup
         .proxy
         .wait_for_log(&["falling back to an earlier one"]);
     setup.change_server("two");
     setup.close_connections();
-    assert_eq!(client.ask(&["SET", "key", "4"]), OK);
+    assert_eq!(client.query(&["SET", "key", "4"]), OK);
 
     setup.change_server("three");
-    assert_eq!(client.ask(&["SET", "key", "5"]), OK);
+    assert_eq!(client.query(&["SET", "key", "5"]), OK);
     setup.close_connections();
     client.send(&request(&["SET", "key", "6"]));
     setup
@@ -93,7 +93,7 @@ fn no_request_fails_whether_the_file_or_the_server_changes_first() {
 
     fs::remove_file(setup.secret.path().join("password")).unwrap();
     setup.close_connections();
-    assert_eq!(client.ask(&["SET", "key", "7"]), OK);
+    assert_eq!(client.query(&["SET", "key", "7"]), OK);
     assert!(!setup.proxy.log().contains("three"));
 }
 
@@ -101,26 +101,28 @@ fn no_request_fails_whether_the_file_or_the_server_changes_first() {
 fn clients_and_servers_have_different_passwords() {
     let setup = Setup::start("wrong", "  redis_auth: front\n");
     let mut client = Client::connect(setup.port);
-    assert!(client.ask(&["GET", "key"]).starts_with("-NOAUTH"));
-    assert!(client.ask(&["AUTH", "one"]).starts_with('-'));
-    assert_eq!(client.ask(&["AUTH", "front"]), OK);
+    assert!(client.query(&["GET", "key"]).starts_with("-NOAUTH"));
+    assert!(client.query(&["AUTH", "one"]).starts_with('-'));
+    assert_eq!(client.query(&["AUTH", "front"]), OK);
 
     // The server would accept this request from its default user.
-    let reply = client.ask(&["SET", "key", "1"]);
+    let reply = client.query(&["SET", "key", "1"]);
     assert!(reply.contains("refused the password"), "{reply}");
     assert_eq!(setup.redis.ask(&["exists", "key"]), "0");
 
     setup.write_file("one");
-    wait_until("the login works", || client.ask(&["SET", "key", "1"]) == OK);
+    wait_until("the login works", || {
+        client.query(&["SET", "key", "1"]) == OK
+    });
 }
 
 #[test]
 fn a_full_server_is_not_reported_as_a_wrong_password() {
     let setup = Setup::start("one", "");
     let mut operator = Client::connect(setup.redis.port);
-    assert_eq!(operator.ask(&["CONFIG", "SET", "maxclients", "1"]), OK);
+    assert_eq!(operator.query(&["CONFIG", "SET", "maxclients", "1"]), OK);
 
-    let reply = Client::ask_once(setup.port, &["SUBSCRIBE", "news"]);
+    let reply = Client::query_once(setup.port, &["SUBSCRIBE", "news"]);
     assert_eq!(reply, "-ERR max number of clients reached\r\n");
     wait_until("the health check has the reason", || {
         setup

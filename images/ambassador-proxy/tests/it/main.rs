@@ -1,4 +1,4 @@
-//! Tests the built program. Where it must behave as nutcracker, the real nutcracker runs beside it.
+//! Tests the built binary. Where it must behave as nutcracker, the real nutcracker runs beside it.
 
 #![expect(
     clippy::print_stdout,

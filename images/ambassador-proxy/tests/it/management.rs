@@ -140,17 +140,17 @@ fn workers_go_on_after_their_wait_was_interrupted() {
     for _ in 0..20 {
         proxy.child.freeze();
         proxy.child.signal(Signal::SIGCONT);
-        assert_eq!(client.ask(&["SET", "k", "v"]), "+OK\r\n");
+        assert_eq!(client.query(&["SET", "k", "v"]), "+OK\r\n");
     }
 
     let load = support::load(4, ports[0], ports[1]);
     for path in ["/mgmt/v1/threads", "/mgmt/v1/profile?seconds=0.5&hz=999"] {
         let status = http::get(proxy.admin, path).unwrap().status;
-        // The answer is 501 where the system does not allow ptrace.
+        // The status is 501 where the system does not allow ptrace.
         assert!(matches!(status, 200 | 501), "{path}: {status}");
         println!("{path}: {status}");
     }
     load.wait_for_rounds(100);
     load.finish();
-    assert_eq!(client.ask(&["GET", "k"]), "$1\r\nv\r\n");
+    assert_eq!(client.query(&["GET", "k"]), "$1\r\nv\r\n");
 }

@@ -95,15 +95,15 @@ fn idle_clients_keep_little_memory_of_their_last_request() {
     let proxy = Proxy::start(&config, &["--memory-max", "1M"]);
     let mut words = vec!["SADD", "k"];
     words.extend(["member"; 1000]);
-    let connect_and_ask = |_| {
+    let connect_and_query = |_| {
         let mut client = Client::connect(port);
-        assert!(client.ask(&words).starts_with(':'));
+        assert!(client.query(&words).starts_with(':'));
         client
     };
 
-    let _first_clients: Vec<Client> = (0..50).map(connect_and_ask).collect();
+    let _first_clients: Vec<Client> = (0..50).map(connect_and_query).collect();
     let previous_bytes = proxy.memory_bytes("RssAnon");
-    let clients: Vec<Client> = (0..400).map(connect_and_ask).collect();
+    let clients: Vec<Client> = (0..400).map(connect_and_query).collect();
     let grown = proxy.memory_bytes("RssAnon").saturating_sub(previous_bytes);
     let bytes_per_client = grown / clients.len() as u64;
     assert!(bytes_per_client < 4096, "{bytes_per_client}");

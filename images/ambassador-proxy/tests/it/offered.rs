@@ -54,10 +54,10 @@ fn answers_offered_by_released_versions() {
             &admin_addr,
         ],
     ));
-    wait::until("the statistics answer", || {
+    wait::until("the statistics port responds", || {
         http::get(statistics, "/stats").is_ok()
     });
-    let page = http::get(statistics, "/stats").unwrap();
-    offered.add_json("/stats", &page.json());
+    let response = http::get(statistics, "/stats").unwrap();
+    offered.add_json("/stats", &response.json());
     offered.compare("answers.txt");
 }

@@ -39,13 +39,13 @@ impl Setting {
     fn wait_for_blocked_clients(&self, count: usize) {
         let mut server = self.servers[0].client();
         let line = format!("blocked_clients:{count}\r");
-        wait_until(&line, || server.ask(&["INFO", "clients"]).contains(&line));
+        wait_until(&line, || server.query(&["INFO", "clients"]).contains(&line));
     }
 }
 
 /// Sends a command whose words are separated by spaces, and returns the reply.
-pub(crate) fn ask(client: &mut Client, line: &str) -> String {
-    client.ask(&line.split(' ').collect::<Vec<_>>())
+pub(crate) fn query(client: &mut Client, line: &str) -> String {
+    client.query(&line.split(' ').collect::<Vec<_>>())
 }
 
 fn next_reply(client: &mut Client) -> String {
@@ -56,19 +56,19 @@ fn next_reply(client: &mut Client) -> String {
 fn watched_transactions_of_many_clients_lose_no_update() {
     let setting = Setting::start(2, "");
     let add_one = |client: &mut Client| {
-        assert_eq!(ask(client, "WATCH n"), "+OK\r\n");
-        let value: u32 = ask(client, "GET n")
+        assert_eq!(query(client, "WATCH n"), "+OK\r\n");
+        let value: u32 = query(client, "GET n")
             .lines()
             .nth(1)
             .unwrap()
             .parse()
             .unwrap();
-        ask(client, "MULTI");
-        ask(client, &format!("SET n {}", value + 1));
-        ask(client, "EXEC") != "*-1\r\n"
+        query(client, "MULTI");
+        query(client, &format!("SET n {}", value + 1));
+        query(client, "EXEC") != "*-1\r\n"
     };
 
-    ask(&mut setting.client(), "SET n 0");
+    query(&mut setting.client(), "SET n 0");
     std::thread::scope(|scope| {
         for mut client in [0; 4].map(|_| setting.client()) {
             scope.spawn(move || {
@@ -78,7 +78,7 @@ fn watched_transactions_of_many_clients_lose_no_update() {
             });
         }
     });
-    assert_eq!(ask(&mut setting.client(), "GET n"), "$3\r\n100\r\n");
+    assert_eq!(query(&mut setting.client(), "GET n"), "$3\r\n100\r\n");
 }
 
 #[test]
@@ -86,13 +86,13 @@ fn a_transaction_does_not_run_after_the_server_has_closed_the_connection_of_its_
     let setting = Setting::start(1, "");
     let mut client = setting.client();
     let mut server = setting.servers[0].client();
-    assert_eq!(ask(&mut client, "WATCH k"), "+OK\r\n");
-    ask(&mut server, "CLIENT KILL TYPE normal");
+    assert_eq!(query(&mut client, "WATCH k"), "+OK\r\n");
+    query(&mut server, "CLIENT KILL TYPE normal");
 
     client.send(b"MULTI\r\nSET k unchecked\r\nEXEC\r\n");
     assert!(b"+OK\r\n+QUEUED\r\n".starts_with(&client.rest()));
     assert!(client.is_closed());
-    assert_eq!(ask(&mut server, "DBSIZE"), ":0\r\n");
+    assert_eq!(query(&mut server, "DBSIZE"), ":0\r\n");
 }
 
 #[test]
@@ -107,13 +107,13 @@ fn blocked_clients_delay_no_other_client_and_end_with_their_connections() {
 
     // The limit holds for all workers together.
     for _ in 0..8 {
-        let reply = ask(&mut setting.client(), "BLPOP q 0");
+        let reply = query(&mut setting.client(), "BLPOP q 0");
         assert!(reply.contains("own_connections"), "{reply}");
     }
 
     drop(leaving);
     setting.wait_for_blocked_clients(1);
-    assert_eq!(ask(&mut setting.client(), "RPUSH q a b"), ":2\r\n");
+    assert_eq!(query(&mut setting.client(), "RPUSH q a b"), ":2\r\n");
     assert_eq!(next_reply(&mut staying), "*2\r\n$1\r\nq\r\n$1\r\na\r\n");
     assert_eq!(next_reply(&mut staying), ":1\r\n");
 }
@@ -152,7 +152,7 @@ fn a_subscriber_of_several_servers_gets_the_bytes_that_one_redis_sends() {
     let channel_a = setting.key_on(0);
     let channel_b = setting.key_on(1);
     let play = |mut subscriber: Client, mut other: Client, protocol: &str| {
-        subscriber.ask(&["HELLO", protocol]);
+        subscriber.query(&["HELLO", protocol]);
         let mut replies = Vec::new();
         for (line, count) in CONVERSATION {
             let words = line.split(' ').map(|word| match word {
@@ -161,7 +161,7 @@ fn a_subscriber_of_several_servers_gets_the_bytes_that_one_redis_sends() {
                 _ => word,
             });
             match words.collect::<Vec<_>>().as_slice() {
-                [">", words @ ..] => replies.push(other.ask(words)),
+                [">", words @ ..] => replies.push(other.query(words)),
                 words => subscriber.send(&request(words)),
             }
             replies.extend((0..count).map(|_| next_reply(&mut subscriber)));
@@ -174,7 +174,7 @@ fn a_subscriber_of_several_servers_gets_the_bytes_that_one_redis_sends() {
         let expected = play(single.client(), single.client(), protocol);
         assert_eq!(play(setting.client(), setting.client(), protocol), expected);
         for server in setting.servers.iter().chain([&single]) {
-            let has_ended = || ask(&mut server.client(), "PUBSUB CHANNELS") == "*0\r\n";
+            let has_ended = || query(&mut server.client(), "PUBSUB CHANNELS") == "*0\r\n";
             wait_until("the subscriptions end", has_ended);
         }
     }
@@ -184,11 +184,11 @@ fn a_subscriber_of_several_servers_gets_the_bytes_that_one_redis_sends() {
 fn keyspace_notifications_come_from_all_servers() {
     let setting = Setting::start(2, "");
     let mut subscriber = setting.client();
-    ask(&mut subscriber, "SUBSCRIBE __keyevent@0__:set");
+    query(&mut subscriber, "SUBSCRIBE __keyevent@0__:set");
     for (number, server) in setting.servers.iter().enumerate() {
-        ask(&mut server.client(), "CONFIG SET notify-keyspace-events EA");
+        query(&mut server.client(), "CONFIG SET notify-keyspace-events EA");
         let key = setting.key_on(number);
-        setting.client().ask(&["SET", &key, "v"]);
+        setting.client().query(&["SET", &key, "v"]);
         assert!(next_reply(&mut subscriber).contains(&key));
     }
 }
@@ -197,18 +197,18 @@ fn keyspace_notifications_come_from_all_servers() {
 fn wait_counts_a_replica_only_when_it_has_the_writes_of_the_client() {
     let setting = Setting::start(1, "");
     let primary = &setting.servers[0];
-    ask(
+    query(
         &mut primary.client(),
         "CONFIG SET repl-diskless-sync-delay 0",
     );
     let replica = Server::redis(&["--replicaof", "127.0.0.1", &primary.port.to_string()]);
     let mut client = setting.client();
-    ask(&mut client, "SET k 1");
-    assert_eq!(ask(&mut client, "WAIT 1 0"), ":1\r\n");
+    query(&mut client, "SET k 1");
+    assert_eq!(query(&mut client, "WAIT 1 0"), ":1\r\n");
 
     replica.freeze();
-    ask(&mut client, "SET k 2");
-    let reply = ask(&mut client, "WAIT 1 50");
+    query(&mut client, "SET k 2");
+    let reply = query(&mut client, "WAIT 1 50");
     replica.thaw();
     assert_eq!(reply, ":0\r\n");
 }
@@ -217,12 +217,12 @@ fn wait_counts_a_replica_only_when_it_has_the_writes_of_the_client() {
 #[test]
 fn a_blocked_or_subscribed_client_needs_less_than_30_kb() {
     let setting = Setting::start(1, "");
-    ask(&mut setting.client(), "GET k");
+    query(&mut setting.client(), "GET k");
     let previous_bytes = setting.proxy.memory_bytes("VmRSS");
 
     let mut clients: Vec<Client> = (0..400).map(|_| setting.client()).collect();
     for pair in clients.chunks_mut(2) {
-        ask(&mut pair[0], "SUBSCRIBE c");
+        query(&mut pair[0], "SUBSCRIBE c");
         pair[1].send(&request(&["BLPOP", "q", "0"]));
     }
     setting.wait_for_blocked_clients(200);

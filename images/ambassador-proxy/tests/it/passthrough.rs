@@ -81,9 +81,9 @@ fn tracking_reset_and_a_half_close_work_with_tls_and_a_password_file() {
     let _proxy = Proxy::start(&pool(port, tls_port, &keys), &[]);
 
     let mut client = Client::connect(port);
-    assert!(client.ask(&["HELLO", "3"]).starts_with('%'));
-    assert_eq!(client.ask(&["CLIENT", "TRACKING", "ON"]), OK);
-    assert_eq!(client.ask(&["GET", "k"]), "_\r\n");
+    assert!(client.query(&["HELLO", "3"]).starts_with('%'));
+    assert_eq!(client.query(&["CLIENT", "TRACKING", "ON"]), OK);
+    assert_eq!(client.query(&["GET", "k"]), "_\r\n");
     redis.ask(&["set", "k", "1"]);
     assert!(
         client
@@ -110,7 +110,7 @@ fn a_shutdown_waits_for_a_slow_command_but_not_for_blocked_clients() {
     slow.send(&request(&["INCR", "k"]));
     let [mut blocked, mut subscriber] = [(); 2].map(|()| Client::connect(port));
     blocked.send(b"BLPOP jobs 0\r\n");
-    subscriber.ask(&["SUBSCRIBE", "news"]);
+    subscriber.query(&["SUBSCRIBE", "news"]);
 
     proxy.child.signal(Signal::SIGTERM);
     assert!(blocked.is_closed() && subscriber.is_closed());
@@ -125,16 +125,16 @@ fn without_passthrough_errors_and_warnings_recommend_it() {
     let port = free_port();
     let proxy = Proxy::start(&pool(port, redis.port, "redis_db: 1"), &[]);
     let status = || http::get(proxy.admin, "/mgmt/v1/status").unwrap().text();
-    assert!(Client::ask_once(port, &["SELECT", "2"]).contains(PASSTHROUGH));
-    assert!(Client::ask_once(port, &["CLIENT", "TRACKING", "ON"]).contains(PASSTHROUGH));
+    assert!(Client::query_once(port, &["SELECT", "2"]).contains(PASSTHROUGH));
+    assert!(Client::query_once(port, &["CLIENT", "TRACKING", "ON"]).contains(PASSTHROUGH));
 
     let mut client = Client::connect(port);
-    assert_eq!(client.ask(&["SELECT", "1"]), OK);
-    assert_eq!(client.ask(&["SET", "k", "1"]), OK);
+    assert_eq!(client.query(&["SELECT", "1"]), OK);
+    assert_eq!(client.query(&["SET", "k", "1"]), OK);
     assert!(!status().contains(PASSTHROUGH));
 
     // Libraries send no `SELECT` for database 0.
-    assert_eq!(Client::ask_once(port, &["SET", "k", "0"]), OK);
+    assert_eq!(Client::query_once(port, &["SET", "k", "0"]), OK);
     proxy.wait_for_log(&["databases 0 and 1", PASSTHROUGH]);
     assert!(status().contains("databases 0 and 1"), "{}", status());
 }

@@ -1,4 +1,4 @@
-//! Tests that a pause holds requests, and that all of them are answered afterwards.
+//! Tests that a pause holds requests, and that all of them get replies afterwards.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ impl Setting {
         }
     }
 
-    /// Pauses the proxy, and waits until the workers have been told.
+    /// Pauses the proxy, and waits until the workers have received the command.
     fn pause(&self) {
         self.end_pause_in("10m");
         wait_until("the pause has begun", || {
@@ -76,7 +76,7 @@ fn a_pause_that_is_longer_than_the_timeout_fails_no_request_and_ends_by_itself()
     let load = support::load(8, setting.redis_port, setting.memcached_port);
     load.wait_for_rounds(100);
     let mut old_client = Client::connect(setting.redis_port);
-    assert_eq!(old_client.ask(&["PING"]), "+PONG\r\n");
+    assert_eq!(old_client.query(&["PING"]), "+PONG\r\n");
 
     setting.pause();
     let mut new_client = Client::connect(setting.redis_port);
@@ -87,7 +87,7 @@ fn a_pause_that_is_longer_than_the_timeout_fails_no_request_and_ends_by_itself()
     assert_held(&mut old_client);
     assert_held(&mut new_client);
     assert_eq!(
-        setting.redis.client().ask(&["EXISTS", "old", "new"]),
+        setting.redis.client().query(&["EXISTS", "old", "new"]),
         ":0\r\n"
     );
     assert!(
@@ -148,17 +148,17 @@ fn a_large_request_that_has_begun_is_finished_during_the_pause() {
 fn a_held_transaction_is_refused_if_its_watch_was_refused() {
     let setting = Setting::start(60_000);
     let mut client = Client::connect(setting.redis_port);
-    assert!(client.ask(&["WATCH"]).starts_with("-ERR"));
+    assert!(client.query(&["WATCH"]).starts_with("-ERR"));
 
     setting.pause();
     setting.end_pause_in("200ms");
-    assert_eq!(client.ask(&["MULTI"]), "+OK\r\n");
-    let reply = client.ask(&["EXEC"]);
+    assert_eq!(client.query(&["MULTI"]), "+OK\r\n");
+    let reply = client.query(&["EXEC"]);
     assert!(reply.contains("the WATCH before it was refused"), "{reply}");
 }
 
 #[test]
-fn a_shutdown_during_a_pause_answers_the_held_requests() {
+fn a_shutdown_during_a_pause_serves_the_held_requests() {
     let mut setting = Setting::start(60_000);
     setting.pause();
     let mut client = Client::connect(setting.redis_port);

@@ -1,6 +1,6 @@
 //! Compares with the real nutcracker which servers get the keys of random pools.
 //!
-//! The servers are threads that reply to each `get` with their own number. So a reply through nutcracker tells which
+//! The servers are threads that reply to each `get` with their own number. So a reply through nutcracker shows which
 //! server has the key. The code of this proxy reads the same configuration file.
 
 use std::fmt::Write as _;
@@ -236,7 +236,7 @@ fn request(protocol: Protocol, key: &[u8]) -> Vec<u8> {
     [head.as_bytes(), key, b"\r\n"].concat()
 }
 
-/// The number of the server that answered.
+/// The number of the server that replied.
 fn reply(protocol: Protocol, client: &mut BufReader<Box<dyn Stream>>) -> usize {
     let mut line = || {
         let mut line = Vec::new();

@@ -75,15 +75,15 @@ fn transactions_are_executed_as_redis_does_it() {
     for transaction in transactions {
         for at_once in [true, false] {
             let mut direct = redis.client();
-            direct.ask(&["FLUSHALL"]);
+            direct.query(&["FLUSHALL"]);
             let expected = send_transaction(&mut direct, transaction, at_once);
-            let expected_value = direct.ask(&["GET", "k"]);
+            let expected_value = direct.query(&["GET", "k"]);
 
-            direct.ask(&["FLUSHALL"]);
+            direct.query(&["FLUSHALL"]);
             let mut client = Client::connect(port);
             let replies = send_transaction(&mut client, transaction, at_once);
             assert_eq!(replies, expected, "{:.60?}", &transaction[..2]);
-            assert_eq!(client.ask(&["GET", "k"]), expected_value);
+            assert_eq!(client.query(&["GET", "k"]), expected_value);
         }
     }
 }
@@ -110,8 +110,12 @@ fn nothing_of_a_refused_transaction_is_executed() {
                 last.starts_with("-EXECABORT "),
                 "{transaction:?}: {replies:?}"
             );
-            assert_eq!(redis.client().ask(&["DBSIZE"]), ":0\r\n", "{transaction:?}");
-            assert_eq!(client.ask(&["GET", "k"]), "$-1\r\n", "it serves again");
+            assert_eq!(
+                redis.client().query(&["DBSIZE"]),
+                ":0\r\n",
+                "{transaction:?}"
+            );
+            assert_eq!(client.query(&["GET", "k"]), "$-1\r\n", "it serves again");
         }
     }
 }
@@ -159,7 +163,7 @@ fn transactions_of_many_clients_do_not_mix() {
     for client in clients {
         client.join().unwrap();
     }
-    assert_eq!(redis.client().ask(&["GET", "count"]), "$4\r\n1600\r\n");
+    assert_eq!(redis.client().query(&["GET", "count"]), "$4\r\n1600\r\n");
 }
 
 /// Each of these commands would change the effect of the next requests.
@@ -176,15 +180,15 @@ fn no_request_is_executed_after_a_refusal_that_changes_its_meaning() {
     for line in refused {
         let mut client = Client::connect(port);
         client.send(&requests(&["PING", line, "SET k v", "GET k"]).concat());
-        let said = String::from_utf8(client.rest()).unwrap();
-        let errors = said
+        let replies = String::from_utf8(client.rest()).unwrap();
+        let errors = replies
             .strip_prefix("+PONG\r\n")
-            .unwrap_or_else(|| panic!("{line}: {said}"));
+            .unwrap_or_else(|| panic!("{line}: {replies}"));
         assert!(
             errors.starts_with("-ERR ") && errors.lines().count() == 1,
-            "{line}: {said}"
+            "{line}: {replies}"
         );
-        assert_eq!(redis.client().ask(&["DBSIZE"]), ":0\r\n", "{line}");
+        assert_eq!(redis.client().query(&["DBSIZE"]), ":0\r\n", "{line}");
     }
 }
 
@@ -196,7 +200,7 @@ fn nothing_is_written_for_another_database() {
     let mut client = Client::connect(port);
     for index in ["1", "15", "x", "-1"] {
         assert!(
-            client.ask(&["SELECT", index]).starts_with("-ERR "),
+            client.query(&["SELECT", index]).starts_with("-ERR "),
             "{index}"
         );
         for line in [
@@ -209,13 +213,13 @@ fn nothing_is_written_for_another_database() {
             "EXEC",
         ] {
             let words: Vec<&str> = line.split(' ').collect();
-            let reply = client.ask(&words);
+            let reply = client.query(&words);
             assert!(reply.contains("SELECT"), "{index}, {line}: {reply}");
         }
-        assert_eq!(redis.client().ask(&["DBSIZE"]), ":0\r\n", "{index}");
+        assert_eq!(redis.client().query(&["DBSIZE"]), ":0\r\n", "{index}");
     }
-    assert_eq!(client.ask(&["SELECT", "0"]), "+OK\r\n");
-    assert_eq!(client.ask(&["SET", "k", "v"]), "+OK\r\n");
+    assert_eq!(client.query(&["SELECT", "0"]), "+OK\r\n");
+    assert_eq!(client.query(&["SET", "k", "v"]), "+OK\r\n");
 }
 
 #[test]
@@ -236,13 +240,13 @@ fn other_refusals_leave_the_connection_open() {
         "FLUSHDB",
     ];
     let mut client = Client::connect(port);
-    assert_eq!(client.ask(&["SELECT", "0"]), "+OK\r\n");
-    assert_eq!(client.ask(&["SET", "k", "v"]), "+OK\r\n");
+    assert_eq!(client.query(&["SELECT", "0"]), "+OK\r\n");
+    assert_eq!(client.query(&["SET", "k", "v"]), "+OK\r\n");
     for line in refused {
         let words: Vec<&str> = line.split(' ').collect();
-        let reply = client.ask(&words);
+        let reply = client.query(&words);
         assert!(reply.starts_with('-'), "{line}: {reply}");
-        assert_eq!(client.ask(&["GET", "k"]), "$1\r\nv\r\n", "{line}");
+        assert_eq!(client.query(&["GET", "k"]), "$1\r\nv\r\n", "{line}");
     }
 }
 
@@ -279,12 +283,12 @@ fn the_body_of_an_http_request_is_not_executed() {
             let mut client = Client::connect(port);
             // The proxy may close the connection before everything is written.
             let _ = write!(client.stream, "{line}\r\nAccept: */*\r\n\r\n{body}");
-            let said = String::from_utf8_lossy(&client.rest()).into_owned();
-            assert!(said.lines().count() <= 1, "{line:.40}: {said}");
+            let replies = String::from_utf8_lossy(&client.rest()).into_owned();
+            assert!(replies.lines().count() <= 1, "{line:.40}: {replies}");
         }
-        assert_eq!(redis.client().ask(&["DBSIZE"]), ":0\r\n", "{line:.40}");
+        assert_eq!(redis.client().query(&["DBSIZE"]), ":0\r\n", "{line:.40}");
         assert_eq!(
-            memcached.client().ask_memcache("get web\r\n"),
+            memcached.client().query_memcache("get web\r\n"),
             "END\r\n",
             "{line:.40}"
         );
@@ -292,24 +296,24 @@ fn the_body_of_an_http_request_is_not_executed() {
     // These lines are Redis commands, although they end like a line of HTTP.
     let mut client = Client::connect(redis_port);
     client.send(b"SET post HTTP/1.1\r\nGET post\r\n");
-    let said = [client.resp().unwrap(), client.resp().unwrap()].concat();
-    assert_eq!(said, b"+OK\r\n$8\r\nHTTP/1.1\r\n");
+    let replies = [client.resp().unwrap(), client.resp().unwrap()].concat();
+    assert_eq!(replies, b"+OK\r\n$8\r\nHTTP/1.1\r\n");
     assert_eq!(
-        Client::connect(cache_port).ask_memcache("get a HTTP/1.1\r\n"),
+        Client::connect(cache_port).query_memcache("get a HTTP/1.1\r\n"),
         "END\r\n"
     );
 }
 
 // === memcached ===
 
-/// pymemcache sends `flush_all noreply`, so only the log can say that nothing was deleted.
+/// pymemcache sends `flush_all noreply`, so only the log can show that nothing was deleted.
 #[test]
-fn the_log_says_that_flush_all_is_turned_off() {
+fn the_log_warns_that_flush_all_is_turned_off() {
     let memcached = Server::memcached(&[]);
     let (proxy, port) = proxy("", memcached.port);
     let mut client = Client::connect(port);
     client.send(b"flush_all noreply\r\nflush_all noreply\r\n");
-    assert!(client.ask_memcache("version\r\n").starts_with("VERSION"));
+    assert!(client.query_memcache("version\r\n").starts_with("VERSION"));
     let message = "a client has sent flush_all, which is turned off; the pool needs the setting flush_all: true";
     let count = || {
         let log = proxy.child.log();
@@ -414,19 +418,19 @@ fn check_odd_lines(server: u16) {
             .send(format!("set mark 0 0 6\r\n{number:06}\r\n{line_bytes}get mark\r\n").as_bytes());
         // First comes the reply to `set`. Then at most one reply to the line, and one to a value without a valid
         // length.
-        let mut said = String::new();
-        while !said.ends_with(&mark) {
+        let mut replies = String::new();
+        while !replies.ends_with(&mark) {
             let outcome = client.outcome(Protocol::Memcache, 1, REPLY_TIMEOUT);
-            said += &String::from_utf8_lossy(&outcome.bytes);
+            replies += &String::from_utf8_lossy(&outcome.bytes);
             if outcome.end != End::Open {
-                said += &format!("{:?}", outcome.end);
+                replies += &format!("{:?}", outcome.end);
                 break;
             }
         }
         // The other client shares the connection to the server.
-        let other = Client::connect(port).ask_memcache("get mark\r\n");
-        if !said.ends_with(&mark) || other != mark {
-            surprises.push(format!("{line:?}: {said:?}, another client {other:?}"));
+        let other = Client::connect(port).query_memcache("get mark\r\n");
+        if !replies.ends_with(&mark) || other != mark {
+            surprises.push(format!("{line:?}: {replies:?}, another client {other:?}"));
         }
         if surprises.len() == 5 {
             break;
@@ -434,7 +438,7 @@ fn check_odd_lines(server: u16) {
     }
     assert!(surprises.is_empty(), "{}", surprises.join("\n"));
     let strays = proxy.metric("ambassador_proxy_stray_replies_total");
-    assert_eq!(strays, 0.0, "replies that nobody asked for");
+    assert_eq!(strays, 0.0, "unsolicited replies");
 }
 
 #[test]
@@ -450,7 +454,7 @@ fn odd_lines_do_not_shift_the_replies_of_later_versions_of_memcached() {
 /// memcached before version 1.6.10 refuses `ms` in its present form, and reads the value as commands.
 #[test]
 fn an_old_memcached_gets_no_meta_commands_that_it_misunderstands() {
-    let ask = |port: u16, lines: &str| Client::connect(port).ask_memcache(lines);
+    let query = |port: u16, lines: &str| Client::connect(port).query_memcache(lines);
     let refusal = "SERVER_ERROR the memcached server of this key is too old for meta commands\r\n";
     let large = format!("ms k 300000\r\n{}\r\n", "x".repeat(300_000));
     for (version, refuses_set, refuses_all) in [
@@ -461,14 +465,18 @@ fn an_old_memcached_gets_no_meta_commands_that_it_misunderstands() {
     ] {
         let (proxy, port) = proxy("", LaterMemcached::start_as(version).port);
         if refuses_set {
-            // The proxy asks a server for its version while the first requests may already be sent.
+            // The proxy queries the version of a server while the first requests may already be sent.
             wait_until("`ms` is refused", || {
-                ask(port, "ms k 1\r\nx\r\n") == refusal
+                query(port, "ms k 1\r\nx\r\n") == refusal
             });
         }
-        assert_eq!(ask(port, &large) == refusal, refuses_set, "{version}");
-        assert_eq!(ask(port, "md k\r\n") == refusal, refuses_all, "{version}");
-        assert_eq!(ask(port, "set k 0 0 1\r\nx\r\n"), "STORED\r\n", "{version}");
+        assert_eq!(query(port, &large) == refusal, refuses_set, "{version}");
+        assert_eq!(query(port, "md k\r\n") == refusal, refuses_all, "{version}");
+        assert_eq!(
+            query(port, "set k 0 0 1\r\nx\r\n"),
+            "STORED\r\n",
+            "{version}"
+        );
         let strays = proxy.metric("ambassador_proxy_stray_replies_total");
         assert_eq!(strays, 0.0, "{version}");
     }

@@ -134,8 +134,8 @@ fn reloads_under_load_fail_no_request() {
         }
         let cause = match by {
             By::Request => {
-                let answer = proxy.post("/mgmt/v1/reload");
-                assert_eq!(answer.status, 200, "{}", answer.text());
+                let response = proxy.post("/mgmt/v1/reload");
+                assert_eq!(response.status, 200, "{}", response.text());
                 continue;
             }
             By::Signal => {
@@ -147,7 +147,7 @@ fn reloads_under_load_fail_no_request() {
         wait_for_reload(&proxy, from, cause);
     }
     load.wait_for_rounds(CLIENTS as u64);
-    let answered = load.finish().answers;
+    let served = load.finish().answers;
     let log = proxy.log();
     assert!(!log.contains("not reloaded"), "{log}");
     assert!(proxy.metric("mgmt_reloads_total{outcome=\"success\"}") >= reloads as f64);
@@ -155,10 +155,10 @@ fn reloads_under_load_fail_no_request() {
         let errors = format!("ambassador_proxy_pool_forward_error_total{{pool=\"{pool}\"}}");
         assert!(proxy.metric(&errors) == 0.0, "{pool}");
     }
-    println!("{answered} requests answered during {reloads} reloads");
+    println!("{served} requests served during {reloads} reloads");
 }
 
-/// Waits for the log, from line `from` on, to tell of a reload with that cause.
+/// Waits for the log, from line `from` on, to report a reload with that cause.
 fn wait_for_reload(proxy: &Proxy, from: usize, cause: &str) {
     wait_until("the reload is logged", || {
         proxy.has_logged(from, &["configuration reloaded", cause])
@@ -172,7 +172,7 @@ fn a_refused_reload_changes_nothing() {
     let config = |server: &Server| pool("p", port, &["redis: true"], &[server.entry("one")]);
     let proxy = Proxy::start(&config(&servers[0]), &["--watch-interval", "0s"]);
     let mut client = Client::connect(port);
-    assert_eq!(client.ask(&["SET", "k", "first"]), "+OK\r\n");
+    assert_eq!(client.query(&["SET", "k", "first"]), "+OK\r\n");
 
     let wrong = [
         ("", "nutcracker.yml:1"),
@@ -187,29 +187,29 @@ fn a_refused_reload_changes_nothing() {
     ];
     for (text, named) in wrong {
         replace(&proxy.file, text);
-        let answer = proxy.post("/mgmt/v1/reload");
-        assert_eq!(answer.status, 422, "{}", answer.text());
+        let response = proxy.post("/mgmt/v1/reload");
+        assert_eq!(response.status, 422, "{}", response.text());
         assert!(
-            answer.text().contains(named),
+            response.text().contains(named),
             "{} does not name {named}",
-            answer.text()
+            response.text()
         );
-        assert_eq!(client.ask(&["GET", "k"]), "$5\r\nfirst\r\n");
+        assert_eq!(client.query(&["GET", "k"]), "$5\r\nfirst\r\n");
     }
 
     // With this file, all keys would have another server.
     replace(&proxy.file, &config(&servers[1]));
-    let answer = proxy.post("/mgmt/v1/reload");
-    assert_eq!(answer.status, 422);
+    let response = proxy.post("/mgmt/v1/reload");
+    assert_eq!(response.status, 422);
     assert!(
-        answer.text().contains("more than the limit"),
+        response.text().contains("more than the limit"),
         "{}",
-        answer.text()
+        response.text()
     );
-    assert_eq!(client.ask(&["GET", "k"]), "$5\r\nfirst\r\n");
-    let answer = proxy.post("/mgmt/v1/reload?force=1");
-    assert_eq!((answer.status, answer.text().as_str()), (200, FORCED));
-    assert_eq!(client.ask(&["GET", "k"]), "$-1\r\n");
+    assert_eq!(client.query(&["GET", "k"]), "$5\r\nfirst\r\n");
+    let response = proxy.post("/mgmt/v1/reload?force=1");
+    assert_eq!((response.status, response.text().as_str()), (200, FORCED));
+    assert_eq!(client.query(&["GET", "k"]), "$-1\r\n");
 
     // Another program uses this port.
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -220,10 +220,14 @@ fn a_refused_reload_changes_nothing() {
         &[servers[0].entry("q")],
     );
     replace(&proxy.file, &(config(&servers[1]) + &other));
-    let answer = proxy.post("/mgmt/v1/reload");
-    assert_eq!(answer.status, 422);
-    assert!(answer.text().contains("cannot listen"), "{}", answer.text());
-    assert_eq!(client.ask(&["SET", "k", "second"]), "+OK\r\n");
+    let response = proxy.post("/mgmt/v1/reload");
+    assert_eq!(response.status, 422);
+    assert!(
+        response.text().contains("cannot listen"),
+        "{}",
+        response.text()
+    );
+    assert_eq!(client.query(&["SET", "k", "second"]), "+OK\r\n");
     assert_eq!(proxy.metric("mgmt_reloads_total{outcome=\"failure\"}"), 5.0);
     assert_eq!(proxy.metric("mgmt_reloads_total{outcome=\"success\"}"), 1.0);
 }
@@ -231,7 +235,7 @@ fn a_refused_reload_changes_nothing() {
 const FORCED: &str = r#"{"added":[],"moved_share":[["p",1.0]],"removed":[]}"#;
 
 #[test]
-fn the_report_tells_the_share_of_keys_that_move() {
+fn the_report_has_the_share_of_keys_that_move() {
     let servers: Vec<Server> = (0..4).map(|_| Server::redis(&[])).collect();
     let entries: Vec<String> = (0..4)
         .map(|at| servers[at].entry(&format!("s{at}")))
@@ -240,9 +244,9 @@ fn the_report_tells_the_share_of_keys_that_move() {
     let config = |count: usize| pool("p", port, &["redis: true"], &entries[..count]);
     let proxy = Proxy::start(&config(4), &["--watch-interval", "0s"]);
     replace(&proxy.file, &config(3));
-    let answer = proxy.post("/mgmt/v1/reload");
-    assert_eq!(answer.status, 200);
-    let report: serde_json::Value = answer.json();
+    let response = proxy.post("/mgmt/v1/reload");
+    assert_eq!(response.status, 200);
+    let report: serde_json::Value = response.json();
     let share = report["moved_share"][0][1].as_f64().unwrap();
     assert!((0.15..0.35).contains(&share), "{report}");
 }
@@ -260,14 +264,14 @@ fn a_reload_adds_and_removes_pools() {
     let goes = pool("goes", ports[1], &[], &[servers[1].entry("b")]);
     let proxy = Proxy::start(&stays, &["--watch-interval", "0s"]);
     let mut client = Client::connect(ports[0]);
-    client.ask(&["SET", "k", "v"]);
+    client.query(&["SET", "k", "v"]);
 
     replace(&proxy.file, &(stays.clone() + &goes));
-    let answer = proxy.post("/mgmt/v1/reload");
+    let response = proxy.post("/mgmt/v1/reload");
     let report = r#"{"added":["goes"],"moved_share":[["stays",0.0]],"removed":[]}"#;
-    assert_eq!((answer.status, answer.text().as_str()), (200, report));
+    assert_eq!((response.status, response.text().as_str()), (200, report));
     let mut cached = Client::connect(ports[1]);
-    assert_eq!(cached.ask_memcache("set k 0 0 1\r\nv\r\n"), "STORED\r\n");
+    assert_eq!(cached.query_memcache("set k 0 0 1\r\nv\r\n"), "STORED\r\n");
 
     // The server has not replied to the last request when the pool is removed. The client must still get the reply.
     servers[1].freeze();
@@ -275,9 +279,9 @@ fn a_reload_adds_and_removes_pools() {
     let waiting = r#"ambassador_proxy_server_requests_total{pool="goes",server="b"}"#;
     wait_until("the request is on its way", || proxy.metric(waiting) == 2.0);
     replace(&proxy.file, &stays);
-    let answer = proxy.post("/mgmt/v1/reload");
+    let response = proxy.post("/mgmt/v1/reload");
     let report = r#"{"added":[],"moved_share":[["stays",0.0]],"removed":["goes"]}"#;
-    assert_eq!((answer.status, answer.text().as_str()), (200, report));
+    assert_eq!((response.status, response.text().as_str()), (200, report));
     assert!(
         Client::try_connect(ports[1]).is_err(),
         "the pool that is gone still accepts"
@@ -285,7 +289,7 @@ fn a_reload_adds_and_removes_pools() {
     servers[1].thaw();
     assert_eq!(cached.memcache().unwrap(), b"VALUE k 0 1\r\nv\r\nEND\r\n");
     assert!(cached.is_closed());
-    assert_eq!(client.ask(&["GET", "k"]), "$1\r\nv\r\n");
+    assert_eq!(client.query(&["GET", "k"]), "$1\r\nv\r\n");
 }
 
 #[test]
@@ -302,7 +306,7 @@ fn a_pool_added_during_a_drain_does_not_listen_yet() {
     });
     let proxy = Proxy::start(&old, &["--watch-interval", "0s"]);
     assert_eq!(proxy.post("/mgmt/v1/lifecycle/drain").status, 202);
-    wait_until("it accepts nobody", || {
+    wait_until("the proxy refuses connections", || {
         Client::try_connect(ports[0]).is_err()
     });
     reload(&proxy, &(old + &new));
@@ -355,9 +359,9 @@ fn connections_to_servers_that_stay_are_kept() {
     };
     let flags = [&FREELY[..], &["--watch-interval", "0s"]].concat();
     let proxy = Proxy::start(&config(5000, 2), &flags);
-    // Without the connection that asks for this list.
+    // Without the connection that requests this list.
     let connected = |server: &Server| -> Vec<String> {
-        let list = server.client().ask(&["CLIENT", "LIST"]);
+        let list = server.client().query(&["CLIENT", "LIST"]);
         let lines = list
             .lines()
             .filter(|line| line.starts_with("id=") && !line.contains("|list"));
@@ -366,8 +370,8 @@ fn connections_to_servers_that_stay_are_kept() {
             .collect()
     };
     let mut client = Client::connect(port);
-    wait_until("the proxy has asked for the version", || {
-        !client.ask(&["INFO"]).contains("redis_version:7.0.0\r\n")
+    wait_until("the proxy has queried the version", || {
+        !client.query(&["INFO"]).contains("redis_version:7.0.0\r\n")
     });
     // Each of the two workers has a connection.
     wait_until("the connections are there", || {
@@ -376,7 +380,7 @@ fn connections_to_servers_that_stay_are_kept() {
     let before = servers.each_ref().map(connected);
     for turn in 0..20 {
         reload(&proxy, &config(6000 + turn, 2));
-        assert_eq!(client.ask(&["SET", &format!("k{turn}"), "v"]), "+OK\r\n");
+        assert_eq!(client.query(&["SET", &format!("k{turn}"), "v"]), "+OK\r\n");
     }
     assert_eq!(servers.each_ref().map(connected), before);
 
@@ -390,7 +394,7 @@ fn connections_to_servers_that_stay_are_kept() {
 /// Whether the kernel sends keep-alive probes for a connection of the proxy.
 fn is_kept_alive(port: u16) -> bool {
     let mut client = Client::connect(port);
-    assert_eq!(client.ask(&["PING"]), "+PONG\r\n");
+    assert_eq!(client.query(&["PING"]), "+PONG\r\n");
     let ends = format!(
         " 0100007F:{port:04X} 0100007F:{:04X} ",
         client.stream.local_addr().unwrap().port()
@@ -418,7 +422,9 @@ fn tcpkeepalive_applies_at_the_start_and_after_reloads_and_drains() {
         assert_eq!(is_kept_alive(port), expected, "after a reload");
     }
     assert_eq!(proxy.post("/mgmt/v1/lifecycle/drain").status, 202);
-    wait_until("it accepts nobody", || Client::try_connect(port).is_err());
+    wait_until("the proxy refuses connections", || {
+        Client::try_connect(port).is_err()
+    });
     assert_eq!(proxy.post("/mgmt/v1/lifecycle/undrain").status, 202);
     wait_until("it accepts again", || Client::try_connect(port).is_ok());
     assert!(is_kept_alive(port), "after a drain that was undone");
@@ -443,11 +449,11 @@ fn an_ejected_server_of_a_strict_pool_returns_after_a_reload() {
     let proxy = Proxy::start(&first, &["--watch-interval", "0s"]);
     server.kill();
     let mut client = Client::connect(port);
-    assert_eq!(client.ask(&["GET", "k"]), "-ERR Connection refused\r\n");
+    assert_eq!(client.query(&["GET", "k"]), "-ERR Connection refused\r\n");
     reload(&proxy, &second);
     server.revive();
     wait_until("the server is taken back", || {
-        client.ask(&["GET", "k"]) == "$-1\r\n"
+        client.query(&["GET", "k"]) == "$-1\r\n"
     });
 }
 
@@ -458,7 +464,7 @@ fn a_pool_with_a_new_address_closes_its_clients_after_their_replies() {
     let config = |port: u16| pool("p", port, &["redis: true"], &[server.entry("a")]);
     let proxy = Proxy::start(&config(old), &["--watch-interval", "0s"]);
     let mut client = Client::connect(old);
-    client.ask(&["SET", "k", "v"]);
+    client.query(&["SET", "k", "v"]);
     reload(&proxy, &config(new));
     assert!(client.is_closed());
     assert!(Client::try_connect(old).is_err());

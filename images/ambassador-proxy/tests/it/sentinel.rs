@@ -57,7 +57,7 @@ fn local(redis: &Redis) -> String {
 
 /// Sets the key `first`. Only on a machine so busy that the first discovery has failed may this take several attempts.
 fn assert_first_request_works(proxy: &Proxy, client: &mut Client) {
-    let mut set = || client.ask(&["SET", "first", "1"]) == "+OK\r\n";
+    let mut set = || client.query(&["SET", "first", "1"]) == "+OK\r\n";
     if !set() {
         proxy.wait_for_log(&["primary discovery failed"]);
         wait_until("the primary is found", set);
@@ -78,7 +78,7 @@ fn a_client_that_waits_for_a_frozen_primary_is_disconnected_at_the_failover() {
     let mut client = Client::connect(port);
     assert_first_request_works(&proxy, &mut client);
     assert_eq!(proxy.post("/mgmt/v1/reload").status, 200);
-    assert_eq!(client.ask(&["GET", "first"]), "$1\r\n1\r\n");
+    assert_eq!(client.query(&["GET", "first"]), "$1\r\n1\r\n");
 
     group.primary.process().freeze();
     client.send(b"GET first\r\n");
@@ -95,7 +95,7 @@ fn a_client_that_waits_for_a_frozen_primary_is_disconnected_at_the_failover() {
     assert!(client.is_closed());
 
     let mut client = Client::connect(port);
-    assert_eq!(client.ask(&["SET", "second", "2"]), "+OK\r\n");
+    assert_eq!(client.query(&["SET", "second", "2"]), "+OK\r\n");
     assert_eq!(group.replica.ask(&["get", "second"]), "2");
     assert_eq!(proxy.metric("ambassador_proxy_proxy_reloads_total"), 1.0);
 }
@@ -112,21 +112,23 @@ fn a_promoted_replica_gets_the_writes_before_sentinel_names_it() {
 
     let mut operator = Client::connect(sentinel.port);
     wait_until("the proxy listens", || {
-        operator.ask(&["CLIENT", "LIST"]).contains("cmd=subscribe")
+        operator
+            .query(&["CLIENT", "LIST"])
+            .contains("cmd=subscribe")
     });
     wait_until("the replica is promoted", || {
         let is_promoted = replica.is_primary();
         if !is_promoted {
-            operator.ask(&["SENTINEL", "FAILOVER", GROUP]);
+            operator.query(&["SENTINEL", "FAILOVER", GROUP]);
         }
         is_promoted
     });
     // After this reply, the Sentinel has also sent the messages that it had published before.
-    operator.ask(&["PING"]);
+    operator.query(&["PING"]);
     sentinel.process.freeze();
 
     wait_until("writes reach the new primary", || {
-        Client::ask_once(port, &["SET", "second", "2"]);
+        Client::query_once(port, &["SET", "second", "2"]);
         replica.ask(&["get", "second"]) == "2"
     });
 }
@@ -148,7 +150,7 @@ fn sentinels_that_are_stale_or_lack_the_name_are_not_believed() {
     let proxy = Proxy::start(&pool(port, &ports, ""), &[]);
 
     let mut client = Client::connect(port);
-    let reply = client.ask(&["SET", "key", "1"]);
+    let reply = client.query(&["SET", "key", "1"]);
     assert!(
         reply.contains("no Sentinel has named the primary"),
         "{reply}"
@@ -158,14 +160,14 @@ fn sentinels_that_are_stale_or_lack_the_name_are_not_believed() {
     wait_until("the health check has the reason", || {
         proxy
             .servers_error()
-            .contains("says that it is not a primary")
+            .contains("reports that it is not a primary")
     });
 
     let keys = format!("  sentinel_password_file: {}\n", password.display());
     fs::write(&proxy.file, pool(port, &ports, &keys)).unwrap();
     assert_eq!(proxy.post("/mgmt/v1/reload").status, 200);
     wait_until("the primary is found", || {
-        client.ask(&["SET", "key", "1"]) == "+OK\r\n"
+        client.query(&["SET", "key", "1"]) == "+OK\r\n"
     });
     assert_eq!(primary.ask(&["get", "key"]), "1");
 }
@@ -179,7 +181,7 @@ fn the_most_recent_failover_counts_if_two_servers_claim_to_be_the_primary() {
     let _proxy = Proxy::start(&pool(port, &[stale.port, recent.port], ""), &[]);
 
     wait_until("writes reach the present primary", || {
-        Client::ask_once(port, &["SET", "key", "1"]);
+        Client::query_once(port, &["SET", "key", "1"]);
         present.ask(&["get", "key"]) == "1"
     });
 }
@@ -228,7 +230,7 @@ fn a_sentinel_with_a_lower_epoch_is_believed_when_the_known_primary_is_gone() {
     former.kill();
     new.process.signal(testing::Signal::SIGCONT);
     wait_until("writes reach the present primary", || {
-        Client::ask_once(port, &["SET", "key", "1"]) == "+OK\r\n"
+        Client::query_once(port, &["SET", "key", "1"]) == "+OK\r\n"
     });
 }
 
@@ -242,15 +244,15 @@ fn a_primary_that_has_become_a_replica_gets_no_requests() {
     assert_first_request_works(&proxy, &mut client);
 
     primary.ask(&["replicaof", "127.0.0.1", &free_port().to_string()]);
-    assert_eq!(Client::ask_once(port, &["SET", "first", "2"]), "");
+    assert_eq!(Client::query_once(port, &["SET", "first", "2"]), "");
     assert!(client.is_closed());
-    assert_eq!(Client::ask_once(port, &["GET", "first"]), "");
+    assert_eq!(Client::query_once(port, &["GET", "first"]), "");
     wait_until("the health check has the reason", || {
         proxy.servers_error().contains("not a primary")
     });
 
     primary.ask(&["replicaof", "no", "one"]);
     wait_until("the server gets requests again", || {
-        Client::ask_once(port, &["GET", "first"]) == "$1\r\n1\r\n"
+        Client::query_once(port, &["GET", "first"]) == "$1\r\n1\r\n"
     });
 }

@@ -6,7 +6,7 @@ use testing::{Signal, http};
 
 use crate::support::{self, Client, Load, Proxy, Server, free_port, request, wait_until};
 
-/// A grace that no test waits for. A process that ends with it has not ended because of the grace.
+/// A grace period that no test waits for, so it is never the reason why a process exits.
 const ENDLESS: &str = "1h";
 
 struct Setting {
@@ -44,29 +44,29 @@ fn sigterm_under_load_fails_no_request() {
     let load = load(&setting, 20);
     setting.proxy.child.signal(Signal::SIGTERM);
     wait_until("it is not ready", || setting.proxy.ready_status() == 503);
-    wait_until("it accepts nobody", || {
+    wait_until("the proxy refuses connections", || {
         Client::try_connect(setting.ports[0]).is_err()
     });
     // The clients still send requests, and disconnect within the grace.
     load.wait_for_rounds(1000);
     assert!(setting.proxy.child.is_running());
-    let answered = load.finish().answers;
+    let served = load.finish().answers;
     assert_eq!(setting.proxy.child.end().code(), Some(0));
-    println!("{answered} requests answered");
+    println!("{served} requests served");
 }
 
 #[test]
 fn a_client_that_pauses_is_served_until_it_leaves() {
     let mut setting = setting(ENDLESS);
     let mut client = Client::connect(setting.ports[0]);
-    assert_eq!(client.ask(&["SET", "k", "v"]), "+OK\r\n");
+    assert_eq!(client.query(&["SET", "k", "v"]), "+OK\r\n");
     setting.proxy.child.signal(Signal::SIGTERM);
-    let asked = Instant::now();
+    let signalled_at = Instant::now();
     wait_until("the client has paused for two seconds", || {
-        asked.elapsed() > Duration::from_secs(2) || !setting.proxy.child.is_running()
+        signalled_at.elapsed() > Duration::from_secs(2) || !setting.proxy.child.is_running()
     });
 
-    assert_eq!(client.ask(&["GET", "k"]), "$1\r\nv\r\n");
+    assert_eq!(client.query(&["GET", "k"]), "$1\r\nv\r\n");
 
     drop(client);
     assert_eq!(setting.proxy.child.end().code(), Some(0));
@@ -77,7 +77,7 @@ fn a_client_that_pauses_is_served_until_it_leaves() {
 fn idle_connections_do_not_delay_the_shutdown() {
     let mut setting = setting(ENDLESS);
     let mut idle: Vec<Client> = (0..5).map(|_| Client::connect(setting.ports[0])).collect();
-    idle[0].ask(&["SET", "k", "v"]);
+    idle[0].query(&["SET", "k", "v"]);
     setting.proxy.child.signal(Signal::SIGTERM);
     assert_eq!(setting.proxy.child.end().code(), Some(0));
     assert!(idle.iter_mut().all(Client::is_closed));
@@ -94,8 +94,8 @@ fn idle_clients_are_disconnected_when_the_grace_is_over() {
             .take(10)
             .map(|port| Client::connect(*port))
             .collect();
-        idle[0].ask(&["SET", "k", "v"]);
-        idle[1].ask_memcache("get k\r\n");
+        idle[0].query(&["SET", "k", "v"]);
+        idle[1].query_memcache("get k\r\n");
         let start = Instant::now();
         setting.proxy.child.signal(signal);
         assert_eq!(setting.proxy.child.end().code(), Some(0));
@@ -132,7 +132,7 @@ fn unanswered_requests_end_when_the_grace_is_over() {
 }
 
 #[test]
-fn a_request_in_flight_is_answered_before_the_process_exits() {
+fn a_request_in_flight_is_served_before_the_process_exits() {
     let mut setting = setting(ENDLESS);
     setting.servers[0].freeze();
     let mut client = Client::connect(setting.ports[0]);
@@ -150,7 +150,7 @@ fn a_request_in_flight_is_answered_before_the_process_exits() {
 }
 
 #[test]
-fn the_third_signal_ends_the_process_at_once() {
+fn the_third_signal_stops_the_process_at_once() {
     let mut setting = setting(ENDLESS);
     let busy = load(&setting, 2);
     for expected in ["drain", "drain", "abort"] {
@@ -178,7 +178,9 @@ fn a_drain_can_be_undone() {
         assert_eq!(setting.proxy.post("/mgmt/v1/lifecycle/drain").status, 202);
         wait_until("it is not ready", || setting.proxy.ready_status() == 503);
         for port in [redis, cache] {
-            wait_until("it accepts nobody", || Client::try_connect(port).is_err());
+            wait_until("the proxy refuses connections", || {
+                Client::try_connect(port).is_err()
+            });
         }
         assert_eq!(
             http::get(setting.proxy.probe, "/livez").unwrap().status,
@@ -190,7 +192,7 @@ fn a_drain_can_be_undone() {
         wait_until("it is ready", || setting.proxy.ready_status() == 200);
         wait_until("it accepts again", || Client::try_connect(cache).is_ok());
         let mut client = Client::connect(redis);
-        assert_eq!(client.ask(&["SET", "k", "v"]), "+OK\r\n");
+        assert_eq!(client.query(&["SET", "k", "v"]), "+OK\r\n");
     }
     load.finish();
 }

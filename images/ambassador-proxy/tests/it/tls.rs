@@ -85,7 +85,7 @@ fn small_and_large_values_pass_through_tls_to_redis_and_memcached() {
     let mut client = Client::connect(ports[0]);
     client.send(&request(&["SET", "large", &value]));
     assert_eq!(client.resp().unwrap(), OK.as_bytes());
-    assert!(client.ask(&["GET", "large"]) == format!("$12000000\r\n{value}\r\n"));
+    assert!(client.query(&["GET", "large"]) == format!("$12000000\r\n{value}\r\n"));
     assert_eq!(server.ask(&["-n", "1", "strlen", "large"]), "12000000");
 }
 
@@ -164,7 +164,7 @@ fn clients_and_the_log_learn_why_tls_fails() {
         let mut client = Client::connect(ports[index]);
         let mut reply = String::new();
         let has_come = testing::wait::came(|| {
-            reply = client.ask(&["SET", "key", "1"]);
+            reply = client.query(&["SET", "key", "1"]);
             reply == OK || reply.contains(expected)
         });
         assert!(has_come && reply.contains(expected), "{keys}: {reply}");
@@ -192,15 +192,15 @@ fn certificates_are_replaced_one_file_after_the_other_without_a_failed_request()
     );
     let proxy = Proxy::start(&pool("db", port, server_port, &keys), &["--workers", "1"]);
     let mut client = Client::connect(port);
-    let ask_on_new_connection = |client: &mut Client| {
+    let query_on_new_connection = |client: &mut Client| {
         server.ask(&["client", "kill", "type", "normal"]);
         proxy.wait_for_no_connections();
-        client.ask(&["SET", "key", "1"])
+        client.query(&["SET", "key", "1"])
     };
 
     let next = new.sign("proxy");
     fs::copy(&next.cert, &in_use.cert).unwrap();
-    assert_eq!(ask_on_new_connection(&mut client), OK);
+    assert_eq!(query_on_new_connection(&mut client), OK);
     let check = run(&format!("check -c {}", proxy.file.display()), dir.path());
     assert!(
         check
@@ -214,7 +214,7 @@ fn certificates_are_replaced_one_file_after_the_other_without_a_failed_request()
     fs::copy(&next.key, &in_use.key).unwrap();
     fs::copy(&new.ca, &ca).unwrap();
     assert_eq!(proxy.post("/mgmt/v1/reload").status, 200);
-    assert_eq!(client.ask(&["SET", "key", "2"]), OK);
+    assert_eq!(client.query(&["SET", "key", "2"]), OK);
 
     let certificate = new.sign("127.0.0.1");
     let options = new
@@ -224,14 +224,14 @@ fn certificates_are_replaced_one_file_after_the_other_without_a_failed_request()
         server.ask(&[&["config", "set"][..], &options].concat()),
         "OK"
     );
-    assert_eq!(client.ask(&["SET", "key", "3"]), OK);
-    assert_eq!(ask_on_new_connection(&mut client), OK);
+    assert_eq!(client.query(&["SET", "key", "3"]), OK);
+    assert_eq!(query_on_new_connection(&mut client), OK);
 
     // An authority that was removed from the file is not trusted any more.
     fs::copy(&old.ca, &ca).unwrap();
-    assert!(ask_on_new_connection(&mut client).contains("is not trusted"));
+    assert!(query_on_new_connection(&mut client).contains("is not trusted"));
     fs::copy(&new.ca, &ca).unwrap();
     wait_until("requests work again", || {
-        client.ask(&["SET", "key", "4"]) == OK
+        client.query(&["SET", "key", "4"]) == OK
     });
 }

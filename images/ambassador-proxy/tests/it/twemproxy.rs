@@ -34,40 +34,40 @@ const PASSWORD: [&str; 2] = ["--requirepass", "right"];
 
 suite! {
     test_commands {
-        test_linsert ALL Redis [] "" |mut play| play.say("
+        test_linsert ALL Redis [] "" |mut play| play.check("
             RPUSH l Hello World => :2
             LINSERT l BEFORE World There => :3
             LRANGE l 0 -1 => *3 $5 Hello $5 There $5 World");
-        test_exists ALL Redis [] "" |mut play| play.say("
+        test_exists ALL Redis [] "" |mut play| play.check("
             SET here foo => +OK
             EXISTS here => :1
             EXISTS gone => :0");
-        test_lpush_lrange ALL Redis [] "" |mut play| play.say("
+        test_lpush_lrange ALL Redis [] "" |mut play| play.check("
             LRANGE l 0 -1 => *0
             LPUSH l 1 2 3 => :3
             LRANGE l 0 -1 => *3 $1 3 $1 2 $1 1");
-        test_hscan ALL Redis [] "" |mut play| play.say("
+        test_hscan ALL Redis [] "" |mut play| play.check("
             HMSET a k1 v1 k2 v2 => +OK
             HSCAN a 0 => *2 $1 0 *4 $2 k1 $2 v1 $2 k2 $2 v2
             HSCAN a 0 MATCH k2 => *2 $1 0 *2 $2 k2 $2 v2");
         test_hscan_large ALL Redis [] "" scan_a_large_hash;
-        test_zscan ALL Redis [] "" |mut play| play.say("
+        test_zscan ALL Redis [] "" |mut play| play.check("
             ZADD a 1 a 2 b 3 c => :3
             ZSCAN a 0 => *2 $1 0 *6 $1 a $1 1 $1 b $1 2 $1 c $1 3
             ZSCAN a 0 MATCH a => *2 $1 0 *2 $1 a $1 1");
-        test_sscan ALL Redis [] "" |mut play| play.say("
+        test_sscan ALL Redis [] "" |mut play| play.check("
             SADD a 1 2 3 => :3
             SSCAN a 0 => *2 $1 0 *3 $1 1 $1 2 $1 3
             SSCAN a 0 MATCH 1 => *2 $1 0 *1 $1 1");
     }
     test_basic {
-        test_setget ALL Redis [] "" |mut play| play.say("
+        test_setget ALL Redis [] "" |mut play| play.check("
             SET k v => +OK
             GET k => $1 v");
         test_msetnx ALL Redis [] "" |mut play| {
             play.refuse("MSETNX a 1 b 2", "-ERR 'msetnx' is not supported by the proxy");
         };
-        test_null_key ALL Redis [] "" |mut play| play.say("
+        test_null_key ALL Redis [] "" |mut play| play.check("
             SET _ v => +OK
             GET _ => $1 v
             SET _ _ => +OK
@@ -75,23 +75,23 @@ suite! {
             MSET _ val k v => +OK
             GET _ => $3 val");
         test_ping_quit ALL Redis [] "" |mut play| {
-            play.say("PING => +PONG");
+            play.check("PING => +PONG");
             play.quit();
         };
         test_slow_req_lua ALL Redis [] "timeout: 400" |mut play| {
-            play.say("EVAL while\ttrue\tdo\tend 1 t => -ERR Connection timed out");
+            play.check("EVAL while\ttrue\tdo\tend 1 t => -ERR Connection timed out");
         };
-        test_fast_req_lua ALL Redis [] "" |mut play| play.say(
+        test_fast_req_lua ALL Redis [] "" |mut play| play.check(
             "EVAL local\tx=0;for\ti=1,100,1\tdo\tx=x+i;end;return\tx 1 t => :5050");
         test_signal ALL Redis [] "" signals_are_logged;
         test_nc_stats ALL Redis [] "" statistics_count_requests;
-        test_issue_323 ALL Redis [] "" |mut play| play.say(
+        test_issue_323 ALL Redis [] "" |mut play| play.check(
             "EVAL return{1,redis.call('set','x','1')} 1 t => *2 :1 +OK");
     }
     test_mget_mset {
         test_mget_mset ALL Redis [] "" |mut play| play.mget_mset(10, 5, 5);
         test_mget_mset_on_key_not_exist ALL Redis [] "" |mut play| {
-            play.say("
+            play.check("
                 MSET k1 a k2 b k3 c => +OK
                 MGET x1 k3 x2 k1 k2 x3 => *6 $-1 $1 c $-1 $1 a $1 b $-1
                 DEL x1 k3 x2 k1 k2 x3 => :3
@@ -123,11 +123,11 @@ suite! {
         };
         test_multi_delete_normal ALL Redis [] "" |mut play| play.mget_mset(100, 8, 8);
         test_multi_delete_on_readonly ALL Redis [] "" |mut play| {
-            let reply = play.servers[0].client().ask(&["REPLICAOF", "127.0.0.1", "1"]);
+            let reply = play.servers[0].client().query(&["REPLICAOF", "127.0.0.1", "1"]);
             assert!(reply.starts_with("+OK"), "{reply}");
             let refused = "-READONLY You can't write against a read only replica.";
             let split = if play.part == Friendly { refused } else { "-ERR Invalid argument" };
-            play.say(&format!("DEL @a => {refused}\nDEL @b => :0\nDEL @a @b => {split}"));
+            play.check(&format!("DEL @a => {refused}\nDEL @b => :0\nDEL @a @b => {split}"));
         };
         test_multi_delete_on_backend_down ALL Redis [] "timeout: 5000" |mut play| {
             play.fail_with_servers(&["DEL @a"], "DEL @a @b @a1");
@@ -135,7 +135,7 @@ suite! {
         test_multi_delete_20140525 ALL Redis [] "" |mut play| {
             let keys: Vec<String> = (0..126).map(|n| format!("key-{n}")).collect();
             let line = |name: &str| format!("{name} {}", keys.join(" "));
-            play.say(&format!("{} => *126{}\n{} => :0", line("MGET"), " $-1".repeat(126), line("DEL")));
+            play.check(&format!("{} => *126{}\n{} => :0", line("MGET"), " $-1".repeat(126), line("DEL")));
         };
     }
     test_mget_large_binary {
@@ -143,20 +143,20 @@ suite! {
         test_mget_binary_value ALL Redis [] "" |mut play| play.mget_mset(5, 5, testing::rng::amount(1, 16) * 1024 * 1025);
     }
     test_pipeline {
-        test_pipeline ALL Redis [] "" |mut play| play.say_at_once("
+        test_pipeline ALL Redis [] "" |mut play| play.check_at_once("
             SET a a1 => +OK
             GET a => $2 a1
             ZADD z 1 z1 => :1
             ZADD z 4 z2 => :1
             ZINCRBY z 1 z1 => $1 2
             ZRANGE z 0 5 WITHSCORES => *4 $2 z1 $1 2 $2 z2 $1 4");
-        test_invalid_pipeline ALL Redis [] "" |mut play| play.say_at_once("
+        test_invalid_pipeline ALL Redis [] "" |mut play| play.check_at_once("
             SET a 1 => +OK
             SET b 2 => +OK
             LPUSH a 3 => -WRONGTYPE Operation against a key holding the wrong kind of value
             SET d 4 => +OK
             GET a => $1 1");
-        test_parse_error_raised ALL Redis [] "" |mut play| play.say_at_once("
+        test_parse_error_raised ALL Redis [] "" |mut play| play.check_at_once("
             SET a 1 => +OK
             ZREM b => -ERR wrong number of arguments for 'zrem' command
             SET b 2 => +OK");
@@ -169,7 +169,7 @@ suite! {
             assert_eq!(play.client.resp().unwrap(), b"+PONG\r\n");
         };
         test_pingpong ALL Redis [] "" |mut play| {
-            play.say("PING => +PONG");
+            play.check("PING => +PONG");
             assert_eq!(play.statistics()["client_err"], 0);
         };
         test_quit ALL Redis [] "" |mut play| play.quit();
@@ -185,7 +185,7 @@ suite! {
         };
     }
     test_auth {
-        test_auth_basic ALL Redis PASSWORD "redis_auth: right" |mut play| play.say("
+        test_auth_basic ALL Redis PASSWORD "redis_auth: right" |mut play| play.check("
             PING => -NOAUTH Authentication required
             SET k v => -NOAUTH Authentication required
             AUTH wrong => -ERR invalid password
@@ -195,21 +195,21 @@ suite! {
             GET k => $1 v
             AUTH wrong => -ERR invalid password
             GET k => -NOAUTH Authentication required");
-        test_nopass_on_proxy ALL Redis PASSWORD "" |mut play| play.say("
+        test_nopass_on_proxy ALL Redis PASSWORD "" |mut play| play.check("
             PING => +PONG
             SET k v => -NOAUTH Authentication required.
             AUTH any => -ERR Client sent AUTH, but no password is set");
         test_badpass_on_proxy ALL Redis PASSWORD "redis_auth: wrong" |mut play| {
-            play.say("GET k => -NOAUTH Authentication required\nAUTH wrong => +OK\nPING => +PONG");
+            play.check("GET k => -NOAUTH Authentication required\nAUTH wrong => +OK\nPING => +PONG");
             let theirs = play.part == Nutcracker;
             let refused = if theirs { "-NOAUTH Authentication required." } else {
                 "-ERR the server refused the password, user or database of its pool"
             };
-            play.say(&format!("GET k => {refused}"));
+            play.check(&format!("GET k => {refused}"));
         };
     }
     test_gets {
-        test_basic ALL Memcache [] "" |mut play| play.say("
+        test_basic ALL Memcache [] "" |mut play| play.check("
             set k 0 0 1|v => STORED
             get k => VALUE k 0 1 v END
             incr k 1 => CLIENT_ERROR cannot increment or decrement non-numeric value
@@ -219,39 +219,39 @@ suite! {
         test_mget_mset_large ALL Memcache [] "" |mut play| {
             (179..1000).step_by(179).for_each(|count| play.multiget(count));
         };
-        test_mget_mset_key_not_exists ALL Memcache [] "" |mut play| play.say("
+        test_mget_mset_key_not_exists ALL Memcache [] "" |mut play| play.check("
             set k 0 0 1|v => STORED
             get x k => VALUE k 0 1 v END
             delete k => DELETED
             get x k => END");
     }
-    // nutcracker cannot reload its configuration, but its test cases say what a reload should do.
+    // nutcracker cannot reload its configuration, but its test cases describe what a reload should do.
     test_reload {
         test_reload_with_old_conf OURS Redis [] "" |mut play| {
-            play.say("SET k v => +OK");
+            play.check("SET k v => +OK");
             play.reload(|config| config.to_owned());
-            play.say("GET k => $1 v");
+            play.check("GET k => $1 v");
         };
         test_new_port OURS Redis [] "" |mut play| {
-            play.say("SET k v => +OK");
+            play.check("SET k v => +OK");
             let (old, new) = (play.port, free_port());
             play.reload(|config| config.replace(&old.to_string(), &new.to_string()));
             assert!(Client::try_connect(old).is_err(), "the old port is still open");
             play.client = Client::connect(new);
-            play.say("GET k => $1 v");
+            play.check("GET k => $1 v");
         };
         test_pool_add_del OURS Redis [] "" |mut play| {
-            play.say("SET k v => +OK");
+            play.check("SET k v => +OK");
             let (first, second) = (play.port, free_port());
             let other = |config: &str| {
                 config.replace("ntest", "other").replace(&first.to_string(), &second.to_string())
             };
             play.reload(|config| config.to_owned() + &other(config));
-            play.say("GET k => $1 v");
+            play.check("GET k => $1 v");
             play.client = Client::connect(second);
-            play.say("GET k => $1 v");
+            play.check("GET k => $1 v");
             play.reload(other);
-            play.say("GET k => $1 v");
+            play.check("GET k => $1 v");
             assert!(Client::try_connect(first).is_err(), "the pool that is gone still listens");
         };
     }
@@ -271,7 +271,7 @@ fn scan_a_large_hash(mut play: Play) {
     assert_eq!(play.next(), "+OK");
     let (mut cursor, mut found) = ("0".to_owned(), BTreeSet::new());
     loop {
-        let reply = play.client.ask(&["HSCAN", "a", &cursor, "COUNT", "10"]);
+        let reply = play.client.query(&["HSCAN", "a", &cursor, "COUNT", "10"]);
         found.extend(
             reply
                 .lines()
@@ -286,7 +286,7 @@ fn scan_a_large_hash(mut play: Play) {
     assert_eq!(found.len(), 1000);
 }
 
-/// nutcracker also logs `SEGV`, which ends it. With this proxy, only the kernel and the orchestrator report that
+/// nutcracker also logs `SEGV`, which terminates it. With this proxy, only the kernel and the orchestrator report that
 /// signal.
 fn signals_are_logged(mut play: Play) {
     for (signal, name) in [
@@ -304,12 +304,12 @@ fn signals_are_logged(mut play: Play) {
             log.to_lowercase().contains(name)
         });
     }
-    play.say("PING => +PONG");
+    play.check("PING => +PONG");
 }
 
 fn statistics_count_requests(mut play: Play) {
     for number in 0..10 {
-        play.say(&format!(
+        play.check(&format!(
             "SET kkk-{number} v => +OK\nGET kkk-{number} => $1 v"
         ));
     }
@@ -325,7 +325,7 @@ fn statistics_count_requests(mut play: Play) {
         sum(&play, "requests") == 20 && sum(&play, "responses") == 20
     });
     let keys: Vec<String> = (0..10).map(|number| format!("kkk-{number}")).collect();
-    play.say(&format!(
+    play.check(&format!(
         "MGET {} => *10{}",
         keys.join(" "),
         " $1 v".repeat(10)

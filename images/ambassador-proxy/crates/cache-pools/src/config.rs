@@ -96,9 +96,9 @@ pub struct SlotRange {
 /// How the caller of the core encrypts connections to servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsConfig {
-    /// File with the certificates of the trusted authorities. `None` means the public CAs.
+    /// File with the trusted CA certificates. `None` means the system's CA bundle.
     pub ca: Option<PathBuf>,
-    /// File with the certificate that the proxy shows to servers. Set together with `key`.
+    /// File with the certificate that the proxy presents to servers. Set together with `key`.
     pub cert: Option<PathBuf>,
     /// File with the private key of `cert`.
     pub key: Option<PathBuf>,
@@ -123,7 +123,7 @@ pub struct PoolConfig {
     pub timeout: Option<Duration>,
     /// How many new clients the kernel queues until the proxy accepts them.
     pub backlog: u32,
-    /// Most clients at the same time. 0 means no limit.
+    /// Maximum number of clients. 0 means no limit.
     pub client_connections: u32,
     /// Whether TCP keep-alive probes are sent to clients.
     pub tcpkeepalive: bool,
@@ -157,7 +157,7 @@ pub struct PoolConfig {
     pub flush_all: bool,
     /// Longest request of a client, in bytes.
     pub request_max: u64,
-    /// Most connections to servers that single clients have for themselves, in all workers together.
+    /// Maximum number of dedicated server connections, across all workers.
     pub own_connections: u32,
     /// Whether a transaction with keys on several servers runs as one transaction on each. Otherwise it is refused.
     pub split_transactions: bool,
@@ -165,12 +165,12 @@ pub struct PoolConfig {
     pub keyspace_commands: bool,
     /// Whether each client has a dedicated connection to the only server, and all commands pass unchanged.
     pub passthrough: bool,
-    /// Whether the servers are nodes of a Redis Cluster. The caller asks the cluster for its primaries, and then gives
-    /// the core a configuration with these as `servers`.
+    /// Whether the servers are nodes of a Redis Cluster. The caller queries the cluster for its primaries, and then
+    /// gives the core a configuration with these as `servers`.
     pub cluster: bool,
-    /// Which server of a cluster has which slots. Empty until a node has answered.
+    /// Which server of a cluster has which slots. Empty until a node has responded.
     pub slots: Vec<SlotRange>,
-    /// The name under which Sentinels know the primary. The caller asks the Sentinels, and then gives the core a
+    /// The name under which Sentinels know the primary. The caller queries the Sentinels, and then gives the core a
     /// configuration with the primary as its only server.
     pub sentinel: Option<String>,
     /// Redis user that belongs to `sentinel_password_file`.
@@ -181,8 +181,8 @@ pub struct PoolConfig {
     pub tls: Option<TlsConfig>,
     /// Redis user that belongs to `server_password_file`.
     pub server_user: Option<String>,
-    /// File with the password of the servers, which replaces `redis_auth` for them. The caller logs in with it before
-    /// it reports a connection as up, so the core must not send `RESET`, which logs out.
+    /// File with the password of the servers, which replaces `redis_auth` for them. The caller authenticates with it
+    /// before it reports a connection as up, so the core must not send `RESET`, which logs out.
     pub server_password_file: Option<PathBuf>,
 }
 
@@ -292,7 +292,7 @@ impl Default for PoolConfig {
 }
 
 impl PoolConfig {
-    /// Whether Sentinels or the nodes of a cluster say which servers the pool has.
+    /// Whether the pool's servers are discovered from Sentinels or cluster nodes.
     pub fn has_discovery(&self) -> bool {
         self.cluster || self.sentinel.is_some()
     }
@@ -306,6 +306,12 @@ impl PoolConfig {
                 weight: server.weight,
             })
             .collect()
+    }
+
+    /// The sum of the weights of all servers.
+    pub fn total_weight(&self) -> u64 {
+        let weights = self.servers.iter().map(|server| u64::from(server.weight));
+        weights.sum()
     }
 
     /// Where keys are while no server is ejected.

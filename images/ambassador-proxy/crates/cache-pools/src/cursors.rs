@@ -38,7 +38,7 @@ pub struct Cursors {
 }
 
 impl Cursors {
-    /// The number that a client gets, in a pool with so many servers.
+    /// The number that a client gets, in a pool of `servers` servers.
     pub fn encode(&self, cursor: Cursor, servers: u64) -> u64 {
         let position =
             u128::from(cursor.server_cursor) * u128::from(servers) + u128::from(cursor.server);

@@ -24,7 +24,7 @@ pub trait ServerHooks: Any + Debug + Send + Sync {
     /// Notes that a connection has failed or was closed, so the server may have another address.
     fn connection_lost(&self) {}
 
-    /// Asks for a new look at the cluster or the Sentinels, because keys of this server may be on another one.
+    /// Requests another round of discovery, because keys of this server may be on another one.
     fn request_discovery(&self) {}
 
     /// Notes why a connection to the server, or a request on it, has failed.
@@ -75,7 +75,7 @@ pub struct PoolHealth {
     pub has_logged_flush_all: AtomicBool,
     /// Number of connected clients. Stays the same when the pool gets another configuration.
     pub clients: Arc<AtomicU32>,
-    /// Number of connections to servers that clients have for themselves. Stays the same when the pool gets another
+    /// Number of dedicated server connections. Stays the same when the pool gets another
     /// configuration.
     pub own_connections: Arc<AtomicU32>,
     /// The database numbers that clients have used.
@@ -92,7 +92,7 @@ pub struct PoolHealth {
 // === impl Version ===
 
 impl Version {
-    /// The version that is assumed if a server does not tell its own.
+    /// The version that is assumed if a server does not report one.
     pub const UNKNOWN: Version = Version::new(7, 0, 0);
     /// The first memcached whose meta commands have their present form.
     pub const META: Version = Version::new(1, 6, 0);
@@ -198,9 +198,9 @@ impl Server {
         self.failures.load(Relaxed)
     }
 
-    /// Notes that the server has replied, which ends a row of failures.
+    /// Notes that the server has replied, which resets its count of consecutive failures.
     #[inline]
-    pub fn answered(&self) {
+    pub fn note_reply(&self) {
         if self.failures.load(Relaxed) != 0 {
             self.failures.store(0, Relaxed);
         }
@@ -340,7 +340,7 @@ impl PoolHealth {
         self.servers[index].ejected_until_ms.store(until_ms, SeqCst);
     }
 
-    /// Takes back servers whose ejection is over, if the pool has no health checks. As with nutcracker, the next
+    /// Restores servers whose ejection is over, if the pool has no health checks. As with nutcracker, the next
     /// request does this.
     #[inline]
     pub fn restore_due(&self, now_ms: u64) {

@@ -5,7 +5,7 @@
 //! `f32`.
 //!
 //! The functions have no clock and no random numbers of their own, so equal inputs give equal results. When a server is
-//! ejected, the caller says which ones are live, and gets a new [`Placement`].
+//! ejected, the caller passes the list of live servers, and gets a new [`Placement`].
 
 mod hash;
 mod ring;
@@ -13,14 +13,13 @@ mod ring;
 mod tests;
 
 pub(crate) use hash::CRC16_TABLE;
-pub use hash::crc16;
-pub use hash::{Hash, KeyBytes};
+pub use hash::{Hash, KeyBytes, crc16};
 pub use ring::{Distribution, Ring, Slot};
 
 /// Number of keys that [`moved_share`] compares. The standard error of its result is at most 0.5 %.
 pub(crate) const MOVED_SHARE_SAMPLES: u32 = 10_000;
 
-/// A server, with what decides which keys it has.
+/// The label and weight of a server, which determine its keys.
 ///
 /// Lists of members are in the order of nutcracker: shorter labels first, and those of equal length by their bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]

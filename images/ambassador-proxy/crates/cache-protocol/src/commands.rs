@@ -22,11 +22,11 @@ pub enum Route {
     SplitPairs,
     /// Any server, because all of them give the same reply.
     Anywhere,
-    /// The server that has all keys, on a connection that the client has for itself while the command waits.
+    /// The server that has all keys, on a dedicated connection while the command waits.
     Blocking(Layout),
-    /// The server that has all keys, on a connection that the client has for itself until its transaction ends.
+    /// The server that has all keys, on a dedicated connection until its transaction ends.
     Watch,
-    /// The servers of the channels, on connections that the client has for itself.
+    /// The servers of the channels, on dedicated connections.
     Subscribe(Channels),
     /// The servers on which the client has subscribed.
     Unsubscribe(Channels),
@@ -101,9 +101,9 @@ pub struct Command {
     pub name: &'static str,
     /// Which servers get the command.
     pub route: Route,
-    /// Fewest arguments that nutcracker accepts, the name included.
+    /// Minimum number of arguments that nutcracker accepts, the name included.
     pub args_min: u32,
-    /// Most arguments that nutcracker accepts, the name included.
+    /// Maximum number of arguments that nutcracker accepts, the name included.
     pub args_max: u32,
     /// Whether nutcracker 0.5.0 knows the command. Strict pools refuse the others as unknown.
     pub in_nutcracker: bool,
@@ -112,15 +112,15 @@ pub struct Command {
 /// Any number of arguments.
 const ANY: u32 = u32::MAX;
 
-/// The fields of several commands: route, `args_min`, `args_max`, `in_nutcracker`, and the names.
-type Row = (Route, u32, u32, bool, &'static str);
+/// The fields of several commands: route, `args_min`, `args_max`, and the names.
+type Row = (Route, u32, u32, &'static str);
 
-const ROWS: &[Row] = &[
+/// The commands that nutcracker 0.5.0 supports.
+const NUTCRACKER_ROWS: &[Row] = &[
     (
         Route::Key(1),
         2,
         2,
-        true,
         "persist pttl ttl type dump decr get getdel incr strlen hgetall hkeys hlen hvals llen \
          scard smembers zcard",
     ),
@@ -128,7 +128,6 @@ const ROWS: &[Row] = &[
         Route::Key(1),
         3,
         3,
-        true,
         "expire expireat pexpire pexpireat move append decrby getbit getset incrby incrbyfloat \
          setnx hexists hget hstrlen lindex sismember zrank zrevrank zscore",
     ),
@@ -136,218 +135,147 @@ const ROWS: &[Row] = &[
         Route::Key(1),
         4,
         4,
-        true,
         "getrange psetex setbit setex setrange hincrby hincrbyfloat hsetnx lrange lrem lset ltrim \
          zcount zlexcount zincrby zremrangebylex zremrangebyrank zremrangebyscore",
     ),
-    (Route::Key(1), 5, 5, true, "linsert"),
+    (Route::Key(1), 5, 5, "linsert"),
     (
         Route::Key(1),
         2,
         ANY,
-        true,
         "bitcount bitpos bitfield getex set hdel hmget hmset hset hrandfield lpush lpushx rpush \
          rpushx lpop rpop lpos sadd srem srandmember spop smismember pfadd zadd zmscore zpopmax \
          zpopmin zrandmember zrange zrangebylex zrangebyscore zrem zrevrange zrevrangebylex \
          zrevrangebyscore geoadd geodist geohash geopos geosearch restore",
     ),
-    (Route::Scan, 2, ANY, true, "hscan sscan zscan"),
-    (Route::Keys(Layout::Two), 3, 3, true, "rpoplpush"),
-    (Route::Keys(Layout::Two), 4, 4, true, "smove"),
-    (Route::Keys(Layout::Two), 5, 5, true, "lmove"),
+    (Route::Scan, 2, ANY, "hscan sscan zscan"),
+    (Route::Keys(Layout::Two), 3, 3, "rpoplpush"),
+    (Route::Keys(Layout::Two), 4, 4, "smove"),
+    (Route::Keys(Layout::Two), 5, 5, "lmove"),
     (
         Route::Keys(Layout::Two),
         2,
         ANY,
-        true,
         "copy geosearchstore zrangestore",
     ),
     (
         Route::Keys(Layout::From(1)),
         2,
         ANY,
-        true,
         "pfcount pfmerge sdiff sdiffstore sinter sinterstore sunion sunionstore",
     ),
     (
         Route::Keys(Layout::DestinationAndCounted),
         2,
         ANY,
-        true,
         "zdiffstore zinterstore zunionstore",
     ),
     (
         Route::Keys(Layout::Counted(1)),
         2,
         ANY,
-        true,
         "zdiff zinter zunion",
     ),
-    (
-        Route::Keys(Layout::Counted(2)),
-        4,
-        ANY,
-        true,
-        "eval evalsha",
-    ),
-    (Route::Keys(Layout::Sort), 2, ANY, true, "sort"),
-    (Route::Keys(Layout::Radius(6)), 2, ANY, true, "georadius"),
-    (
-        Route::Keys(Layout::Radius(5)),
-        2,
-        ANY,
-        true,
-        "georadiusbymember",
-    ),
-    (Route::SplitArray, 2, ANY, true, "mget"),
-    (Route::SplitSum, 2, ANY, true, "del unlink touch exists"),
-    (Route::SplitPairs, 3, ANY, true, "mset"),
-    (Route::Anywhere, 1, ANY, true, "command"),
-    (Route::Anywhere, 1, ANY, true, "lolwut"),
-    (Route::Local(Local::Ping), 1, 2, true, "ping"),
-    (Route::Local(Local::Quit), 1, ANY, true, "quit"),
-    (Route::Local(Local::Auth), 2, 3, true, "auth"),
-    // nutcracker 0.5.0 does not know the following commands.
-    (Route::Local(Local::Hello), 1, ANY, false, "hello"),
-    (Route::Local(Local::Client), 2, ANY, false, "client"),
-    (Route::Local(Local::Select), 2, 2, false, "select"),
-    (Route::Local(Local::Echo), 2, 2, false, "echo"),
-    (Route::Local(Local::Info), 1, ANY, false, "info"),
-    (Route::Local(Local::Time), 1, 1, false, "time"),
-    (Route::Local(Local::Reset), 1, 1, false, "reset"),
-    (Route::Local(Local::Unwatch), 1, 1, false, "unwatch"),
+    (Route::Keys(Layout::Counted(2)), 4, ANY, "eval evalsha"),
+    (Route::Keys(Layout::Sort), 2, ANY, "sort"),
+    (Route::Keys(Layout::Radius(6)), 2, ANY, "georadius"),
+    (Route::Keys(Layout::Radius(5)), 2, ANY, "georadiusbymember"),
+    (Route::SplitArray, 2, ANY, "mget"),
+    (Route::SplitSum, 2, ANY, "del unlink touch exists"),
+    (Route::SplitPairs, 3, ANY, "mset"),
+    (Route::Anywhere, 1, ANY, "command"),
+    (Route::Anywhere, 1, ANY, "lolwut"),
+    (Route::Local(Local::Ping), 1, 2, "ping"),
+    (Route::Local(Local::Quit), 1, ANY, "quit"),
+    (Route::Local(Local::Auth), 2, 3, "auth"),
+];
+
+/// The commands that nutcracker 0.5.0 does not support.
+const OTHER_ROWS: &[Row] = &[
+    (Route::Local(Local::Hello), 1, ANY, "hello"),
+    (Route::Local(Local::Client), 2, ANY, "client"),
+    (Route::Local(Local::Select), 2, 2, "select"),
+    (Route::Local(Local::Echo), 2, 2, "echo"),
+    (Route::Local(Local::Info), 1, ANY, "info"),
+    (Route::Local(Local::Time), 1, 1, "time"),
+    (Route::Local(Local::Reset), 1, 1, "reset"),
+    (Route::Local(Local::Unwatch), 1, 1, "unwatch"),
     (
         Route::Key(1),
         2,
         ANY,
-        false,
         "expiretime pexpiretime substr bitfield_ro georadius_ro \
          georadiusbymember_ro xadd xack xautoclaim xclaim xdel xlen xpending xrange xrevrange \
          xtrim xsetid hexpire hexpireat hpexpire hpexpireat hexpiretime hpexpiretime hpersist \
          httl hpttl hgetdel hgetex hsetex xackdel xdelex delex digest delifeq",
     ),
-    (Route::Key(2), 3, ANY, false, "object xgroup xinfo"),
+    (Route::Key(2), 3, ANY, "object xgroup xinfo"),
     (
         Route::Keys(Layout::Counted(1)),
         3,
         ANY,
-        false,
         "sintercard zintercard lmpop zmpop",
     ),
     (
         Route::Keys(Layout::Counted(2)),
         4,
         ANY,
-        false,
         "eval_ro evalsha_ro fcall fcall_ro",
     ),
-    (
-        Route::Keys(Layout::Two),
-        2,
-        ANY,
-        false,
-        "lcs rename renamenx",
-    ),
-    (Route::Keys(Layout::From(2)), 2, ANY, false, "bitop"),
-    (Route::Keys(Layout::Pairs), 2, ANY, false, "msetnx"),
-    (Route::Keys(Layout::CountedPairs), 2, ANY, false, "msetex"),
-    (Route::Keys(Layout::Sort), 2, ANY, false, "sort_ro"),
-    (
-        Route::Keys(Layout::Streams),
-        4,
-        ANY,
-        false,
-        "xread xreadgroup",
-    ),
+    (Route::Keys(Layout::Two), 2, ANY, "lcs rename renamenx"),
+    (Route::Keys(Layout::From(2)), 2, ANY, "bitop"),
+    (Route::Keys(Layout::Pairs), 2, ANY, "msetnx"),
+    (Route::Keys(Layout::CountedPairs), 2, ANY, "msetex"),
+    (Route::Keys(Layout::Sort), 2, ANY, "sort_ro"),
+    (Route::Keys(Layout::Streams), 4, ANY, "xread xreadgroup"),
     // The module JSON declares only the first key of this command.
-    (Route::Keys(Layout::AllButLast), 3, ANY, false, "json.mget"),
+    (Route::Keys(Layout::AllButLast), 3, ANY, "json.mget"),
     (
         Route::Blocking(Layout::AllButLast),
         3,
         ANY,
-        false,
         "blpop brpop bzpopmax bzpopmin",
     ),
-    (
-        Route::Blocking(Layout::Two),
-        4,
-        ANY,
-        false,
-        "blmove brpoplpush",
-    ),
-    (
-        Route::Blocking(Layout::Counted(2)),
-        5,
-        ANY,
-        false,
-        "blmpop bzmpop",
-    ),
-    (Route::ScanServers, 2, ANY, false, "scan"),
-    (Route::Transaction, 1, 1, false, "discard exec multi"),
-    (Route::Watch, 2, ANY, false, "watch"),
+    (Route::Blocking(Layout::Two), 4, ANY, "blmove brpoplpush"),
+    (Route::Blocking(Layout::Counted(2)), 5, ANY, "blmpop bzmpop"),
+    (Route::ScanServers, 2, ANY, "scan"),
+    (Route::Transaction, 1, 1, "discard exec multi"),
+    (Route::Watch, 2, ANY, "watch"),
     // A channel has a server, like a key.
-    (Route::Key(1), 3, 3, false, "publish spublish"),
-    (
-        Route::Subscribe(Channels::Plain),
-        2,
-        ANY,
-        false,
-        "subscribe",
-    ),
-    (
-        Route::Subscribe(Channels::Patterns),
-        2,
-        ANY,
-        false,
-        "psubscribe",
-    ),
-    (
-        Route::Subscribe(Channels::Sharded),
-        2,
-        ANY,
-        false,
-        "ssubscribe",
-    ),
-    (
-        Route::Unsubscribe(Channels::Plain),
-        1,
-        ANY,
-        false,
-        "unsubscribe",
-    ),
+    (Route::Key(1), 3, 3, "publish spublish"),
+    (Route::Subscribe(Channels::Plain), 2, ANY, "subscribe"),
+    (Route::Subscribe(Channels::Patterns), 2, ANY, "psubscribe"),
+    (Route::Subscribe(Channels::Sharded), 2, ANY, "ssubscribe"),
+    (Route::Unsubscribe(Channels::Plain), 1, ANY, "unsubscribe"),
     (
         Route::Unsubscribe(Channels::Patterns),
         1,
         ANY,
-        false,
         "punsubscribe",
     ),
     (
         Route::Unsubscribe(Channels::Sharded),
         1,
         ANY,
-        false,
         "sunsubscribe",
     ),
-    (Route::Keyless(Keyless::Script), 2, ANY, false, "script"),
-    (Route::Keyless(Keyless::Function), 2, ANY, false, "function"),
-    (Route::Keyless(Keyless::Keys), 2, 2, false, "keys"),
-    (Route::Keyless(Keyless::Count), 1, 1, false, "dbsize"),
-    (Route::Keyless(Keyless::Flush), 1, ANY, false, "flushdb"),
-    (Route::Keyless(Keyless::PubSub), 2, ANY, false, "pubsub"),
-    (Route::Keyless(Keyless::Wait), 3, ANY, false, "wait waitaof"),
+    (Route::Keyless(Keyless::Script), 2, ANY, "script"),
+    (Route::Keyless(Keyless::Function), 2, ANY, "function"),
+    (Route::Keyless(Keyless::Keys), 2, 2, "keys"),
+    (Route::Keyless(Keyless::Count), 1, 1, "dbsize"),
+    (Route::Keyless(Keyless::Flush), 1, ANY, "flushdb"),
+    (Route::Keyless(Keyless::PubSub), 2, ANY, "pubsub"),
+    (Route::Keyless(Keyless::Wait), 3, ANY, "wait waitaof"),
     (
         Route::Keyless(Keyless::Other),
         1,
         1,
-        false,
         "lastsave randomkey role",
     ),
     (
         Route::Refused(OPERATES),
         1,
         ANY,
-        false,
         "acl asking bgrewriteaof bgsave cluster config debug failover flushall latency \
          migrate module monitor pfdebug pfselftest psync readonly readwrite replconf replicaof \
          restore-asking save shutdown slaveof slowlog swapdb sync",
@@ -369,7 +297,9 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
         commands: Vec::new(),
         slots: [0; SLOTS],
     };
-    for (route, args_min, args_max, in_nutcracker, names) in ROWS {
+    let nutcracker_rows = NUTCRACKER_ROWS.iter().map(|row| (row, true));
+    let other_rows = OTHER_ROWS.iter().map(|row| (row, false));
+    for ((route, args_min, args_max, names), in_nutcracker) in nutcracker_rows.chain(other_rows) {
         for name in names.split_whitespace() {
             if find(&table, name.as_bytes()).is_some() {
                 continue;
@@ -383,7 +313,7 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
                 route: *route,
                 args_min: *args_min,
                 args_max: *args_max,
-                in_nutcracker: *in_nutcracker,
+                in_nutcracker,
             });
             table.slots[slot] = table.commands.len() as u16;
         }
@@ -445,7 +375,7 @@ impl Channels {
 }
 
 impl Command {
-    /// All keys that the command uses. Empty for commands that the proxy refuses or answers itself.
+    /// All keys that the command uses. Empty for commands that the proxy refuses or handles locally.
     pub fn keys(&self, args: Arguments<'_>) -> Vec<Key> {
         match self.route {
             Route::Key(at) => args.keys_from(usize::from(at), 1).take(1).collect(),
@@ -464,7 +394,7 @@ impl Command {
         }
     }
 
-    /// Whether a command with so many arguments, the name included, has the argument that decides the server. The
+    /// Whether a command with `args` arguments, the name included, has the argument that decides the server. The
     /// server replies with an error if the number is wrong for another reason.
     #[inline]
     pub fn takes(&self, args: usize) -> bool {
@@ -476,7 +406,7 @@ impl Command {
         }
     }
 
-    /// Whether nutcracker 0.5.0 accepts the command with so many arguments, the name included.
+    /// Whether nutcracker 0.5.0 accepts the command with `args` arguments, the name included.
     #[inline]
     pub fn takes_strict(&self, args: usize) -> bool {
         let args_max = match (self.route, self.name) {

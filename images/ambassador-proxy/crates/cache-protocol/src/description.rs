@@ -1,4 +1,4 @@
-//! Reads what a Redis server says about a command in its reply to `COMMAND INFO`.
+//! Parses the description of a command in a Redis server's reply to `COMMAND INFO`.
 //!
 //! Source: <https://redis.io/docs/latest/commands/command/>.
 

@@ -106,7 +106,7 @@ pub fn memcache_request(bytes: &[u8], cuts: &[usize]) {
 /// # Panics
 /// As [`resp_request`].
 pub fn memcache_reply(bytes: &[u8], cuts: &[usize], kind: ReplyKind) {
-    let plain = obviously(bytes, |bytes| obvious_answer(bytes, kind));
+    let plain = obviously(bytes, |bytes| obvious_memcache_reply(bytes, kind));
     assert_eq!(
         replies(Protocol::Memcache, kind, bytes, cuts),
         plain,
@@ -176,7 +176,7 @@ fn follow(
                         length > 0 && at + length <= end,
                         "a frame of bytes not shown"
                     );
-                    assert!(least <= length, "said to need {least}, has {length}");
+                    assert!(least <= length, "claimed to need {least}, has {length}");
                     frames.push((length, detail));
                     at += length;
                     least = 0;
@@ -489,7 +489,7 @@ fn length_of(text: &[u8]) -> Option<usize> {
     (number <= BULK_BYTES_MAX as u64).then_some(number as usize)
 }
 
-fn obvious_answer(bytes: &[u8], kind: ReplyKind) -> Found {
+fn obvious_memcache_reply(bytes: &[u8], kind: ReplyKind) -> Found {
     let mut at = 0;
     loop {
         let Some(rest) = bytes.get(at..) else {

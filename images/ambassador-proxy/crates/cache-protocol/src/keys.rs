@@ -16,9 +16,9 @@ pub enum Layout {
     AllButLast,
     /// Every second argument, as in `MSETNX a 1 b 2`.
     Pairs,
-    /// The argument with this number says how many keys follow it, as in `EVAL script 2 a b`.
+    /// The argument at this index is the number of keys that follow it, as in `EVAL script 2 a b`.
     Counted(u8),
-    /// The first argument says how many keys with values follow, as in `MSETEX 2 a 1 b 2 EX 10`.
+    /// The first argument is the number of key-value pairs that follow, as in `MSETEX 2 a 1 b 2 EX 10`.
     CountedPairs,
     /// A destination and counted keys, as in `ZUNIONSTORE destination 2 a b`.
     DestinationAndCounted,

@@ -4,9 +4,9 @@
 //! bytes. So no byte is looked at twice, values are skipped without looking at them, and nothing is copied. An
 //! announced length allocates no memory.
 //!
-//! Reading order: [`resp`] and [`memcache`] (the scanners of each protocol), [`replies`] (one scanner for the replies of
-//! both), [`commands`] (how each Redis command is routed), [`keys`] (where a command has its keys),
-//! [`description`] (what a server says about a command that the table lacks).
+//! Reading order: [`resp`] and [`memcache`] (the scanners of each protocol), [`replies`] (one scanner for the replies
+//! of both), [`commands`] (how each Redis command is routed), [`keys`] (where a command has its keys), [`description`]
+//! (a server's description of a command that is not in the table).
 
 pub mod commands;
 pub mod description;
@@ -23,9 +23,9 @@ mod tests;
 
 use std::fmt;
 
-/// Most elements of one request (`*N`). Redis itself accepts more.
+/// Maximum number of elements in one request (`*N`). Redis itself accepts more.
 pub(crate) const ELEMENTS_MAX: i64 = 1_048_576;
-/// Most bytes of one bulk string or memcached value, as in Redis (`proto-max-bulk-len`).
+/// Maximum size in bytes of one bulk string or memcached value, as in Redis (`proto-max-bulk-len`).
 pub(crate) const BULK_BYTES_MAX: i64 = 512 * 1024 * 1024;
 /// Longest line of a request, in bytes: an inline Redis command or a memcached command line.
 ///
@@ -98,6 +98,14 @@ pub enum Scan {
         /// The frame has at least this length, in bytes. So the caller knows a large frame before it has arrived.
         need: usize,
     },
+}
+
+impl Scan {
+    /// The frame is not complete, and is longer than `length` bytes.
+    #[inline]
+    pub(crate) fn longer_than(length: usize) -> Scan {
+        Scan::More { need: length + 1 }
+    }
 }
 
 /// The bytes are not valid in the protocol. The next frame cannot be found, so the connection has to be closed.

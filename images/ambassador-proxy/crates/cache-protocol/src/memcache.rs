@@ -19,15 +19,15 @@ pub(crate) const KEY_BYTES_MAX: usize = 250;
 /// Longest line of a command other than `get` and `gets`, in bytes. After a longer one, memcached closes the
 /// connection, unless the complete line has arrived at once.
 const OTHER_LINE_BYTES_MAX: usize = 2048;
-/// Most spaces before a `get` whose line is longer than [`OTHER_LINE_BYTES_MAX`]. With more, memcached may close the
-/// connection.
+/// Maximum number of spaces before a `get` whose line is longer than [`OTHER_LINE_BYTES_MAX`]. With more, memcached may
+/// close the connection.
 const GET_INDENT_MAX: u32 = 100;
 
-/// Most flags of a meta command. memcached reads at most 20 words, and the command, the key, the length and the end of
-/// the line count as words.
+/// Maximum number of flags in a meta command. memcached reads at most 20 words, and the command, the key, the length
+/// and the end of the line count as words.
 const META_FLAGS_MAX: usize = 16;
 
-/// Most digits of the length of a value. memcached 1.6.40 refuses a line with more.
+/// Maximum number of digits in the length of a value. memcached 1.6.40 refuses a line with more.
 const LENGTH_DIGITS_MAX: usize = 10;
 /// Longest value that is skipped after a refused line, in bytes. This only keeps additions from overflowing, because
 /// `request_max` closes the connection long before.
@@ -59,13 +59,13 @@ pub enum Verb {
     },
     /// `mn`: a meta command that does nothing, and gets a reply.
     MetaNop,
-    /// `version`: asks for the version of the server.
+    /// `version`: returns the version of the server.
     Version,
     /// `verbosity`: sets the log level of the server.
     Verbosity,
     /// `flush_all`: deletes all keys.
     FlushAll,
-    /// `stats`: asks for statistics.
+    /// `stats`: returns statistics.
     Stats,
     /// `quit`: closes the connection.
     Quit,
@@ -125,9 +125,7 @@ impl RequestScan {
                 }
                 None if bytes.len() < LINE_BYTES_MAX => {
                     self.searched = bytes.len();
-                    return Ok(Scan::More {
-                        need: bytes.len() + 1,
-                    });
+                    return Ok(Scan::longer_than(bytes.len()));
                 }
                 _ => return Err(ProtocolError("line too long")),
             },

@@ -1,4 +1,4 @@
-//! The errors with which a node of a Redis Cluster says that it has not executed a request, and where to send it.
+//! Parses the redirects of a Redis Cluster, which mean that a node has not executed a request.
 
 /// The whole text is compared, because a script may have an error of its own that begins with the same word.
 const TRY_AGAIN: &[u8] = b"-TRYAGAIN Multiple keys request during rehashing of slot\r\n";

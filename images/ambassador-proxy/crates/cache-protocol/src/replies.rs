@@ -50,7 +50,7 @@ impl ReplyScanner {
         }
     }
 
-    /// Tells the scanner that the first `taken` bytes of the reply were passed on. The next scan
+    /// Records that the first `taken` bytes of the reply were passed on. The next scan
     /// starts behind them.
     pub fn took(&mut self, taken: usize) {
         match self {

@@ -60,7 +60,7 @@ impl RequestScan {
     /// Looks for the end of the request. `bytes` are all that have arrived of it.
     ///
     /// # Errors
-    /// The bytes are no Redis request.
+    /// The bytes are not a valid Redis request.
     #[inline]
     pub fn scan(&mut self, bytes: &[u8]) -> Result<Scan, ProtocolError> {
         if !self.has_header {
@@ -70,9 +70,7 @@ impl RequestScan {
                 Some(_) => return self.scan_inline(bytes),
             }
             let Some((count, next)) = read_header(bytes, 0)? else {
-                return Ok(Scan::More {
-                    need: bytes.len() + 1,
-                });
+                return Ok(Scan::longer_than(bytes.len()));
             };
             if count > ELEMENTS_MAX {
                 return Err(ProtocolError("invalid multibulk length"));
@@ -84,17 +82,13 @@ impl RequestScan {
         while self.args_left > 0 {
             match bytes.get(self.place) {
                 None => {
-                    return Ok(Scan::More {
-                        need: self.place + 1,
-                    });
+                    return Ok(Scan::longer_than(self.place));
                 }
                 Some(b'$') => {}
                 Some(_) => return Err(ProtocolError("expected '$'")),
             }
             let Some((length, body)) = read_header(bytes, self.place)? else {
-                return Ok(Scan::More {
-                    need: bytes.len() + 1,
-                });
+                return Ok(Scan::longer_than(bytes.len()));
             };
             if !(0..=BULK_BYTES_MAX).contains(&length) {
                 return Err(ProtocolError("invalid bulk length"));
@@ -118,9 +112,7 @@ impl RequestScan {
             Some(at) if self.place + at <= LINE_BYTES_MAX => Ok(Scan::Done(self.place + at + 1)),
             None if bytes.len() <= LINE_BYTES_MAX => {
                 self.place = bytes.len();
-                Ok(Scan::More {
-                    need: bytes.len() + 1,
-                })
+                Ok(Scan::longer_than(bytes.len()))
             }
             _ => Err(ProtocolError("too big inline request")),
         }
@@ -169,7 +161,7 @@ impl RequestTail {
     /// Returns how many of the `bytes` belong to the request and can be passed on now.
     ///
     /// # Errors
-    /// The bytes are no Redis request.
+    /// The bytes are not a valid Redis request.
     pub fn pass(&mut self, bytes: &[u8]) -> Result<usize, ProtocolError> {
         let mut place = 0;
         loop {
@@ -268,7 +260,7 @@ fn inline_argument(text: &[u8]) -> Result<(Vec<u8>, &[u8]), ProtocolError> {
     }
 }
 
-/// Appends a request as an array of bulk strings.
+/// Appends an array of bulk strings, which is the form of every request.
 pub fn push_request(out: &mut Vec<u8>, args: &[&[u8]]) {
     push_header(out, b'*', args.len() as u64);
     for arg in args {
@@ -318,30 +310,24 @@ impl ReplyScan {
     /// (see [`ReplyScan::took`]).
     ///
     /// # Errors
-    /// The bytes are no Redis reply.
+    /// The bytes are not a valid Redis reply.
     #[inline]
     pub fn scan(&mut self, bytes: &[u8]) -> Result<Scan, ProtocolError> {
         while self.elements_left > 0 {
             let Some(&kind) = bytes.get(self.place) else {
-                return Ok(Scan::More {
-                    need: self.place + 1,
-                });
+                return Ok(Scan::longer_than(self.place));
             };
             match kind {
                 b'+' | b'-' | b':' | b'_' | b'#' | b',' | b'(' => {
                     let Some(end) = self.line_end(bytes)? else {
-                        return Ok(Scan::More {
-                            need: bytes.len() + 1,
-                        });
+                        return Ok(Scan::longer_than(bytes.len()));
                     };
                     self.place = end;
                     self.elements_left -= 1;
                 }
                 _ => {
                     let Some((number, next)) = read_header(bytes, self.place)? else {
-                        return Ok(Scan::More {
-                            need: bytes.len() + 1,
-                        });
+                        return Ok(Scan::longer_than(bytes.len()));
                     };
                     self.take_header(kind, number, next)?;
                 }
@@ -393,7 +379,7 @@ impl ReplyScan {
         }
     }
 
-    /// Tells the scanner that the caller has passed on the first `taken` bytes. The next scan begins behind them.
+    /// Records that the caller has passed on the first `taken` bytes. The next scan begins behind them.
     pub fn took(&mut self, taken: usize) {
         self.place -= taken;
         self.searched = self.searched.saturating_sub(taken);

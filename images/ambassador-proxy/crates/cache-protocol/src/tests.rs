@@ -335,7 +335,7 @@ fn lines_beyond_the_length_limit_are_refused() {
             let scanned = resp::ReplyScan::default().scan(&text);
             assert_eq!(scanned.is_ok(), good, "reply of {length}");
             let scanned = memcache::ReplyScan::default().scan(&text, ReplyKind::Line);
-            assert_eq!(scanned.is_ok(), good, "answer of {length}");
+            assert_eq!(scanned.is_ok(), good, "reply of {length}");
         }
     }
 }
@@ -541,7 +541,7 @@ fn command_cases() {
 fn every_command_of_redis_is_known_by_its_key() {
     let table = include_str!("testdata/redis-7.4.txt").split_whitespace();
     let commands = table.map(|entry| entry.split_once(':').unwrap());
-    // The subcommands of `MEMORY` differ in their keys, so the server is asked about them.
+    // The subcommands of `MEMORY` differ in their keys, so they are looked up on the server.
     for (name, first) in commands.filter(|&(name, _)| name != "memory") {
         let route = commands::lookup(name.as_bytes())
             .unwrap_or_else(|| panic!("{name}"))

@@ -2,11 +2,11 @@
 //! they get.
 //!
 //! Each worker has a [`Core`] with its clients and its connections to servers. A core does no I/O and
-//! has no clock. Its driver (the worker, or a test) tells it what has arrived and what time it is, and
+//! has no clock. Its driver (the worker, or a test) passes it the received bytes and the current time, and
 //! then writes the output of all connections that the core lists. So a test can replay any order of
 //! bytes, failures and timeouts.
 //!
-//! All of this serves one promise: a client gets exactly one reply for each request, in the order of
+//! All of this serves one guarantee: a client gets exactly one reply for each request, in the order of
 //! its requests, and never a byte of another client's reply.
 
 mod clients;

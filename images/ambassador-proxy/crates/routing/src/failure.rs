@@ -39,7 +39,7 @@ pub enum Failure {
     /// The connections of the worker hold more memory than `--memory-max` allows.
     #[error("the proxy has reached its memory limit; try again later")]
     OutOfMemory,
-    /// The clients of the pool have as many connections for themselves as `own_connections` allows.
+    /// The clients of the pool have as many dedicated connections as `own_connections` allows.
     #[error(
         "too many clients block, watch or subscribe; try again later, or raise the pool's own_connections"
     )]
@@ -60,7 +60,7 @@ pub enum Failure {
     #[error("the server rejected the connection")]
     Rejected,
     /// The server is a replica or a Sentinel.
-    #[error("the server says that it is not a primary")]
+    #[error("the server reports that it is not a primary")]
     NotPrimary,
     /// No Sentinel has named the primary yet.
     #[error("no Sentinel has named the primary of this pool; the log of the proxy has the reason")]
@@ -68,10 +68,10 @@ pub enum Failure {
     /// The proxy has closed the connection, because Sentinel or the cluster names another primary.
     #[error("the server of this request was replaced by another primary before it replied")]
     Replaced,
-    /// No trusted authority has signed the certificate of the server.
+    /// No trusted CA has signed the certificate of the server.
     #[error("TLS failed: the certificate of the server is not trusted; check tls.ca")]
     TlsUntrusted,
-    /// The certificate of the server is made out to another host.
+    /// The certificate of the server was issued for another host.
     #[error("TLS failed: the certificate of the server is for another name; check tls.server_name")]
     TlsWrongName,
     /// The present time is outside the dates of the server's certificate.
@@ -82,7 +82,7 @@ pub enum Failure {
         "TLS failed: the server requires a valid client certificate; check tls.cert and tls.key"
     )]
     TlsClientCertificate,
-    /// The server has not answered the TLS handshake with TLS.
+    /// The server has not responded to the TLS handshake, or not with TLS.
     #[error("TLS failed: the server did not respond to the handshake; check that its port has TLS")]
     TlsMissing,
     /// TLS has failed for any other reason.
@@ -149,13 +149,13 @@ impl Failure {
     }
 }
 
-/// Whether a server says with this reply that it cannot serve any request at present.
+/// Whether this reply means that the server cannot serve any request at present.
 #[inline]
 pub(crate) fn is_overload_error(reply: &[u8]) -> bool {
     reply.first() == Some(&b'-') && OVERLOAD_ERRORS.iter().any(|error| reply.starts_with(error))
 }
 
-/// Whether an error says that the server has become a replica.
+/// Whether an error means that the server has become a replica.
 pub(crate) fn is_demotion(error: &[u8]) -> bool {
     // Errors of scripts and transactions quote the original one.
     error.starts_with(b"-READONLY ")

@@ -87,8 +87,7 @@ pub(crate) fn fail_dedicated(
 
 /// Disconnects a client after the replies to its requests before `seq`.
 pub(crate) fn fail_by_closing(client: &mut Client, upstreams: &mut Upstreams, seq: u64) {
-    let counters = &upstreams.pool(client.pool).plan.counters;
-    counters.pool.forward_error.add(1);
+    upstreams.pool_stats(client.pool).forward_error.add(1);
     client.replies.close_before(seq);
     disconnect(client, upstreams);
 }
@@ -100,8 +99,7 @@ pub(crate) fn fail_with(
     expected: ExpectedReply,
     error: &[u8],
 ) {
-    let counters = &upstreams.pool(client.pool).plan.counters;
-    counters.pool.forward_error.add(1);
+    upstreams.pool_stats(client.pool).forward_error.add(1);
     let ExpectedReply { seq, fragment, .. } = expected;
     if fragment != WHOLE {
         client.replies.fragment_failed(seq, fragment, error);
@@ -141,11 +139,7 @@ pub(crate) fn send_merged(
 ) {
     let has_memory = upstreams.check_memory_budget();
     for (fragment, &server) in servers.iter().enumerate() {
-        let expected = seq.map(|seq| ExpectedReply {
-            seq,
-            fragment: fragment as u16,
-            kind: ReplyKind::Line,
-        });
+        let expected = seq.map(|seq| ExpectedReply::new(seq, fragment as u16, ReplyKind::Line));
         let sent = has_memory.and_then(|()| {
             upstreams.send(sender(client, frame.len()), server, expected, |out| {
                 out.extend_from_slice(frame)
@@ -162,33 +156,23 @@ pub(crate) fn send_merged(
 pub(crate) fn send_fragments(
     client: &mut Client,
     upstreams: &mut Upstreams,
-    mut plan: SplitPlan,
+    plan: &mut SplitPlan,
     request_bytes: usize,
     seq: u64,
     kind: ReplyKind,
     begin: impl Fn(&mut Vec<u8>, &Target),
-) -> SplitPlan {
+) {
     let sender = sender(client, request_bytes);
     // A request that is refused for lack of memory must not be executed in part.
-    let mut servers = plan
-        .fragments
-        .iter()
-        .filter_map(|target| target.server.ok());
-    let has_memory = upstreams
-        .check_memory_budget()
-        .and_then(|()| servers.try_for_each(|server| upstreams.check_queue_of(sender, server)));
+    let servers = plan.fragments.iter().filter_map(|it| it.server.ok());
+    let has_room = upstreams.check_room(sender, servers);
 
     for (fragment, target) in plan.fragments.iter_mut().enumerate() {
-        let expected = ExpectedReply {
-            seq,
-            fragment: fragment as u16,
-            kind,
-        };
-        let sent = has_memory.and(target.server).and_then(|server| {
-            upstreams.send_unchecked(sender, server, Some(expected), |out| begin(out, target))
-        });
-        match sent {
+        let expected = ExpectedReply::new(seq, fragment as u16, kind);
+        let server = has_room.and(target.server);
+        match server.and_then(|server| upstreams.shared_connection(sender, server)) {
             Ok(upstream) => {
+                upstreams.append(upstream, sender, Some(expected), |out| begin(out, target));
                 target.queued = Some(QueuedFragment {
                     upstream,
                     out_bytes: upstreams.connections[upstream as usize].out.len(),
@@ -197,14 +181,13 @@ pub(crate) fn send_fragments(
             Err(failure) => fail_fragment(client, upstreams, expected, failure),
         }
     }
-    plan
 }
 
 /// The result of handling a complete request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub(crate) enum Handled {
-    /// The request was sent to its servers, or answered.
+    /// The request was sent to its servers, or handled locally.
     Done,
     /// The request stays unread until the client has the replies to its earlier requests, and is not held.
     Later,
@@ -214,9 +197,15 @@ pub(crate) enum Handled {
 /// could take later replies for those to other requests, or its next requests could have another effect.
 #[cold]
 pub(crate) fn close_after_error(client: &mut Client, upstreams: &mut Upstreams) {
-    let pool = upstreams.pool(client.pool);
-    pool.plan.counters.pool.client_err.add(1);
+    upstreams.pool_stats(client.pool).client_err.add(1);
     client.replies.end(CloseState::AfterReplies);
+}
+
+/// Closes the connection of a client at once, as nutcracker does after a request that it rejects.
+#[cold]
+pub(crate) fn close_without_reply(client: &mut Client, upstreams: &mut Upstreams) {
+    upstreams.pool_stats(client.pool).client_err.add(1);
+    client.replies.end(CloseState::Now);
 }
 
 /// Replies with an error to bytes that are not valid in the protocol, and closes the connection,
@@ -225,16 +214,13 @@ pub(crate) fn close_after_error(client: &mut Client, upstreams: &mut Upstreams) 
 /// A strict pool closes at once, as nutcracker does. Replies that were not sent are lost.
 pub(crate) fn refuse_bytes(client: &mut Client, upstreams: &mut Upstreams, reason: &str) {
     upstreams.stats.protocol_errors.add(1);
-    let pool = upstreams.pool(client.pool);
-    pool.plan.counters.pool.client_err.add(1);
-    if pool.strict {
-        client.replies.end(CloseState::Now);
-        return;
+    if upstreams.pool(client.pool).strict {
+        return close_without_reply(client, upstreams);
     }
     let reply = match client.protocol {
         Protocol::Redis => format!("-ERR Protocol error: {reason}\r\n"),
         Protocol::Memcache => format!("CLIENT_ERROR {reason}\r\n"),
     };
-    client.replies.answer(reply.as_bytes());
-    client.replies.end(CloseState::AfterReplies);
+    client.replies.reply_locally(reply.as_bytes());
+    close_after_error(client, upstreams);
 }

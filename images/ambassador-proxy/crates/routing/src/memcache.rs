@@ -10,15 +10,16 @@ use cache_protocol::memcache::{Line, ReplyKind, Verb};
 use crate::client::Client;
 use crate::client::replies::CloseState;
 use crate::connection::upstreams::Upstreams;
-use crate::forward::{fail, forward_to, refuse_bytes, send_fragments, send_to_all, sender};
-use crate::pool::PoolPlan;
+use crate::forward::{
+    close_without_reply, fail, forward_to, refuse_bytes, send_fragments, send_to_all, sender,
+};
+use crate::pool::{PLACEHOLDER, PoolPlan};
 use crate::refusal::NOT_HTTP;
 use crate::state::fragments::{Merge, MergedReply};
 use crate::state::request::ExpectedReply;
 use crate::state::scanner::Scanner;
+use crate::state::split::Target;
 
-/// The command `version` goes to the server of this key, as in nutcracker.
-const PLACEHOLDER: &[u8] = b"placeholder";
 /// The command `mn`, which is sent after each quiet meta command. A server may not reply to a quiet command, but it
 /// always replies to `mn`, so the proxy knows when the reply is complete.
 const END_MARK: &[u8] = b"mn\r\n";
@@ -31,9 +32,7 @@ pub(crate) fn handle(client: &mut Client, upstreams: &mut Upstreams, frame: &[u8
     };
     let Some(line) = scanner.line() else { return };
     if upstreams.pool(client.pool).strict && line.strict_closes {
-        let counters = &upstreams.pool(client.pool).plan.counters;
-        counters.pool.client_err.add(1);
-        return client.replies.end(CloseState::Now);
+        return close_without_reply(client, upstreams);
     }
     let keys = std::mem::take(&mut scanner.keys);
     handle_line(client, upstreams, frame, line, &keys);
@@ -63,51 +62,39 @@ fn handle_line(
             forward(client, upstreams, &key, request, kind, false);
         }
         Verb::Get | Verb::GetAndTouch | Verb::Store | Verb::Single | Verb::Meta { .. } => {
-            forward(
-                client,
-                upstreams,
-                keys[0].of(frame),
-                request,
-                kind,
-                line.noreply,
-            );
+            let key = keys[0].of(frame);
+            forward(client, upstreams, key, request, kind, line.noreply);
         }
         Verb::DeleteNoreply => {
             // The client wants to delete the key `noreply`. Since version 1.6.40, memcached does not reply if
             // `noreply` is the last word. It accepts and ignores a 0 after the key, so the proxy adds one.
-            forward(
-                client,
-                upstreams,
-                b"noreply",
-                b"delete noreply 0\r\n",
-                kind,
-                false,
-            );
+            let request = b"delete noreply 0\r\n";
+            forward(client, upstreams, b"noreply", request, kind, false);
         }
         Verb::Version => forward(client, upstreams, PLACEHOLDER, request, kind, false),
-        Verb::MetaNop => client.replies.answer(b"MN\r\n"),
+        Verb::MetaNop => client.replies.reply_locally(b"MN\r\n"),
         Verb::FlushAll if upstreams.pool(client.pool).plan.conf.flush_all => {
             let servers: Vec<usize> = (0..upstreams.pool(client.pool).server_count()).collect();
             send_to_all(client, upstreams, &servers, request, line.noreply);
         }
         Verb::FlushAll => {
             log_flush_all(&upstreams.pool(client.pool).plan);
-            answer(
+            reply_locally(
                 client,
                 line.noreply,
                 b"CLIENT_ERROR flush_all is turned off; the pool needs the setting flush_all: true\r\n",
             );
         }
-        Verb::Verbosity => answer(client, line.noreply, b"OK\r\n"),
+        Verb::Verbosity => reply_locally(client, line.noreply, b"OK\r\n"),
         Verb::Stats => {
             let stats = stats(upstreams, client.pool);
-            client.replies.answer(stats.as_bytes());
+            client.replies.reply_locally(stats.as_bytes());
         }
         Verb::Quit => client.replies.end(CloseState::AfterReplies),
         Verb::Http => refuse_bytes(client, upstreams, NOT_HTTP),
         Verb::Bad(error) => {
             upstreams.stats.protocol_errors.add(1);
-            answer(client, line.noreply, format!("{error}\r\n").as_bytes());
+            reply_locally(client, line.noreply, format!("{error}\r\n").as_bytes());
         }
     }
 }
@@ -135,16 +122,16 @@ pub(crate) fn reply_kind(verb: Verb) -> ReplyKind {
     }
 }
 
-/// Decodes the key of a meta command from base64, so that `mg Zm9v b` asks the same server as `get foo`. If the key
+/// Decodes the key of a meta command from base64, so that `mg Zm9v b` goes to the same server as `get foo`. If the key
 /// is not valid base64, any server can reply, because all of them refuse it.
 fn decode_key(key: &[u8]) -> Vec<u8> {
     STANDARD.decode(key).unwrap_or_else(|_| key.to_vec())
 }
 
-/// Replies to a request without asking a server, unless the client has sent `noreply`.
-fn answer(client: &mut Client, noreply: bool, text: &[u8]) {
+/// Replies to a request without contacting a server, unless the client has sent `noreply`.
+fn reply_locally(client: &mut Client, noreply: bool, text: &[u8]) {
     if !noreply {
-        client.replies.answer(text);
+        client.replies.reply_locally(text);
     }
 }
 
@@ -191,34 +178,21 @@ fn split(
     request: &[u8],
     keys: &[Span],
 ) {
-    let plan = upstreams.split(client.pool, keys.iter().map(|key| key.of(frame)));
+    let mut plan = upstreams.split(client.pool, keys.iter().map(|key| key.of(frame)));
     let strict = upstreams.pool(client.pool).strict;
+    let kind = ReplyKind::Values;
     if let Some(only) = plan.only(strict) {
         let server = only.server;
         upstreams.recycle_plan(plan);
-        return forward_to(client, upstreams, server, request, ReplyKind::Values);
+        return forward_to(client, upstreams, server, request, kind);
     }
-    let merged = MergedReply::new(
-        Merge::Values,
-        strict,
-        plan.fragments.len() as u16,
-        plan.order.clone(),
-    )
-    .with_keys(keys.iter().map(|key| key.of(frame)));
+    let merged = MergedReply::for_plan(Merge::Values, strict, &plan)
+        .with_keys(keys.iter().map(|key| key.of(frame)));
     let seq = client.replies.expect_merged(merged);
     // All that is before the first key: the command, and the expiry time of `gat`.
     let command = frame[..keys[0].start as usize].trim_ascii();
-    let plan = send_fragments(
-        client,
-        upstreams,
-        plan,
-        frame.len(),
-        seq,
-        ReplyKind::Values,
-        |out, _| {
-            out.extend_from_slice(command);
-        },
-    );
+    let begin = |out: &mut Vec<u8>, _: &Target| out.extend_from_slice(command);
+    send_fragments(client, upstreams, &mut plan, frame.len(), seq, kind, begin);
     for (key, &fragment) in keys.iter().zip(&plan.order) {
         if let Some(out) = upstreams.fragment_tail(&plan, fragment) {
             out.push(b' ');

@@ -54,12 +54,12 @@ pub(crate) fn open(client: &mut Client, upstreams: &mut Upstreams) {
         }
         Err(Failure::DedicatedLimit) => {
             upstreams.stats.refused_clients.add(1);
-            client.replies.answer(TOO_MANY_CLIENTS);
+            client.replies.reply_locally(TOO_MANY_CLIENTS);
         }
         Err(failure) if failure.is_lost_server() => {}
         Err(failure) => client
             .replies
-            .answer(failure.reply(client.protocol).as_bytes()),
+            .reply_locally(failure.reply(client.protocol).as_bytes()),
     }
     disconnect(client, upstreams);
 }

@@ -21,11 +21,11 @@ const RECONNECT: RetryPolicy = RetryPolicy {
     first_pause: Duration::from_millis(5),
     pause_max: Duration::from_millis(500),
 };
-/// Most idle connections to each server that are kept for the next large requests.
+/// Maximum number of idle connections per server that are kept for the next large requests.
 const SPARE_MAX: usize = 2;
-/// Most idle connections to each server, for each protocol, that are kept for clients that need a dedicated one.
+/// Maximum number of idle dedicated connections that are kept per server and protocol.
 const IDLE_MAX: usize = 64;
-/// Commands that any server can answer go to the server of this key, as in nutcracker.
+/// Commands that any server can handle go to the server of this key, as in nutcracker.
 pub(crate) const PLACEHOLDER: &[u8] = b"placeholder";
 
 /// Configuration and shared state with which a worker serves a pool.
@@ -64,7 +64,7 @@ pub(crate) struct ServerConnections {
     last_failure: Option<Failure>,
 }
 
-/// A period of uninterrupted contact with a server. After an interruption, another process may answer at its address.
+/// A period of uninterrupted contact with a server. After an interruption, another process may listen at its address.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Generation(Arc<()>);
 
@@ -105,7 +105,7 @@ pub(crate) struct Pool {
     random: u64,
 }
 
-/// Tells which keys the servers that have got a request own.
+/// Determines which keys belong to the servers that received a request.
 #[derive(Debug)]
 pub(crate) struct Owners {
     placement: Arc<Placement>,
@@ -185,7 +185,7 @@ impl Pool {
 
     /// Whether this failure of an ordinary command closes the client's connection instead of sending an error.
     ///
-    /// A pool that has never had a primary is probably misconfigured, and the error says so.
+    /// A pool that has never had a primary is probably misconfigured, and an error reply points that out.
     pub(crate) fn disconnects_after(&self, failure: Failure) -> bool {
         let has_sentinels = self.plan.conf.sentinel.is_some();
         has_sentinels && failure.is_lost_server() && failure != Failure::NoPrimary
@@ -204,7 +204,7 @@ impl Pool {
         Ok(servers)
     }
 
-    /// Tells which keys these servers own at present. `None` if each server owns all keys that it stores.
+    /// The current key ownership of these servers. `None` if each server owns all keys that it stores.
     pub(crate) fn owners(&mut self, servers: Vec<usize>) -> Option<Owners> {
         if self.ignores_keys() || self.is_cluster() {
             return None;

@@ -1,13 +1,13 @@
 //! The handlers of Redis commands. [`dispatch`] chooses the handler of a request.
 
 pub(crate) mod admission;
-pub(crate) mod answers;
 pub(crate) mod blocking;
 pub(crate) mod busy_slots;
 pub(crate) mod command_discovery;
 pub(crate) mod continuity;
 pub(crate) mod dispatch;
 pub(crate) mod keyless;
+pub(crate) mod local;
 pub(crate) mod multi_key;
 pub(crate) mod redirects;
 pub(crate) mod resend;

@@ -84,18 +84,13 @@ pub(crate) fn handle_requests(
                 }
                 used += length;
             }
-            Ok(Scan::More { need }) => {
-                if need > STREAMING_BYTES {
-                    match streaming::begin(client, upstreams, &bytes[used..]) {
-                        streaming::Started::Streaming(taken) => {
-                            used += taken;
-                            continue;
-                        }
-                        streaming::Started::Held | streaming::Started::Waiting => {}
-                    }
+            Ok(Scan::More { need }) if need > STREAMING_BYTES => {
+                match streaming::begin(client, upstreams, &bytes[used..]) {
+                    Some(taken) => used += taken,
+                    None => return used,
                 }
-                return used;
             }
+            Ok(Scan::More { .. }) => return used,
             Err(error) => {
                 refuse_bytes(client, upstreams, error.0);
                 return bytes.len();

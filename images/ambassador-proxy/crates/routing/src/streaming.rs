@@ -18,24 +18,14 @@ use crate::client::replies::CloseState;
 use crate::connection::upstream::{PendingReply, ReplyTarget};
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
-use crate::forward::{fail, refuse_bytes, sender};
+use crate::forward::{close_without_reply, fail, refuse_bytes, sender};
 use crate::limits::{NEVER, STREAMING_BYTES};
 use crate::memcache::reply_kind;
 use crate::redis::admission::{admit, closes, is_discoverable};
 use crate::redis::multi_key::{Server, locate_command};
 use crate::refusal::REQUEST_TOO_LARGE;
-use crate::state::request::WHOLE;
+use crate::state::request::ExpectedReply;
 use crate::state::scanner::{Scanner, StreamedRequest, Tail};
-
-/// Result of [`begin`].
-pub(crate) enum Started {
-    /// The request is passed on, or its rest is discarded. So many bytes were used.
-    Streaming(usize),
-    /// The request cannot be streamed, for example because it has to be split. The caller stores it.
-    Held,
-    /// The client has to get the replies to its earlier requests first.
-    Waiting,
-}
 
 /// The part of a large request that has arrived.
 struct RequestStart {
@@ -56,31 +46,23 @@ enum Destination {
     Closed,
 }
 
-/// Begins to pass on the large request that `bytes` begin with.
-pub(crate) fn begin(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8]) -> Started {
-    let beginning = match &client.scanner {
-        Scanner::Memcache(scanner) => read_memcache(client, upstreams, scanner, bytes),
-        Scanner::Redis(scanner) => read_redis(client, upstreams, scanner, bytes),
+/// Begins to pass on or to discard the large request that `bytes` begin with. Returns how many bytes were used.
+///
+/// `None` means that the caller stores the request: it cannot be streamed, for example because it has to be split, or
+/// the client has to get the replies to its earlier requests first.
+pub(crate) fn begin(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8]) -> Option<usize> {
+    let start = match &client.scanner {
+        Scanner::Memcache(scanner) => read_memcache(client, upstreams, scanner, bytes)?,
+        Scanner::Redis(scanner) => read_redis(client, upstreams, scanner, bytes)?,
     };
-    let Some(RequestStart {
-        destination,
-        tail,
-        length,
-    }) = beginning
-    else {
-        return Started::Held;
-    };
-
-    if let Destination::Closed = destination {
-        let pool = upstreams.pool(client.pool);
-        pool.plan.counters.pool.client_err.add(1);
-        client.replies.end(CloseState::Now);
-        return Started::Held;
+    if let Destination::Closed = start.destination {
+        close_without_reply(client, upstreams);
+        return None;
     }
     if client.replies.in_flight() > 0 {
         client.flow.await_replies();
         client.flow.set_paused(true);
-        return Started::Waiting;
+        return None;
     }
 
     let name = match &client.scanner {
@@ -91,11 +73,11 @@ pub(crate) fn begin(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8]
     let request_max = upstreams.pool(client.pool).plan.conf.request_max;
     let mut streaming = StreamedRequest {
         upstream: None,
-        tail,
-        bytes_left: request_max.saturating_sub(length as u64),
+        tail: start.tail,
+        bytes_left: request_max.saturating_sub(start.length as u64),
         refusal: None,
     };
-    match destination {
+    match start.destination {
         Destination::Closed => {}
         Destination::Refused(refusal) => {
             client.session.note_refusal(name);
@@ -106,7 +88,7 @@ pub(crate) fn begin(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8]
             match open(client, upstreams, server, seq, kind) {
                 Ok(upstream) => {
                     let up = &mut upstreams.connections[upstream as usize];
-                    up.out.extend(&bytes[..length]);
+                    up.out.extend(&bytes[..start.length]);
                     streaming.upstream = Some(upstream);
                 }
                 Err(failure) => fail(client, upstreams, seq, failure),
@@ -114,7 +96,7 @@ pub(crate) fn begin(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8]
         }
     }
     client.streaming = Some(streaming);
-    Started::Streaming(length)
+    Some(start.length)
 }
 
 /// Reads the command line of a large memcached request. `None` if the request cannot be streamed.
@@ -215,11 +197,7 @@ fn open(
     let upstream = upstreams.open_for_streaming(sender(client, STREAMING_BYTES), server)?;
     let up = &mut upstreams.connections[upstream as usize];
     up.pending_replies.push_back(PendingReply {
-        target: ReplyTarget::Client {
-            id: client.id,
-            seq,
-            fragment: WHOLE,
-        },
+        target: ReplyTarget::client(client.id, ExpectedReply::whole(seq, kind)),
         kind,
         replay_bytes: 0,
         // `update_streaming_deadline` and `complete` set the deadline.
@@ -278,7 +256,7 @@ fn complete(client: &mut Client, upstreams: &mut Upstreams) {
     };
     client.flow.await_replies();
     if let Some(refusal) = streaming.refusal {
-        client.replies.answer(&refusal);
+        client.replies.reply_locally(&refusal);
     }
     let Some(upstream) = streaming.upstream else {
         return;

@@ -46,11 +46,7 @@ fn load(
         same_as_previous += u32::from(owner == previous_owner);
         previous_owner = owner;
     }
-    let total: f64 = pool
-        .servers
-        .iter()
-        .map(|server| f64::from(server.weight))
-        .sum();
+    let total = pool.total_weight() as f64;
     let mut ratio_max = 0.0_f64;
     for (server, count) in pool.servers.iter().zip(&counts) {
         let fair_count = f64::from(SAMPLE_KEYS) * f64::from(server.weight) / total;

@@ -13,7 +13,7 @@ fn text(text: &str) -> Reply {
     Reply::Text(text.to_owned())
 }
 
-/// The view of a node at `asked.test`. `hosts` are those of the two primaries in `CLUSTER SLOTS`.
+/// The view of a node at `queried.test`. `hosts` are those of the two primaries in `CLUSTER SLOTS`.
 fn view(state: &str, epoch: u64, nodes: &str, hosts: [Reply; 2]) -> View {
     let [first, second] = hosts;
     let range = |from, to, host, port| {
@@ -30,12 +30,12 @@ fn view(state: &str, epoch: u64, nodes: &str, hosts: [Reply; 2]) -> View {
     let info = text(&format!(
         "cluster_state:{state}\r\ncluster_current_epoch:{epoch}\r\n"
     ));
-    View::read(&asked(), &info, nodes, &Reply::List(slots)).unwrap()
+    View::read(&queried(), &info, nodes, &Reply::List(slots)).unwrap()
 }
 
-fn asked() -> Address {
+fn queried() -> Address {
     Address::Tcp {
-        host: "asked.test".to_owned(),
+        host: "queried.test".to_owned(),
         port: 1,
     }
 }
@@ -54,7 +54,11 @@ fn primaries_without_slots_are_written_as_those_with_slots() {
         ),
         (
             [Reply::Nil, Reply::Nil],
-            ["asked.test:7002", "asked.test:7001", "asked.test:7000"],
+            [
+                "queried.test:7002",
+                "queried.test:7001",
+                "queried.test:7000",
+            ],
         ),
     ] {
         let Topology {
@@ -83,7 +87,7 @@ fn nodes_that_are_cut_off_behind_or_reset_are_not_believed_at_once() {
     assert!(waiting.rank() > cut_off.rank());
     assert!(behind.is_older_than(&sound.topology));
 
-    let reset = View::read(&asked(), &Reply::Nil, "", &Reply::List(Vec::new()));
+    let reset = View::read(&queried(), &Reply::Nil, "", &Reply::List(Vec::new()));
     assert!(reset.unwrap_err().to_string().contains("knows no slots"));
 
     let stranger = view(

@@ -98,7 +98,7 @@ const WITH_KEY: &str =
 /// Last request of each session. No other request has this reply. It is the same after `flush_all -1`, which makes all
 /// stored values expire.
 const LAST: &[u8] = b"set last 0 0 4\r\nlast\r\nincr last -1\r\n";
-const LAST_ANSWER: &[u8] = b"STORED\r\nCLIENT_ERROR invalid numeric delta argument\r\n";
+const LAST_REPLY: &[u8] = b"STORED\r\nCLIENT_ERROR invalid numeric delta argument\r\n";
 
 struct Stage {
     memcached: Server,
@@ -132,13 +132,13 @@ impl Stage {
     /// The replies to these lines. The server has a value for the key `q`.
     fn play(&self, port: u16, lines: &[u8]) -> Outcome {
         let mut server = Client::connect(self.memcached.port);
-        assert_eq!(server.ask_memcache("flush_all\r\n"), "OK\r\n");
-        assert_eq!(server.ask_memcache("set q 0 0 1\r\n5\r\n"), "STORED\r\n");
+        assert_eq!(server.query_memcache("flush_all\r\n"), "OK\r\n");
+        assert_eq!(server.query_memcache("set q 0 0 1\r\n5\r\n"), "STORED\r\n");
         let mut client = Client::connect(port);
         client.send(&[lines, LAST].concat());
         let mut bytes = Vec::new();
         let mut piece = [0; 4096];
-        while !bytes.ends_with(LAST_ANSWER) {
+        while !bytes.ends_with(LAST_REPLY) {
             match client.stream.read(&mut piece) {
                 Ok(length @ 1..) => bytes.extend_from_slice(&piece[..length]),
                 _ => {
@@ -149,7 +149,7 @@ impl Stage {
                 }
             }
         }
-        bytes.truncate(bytes.len() - LAST_ANSWER.len());
+        bytes.truncate(bytes.len() - LAST_REPLY.len());
         Outcome {
             bytes,
             end: End::Open,

@@ -20,7 +20,7 @@ struct Daemon {
 impl Drop for Daemon {
     fn drop(&mut self) {
         if self.pid_file.exists() {
-            // This fails if the process has ended already.
+            // This fails if the process has exited already.
             let _ = kill_process(self.pid, Signal::KILL);
         }
     }
@@ -50,7 +50,7 @@ fn the_daemon_detaches_and_obeys_signals() {
         started.stdout,
         started.stderr
     );
-    // The parent has ended, so the pid file must exist.
+    // The parent has exited, so the pid file must exist.
     let pid: i32 = fs::read_to_string(&pid_file)
         .unwrap()
         .trim()
@@ -61,7 +61,7 @@ fn the_daemon_detaches_and_obeys_signals() {
         pid: Pid::from_raw(pid).unwrap(),
     };
     let mut client = Client::connect(port);
-    assert_eq!(client.ask(&["SET", "k", "v"]), "+OK\r\n");
+    assert_eq!(client.query(&["SET", "k", "v"]), "+OK\r\n");
     let line = listen_to(SocketAddr::from(([127, 0, 0, 1], stats))).unwrap();
     let json: Value = serde_json::from_str(&line).unwrap();
     assert_eq!(json["p"]["a"]["requests"], 1);
@@ -99,9 +99,9 @@ fn the_daemon_detaches_and_obeys_signals() {
     signal(Signal::TTOU);
     wait_until("the level goes down", || !level().contains("debug"));
     signal(Signal::USR2);
-    assert_eq!(client.ask(&["GET", "k"]), "$1\r\nv\r\n");
+    assert_eq!(client.query(&["GET", "k"]), "$1\r\nv\r\n");
     signal(Signal::TERM);
-    wait_until("it ends and takes its pid file along", || {
+    wait_until("the proxy exits and removes its pid file", || {
         !pid_file.exists()
     });
     assert!(
@@ -127,10 +127,10 @@ fn a_daemon_that_fails_to_start_reports_the_error() {
     assert!(started.stderr.contains("see its log"), "{}", started.stderr);
 }
 
-/// A package manager may replace the file at any time, also while an init script starts the program.
+/// A package manager may replace the file at any time, also while an init script starts the binary.
 #[test]
-fn the_daemon_detaches_after_its_program_file_was_deleted() {
-    // A hard link needs a directory on the file system of the program.
+fn the_daemon_detaches_after_its_binary_was_deleted() {
+    // A hard link needs a directory on the file system of the binary.
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let program = dir.path().join("program");
     if fs::hard_link(PROGRAM, &program).is_err() {
@@ -155,9 +155,9 @@ fn the_daemon_detaches_after_its_program_file_was_deleted() {
         pid: Pid::from_raw(pid).unwrap(),
     };
 
-    assert_eq!(Client::connect(port).ask(&["PING"]), "+PONG\r\n");
+    assert_eq!(Client::connect(port).query(&["PING"]), "+PONG\r\n");
     let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap();
     assert_eq!(name, "nutcracker\n");
     kill_process(daemon.pid, Signal::TERM).unwrap();
-    wait_until("the proxy ends", || !daemon.pid_file.exists());
+    wait_until("the proxy exits", || !daemon.pid_file.exists());
 }

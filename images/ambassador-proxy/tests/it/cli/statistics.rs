@@ -113,7 +113,7 @@ fn the_time_of_an_ejection_is_in_seconds() {
     let proxy = Proxy::start(&config, &[]);
     assert!(
         Client::connect(port)
-            .ask_memcache("get k\r\n")
+            .query_memcache("get k\r\n")
             .starts_with("SERVER_ERROR")
     );
     let ejected =

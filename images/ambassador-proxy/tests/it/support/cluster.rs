@@ -19,7 +19,7 @@ pub(crate) struct Cluster {
 
 /// A server of a cluster.
 pub(crate) struct Node {
-    /// The process. Its port has no TLS, so that a test can ask it directly.
+    /// The process. Its port has no TLS, so that a test can query it directly.
     pub(crate) redis: Redis,
     /// The port that the cluster announces, which has TLS if the cluster has.
     pub(crate) port: u16,
@@ -151,7 +151,7 @@ impl Cluster {
 }
 
 impl Node {
-    /// Sends a command that must be answered with `OK`.
+    /// Sends a command whose reply must be `OK`.
     pub(crate) fn order(&self, command: &[&str]) {
         assert_eq!(self.redis.ask(command), "OK", "{command:?}");
     }

@@ -46,18 +46,18 @@ fn serve(stream: &TcpStream, version: &str) {
     {
         let text = line.strip_suffix(b"\n").unwrap_or(&line);
         let text = text.strip_suffix(b"\r").unwrap_or(text);
-        let answer = match text {
+        let reply = match text {
             b"version" => format!("VERSION {version}\r\n").into_bytes(),
-            _ => answer(text, &mut input, &mut values),
+            _ => execute(text, &mut input, &mut values),
         };
-        if output.write_all(&answer).is_err() {
+        if output.write_all(&reply).is_err() {
             return;
         }
         line.clear();
     }
 }
 
-fn answer(line: &[u8], input: &mut impl Read, values: &mut HashMap<Vec<u8>, Vec<u8>>) -> Vec<u8> {
+fn execute(line: &[u8], input: &mut impl Read, values: &mut HashMap<Vec<u8>, Vec<u8>>) -> Vec<u8> {
     // The command ends at the first space, also if that is the first byte.
     let command = line.split(|&byte| byte == b' ').next().unwrap();
     let words: Vec<&[u8]> = line
@@ -66,7 +66,7 @@ fn answer(line: &[u8], input: &mut impl Read, values: &mut HashMap<Vec<u8>, Vec<
         .collect();
     let key = words.get(1).copied().unwrap_or_default();
     let is_silent = words.last() == Some(&&b"noreply"[..]);
-    let answer: Vec<u8> = match command {
+    let reply: Vec<u8> = match command {
         b"set" | b"add" | b"replace" | b"append" | b"prepend" | b"cas" => {
             match words.get(4).and_then(|word| length(word)) {
                 Some(length) => {
@@ -107,7 +107,7 @@ fn answer(line: &[u8], input: &mut impl Read, values: &mut HashMap<Vec<u8>, Vec<
         b"mn" => return b"MN\r\n".to_vec(),
         _ => b"ERROR\r\n".to_vec(),
     };
-    if is_silent { Vec::new() } else { answer }
+    if is_silent { Vec::new() } else { reply }
 }
 
 /// A length: digits alone, or after a minus sign; no more than 11 characters.

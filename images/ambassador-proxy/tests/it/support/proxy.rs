@@ -1,4 +1,4 @@
-//! Starts the built program and reads its log, its metrics and its memory use.
+//! Starts the built binary and reads its log, its metrics and its memory use.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -24,7 +24,7 @@ pub(crate) struct Proxy {
     pub(crate) stats: SocketAddr,
 }
 
-/// The output and the exit code of a program that has ended.
+/// The output and the exit code of a process that has exited.
 pub(crate) struct Finished {
     pub(crate) code: Option<i32>,
     pub(crate) stdout: String,
@@ -48,7 +48,7 @@ impl Proxy {
         Proxy::start_as(Command::new(PROGRAM), dir, file, flags)
     }
 
-    /// Starts the proxy by a command that ends with its program.
+    /// Starts the proxy by a command whose last argument is the binary.
     pub(crate) fn start_as(
         mut command: Command,
         dir: TempDir,
@@ -80,8 +80,8 @@ impl Proxy {
             stats,
         };
         wait_until("the proxy is ready", || {
-            assert!(!proxy.child.log_ended(), "the proxy ended");
-            http::get(probe, "/readyz").is_ok_and(|answer| answer.status == 200)
+            assert!(!proxy.child.log_ended(), "the proxy exited");
+            http::get(probe, "/readyz").is_ok_and(|response| response.status == 200)
         });
         proxy
     }
@@ -122,7 +122,7 @@ impl Proxy {
         error.unwrap_or_default().to_owned()
     }
 
-    /// Asks the admin interface to do something.
+    /// Sends a POST request to the admin port.
     pub(crate) fn post(&self, path: &str) -> Answer {
         http::post(self.admin, path, "").unwrap()
     }

@@ -151,7 +151,7 @@ fn spawn(protocol: Protocol, port: u16, flags: &[String], dir: &TempDir) -> Chil
     command.args(flags);
     let child = Child::start(command);
     wait_until("a server accepts connections", || {
-        assert!(!child.log_ended(), "the server on port {port} ended");
+        assert!(!child.log_ended(), "the server on port {port} exited");
         TcpStream::connect(("127.0.0.1", port)).is_ok()
     });
     child
@@ -190,7 +190,7 @@ impl Nutcracker {
         {
             wait_until(&format!("nutcracker accepts on {}", pool.listen), || {
                 let ended = nutcracker.child.log_ended();
-                assert!(!ended, "nutcracker ended:\n{}", nutcracker.log());
+                assert!(!ended, "nutcracker exited:\n{}", nutcracker.log());
                 connect(&pool.listen).is_ok()
             });
         }

@@ -71,8 +71,8 @@ impl Client {
         }
     }
 
-    /// Sends a command of Redis and takes its reply, as text.
-    pub(crate) fn ask(&mut self, words: &[&str]) -> String {
+    /// Sends a Redis command and returns its reply, as text.
+    pub(crate) fn query(&mut self, words: &[&str]) -> String {
         self.send(&request(words));
         let reply = self
             .resp()
@@ -81,14 +81,14 @@ impl Client {
     }
 
     /// Sends a command on a new connection. The reply is empty if the connection is closed instead.
-    pub(crate) fn ask_once(port: u16, words: &[&str]) -> String {
+    pub(crate) fn query_once(port: u16, words: &[&str]) -> String {
         let mut client = Client::connect(port);
         client.send(&request(words));
         String::from_utf8_lossy(&client.resp().unwrap_or_default()).into_owned()
     }
 
-    /// Sends lines of memcached and takes one reply, as text.
-    pub(crate) fn ask_memcache(&mut self, lines: &str) -> String {
+    /// Sends memcached lines and returns one reply, as text.
+    pub(crate) fn query_memcache(&mut self, lines: &str) -> String {
         self.send(lines.as_bytes());
         let reply = self
             .memcache()

@@ -67,7 +67,7 @@ def celery():
         assert [result.get(WAIT_S) for result in results] == list(range(1, 11))
         parts = [total.s([number, number]) for number in range(4)]
         assert chord(parts)(total.s()).get(WAIT_S) == 12
-        wait_until("the worker answers a broadcast", lambda: app.control.ping(limit=1))
+        wait_until("the worker responds to a broadcast", lambda: app.control.ping(limit=1))
 
 
 def rq():

@@ -59,19 +59,19 @@ def battery(name, port, **options):
     for number in range(300):
         pipeline.set(prefix + "p" + str(number), number)
         pipeline.get(prefix + "p" + str(number))
-    answers = pipeline.execute()
-    assert answers[1::2] == [str(number).encode() for number in range(300)]
+    results = pipeline.execute()
+    assert results[1::2] == [str(number).encode() for number in range(300)]
     pipeline = client.pipeline(transaction=False)
     pipeline.set(prefix + "t", "text")
     pipeline.incr(prefix + "t")
     pipeline.get(prefix + "t")
-    answers = pipeline.execute(raise_on_error=False)
-    assert answers[0] is True and answers[2] == b"text", answers
-    assert isinstance(answers[1], redis.ResponseError), answers
+    results = pipeline.execute(raise_on_error=False)
+    assert results[0] is True and results[2] == b"text", results
+    assert isinstance(results[1], redis.ResponseError), results
     # Without arguments a pipeline is a transaction.
     with client.pipeline() as pipeline:
-        answers = pipeline.incr(prefix + "n").incr(prefix + "n").execute()
-    assert answers == [6, 7], answers
+        results = pipeline.incr(prefix + "n").incr(prefix + "n").execute()
+    assert results == [6, 7], results
     try:
         with client.pipeline() as pipeline:
             pipeline.watch(prefix + "n")
@@ -87,7 +87,7 @@ def battery(name, port, **options):
     assert found == {(prefix + "p" + str(number)).encode() for number in range(300)}, len(found)
     try:
         client.execute_command("NOSUCH", "x")
-        raise AssertionError("an unknown command was answered")
+        raise AssertionError("an unknown command succeeded")
     except redis.ResponseError as error:
         assert "unknown command" in str(error), error
     assert client.get(prefix + "t") == b"text"

@@ -92,7 +92,7 @@ impl Play {
     }
 
     /// Sends the requests of a table one after the other, and checks each reply.
-    pub(super) fn say(&mut self, table: &str) {
+    pub(super) fn check(&mut self, table: &str) {
         for (line, expected) in table
             .lines()
             .filter_map(|line| line.trim().split_once(" => "))
@@ -104,7 +104,7 @@ impl Play {
     }
 
     /// Sends all requests of a table at once, and checks the replies.
-    pub(super) fn say_at_once(&mut self, table: &str) {
+    pub(super) fn check_at_once(&mut self, table: &str) {
         let rows: Vec<_> = table
             .lines()
             .filter_map(|line| line.trim().split_once(" => "))
@@ -123,7 +123,7 @@ impl Play {
         if self.part == Friendly {
             let reply = self.next();
             assert!(reply.starts_with(error), "{reply}");
-            self.say("PING => +PONG");
+            self.check("PING => +PONG");
         } else {
             assert_eq!(self.client.rest(), b"", "{:?}", self.part);
         }
@@ -159,11 +159,11 @@ impl Play {
             }
             request(&words)
         };
-        let mut ask = |bytes: Vec<u8>| {
+        let mut query = |bytes: Vec<u8>| {
             self.client.send(&bytes);
             self.client.resp().unwrap()
         };
-        assert_eq!(ask(words("MSET", true)), b"+OK\r\n");
+        assert_eq!(query(words("MSET", true)), b"+OK\r\n");
         let mut expected = format!("*{count}\r\n").into_bytes();
         for (_, value) in &pairs {
             write!(
@@ -176,40 +176,43 @@ impl Play {
             expected.extend_from_slice(b"\r\n");
         }
         assert!(
-            ask(words("MGET", false)) == expected,
+            query(words("MGET", false)) == expected,
             "{count} values, {:?}",
             self.part
         );
-        assert_eq!(ask(words("DEL", false)), format!(":{count}\r\n").as_bytes());
+        assert_eq!(
+            query(words("DEL", false)),
+            format!(":{count}\r\n").as_bytes()
+        );
         let nothing = format!("*{count}\r\n{}", "$-1\r\n".repeat(count));
-        assert_eq!(ask(words("MGET", false)), nothing.as_bytes());
+        assert_eq!(query(words("MGET", false)), nothing.as_bytes());
     }
 
     /// Does the same as [`Play::mget_mset`] with the commands of memcached.
     pub(super) fn multiget(&mut self, count: usize) {
         let keys: Vec<String> = (0..count).map(|number| format!("kkk-{number}")).collect();
         let get = format!("get {}\r\n", keys.join(" "));
-        let each = |play: &mut Play, line: &dyn Fn(&String) -> String, answer: &str| {
+        let each = |play: &mut Play, line: &dyn Fn(&String) -> String, reply: &str| {
             play.client
                 .send(keys.iter().map(line).collect::<String>().as_bytes());
             for key in &keys {
-                assert_eq!(play.next(), answer, "{key}, {:?}", play.part);
+                assert_eq!(play.next(), reply, "{key}, {:?}", play.part);
             }
         };
         each(self, &|key| format!("set {key} 0 0 1\r\nv\r\n"), "STORED");
-        let all = self.client.ask_memcache(&get);
+        let all = self.client.query_memcache(&get);
         let found: BTreeSet<&str> = all
             .lines()
             .filter(|line| line.starts_with("VALUE"))
             .collect();
         assert_eq!(found.len(), count, "{:?}", self.part);
         each(self, &|key| format!("delete {key}\r\n"), "DELETED");
-        assert_eq!(self.client.ask_memcache(&get), "END\r\n");
+        assert_eq!(self.client.query_memcache(&get), "END\r\n");
     }
 
     /// Stops the servers one after the other, and checks that only requests for stopped servers fail.
     pub(super) fn fail_with_servers(&mut self, single: &[&str], split: &str) {
-        self.say("GET @a => $-1\nGET @b => $-1");
+        self.check("GET @a => $-1\nGET @b => $-1");
         for server in 0..2 {
             self.servers[server].kill();
             for line in single.iter().copied().chain([split]) {
@@ -231,7 +234,7 @@ impl Play {
             }
             if server == 0 {
                 self.client = Client::connect(self.port);
-                self.say("GET @b1 => $-1");
+                self.check("GET @b1 => $-1");
             }
         }
     }

@@ -8,6 +8,8 @@
 
 use std::fmt;
 
+use serde::Serialize;
+
 use super::Member;
 use super::hash::md5_points;
 
@@ -36,8 +38,6 @@ pub struct Ring {
     kind: Kind,
     /// For each member the number of its points (`ketama`), its weight (`modula`) or 1 (`random`). 0 if it is not live.
     shares: Vec<u32>,
-    /// Number of live members.
-    live: u32,
 }
 
 #[derive(Clone, Debug)]
@@ -59,34 +59,32 @@ enum Kind {
     Random { owners: Vec<u32> },
 }
 
-/// How a member was found for a hash. Used to explain the result to users.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How a member was found for a hash. The command `locate --json` prints it as the member `found`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Slot {
     /// Only one member is live, so no hash was needed.
-    OnlyMember,
+    OnlyServer,
     /// The first point of `ketama` that is not less than the hash.
     Point {
-        /// Number of the point on the ring, counted from 0.
-        index: u32,
-        /// Number of all points on the ring.
-        of: u32,
         /// Value of the point.
         point: u32,
+        /// Number of the point on the ring, counted from 0.
+        position: u32,
+        /// Number of all points on the ring.
+        points: u32,
         /// Whether the hash is larger than the last point, so that the first point counts.
         wrapped: bool,
     },
     /// The hash modulo the sum of the weights of all live members, for `modula`.
     Remainder {
-        /// At least 0, and less than `of`.
+        /// At least 0, and less than `weights`.
         remainder: u32,
         /// The sum of the weights.
-        of: u32,
+        weights: u32,
     },
     /// Any member, for `random`.
-    Any {
-        /// Number of live members.
-        of: u32,
-    },
+    AnyServer,
 }
 
 // === impl Distribution ===
@@ -117,7 +115,7 @@ impl Ring {
             .zip(members.iter().zip(live))
             .filter_map(|(index, (_, live))| live.then_some(index))
             .collect();
-        let live_count = owners.len() as u32;
+
         let mut shares = vec![0; members.len()];
         let kind = match distribution {
             Distribution::Ketama => ketama(members, &owners, &mut shares),
@@ -134,11 +132,7 @@ impl Ring {
             [only] => Kind::Single(only),
             _ => kind,
         };
-        Ring {
-            kind,
-            shares,
-            live: live_count,
-        }
+        Ring { kind, shares }
     }
 
     /// The index of the member that has `hash`. `None` if no member is live.
@@ -178,23 +172,23 @@ impl Ring {
     pub fn slot(&self, hash: u32) -> Option<Slot> {
         match &self.kind {
             Kind::Empty => None,
-            Kind::Single(_) => Some(Slot::OnlyMember),
+            Kind::Single(_) => Some(Slot::OnlyServer),
             Kind::Ketama { points, .. } => {
                 let found = points.partition_point(|point| *point < hash);
                 let wrapped = found == points.len();
                 let index = if wrapped { 0 } else { found };
                 Some(Slot::Point {
-                    index: index as u32,
-                    of: points.len() as u32,
                     point: points[index],
+                    position: index as u32,
+                    points: points.len() as u32,
                     wrapped,
                 })
             }
             Kind::Modula { total, .. } => Some(Slot::Remainder {
                 remainder: hash % total,
-                of: *total,
+                weights: *total,
             }),
-            Kind::Random { .. } => Some(Slot::Any { of: self.live }),
+            Kind::Random { .. } => Some(Slot::AnyServer),
         }
     }
 
@@ -202,11 +196,6 @@ impl Ring {
     /// or if its weight is too small for a point.
     pub fn shares(&self) -> &[u32] {
         &self.shares
-    }
-
-    /// Number of live members.
-    pub fn live(&self) -> u32 {
-        self.live
     }
 
     /// The points of `ketama` in ascending order, each with the index of its member. Empty for other distributions, and

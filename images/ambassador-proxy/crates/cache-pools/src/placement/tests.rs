@@ -192,7 +192,7 @@ fn a_single_live_member_owns_everything_without_hashing() {
     assert_eq!(one.locate(b"any", never), Some(0));
     let left = Placement::new(rules, equal_servers(3)).with_live(&[false, true, false]);
     assert_eq!(left.locate(b"any", never), Some(1));
-    assert_eq!(left.ring().slot(1), Some(Slot::OnlyMember));
+    assert_eq!(left.ring().slot(1), Some(Slot::OnlyServer));
     let none = left.with_live(&[]);
     assert_eq!(
         (none.locate(b"any", never), none.ring().slot(1)),
@@ -223,9 +223,9 @@ fn the_ring_wraps_at_its_end() {
     assert_eq!(
         slot,
         Some(Slot::Point {
-            index: 0,
-            of: 480,
             point: first.0,
+            position: 0,
+            points: 480,
             wrapped: true
         })
     );

@@ -31,7 +31,7 @@ impl ReplyScan {
     /// (see [`ReplyScan::took`]).
     ///
     /// # Errors
-    /// The bytes are no reply of memcached.
+    /// The bytes are not a valid memcached reply.
     #[inline]
     pub fn scan(&mut self, bytes: &[u8], kind: ReplyKind) -> Result<Scan, ProtocolError> {
         loop {
@@ -51,9 +51,7 @@ impl ReplyScan {
             }
             let Some(at) = found else {
                 self.searched = bytes.len();
-                return Ok(Scan::More {
-                    need: bytes.len() + 1,
-                });
+                return Ok(Scan::longer_than(bytes.len()));
             };
             let line = &bytes[self.next_line..from + at + 1];
             self.next_line = from + at + 1;
@@ -63,7 +61,7 @@ impl ReplyScan {
         }
     }
 
-    /// Tells the scanner that the caller has passed on the first `taken` bytes. The next scan begins behind them.
+    /// Records that the caller has passed on the first `taken` bytes. The next scan begins behind them.
     pub fn took(&mut self, taken: usize) {
         self.next_line -= taken;
         self.searched = self.searched.saturating_sub(taken);

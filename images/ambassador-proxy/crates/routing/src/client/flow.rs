@@ -5,11 +5,11 @@ use crate::limits::IN_FLIGHT_MAX;
 /// Everything that can hold a client back.
 #[derive(Debug, Default)]
 pub(crate) struct FlowControl {
-    /// Most requests without a reply: [`IN_FLIGHT_MAX`], or 0 while the proxy is paused.
+    /// Maximum number of requests in flight: [`IN_FLIGHT_MAX`], or 0 while the proxy is paused.
     in_flight_max: usize,
     /// No further request is handled until all earlier ones have their replies.
     barrier: bool,
-    /// Extends the `barrier` until servers have answered questions of the proxy, which have no place among the replies.
+    /// Extends the `barrier` until servers have replied to the proxy's own queries, which are not in the reply queue.
     is_held: bool,
     /// The worker does not read from the client until the core lists the client in
     /// `Core::clients_to_resume`.
@@ -43,7 +43,7 @@ impl FlowControl {
         }
     }
 
-    /// Whether the next request may be handled while so many have no reply.
+    /// Whether the next request may be handled while `in_flight` requests have no reply.
     #[inline]
     pub(crate) fn allows_request(&self, in_flight: usize) -> bool {
         in_flight < self.in_flight_max && (!self.barrier || (in_flight == 0 && !self.is_held))

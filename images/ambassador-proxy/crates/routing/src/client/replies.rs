@@ -201,8 +201,8 @@ impl ReplyQueue {
         Some(numbers)
     }
 
-    /// Replies to a new request without asking a server. Earlier replies are sent first.
-    pub(crate) fn answer(&mut self, reply: &[u8]) {
+    /// Replies to a new request without contacting a server. Earlier replies are sent first.
+    pub(crate) fn reply_locally(&mut self, reply: &[u8]) {
         if self.has_gap {
             return;
         }
@@ -251,7 +251,7 @@ impl ReplyQueue {
         }
     }
 
-    /// Takes the next piece of the large reply to request `seq`. `last` says that the reply is complete.
+    /// Takes the next piece of the large reply to request `seq`. `last` marks the final piece.
     pub(crate) fn reply_piece(&mut self, seq: u64, piece: &[u8], last: bool) {
         if seq == self.first_seq {
             let Some(front) = self.slots.front_mut() else {
@@ -282,8 +282,8 @@ impl ReplyQueue {
         self.slot_bytes += piece.len();
     }
 
-    /// Takes the next piece of a server's reply to one fragment of request `seq`. `last` says that the
-    /// reply of this server is complete.
+    /// Takes the next piece of a server's reply to one fragment of request `seq`. `last` marks this server's final
+    /// piece.
     pub(crate) fn fragment(&mut self, seq: u64, fragment: u16, piece: &[u8], last: bool) {
         let Some(Slot::Merged(merged)) = self.slot(seq) else {
             return;
@@ -359,8 +359,8 @@ impl ReplyQueue {
         matches!(self.slot(seq), Some(Slot::Streaming))
     }
 
-    /// Closes the connection after a part of a reply, because the rest will not come. The client could
-    /// not tell where the next reply begins.
+    /// Closes the connection after a part of a reply, because the rest will not come. The client could not find the
+    /// start of the next reply.
     pub(crate) fn close_after_partial_reply(&mut self) {
         self.slots.clear();
         self.small_replies = Vec::new();

@@ -34,18 +34,18 @@ pub(crate) struct Session {
     /// The dedicated connection that has got `WATCH`.
     watch: Option<Box<PinnedConnection>>,
     subscriber: Option<Box<Subscriber>>,
-    /// The answers of a server about the next request, whose command is not in the table.
-    answers: Option<Box<LookupReplies>>,
+    /// The server's replies to the lookup of the next request, whose command is not in the table.
+    lookup: Option<Box<LookupReplies>>,
 }
 
-/// The answers of a server about the next request of a client.
+/// The server's replies to the lookup of a client's next command.
 #[derive(Debug, Default)]
 pub(crate) struct LookupReplies {
-    /// The description of the command, when the answer to `COMMAND INFO` was read.
+    /// The description of the command, once the reply to `COMMAND INFO` has been parsed.
     pub(crate) description: Option<Arc<Description>>,
-    /// The answer to the last question.
+    /// The reply to the last query.
     pub(crate) last: Vec<u8>,
-    /// Why the last question has no answer.
+    /// Why the last query failed.
     pub(crate) failure: Option<Failure>,
 }
 
@@ -178,18 +178,18 @@ impl Session {
 
 impl Session {
     pub(crate) fn expect_lookup_replies(&mut self, description: Option<Arc<Description>>) {
-        self.answers = Some(Box::new(LookupReplies {
+        self.lookup = Some(Box::new(LookupReplies {
             description,
             ..LookupReplies::default()
         }));
     }
 
     pub(crate) fn lookup_replies_mut(&mut self) -> Option<&mut LookupReplies> {
-        self.answers.as_deref_mut()
+        self.lookup.as_deref_mut()
     }
 
     pub(crate) fn take_lookup_replies(&mut self) -> Option<Box<LookupReplies>> {
-        self.answers.take()
+        self.lookup.take()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Connections to servers that a single client has for itself: for a blocking command, for `WATCH`, or for
+//! Server connections that are dedicated to a single client: for a blocking command, for `WATCH`, or for
 //! subscriptions.
 //!
 //! A request on a dedicated connection waits for the replies to the client's earlier requests, and later requests wait
@@ -10,6 +10,7 @@
 use std::sync::Arc;
 
 use cache_protocol::memcache::ReplyKind;
+use cache_protocol::resp::push_request;
 
 use super::upstream::{PendingReply, ReplyTarget};
 use super::upstreams::Upstreams;
@@ -17,7 +18,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::limits::NEVER;
 use crate::state::ownership::{Owner, Permit, PinnedConnection, Purpose};
-use crate::state::request::{Sender, WHOLE};
+use crate::state::request::{ExpectedReply, Sender};
 
 /// How long a connection is kept for the next client that needs a dedicated one, in µs.
 const IDLE_US_MAX: u64 = 5_000_000;
@@ -30,7 +31,7 @@ impl PinnedConnection {
         };
         let now_us = upstreams.now_us;
         let pool = upstreams.pool(upstreams.connections[self.upstream as usize].pool);
-        // A node of a cluster says itself when it loses a slot.
+        // A cluster node sends a redirect when it loses a slot.
         pool.ignores_keys()
             || pool.is_cluster()
             || (self.keys.iter()).all(|key| pool.locate(key, now_us) == Ok(server))
@@ -39,11 +40,8 @@ impl PinnedConnection {
 
 /// The target for the reply to a new request of a client.
 pub(crate) fn expect_reply(client: &mut Client) -> ReplyTarget {
-    ReplyTarget::Client {
-        id: client.id,
-        seq: client.replies.expect_reply(),
-        fragment: WHOLE,
-    }
+    let seq = client.replies.expect_reply();
+    ReplyTarget::client(client.id, ExpectedReply::whole(seq, ReplyKind::Line))
 }
 
 // === impl Upstreams ===
@@ -84,6 +82,12 @@ impl Upstreams {
     ) {
         self.append(upstream, sender, None, write);
         self.expect_replies(upstream, targets);
+    }
+
+    /// Sends a command of the proxy on a particular connection. No client gets its reply.
+    pub(crate) fn send_unread(&mut self, upstream: u32, sender: Sender, command: &[&[u8]]) {
+        self.append(upstream, sender, None, |out| push_request(out, command));
+        self.expect_replies(upstream, [ReplyTarget::Unread]);
     }
 
     /// Notes that the server owes a reply for each of the `targets`, within the timeout of the pool.

@@ -10,33 +10,27 @@ impl Upstream {
     /// Adds the commands with which a connection to a Redis server begins: password, then protocol,
     /// then database. Requests wait for the replies, so that none runs in the wrong database.
     pub(crate) fn queue_handshake(&mut self, conf: &PoolConfig, now_us: u64) {
-        // With `server_password_file`, the caller of the core logs in.
+        // With `server_password_file`, the caller of the core authenticates.
         if let Some(password) = &conf.redis_auth
             && conf.server_password_file.is_none()
         {
-            let password = password.expose().as_bytes();
-            match &conf.redis_user {
-                Some(user) => {
-                    self.queue_handshake_command(&[b"AUTH", user.as_bytes(), password], now_us);
-                }
-                None => self.queue_handshake_command(&[b"AUTH", password], now_us),
-            }
+            let mut command = vec![&b"AUTH"[..]];
+            command.extend(conf.redis_user.as_deref().map(str::as_bytes));
+            command.push(password.expose().as_bytes());
+            self.queue_for(ReplyTarget::Handshake, &command, now_us);
         }
         if self.resp3 {
-            self.queue_handshake_command(&[b"HELLO", b"3"], now_us);
+            self.queue_for(ReplyTarget::Handshake, &[b"HELLO", b"3"], now_us);
         }
         if conf.redis_db > 0 {
             let database = conf.redis_db.to_string();
-            self.queue_handshake_command(&[b"SELECT", database.as_bytes()], now_us);
+            let command = [b"SELECT", database.as_bytes()];
+            self.queue_for(ReplyTarget::Handshake, &command, now_us);
         }
         if conf.sentinel.is_some() {
             self.queue_for(ReplyTarget::Role, &[b"ROLE"], now_us);
         }
         self.handshake_bytes = self.out.len();
-    }
-
-    fn queue_handshake_command(&mut self, args: &[&[u8]], now_us: u64) {
-        self.queue_for(ReplyTarget::Handshake, args, now_us);
     }
 
     fn queue_for(&mut self, target: ReplyTarget, args: &[&[u8]], now_us: u64) {

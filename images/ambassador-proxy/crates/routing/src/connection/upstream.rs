@@ -16,7 +16,7 @@ use crate::pool::Pool;
 use crate::state::continuity::RunId;
 use crate::state::ownership::{Owner, Purpose};
 use crate::state::replay_buffer::ReplayBuffer;
-use crate::state::request::ClientId;
+use crate::state::request::{ClientId, ExpectedReply};
 
 /// Longest time to connect to a server if the pool has no timeout, in µs.
 const CONNECT_US_MAX: u64 = 5_000_000;
@@ -35,13 +35,13 @@ pub(crate) enum ReplyTarget {
         seq: u64,
         fragment: u16,
     },
-    /// The proxy itself, which has asked about the next request of this client.
-    Question(ClientId),
-    /// The proxy itself, which logs in and selects the database on each new connection.
+    /// The proxy itself, which looks up the next command of this client.
+    CommandLookup(ClientId),
+    /// The proxy itself, which authenticates and selects the database on each new connection.
     Handshake,
     /// The proxy itself, which checks that the server that Sentinel names is a primary.
     Role,
-    /// The proxy itself, which has to know for this client which process the server is.
+    /// The proxy itself, which needs the server's run ID for a request of this client.
     RunId(ClientId),
     /// No client, because the request has failed before, for example after a timeout.
     Discarded,
@@ -121,9 +121,9 @@ pub(crate) struct Upstream {
     pub(crate) blocking_clients: u32,
     /// The client that uses this connection alone, to stream a large request.
     pub(crate) streaming_client: Option<ClientId>,
-    /// The client that has this connection for itself.
+    /// The client to which this connection is dedicated.
     pub(crate) owner: Option<Owner>,
-    /// When the connection is closed unless a client takes it for itself, in µs.
+    /// When the connection is closed unless it is dedicated to a client again, in µs.
     pub(crate) idle_until_us: u64,
     /// The first error among the [`ReplyTarget::Unread`] replies to the present request, or the error with which the
     /// server has rejected the connection.
@@ -147,6 +147,17 @@ pub(crate) struct Upstream {
     pub(crate) connect_deadline_us: u64,
     /// The error that clients get if connecting times out.
     pub(crate) connect_failure: Failure,
+}
+
+// === impl ReplyTarget ===
+
+impl ReplyTarget {
+    /// The target for a reply that the client `id` expects.
+    #[inline]
+    pub(crate) fn client(id: ClientId, expected: ExpectedReply) -> ReplyTarget {
+        let ExpectedReply { seq, fragment, .. } = expected;
+        ReplyTarget::Client { id, seq, fragment }
+    }
 }
 
 // === impl Upstream ===
@@ -307,7 +318,7 @@ impl Upstream {
             .iter()
             .any(|pending| match pending.target {
                 ReplyTarget::Client { id, .. }
-                | ReplyTarget::Question(id)
+                | ReplyTarget::CommandLookup(id)
                 | ReplyTarget::RunId(id) => id != client,
                 ReplyTarget::Handshake
                 | ReplyTarget::Role

@@ -6,7 +6,7 @@ use slab::Slab;
 
 use super::upstream::{PendingReply, ReplyTarget, Upstream};
 use crate::client::Client;
-use crate::counters::WorkerStats;
+use crate::counters::{PoolStats, WorkerStats};
 use crate::failure::Failure;
 use crate::limits::{NEVER, STREAMING_BYTES_HIGH, UPSTREAM_BYTES_MAX, UPSTREAM_REQUESTS_MAX};
 use crate::memory::budget::Budget;
@@ -14,8 +14,9 @@ use crate::pool::Pool;
 use crate::state::replay_buffer::ReplayBuffer;
 use crate::state::request::{ClientId, ExpectedReply, Sender};
 use crate::state::split::SplitPlan;
+use crate::state::transaction::push_transaction;
 
-/// A connection that holds at most so many bytes gets requests even if other queues have used up their memory.
+/// A connection that holds at most this many bytes gets requests even if other queues have used up their memory.
 const SHORT_QUEUE_BYTES: usize = 64 * 1024;
 
 #[derive(Debug)]
@@ -52,6 +53,11 @@ impl Upstreams {
             .expect("a pool outlives its clients and connections")
     }
 
+    /// The counters of this worker for a pool.
+    pub(crate) fn pool_stats(&mut self, index: usize) -> &PoolStats {
+        &self.pool(index).plan.counters.pool
+    }
+
     /// Checks that there is memory for another request.
     #[inline]
     pub(crate) fn check_memory_budget(&mut self) -> Result<(), Failure> {
@@ -84,14 +90,21 @@ impl Upstreams {
         self.check_memory_to_queue(request_bytes)
     }
 
-    /// Checks that the connection from a client to `server` has room for another request.
+    /// Checks that there is memory for a request, and room for it on the client's connection to each of the `servers`.
     #[inline]
-    pub(crate) fn check_queue_of(&mut self, sender: Sender, server: usize) -> Result<(), Failure> {
-        let pool = self.pool(sender.pool);
-        match pool.connection(server, sender.resp3, sender.id.index) {
-            Some(upstream) => self.check_queue(upstream, sender.request_bytes),
-            None => Ok(()),
+    pub(crate) fn check_room(
+        &mut self,
+        sender: Sender,
+        servers: impl Iterator<Item = usize>,
+    ) -> Result<(), Failure> {
+        self.check_memory_budget()?;
+        for server in servers {
+            let pool = self.pool(sender.pool);
+            if let Some(upstream) = pool.connection(server, sender.resp3, sender.id.index) {
+                self.check_queue(upstream, sender.request_bytes)?;
+            }
         }
+        Ok(())
     }
 
     /// The Unix time in µs.
@@ -123,20 +136,6 @@ impl Upstreams {
     ) -> Result<u32, Failure> {
         let upstream = self.shared_connection(sender, server)?;
         self.check_queue(upstream, sender.request_bytes)?;
-        self.append(upstream, sender, expected, write);
-        Ok(upstream)
-    }
-
-    /// Like [`Upstreams::send`], after the caller has called [`Upstreams::check_queue_of`].
-    #[inline]
-    pub(crate) fn send_unchecked(
-        &mut self,
-        sender: Sender,
-        server: usize,
-        expected: Option<ExpectedReply>,
-        write: impl FnOnce(&mut Vec<u8>),
-    ) -> Result<u32, Failure> {
-        let upstream = self.shared_connection(sender, server)?;
         self.append(upstream, sender, expected, write);
         Ok(upstream)
     }
@@ -176,11 +175,7 @@ impl Upstreams {
         if let Some(expected) = expected {
             let deadline_us = up.request_deadline_us(now_us);
             up.pending_replies.push_back(PendingReply {
-                target: ReplyTarget::Client {
-                    id: sender.id,
-                    seq: expected.seq,
-                    fragment: expected.fragment,
-                },
+                target: ReplyTarget::client(sender.id, expected),
                 kind: expected.kind,
                 replay_bytes: up.replay.take_new_length(),
                 deadline_us,
@@ -198,26 +193,25 @@ impl Upstreams {
         account(up, &mut self.budget);
     }
 
-    /// Sends a request for which the server sends several replies. The client gets only the last one.
-    /// The caller has called [`Upstreams::check_queue_of`].
-    pub(crate) fn send_with_unread_replies(
+    /// Sends `count` commands between `MULTI` and `EXEC`. The client gets only the reply to `EXEC`.
+    /// The caller has called [`Upstreams::check_room`].
+    pub(crate) fn send_transaction(
         &mut self,
         sender: Sender,
         server: usize,
-        unread_replies: usize,
+        commands: &[u8],
+        count: usize,
         expected: ExpectedReply,
-        write: impl FnOnce(&mut Vec<u8>),
-    ) -> Result<u32, Failure> {
-        let upstream = self.send_unchecked(sender, server, None, write)?;
+    ) -> Result<(), Failure> {
+        let upstream = self.shared_connection(sender, server)?;
+        self.append(upstream, sender, None, |out| {
+            push_transaction(out, commands)
+        });
 
-        let last_reply = ReplyTarget::Client {
-            id: sender.id,
-            seq: expected.seq,
-            fragment: expected.fragment,
-        };
-        let unread = std::iter::repeat_n(ReplyTarget::Unread, unread_replies);
+        let unread = std::iter::repeat_n(ReplyTarget::Unread, count + 1);
+        let last_reply = ReplyTarget::client(sender.id, expected);
         self.expect_replies(upstream, unread.chain([last_reply]));
-        Ok(upstream)
+        Ok(())
     }
 
     // === Split requests ===
@@ -262,7 +256,7 @@ impl Upstreams {
             self.account_upstream(queued.upstream);
         }
         let count = plan.fragments.len() as u64;
-        self.pool(pool).plan.counters.pool.fragments.add(count);
+        self.pool_stats(pool).fragments.add(count);
         self.recycle_plan(plan);
     }
 
@@ -424,12 +418,6 @@ impl Upstreams {
     #[inline]
     pub(crate) fn account_requests(&mut self, client: &mut Client) {
         client.request_bytes = client.count_request_bytes();
-        self.account_client(client);
-    }
-
-    /// Updates the number of bytes that a client holds in memory, after its replies have changed.
-    #[inline]
-    pub(crate) fn account_client(&mut self, client: &mut Client) {
         client.account(&mut self.budget);
     }
 

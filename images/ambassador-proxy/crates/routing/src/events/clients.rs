@@ -8,13 +8,12 @@ use cache_protocol::Protocol;
 use super::{Core, list_for_flush, list_for_resume};
 use crate::client::Client;
 use crate::client::replies::CloseState;
-use crate::connection::dedicated;
-use crate::connection::dedicated::disconnect;
+use crate::connection::dedicated::{self, disconnect};
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
 use crate::limits::OUT_BYTES_LOW;
 use crate::passthrough;
-use crate::redis::answers;
+use crate::redis::local;
 use crate::refusal::TOO_MANY_CLIENTS;
 use crate::requests::{handle_remainder, handle_requests};
 use crate::state::request::ClientId;
@@ -114,7 +113,7 @@ impl Core {
     fn after_client_input(&mut self, index: u32, first_new_seq: u64) {
         let client = &mut self.clients[index as usize];
         if first_new_seq == 0 {
-            answers::note_default_database(client, &self.upstreams.pool(client.pool).plan);
+            local::note_default_database(client, &self.upstreams.pool(client.pool).plan);
         }
 
         // A blocking command is always the last request. It waits on purpose, so it is not timed.
@@ -169,8 +168,7 @@ impl Core {
     pub fn client_failed(&mut self, index: u32) {
         let client = &mut self.clients[index as usize];
         if client.replies.ending() != CloseState::Now {
-            let pool = self.upstreams.pool(client.pool);
-            pool.plan.counters.pool.client_err.add(1);
+            self.upstreams.pool_stats(client.pool).client_err.add(1);
         }
         client.replies.end(CloseState::Now);
         list_for_flush(client, &mut self.clients_to_flush);
@@ -193,7 +191,7 @@ impl Core {
         }
         client.flow.note_output(self.upstreams.now_us);
         record_latency(client, client.replies.first_seq(), &mut self.upstreams);
-        self.upstreams.account_client(client);
+        client.account(&mut self.upstreams.budget);
         if !client.flow.blocked_upstreams().is_empty()
             && client.replies.output().len() < OUT_BYTES_LOW
         {
@@ -256,7 +254,7 @@ impl Core {
     /// Removes a client whose connection the worker has closed. Later replies to it are discarded.
     pub fn remove_client(&mut self, index: u32) {
         let mut client = self.clients.remove(index as usize);
-        // Requests that their client gave up on are the slowest ones, and must not vanish from the histogram.
+        // Requests that their client abandoned are the slowest ones, and must not vanish from the histogram.
         record_latency(&mut client, u64::MAX, &mut self.upstreams);
         unblock_upstreams(&mut client, &mut self.upstreams);
         dedicated::close_all(&mut client, &mut self.upstreams);

@@ -59,7 +59,7 @@ impl Core {
         }
     }
 
-    /// Tells a client that its dedicated connection has failed. `error` is `None` if the server is lost.
+    /// Handles the failure of a client's dedicated connection. `error` is `None` if the server is lost.
     pub(super) fn dedicated_connection_failed(
         &mut self,
         upstream: u32,
@@ -82,7 +82,7 @@ impl Core {
                     subscriptions::connection_failed(client, upstreams, upstream, error);
                 }
                 (Purpose::Passthrough, Some(error)) => {
-                    client.replies.answer(error);
+                    client.replies.reply_locally(error);
                     disconnect(client, upstreams);
                 }
             }

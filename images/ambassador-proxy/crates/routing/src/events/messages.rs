@@ -51,7 +51,7 @@ impl Core {
         };
         up.streams_reply = !is_last;
         up.stats.response_bytes.add(length as u64);
-        up.server.answered();
+        up.server.note_reply();
         let piece = &bytes[..length];
 
         if is_message {
@@ -70,15 +70,15 @@ impl Core {
             return Ok(length);
         }
 
-        let answered = up.pending_replies.pop_front();
-        let Some(answered) = answered.filter(|pending| pending.target == ReplyTarget::Unread)
+        let completed = up.pending_replies.pop_front();
+        let Some(completed) = completed.filter(|pending| pending.target == ReplyTarget::Unread)
         else {
             // For example, the server has ended a subscription by itself.
             self.stats.stray_replies.add(1);
             return Err(Failure::Invalid);
         };
         if let Some(next) = up.pending_replies.front_mut() {
-            next.deadline_us = next.deadline_us.max(answered.deadline_us);
+            next.deadline_us = next.deadline_us.max(completed.deadline_us);
         }
         self.update_client(id, |client, upstreams| {
             subscriptions::take_reply(client, upstreams, piece);

@@ -46,7 +46,7 @@ impl Core {
         let up = &mut self.upstreams.connections[upstream as usize];
         let (used, result) = frame_replies(state, up, bytes, needs_primary);
         up.stats.response_bytes.add(used as u64);
-        up.server.answered();
+        up.server.note_reply();
         let is_closing = client.replies.ending() != CloseState::Open;
         if is_closing {
             up.idle_until_us = self.upstreams.now_us + CLOSING_US_MAX;

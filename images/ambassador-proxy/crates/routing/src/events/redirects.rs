@@ -58,16 +58,12 @@ impl Core {
 
         let up = &mut self.upstreams.connections[upstream as usize];
         up.unread_error = None;
-        up.server.answered();
+        up.server.note_reply();
         if purpose.is_some() {
             self.upstreams.close_dedicated(upstream);
         }
         let refused = Refused {
-            expected: ExpectedReply {
-                seq,
-                fragment,
-                kind: pending.kind,
-            },
+            expected: ExpectedReply::new(seq, fragment, pending.kind),
             request,
             purpose,
             redirect,
@@ -86,7 +82,7 @@ impl Core {
         true
     }
 
-    /// Gives up refused requests if a later request for one of their keys was executed. This needs a node that gets a
+    /// Fails refused requests if a later request for one of their keys was executed. This needs a node that gets a
     /// slot between two requests of a pipeline.
     fn fail_overtaken_requests(&mut self, id: ClientId, seq: u64, executed: &ReplayRequest) {
         self.update_client(id, |client, upstreams| {

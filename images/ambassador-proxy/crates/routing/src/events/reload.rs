@@ -2,7 +2,7 @@
 //!
 //! Clients stay connected if their pool stays. A connection to a server stays if the server has the same
 //! name and address as before, and the login is the same. Other connections finish the requests that
-//! were sent, and close. A connection that a client has for itself stays until its keys move to another server.
+//! were sent, and close. A dedicated connection stays until its keys move to another server.
 
 use std::sync::Arc;
 
@@ -111,7 +111,7 @@ impl Core {
         self.check_dedicated_connections(index);
     }
 
-    /// Moves the requests for a server whose address has changed to new connections. `is_old` says whether a connection
+    /// Moves the requests for a server whose address has changed to new connections. `is_old` is true if a connection
     /// leads to the old address. Those finish the requests that were sent, and close.
     pub fn leave_address(&mut self, server: &Arc<Server>, is_old: impl Fn(u32) -> bool) {
         for pool in self.upstreams.pools.iter_mut().flatten() {

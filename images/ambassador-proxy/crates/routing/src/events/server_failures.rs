@@ -74,7 +74,7 @@ impl Core {
         let was_up = up.state == ConnectionState::Up;
         let was_idle = was_up && up.pending_replies.is_empty() && up.out.is_empty();
         match (failure, &up.unread_error) {
-            // A refused password has a log line of its own.
+            // A refused password is logged separately.
             (Failure::Handshake, _) => {}
             (Failure::Rejected, Some(error)) => {
                 let reason = error[1..].trim_ascii_end().escape_ascii();
@@ -164,19 +164,14 @@ impl Core {
         error: Option<&[u8]>,
     ) {
         match pending.target {
-            ReplyTarget::Question(id) => self.update_client(id, |client, _| {
+            ReplyTarget::CommandLookup(id) => self.update_client(id, |client, _| {
                 command_discovery::take_failure(client, failure);
             }),
             ReplyTarget::RunId(id) => self.update_client(id, |client, _| {
                 continuity::take_failure(client, failure);
             }),
             ReplyTarget::Client { id, seq, fragment } => {
-                let kind = pending.kind;
-                let expected = ExpectedReply {
-                    seq,
-                    fragment,
-                    kind,
-                };
+                let expected = ExpectedReply::new(seq, fragment, pending.kind);
                 self.update_client(id, |client, upstreams| match error {
                     Some(error) => fail_with(client, upstreams, expected, error),
                     None => fail_by_closing(client, upstreams, seq),

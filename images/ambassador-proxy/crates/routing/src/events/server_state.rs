@@ -27,7 +27,7 @@ impl Core {
         }
         self.upstreams.connections[upstream as usize]
             .server
-            .answered();
+            .note_reply();
         Ok(())
     }
 
@@ -45,7 +45,7 @@ impl Core {
             return Ok(());
         }
 
-        up.server.answered();
+        up.server.note_reply();
         if error.starts_with(b"-CLUSTERDOWN ") {
             up.server.hooks.request_discovery();
         }

@@ -33,7 +33,7 @@ struct Piece<'a> {
     last: bool,
 }
 
-// === What the worker asks ===
+// === Queries of the worker ===
 
 impl Core {
     /// Moves the connections that the worker has to open, write to or close into the empty `list`.
@@ -303,7 +303,7 @@ impl Core {
         Ok(used)
     }
 
-    /// Skips a push message of RESP3, which no client of the connection has asked for and which is not a reply. Returns
+    /// Skips a push message of RESP3, which no client of the connection has requested and which is not a reply. Returns
     /// its length, or 0 if it is not complete.
     #[cold]
     fn skip_push(&mut self, upstream: u32, bytes: &[u8]) -> Result<usize, Failure> {
@@ -392,9 +392,9 @@ impl Core {
                 self.take_run_id(upstream, id, RunId::read(piece.bytes));
                 return Ok(());
             }
-            ReplyTarget::Question(id) => {
+            ReplyTarget::CommandLookup(id) => {
                 self.update_client(id, |client, _| {
-                    command_discovery::take_answer(client, piece.bytes, piece.last);
+                    command_discovery::take_reply(client, piece.bytes, piece.last);
                 });
                 return Ok(());
             }
@@ -474,7 +474,7 @@ impl Core {
     #[inline]
     pub(super) fn after_reply(&mut self, upstream: u32, index: u32) {
         let client = &mut self.clients[index as usize];
-        self.upstreams.account_client(client);
+        client.account(&mut self.upstreams.budget);
         if client.is_over_limit() {
             self.stats.over_memory.add(1);
             client.replies.end(CloseState::Now);

@@ -27,16 +27,16 @@ use crate::redis::admission::leaves_error_unread;
 use crate::requests::handle_remainder;
 use crate::state::scanner::{Scanner, StreamedRequest, Tail};
 
-/// A client keeps so many bytes in any case, which is less than its connection needs.
+/// A client always keeps this many bytes, which is less than its connection needs.
 const KEPT_BYTES: usize = 512;
-/// An incomplete request of at most so many bytes is never refused. Commands that change the meaning of later ones,
+/// An incomplete request of at most this many bytes is never refused. Commands that change the meaning of later ones,
 /// such as `MULTI` and `SELECT`, are that short.
 const SHORT_REQUEST_BYTES: usize = 128;
-/// Clients that hold at most so many bytes lose their memory last.
+/// Clients that hold at most this many bytes lose their memory last.
 const SMALL_BYTES: usize = 64 * 1024;
-/// A client that has neither sent nor read anything for so long loses its memory first, in µs.
+/// A client that has neither sent nor read anything for this long loses its memory first, in µs.
 const STALLED_US: u64 = 1_000_000;
-/// Least time between two warnings about the memory limit, in µs.
+/// Minimum time between two warnings about the memory limit, in µs.
 const WARNING_INTERVAL_US: u64 = 60_000_000;
 
 /// The order in which clients lose their memory. Each variant has the number of bytes.

@@ -116,7 +116,7 @@ struct Peer {
     /// Whether the client has not read for a while, so that the proxy may disconnect it.
     was_slow: bool,
     /// The core does not want to read from the client until it lists the client again.
-    told_to_wait: bool,
+    is_paused: bool,
     /// Whether the client closes its side after its last request.
     half_closes: bool,
     /// Whether the core knows that the client sends nothing more.
@@ -135,7 +135,7 @@ struct ServerConnection {
     session: Session,
     is_up: bool,
     /// The core does not want to read from the server until it lists the connection again.
-    told_to_wait: bool,
+    is_paused: bool,
     /// The connection fails after so many more bytes.
     bytes_until_failure: Option<usize>,
 }
@@ -364,7 +364,7 @@ impl World {
             window: [1, 1_000, 100_000, 3_000_000][self.rng.below(4)].max(1),
             reads: true,
             was_slow: false,
-            told_to_wait: false,
+            is_paused: false,
             half_closes: false,
             eof: false,
             is_gone: false,
@@ -421,7 +421,7 @@ impl World {
     fn event(&mut self) {
         let choice = self.rng.below(100);
         match choice {
-            0..20 => self.with_peer(World::ask),
+            0..20 => self.with_peer(World::send_next_request),
             20..40 => self.with_peer(World::read_client),
             40..58 => self.with_peer(World::client_reads),
             58..75 => self.with_connection(World::server_works),
@@ -525,11 +525,11 @@ impl World {
             let wants = &peer.client.wants;
             assert!(
                 wants.is_empty(),
-                "client {index} never got its answers: {wants:?} {state}"
+                "client {index} never got its replies: {wants:?} {state}"
             );
             assert!(
                 !peer.client.has_partial_answer(),
-                "client {index} got half an answer"
+                "client {index} got half a reply"
             );
             assert_eq!(
                 peer.client.sent,
@@ -537,12 +537,12 @@ impl World {
                 "{index} was not read"
             );
         }
-        let unanswered = self
+        let waiting = self
             .core
             .clients
             .iter()
             .find(|(_, client)| client.replies.in_flight() > 0);
-        assert!(unanswered.is_none(), "requests without a reply");
+        assert!(waiting.is_none(), "requests without a reply");
         for (index, up) in &self.core.upstreams.connections {
             assert!(
                 up.pending_replies.is_empty() && up.out.is_empty(),
@@ -634,7 +634,7 @@ impl World {
                     connection.session.outbox.len(),
                     connection.bytes_until_failure
                 )),
-                connection.map(|connection| connection.told_to_wait),
+                connection.map(|connection| connection.is_paused),
             );
         }
         text

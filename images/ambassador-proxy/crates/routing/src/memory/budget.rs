@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::limits::SPARE_BYTES_MAX;
 
-/// A worker borrows so many bytes more than it needs, so that it seldom touches the reserve.
+/// A worker borrows this many bytes more than it needs, so that it seldom touches the reserve.
 const BORROW_EXTRA_BYTES: usize = 256 * 1024;
 /// Maximum capacity that an empty buffer of a shared connection keeps.
 const BUSY_BUFFER_BYTES_MAX: usize = 1280 * 1024;
@@ -43,7 +43,7 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// The budgets of so many workers, which may use `bytes_max` bytes together.
+    /// The budgets of `workers` workers, which may use `bytes_max` bytes together.
     pub fn divide(bytes_max: usize, workers: usize) -> Vec<Budget> {
         // This leaves room for the multiplications below.
         let bytes_max = bytes_max.min(usize::MAX / 16);
@@ -99,7 +99,7 @@ impl Budget {
         }
     }
 
-    /// Whether so much waits for servers that clients have to slow down.
+    /// Whether enough bytes are queued for servers that clients have to slow down.
     #[inline]
     pub(crate) fn is_congested(&self) -> bool {
         self.server_bytes > self.limit / 4
@@ -111,7 +111,7 @@ impl Budget {
         clients * SPARE_BYTES_MAX > self.own_bytes
     }
 
-    /// The capacity that each of so many busy buffers may keep while it is empty. The budget does not count it.
+    /// The capacity that each of `buffers` busy buffers may keep while it is empty. The budget does not count it.
     pub(crate) fn spare_bytes_for(&self, buffers: usize) -> usize {
         (self.own_bytes / 16 / buffers).min(BUSY_BUFFER_BYTES_MAX)
     }
@@ -160,7 +160,7 @@ impl Budget {
         wanted <= self.limit
     }
 
-    /// Takes up to so many bytes from the reserve.
+    /// Takes up to `bytes` bytes from the reserve.
     #[cold]
     fn borrow(&mut self, bytes: usize) {
         let take = |available: usize| (available > 0).then(|| available.saturating_sub(bytes));

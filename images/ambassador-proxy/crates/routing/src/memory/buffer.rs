@@ -2,7 +2,7 @@
 
 /// Memory that an empty buffer keeps, in bytes. Idle connections therefore need very little.
 const KEEP_BYTES: usize = 2 * 1024;
-/// When so many bytes at the front were written, the others are moved to the front.
+/// When this many bytes at the front were written, the others are moved to the front.
 const COMPACT_BYTES: usize = 256 * 1024;
 
 /// A queue of bytes. They are contiguous, so that a single `write` can take all of them.
@@ -16,7 +16,7 @@ pub(crate) struct Buffer {
 }
 
 impl Buffer {
-    /// Lets the buffer keep up to so much capacity for later bytes.
+    /// Lets the buffer keep a capacity of up to `bytes` bytes for reuse.
     pub(crate) fn keep_capacity(&mut self, bytes: usize) {
         self.keep_bytes = bytes;
     }

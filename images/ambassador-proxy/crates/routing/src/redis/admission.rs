@@ -3,8 +3,9 @@
 use cache_protocol::commands::{Command, Local, Route, lookup};
 
 use crate::client::Client;
-use crate::client::replies::CloseState;
+
 use crate::connection::upstreams::Upstreams;
+use crate::forward::close_without_reply;
 use crate::limits::COMMAND_NAME_BYTES_MAX;
 use crate::refusal::Refusal;
 
@@ -48,7 +49,7 @@ pub(crate) fn admit(
     Ok(command)
 }
 
-/// Whether a server is asked about a command that [`admit`] has refused.
+/// Whether to query a server about a command that [`admit`] has refused.
 #[cold]
 pub(crate) fn is_discoverable(client: &Client, upstreams: &mut Upstreams, name: &[u8]) -> bool {
     let session = &client.session;
@@ -61,7 +62,7 @@ pub(crate) fn is_discoverable(client: &Client, upstreams: &mut Upstreams, name: 
         && lookup(name).is_none()
 }
 
-/// Refuses a command whose reply a subscriber could not tell from a message in RESP2. The text is that of Redis.
+/// Refuses a command whose reply a subscriber could not distinguish from a message in RESP2. The text is that of Redis.
 #[cold]
 fn admit_for_subscriber(command: &'static Command) -> Result<&'static Command, Refusal> {
     match command.route {
@@ -96,12 +97,16 @@ fn admit_in_other_database(command: &'static Command) -> Result<&'static Command
 #[cold]
 pub(crate) fn refuse(client: &mut Client, upstreams: &mut Upstreams, refusal: &Refusal) {
     if closes(client, upstreams, refusal) {
-        let pool = upstreams.pool(client.pool);
-        pool.plan.counters.pool.client_err.add(1);
-        client.replies.end(CloseState::Now);
-        return;
+        return close_without_reply(client, upstreams);
     }
-    client.replies.answer(refusal.reply().as_bytes());
+    client.replies.reply_locally(refusal.reply().as_bytes());
+}
+
+/// Replies that the proxy does not support the command `name`, and why.
+#[cold]
+pub(super) fn refuse_unsupported(client: &mut Client, name: &str, reason: &'static str) {
+    let error = Refusal::unsupported(name, reason).reply();
+    client.replies.reply_locally(error.as_bytes());
 }
 
 /// Whether the connection is closed instead of replying with this error.

@@ -4,14 +4,12 @@
 //! at once when it disconnects: the server must not take an element from a list for a client that is gone.
 
 use cache_protocol::keys::Key;
-use cache_protocol::resp::push_request;
 
 use super::continuity;
 use super::multi_key::Server;
 use crate::client::Client;
-use crate::connection::dedicated;
-use crate::connection::dedicated::disconnect;
-use crate::connection::upstream::ReplyTarget;
+use crate::connection::dedicated::{self, disconnect};
+
 use crate::connection::upstreams::Upstreams;
 use crate::ejection::Version;
 use crate::failure::Failure;
@@ -104,9 +102,7 @@ fn send_after(
         if upstreams.connections[upstream as usize].run_id != client.continuity.written_to {
             continuity::request_run_id(client, upstreams, upstream);
         }
-        upstreams.send_dedicated(upstream, sender, [ReplyTarget::Unread], |out| {
-            push_request(out, marker);
-        });
+        upstreams.send_unread(upstream, sender, marker);
     }
     upstreams.send_dedicated(upstream, sender, [dedicated::expect_reply(client)], |out| {
         out.extend_from_slice(frame);

@@ -1,7 +1,7 @@
-//! Serves Redis commands that the table of the proxy lacks, such as those of modules, by asking a server about them.
+//! Serves Redis commands that the table of the proxy lacks, such as those of modules, by looking them up on a server.
 //!
-//! The request stays unread while the server is asked with `COMMAND INFO`, and is handled again with the answer.
-//! The pool remembers each command that the server knows. Other names are asked for each time, because a module may be
+//! The request stays unread while the proxy sends `COMMAND INFO`, and is handled again after the reply.
+//! The pool remembers each command that the server knows. Other names are looked up each time, because a module may be
 //! loaded later. If the place of the keys depends on the arguments, `COMMAND GETKEYS` finds them for each request.
 
 use std::collections::HashSet;
@@ -13,11 +13,12 @@ use cache_protocol::keys::{Arguments, Key, Layout};
 use cache_protocol::memcache::ReplyKind;
 use cache_protocol::resp::push_request;
 
+use super::admission::refuse_unsupported;
 use super::keyless::ONE_OF_MANY;
 use super::multi_key::locate_keys;
 use super::{blocking, busy_slots, transaction};
 use crate::client::Client;
-use crate::client::session::LookupReplies;
+
 use crate::connection::upstream::ReplyTarget;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::{Failure, is_overload_error};
@@ -25,16 +26,16 @@ use crate::forward::{Handled, forward_to, sender};
 use crate::pool::PLACEHOLDER;
 use crate::refusal::Refusal;
 
-/// Most commands that a pool remembers.
+/// Maximum number of command descriptions that a pool caches.
 const COMMANDS_MAX: usize = 1024;
 
 /// Why a request cannot be sent.
 enum LookupError {
-    /// A server was asked, and has not answered yet.
-    Asked,
+    /// The query was sent, and its reply has not arrived yet.
+    Pending,
     /// The client gets this error.
     Refused(String),
-    /// The server could not be asked.
+    /// The query failed.
     Failed(Failure),
 }
 
@@ -49,7 +50,7 @@ pub(super) fn handle(
     let shown = name.escape_ascii().to_string();
     let (keys, blocks) = match find_keys(client, upstreams, &name, args) {
         Ok(found) => found,
-        Err(LookupError::Asked) => return Handled::Later,
+        Err(LookupError::Pending) => return Handled::Later,
         Err(LookupError::Failed(failure)) => {
             client.session.note_refusal(&name);
             forward_to(client, upstreams, Err(failure), args.frame, ReplyKind::Line);
@@ -57,7 +58,7 @@ pub(super) fn handle(
         }
         Err(LookupError::Refused(error)) => {
             client.session.note_refusal(&name);
-            client.replies.answer(error.as_bytes());
+            client.replies.reply_locally(error.as_bytes());
             return Handled::Done;
         }
     };
@@ -76,11 +77,7 @@ pub(super) fn handle(
             return blocking::send(client, upstreams, server, args.frame, &keys);
         }
         Ok(server) => forward_to(client, upstreams, server, args.frame, ReplyKind::Line),
-        Err(spread) => client.replies.answer(
-            Refusal::unsupported(&shown, spread.reason())
-                .reply()
-                .as_bytes(),
-        ),
+        Err(spread) => refuse_unsupported(client, &shown, spread.reason()),
     }
     Handled::Done
 }
@@ -92,28 +89,20 @@ fn find_keys(
     name: &[u8],
     args: Arguments<'_>,
 ) -> Result<(Vec<Key>, bool), LookupError> {
-    let (description, keys_answer) =
-        match client.session.take_lookup_replies().map(|answers| *answers) {
-            Some(LookupReplies {
-                failure: Some(failure),
-                ..
-            }) => {
-                return Err(LookupError::Failed(failure));
+    let (description, keys_reply) = match client.session.take_lookup_replies() {
+        Some(lookup) => match (lookup.failure, lookup.description) {
+            (Some(failure), _) => return Err(LookupError::Failed(failure)),
+            (None, Some(description)) => (description, Some(lookup.last)),
+            (None, None) => {
+                let description = cache_description(client, upstreams, name, args, &lookup.last)?;
+                (description, None)
             }
-            Some(LookupReplies {
-                description: Some(description),
-                last,
-                ..
-            }) => (description, Some(last)),
-            Some(LookupReplies { last, .. }) => (
-                cache_description(client, upstreams, name, args, &last)?,
-                None,
-            ),
-            None => match upstreams.pool(client.pool).commands.get(name) {
-                Some(description) => (Arc::clone(description), None),
-                None => return Err(ask(client, upstreams, args, None)),
-            },
-        };
+        },
+        None => match upstreams.pool(client.pool).commands.get(name) {
+            Some(description) => (Arc::clone(description), None),
+            None => return Err(send_query(client, upstreams, args, None)),
+        },
+    };
 
     let refuse = |reason| {
         LookupError::Refused(Refusal::unsupported(&name.escape_ascii().to_string(), reason).reply())
@@ -123,19 +112,22 @@ fn find_keys(
         return Err(refuse(reason));
     }
     let has_one_server = upstreams.pool(client.pool).has_one_server();
-    let keys = match (command.keys, keys_answer) {
+    let keys = match (command.keys, keys_reply) {
         (KeyPlaces::Fixed(range), _) => range.keys(args),
         (KeyPlaces::None | KeyPlaces::Movable, _) if has_one_server => Vec::new(),
         (KeyPlaces::None, _) => return Err(refuse(ONE_OF_MANY)),
         (KeyPlaces::Movable, None) => {
-            return Err(ask(client, upstreams, args, Some(Arc::clone(&description))));
+            return Err(send_query(
+                client,
+                upstreams,
+                args,
+                Some(Arc::clone(&description)),
+            ));
         }
-        (KeyPlaces::Movable, Some(answer)) => match description::strings(&answer) {
+        (KeyPlaces::Movable, Some(reply)) => match description::strings(&reply) {
             Some(names) if !names.is_empty() => keys_among(args, names),
-            None if answer.starts_with(b"-") => {
-                return Err(LookupError::Refused(
-                    String::from_utf8_lossy(&answer).into(),
-                ));
+            None if reply.starts_with(b"-") => {
+                return Err(LookupError::Refused(String::from_utf8_lossy(&reply).into()));
             }
             _ => return Err(refuse(ONE_OF_MANY)),
         },
@@ -143,23 +135,23 @@ fn find_keys(
     Ok((keys, command.blocks))
 }
 
-/// Reads the answer to `COMMAND INFO`, and remembers the command.
+/// Parses the reply to `COMMAND INFO`, and caches the description.
 fn cache_description(
     client: &Client,
     upstreams: &mut Upstreams,
     name: &[u8],
     args: Arguments<'_>,
-    answer: &[u8],
+    reply: &[u8],
 ) -> Result<Arc<Description>, LookupError> {
-    if is_overload_error(answer) {
-        return Err(LookupError::Refused(String::from_utf8_lossy(answer).into()));
+    if is_overload_error(reply) {
+        return Err(LookupError::Refused(String::from_utf8_lossy(reply).into()));
     }
-    let Some(description) = Description::read(answer) else {
+    let Some(description) = Description::read(reply) else {
         let mut error = Refusal::unknown_command(args.spans[0].of(args.frame)).reply();
-        if let Some(reason) = answer.strip_prefix(b"-") {
+        if let Some(reason) = reply.strip_prefix(b"-") {
             let reason = String::from_utf8_lossy(reason);
             error = format!(
-                "{}; asking the server about it failed: {reason}",
+                "{}; looking it up on the server failed: {reason}",
                 error.trim_end()
             );
         }
@@ -175,21 +167,21 @@ fn cache_description(
     Ok(description)
 }
 
-/// Holds a client, and asks a server about its request: for the description of the command, or for the keys if the
+/// Holds a client, and queries a server about its request: for the description of the command, or for the keys if the
 /// `description` is known.
-fn ask(
+fn send_query(
     client: &mut Client,
     upstreams: &mut Upstreams,
     args: Arguments<'_>,
     description: Option<Arc<Description>>,
 ) -> LookupError {
-    let mut question: Vec<&[u8]> = vec![b"COMMAND"];
+    let mut query: Vec<&[u8]> = vec![b"COMMAND"];
     if description.is_some() {
-        question.push(b"GETKEYS");
-        question.extend(args.words(0));
+        query.push(b"GETKEYS");
+        query.extend(args.words(0));
     } else {
-        question.push(b"INFO");
-        question.extend(args.words(0).take(1));
+        query.push(b"INFO");
+        query.extend(args.words(0).take(1));
     }
 
     // The first argument is usually the key, so the request does not depend on a server that it will not need.
@@ -198,32 +190,32 @@ fn ask(
     let sender = sender(client, args.frame.len());
     let sent = upstreams.check_memory_budget().and_then(|()| {
         let server = upstreams.pool(sender.pool).locate(likely_key, now_us)?;
-        upstreams.send(sender, server, None, |out| push_request(out, &question))
+        upstreams.send(sender, server, None, |out| push_request(out, &query))
     });
     match sent {
-        Ok(upstream) => upstreams.expect_replies(upstream, [ReplyTarget::Question(client.id)]),
+        Ok(upstream) => upstreams.expect_replies(upstream, [ReplyTarget::CommandLookup(client.id)]),
         Err(failure) => return LookupError::Failed(failure),
     }
     client.session.expect_lookup_replies(description);
     client.flow.hold();
-    LookupError::Asked
+    LookupError::Pending
 }
 
-/// Takes a piece of the answer to a question about the next request of a client.
-pub(crate) fn take_answer(client: &mut Client, piece: &[u8], is_last: bool) {
-    let Some(answers) = client.session.lookup_replies_mut() else {
+/// Takes a piece of the reply to the lookup of a client's next command.
+pub(crate) fn take_reply(client: &mut Client, piece: &[u8], is_last: bool) {
+    let Some(lookup) = client.session.lookup_replies_mut() else {
         return;
     };
-    answers.last.extend_from_slice(piece);
+    lookup.last.extend_from_slice(piece);
     if is_last {
         client.flow.release();
     }
 }
 
-/// Notes that a question about the next request of a client gets no answer.
+/// Notes that the lookup of a client's next command has failed.
 pub(crate) fn take_failure(client: &mut Client, failure: Failure) {
-    if let Some(answers) = client.session.lookup_replies_mut() {
-        answers.failure = Some(failure);
+    if let Some(lookup) = client.session.lookup_replies_mut() {
+        lookup.failure = Some(failure);
         client.flow.release();
     }
 }

@@ -6,11 +6,11 @@ use cache_protocol::memcache::ReplyKind;
 use cache_protocol::resp::{RequestScan, push_bulk, push_header, push_request, split_inline};
 use cache_protocol::{Span, is_http};
 
-use super::admission::{admit, is_discoverable, leaves_error_unread, refuse};
+use super::admission::{admit, is_discoverable, leaves_error_unread, refuse, refuse_unsupported};
 use super::multi_key::locate_command;
 use super::scan::{scan, scan_key};
 use super::{
-    answers, blocking, busy_slots, command_discovery, continuity, keyless, subscriptions,
+    blocking, busy_slots, command_discovery, continuity, keyless, local, subscriptions,
     transaction, watch,
 };
 use crate::client::Client;
@@ -18,7 +18,7 @@ use crate::connection::dedicated::disconnect;
 use crate::connection::upstreams::Upstreams;
 use crate::forward::{Handled, close_after_error, forward_to, refuse_bytes, send_fragments};
 use crate::pool::PLACEHOLDER;
-use crate::refusal::{NOT_HTTP, Refusal};
+use crate::refusal::NOT_HTTP;
 use crate::state::fragments::{Merge, MergedReply};
 use crate::state::scanner::Scanner;
 use crate::state::split::{SplitPlan, Target};
@@ -145,13 +145,9 @@ fn handle_args(
             }
             Route::ScanServers => return scan(client, upstreams, arguments),
             Route::Transaction => transaction::begin_or_end(client, command),
-            Route::Refused(reason) => refuse(
-                client,
-                upstreams,
-                &Refusal::unsupported(command.name, reason),
-            ),
+            Route::Refused(reason) => refuse_unsupported(client, command.name, reason),
             Route::Anywhere => forward(client, upstreams, PLACEHOLDER, frame),
-            Route::Local(local) => return answers::handle(client, upstreams, local, arguments),
+            Route::Local(kind) => return local::handle(client, upstreams, kind, arguments),
             Route::SplitArray => split(client, upstreams, command, frame, args, Merge::Array, 1),
             Route::SplitSum => split(client, upstreams, command, frame, args, Merge::Sum, 1),
             Route::SplitPairs => split(client, upstreams, command, frame, args, Merge::AllOk, 2),
@@ -202,36 +198,25 @@ fn split(
 ) {
     let strict = upstreams.pool(client.pool).strict;
     let keys = args[1..].iter().step_by(step).map(|span| span.of(frame));
-    let plan = upstreams.split(client.pool, keys);
+    let mut plan = upstreams.split(client.pool, keys);
     if let Some(only) = plan.only(strict) {
         let server = only.server;
         upstreams.recycle_plan(plan);
         return forward_to(client, upstreams, server, frame, ReplyKind::Line);
     }
-    let merged = MergedReply::new(
-        merge,
-        strict,
-        plan.fragments.len() as u16,
-        plan.order.clone(),
-    );
+    let merged = MergedReply::for_plan(merge, strict, &plan);
     let seq = client.replies.expect_merged(merged);
-    let name = command.name.as_bytes();
+
     if upstreams.pool(client.pool).is_cluster() {
         let args = Arguments { frame, spans: args };
         return send_to_slots(client, upstreams, plan, seq, args, step);
     }
-    let plan = send_fragments(
-        client,
-        upstreams,
-        plan,
-        frame.len(),
-        seq,
-        ReplyKind::Line,
-        |out, target| {
-            push_header(out, b'*', (1 + target.keys * step) as u64);
-            push_bulk(out, name);
-        },
-    );
+    let begin = |out: &mut Vec<u8>, target: &Target| {
+        push_header(out, b'*', (1 + target.keys * step) as u64);
+        push_bulk(out, command.name.as_bytes());
+    };
+    let kind = ReplyKind::Line;
+    send_fragments(client, upstreams, &mut plan, frame.len(), seq, kind, begin);
     for (arguments, &fragment) in args[1..].chunks(step).zip(&plan.order) {
         if let Some(out) = upstreams.fragment_tail(&plan, fragment) {
             for argument in arguments {
@@ -247,7 +232,7 @@ fn split(
 fn send_to_slots(
     client: &mut Client,
     upstreams: &mut Upstreams,
-    plan: SplitPlan,
+    mut plan: SplitPlan,
     seq: u64,
     args: Arguments<'_>,
     step: usize,
@@ -267,15 +252,8 @@ fn send_to_slots(
             }
         }
     };
-    let mut plan = send_fragments(
-        client,
-        upstreams,
-        plan,
-        frame.len(),
-        seq,
-        ReplyKind::Line,
-        write,
-    );
+    let kind = ReplyKind::Line;
+    send_fragments(client, upstreams, &mut plan, frame.len(), seq, kind, write);
     for target in &mut plan.fragments {
         target.queued = None;
     }

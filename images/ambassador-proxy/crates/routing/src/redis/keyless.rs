@@ -7,13 +7,14 @@ use cache_protocol::commands::{Command, Keyless};
 use cache_protocol::keys::{Arguments, Layout};
 use cache_protocol::memcache::ReplyKind;
 
+use super::admission::refuse_unsupported;
 use super::blocking;
 use super::multi_key::locate_keys;
 use crate::client::Client;
 use crate::connection::upstreams::Upstreams;
 use crate::forward::{Handled, close_after_error, forward_to, send_merged};
 use crate::pool::{PLACEHOLDER, Pool};
-use crate::refusal::Refusal;
+
 use crate::state::fragments::{Merge, MergedReply};
 
 /// Reason to refuse a command without keys in a pool with several servers.
@@ -59,11 +60,7 @@ pub(super) fn handle(
     let now_us = upstreams.now_us;
     let pool = upstreams.pool(client.pool);
     if let Err(reason) = check(pool, keyless, args) {
-        client.replies.answer(
-            Refusal::unsupported(command.name, reason)
-                .reply()
-                .as_bytes(),
-        );
+        refuse_unsupported(client, command.name, reason);
         if keyless == Keyless::Script && args.is(1, b"debug") {
             // The client expects that its next script changes no data. Without the debugger, it would.
             close_after_error(client, upstreams);
@@ -80,11 +77,7 @@ pub(super) fn handle(
         // The arguments of `PUBSUB NUMSUB` are channels. The other commands need no particular server.
         None => match locate_keys(pool, args.frame, Layout::From(2).keys(args), now_us) {
             Ok(server) => forward_to(client, upstreams, server, args.frame, ReplyKind::Line),
-            Err(spread) => client.replies.answer(
-                Refusal::unsupported(command.name, spread.reason())
-                    .reply()
-                    .as_bytes(),
-            ),
+            Err(spread) => refuse_unsupported(client, command.name, spread.reason()),
         },
     }
     Handled::Done

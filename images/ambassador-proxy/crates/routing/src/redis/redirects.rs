@@ -4,10 +4,9 @@
 //! requests stay unread. When all requests that were sent have a reply or a redirect, the refused ones are sent again,
 //! one at a time for each slot. So a client's requests for one key keep their order.
 //!
-//! A redirect does not change which server has a slot. It asks the caller of the core to look at the cluster again.
+//! A redirect does not change which server has a slot. It only triggers another round of discovery.
 
 use cache_protocol::redirect::Redirect;
-use cache_protocol::resp::push_request;
 
 use crate::client::Client;
 use crate::config::Address;
@@ -28,11 +27,7 @@ impl Refused {
         if attempt.is_asking {
             send_asking(client, upstreams, upstream);
         }
-        let last_reply = ReplyTarget::Client {
-            id: client.id,
-            seq: self.expected.seq,
-            fragment: self.expected.fragment,
-        };
+        let last_reply = ReplyTarget::client(client.id, self.expected);
         let unread = std::iter::repeat_n(ReplyTarget::Unread, self.request.command_count() - 1);
         let sender = sender(client, self.request.len());
         upstreams.send_dedicated(upstream, sender, unread.chain([last_reply]), |out| {
@@ -43,9 +38,7 @@ impl Refused {
 
 /// Sends `ASKING`, after which a node serves the next request although the slot is still moving to it.
 pub(super) fn send_asking(client: &Client, upstreams: &mut Upstreams, upstream: u32) {
-    upstreams.send_dedicated(upstream, sender(client, 0), [ReplyTarget::Unread], |out| {
-        push_request(out, &[b"ASKING"]);
-    });
+    upstreams.send_unread(upstream, sender(client, 0), &[b"ASKING"]);
 }
 
 /// Reads a reply on a connection as a redirect. `None` if it is not one.

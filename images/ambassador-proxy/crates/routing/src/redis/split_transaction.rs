@@ -17,7 +17,7 @@ use crate::forward::{fail, fail_fragment, sender};
 use crate::pool::PLACEHOLDER;
 use crate::state::fragments::{Merge, MergedReply, Step};
 use crate::state::request::ExpectedReply;
-use crate::state::transaction::{Transaction, push_transaction};
+use crate::state::transaction::Transaction;
 
 /// The transaction for one server.
 #[derive(Debug)]
@@ -90,11 +90,8 @@ pub(super) fn execute(
 
     // A transaction that is refused for lack of memory must not be executed in part.
     let sender = sender(client, transaction.bytes().len());
-    let mut servers = parts.all.iter().filter_map(|part| part.server.ok());
-    let has_memory = upstreams
-        .check_memory_budget()
-        .and_then(|()| servers.try_for_each(|server| upstreams.check_queue_of(sender, server)));
-    if let Err(failure) = has_memory {
+    let servers = parts.all.iter().filter_map(|part| part.server.ok());
+    if let Err(failure) = upstreams.check_room(sender, servers) {
         let seq = client.replies.expect_reply();
         fail(client, upstreams, seq, failure);
         return Ok(());
@@ -108,15 +105,9 @@ pub(super) fn execute(
     );
     let seq = client.replies.expect_merged(merged.with_steps(steps));
     for (number, part) in parts.all.iter().enumerate() {
-        let expected = ExpectedReply {
-            seq,
-            fragment: number as u16,
-            kind: ReplyKind::Line,
-        };
+        let expected = ExpectedReply::new(seq, number as u16, ReplyKind::Line);
         let sent = part.server.and_then(|server| {
-            upstreams.send_with_unread_replies(sender, server, part.count + 1, expected, |out| {
-                push_transaction(out, &part.commands);
-            })
+            upstreams.send_transaction(sender, server, &part.commands, part.count, expected)
         });
         if let Err(failure) = sent {
             fail_fragment(client, upstreams, expected, failure);

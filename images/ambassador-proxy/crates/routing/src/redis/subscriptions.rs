@@ -1,11 +1,11 @@
 //! The subscriptions of Redis clients to channels, patterns and sharded channels.
 //!
-//! A channel has a server, like a key, and each message is published only there. A subscriber has a connection of its
-//! own to the server of each channel, and to all servers for a pattern. So it gets each message exactly once.
+//! A channel has a server, like a key, and each message is published only there. A subscriber has a dedicated
+//! connection to the server of each channel, and to all servers for a pattern. So it gets each message exactly once.
 //!
 //! No server knows all subscriptions of a client, so the proxy writes the confirmations itself, after all servers have
-//! confirmed. A client whose subscription ends at a server is disconnected, because nothing else can tell it that it
-//! misses messages.
+//! confirmed. A client whose subscription ends at a server is disconnected, because there is no other way to signal
+//! that it misses messages.
 
 use cache_protocol::commands::Channels;
 use cache_protocol::memcache::ReplyKind;
@@ -128,20 +128,16 @@ pub(super) fn subscribe(
         return Handled::Later;
     }
     let seq = client.replies.expect_reply();
-    send_subscriptions(client, upstreams, kind, names, seq)
+    send_subscriptions(client, upstreams, kind, names, seq);
+    Handled::Done
 }
 
 /// Sends `SSUBSCRIBE` again, which a node of a cluster has refused. It takes effect when the proxy knows the new node.
 pub(super) fn subscribe_again(client: &mut Client, upstreams: &mut Upstreams, refused: &Refused) {
     let commands = refused.request.commands();
     let names: Vec<&[u8]> = commands.flat_map(|args| args.words(1)).collect();
-    let _ = send_subscriptions(
-        client,
-        upstreams,
-        Channels::Sharded,
-        &names,
-        refused.expected.seq,
-    );
+    let seq = refused.expected.seq;
+    send_subscriptions(client, upstreams, Channels::Sharded, &names, seq);
 }
 
 /// Sends the names of request `seq` to their servers.
@@ -151,7 +147,7 @@ fn send_subscriptions(
     kind: Channels,
     names: &[&[u8]],
     seq: u64,
-) -> Handled {
+) {
     let sender = sender(client, 0);
     let mut new = NewSubscriptions {
         kind,
@@ -165,17 +161,14 @@ fn send_subscriptions(
     match subscriber.link_all(upstreams, sender, kind, names) {
         // The previous server would go on sending messages, on a connection that seems unused.
         Ok(names) if subscriber.has_any_elsewhere(kind, &names) => {
-            fail_by_closing(client, upstreams, seq);
-            return Handled::Done;
+            return fail_by_closing(client, upstreams, seq);
         }
         Ok(names) => new.names = names,
         Err(failure) if failure.is_lost_server() => {
-            fail_by_closing(client, upstreams, seq);
-            return Handled::Done;
+            return fail_by_closing(client, upstreams, seq);
         }
         Err(failure) => {
-            let counters = &upstreams.pool(sender.pool).plan.counters;
-            counters.pool.forward_error.add(1);
+            upstreams.pool_stats(sender.pool).forward_error.add(1);
             new.error = Some(failure.reply(protocol).into_bytes());
         }
     }
@@ -184,7 +177,7 @@ fn send_subscriptions(
         let command = [kind.subscribe().as_bytes(), name];
         send(upstreams, sender, connections, &command);
     }
-    begin(client, upstreams, Change::Subscribe(new))
+    begin(client, upstreams, Change::Subscribe(new));
 }
 
 /// Handles `UNSUBSCRIBE`, `PUNSUBSCRIBE` and `SUNSUBSCRIBE`. Without names, they end all subscriptions of their kind.
@@ -211,11 +204,12 @@ pub(super) fn unsubscribe(
             send(upstreams, sender, connections, &command);
         }
     }
-    begin(client, upstreams, Change::Unsubscribe(kind, names))
+    begin(client, upstreams, Change::Unsubscribe(kind, names));
+    Handled::Done
 }
 
-/// Handles `PING` of a subscriber. Libraries send it to find out whether they still get messages, so the servers are
-/// asked too.
+/// Handles `PING` of a subscriber. Libraries send it to find out whether they still get messages, so it is sent to the
+/// servers too.
 pub(super) fn ping(client: &mut Client, upstreams: &mut Upstreams, text: Option<&[u8]>) -> Handled {
     if client.replies.in_flight() > 0 {
         return Handled::Later;
@@ -232,15 +226,14 @@ pub(super) fn ping(client: &mut Client, upstreams: &mut Upstreams, text: Option<
 
     let sender = sender(client, 0);
     send(upstreams, sender, &connections(client), &[b"PING"]);
-    begin(client, upstreams, Change::Ping(reply))
+    begin(client, upstreams, Change::Ping(reply));
+    Handled::Done
 }
 
 /// Sends a command with a single reply on each of the connections.
 fn send(upstreams: &mut Upstreams, sender: Sender, connections: &[u32], command: &[&[u8]]) {
     for &upstream in connections {
-        upstreams.send_dedicated(upstream, sender, [ReplyTarget::Unread], |out| {
-            push_request(out, command);
-        });
+        upstreams.send_unread(upstream, sender, command);
     }
 }
 
@@ -255,11 +248,10 @@ fn connections(client: &Client) -> Vec<u32> {
 }
 
 /// Holds the further requests of a client until its servers have replied.
-fn begin(client: &mut Client, upstreams: &mut Upstreams, change: Change) -> Handled {
+fn begin(client: &mut Client, upstreams: &mut Upstreams, change: Change) {
     client.session.subscriptions().change = Some(change);
     client.flow.hold();
     finish_change(client, upstreams);
-    Handled::Done
 }
 
 // === Replies of servers ===
@@ -278,7 +270,7 @@ pub(crate) fn take_reply(client: &mut Client, upstreams: &mut Upstreams, reply: 
         Some(Change::Subscribe(new)) => new.has_confirmation = true,
         Some(Change::Unsubscribe(..)) if is_error => {
             // The server would go on sending messages.
-            client.replies.answer(reply);
+            client.replies.reply_locally(reply);
             return disconnect(client, upstreams);
         }
         Some(Change::Ping(pong)) if is_error => *pong = reply.to_vec(),
@@ -333,9 +325,9 @@ fn finish_change(client: &mut Client, upstreams: &mut Upstreams) {
                 let count = subscriber.count(kind);
                 push_confirmation(&mut reply, resp3, kind.unsubscribe(), None, count);
             }
-            client.replies.answer(&reply);
+            client.replies.reply_locally(&reply);
         }
-        Change::Ping(pong) => client.replies.answer(&pong),
+        Change::Ping(pong) => client.replies.reply_locally(&pong),
     }
     release_unused(client, upstreams);
 }
@@ -361,7 +353,7 @@ fn refuse(client: &mut Client, upstreams: &mut Upstreams, new: NewSubscriptions)
     if had_subscriptions || has_early_messages {
         // The client would take messages for these names for replies.
         client.replies.close_after_partial_reply();
-        client.replies.answer(&error);
+        client.replies.reply_locally(&error);
         disconnect(client, upstreams);
     } else {
         client.replies.reply(new.seq, &error);
@@ -442,8 +434,7 @@ pub(crate) fn connection_failed(
     }
 
     // The connection was opened for the command that waits.
-    let counters = &upstreams.pool(client.pool).plan.counters;
-    counters.pool.forward_error.add(1);
+    upstreams.pool_stats(client.pool).forward_error.add(1);
     take_reply(client, upstreams, error);
 }
 
@@ -486,7 +477,6 @@ pub(crate) fn obsolete_connections(client: &Client, upstreams: &mut Upstreams) -
 
 /// Ends all subscriptions of a client, and disconnects it after the messages that have arrived.
 pub(crate) fn disconnect(client: &mut Client, upstreams: &mut Upstreams) {
-    let pool = upstreams.pool(client.pool);
-    pool.plan.counters.pool.client_err.add(1);
+    upstreams.pool_stats(client.pool).client_err.add(1);
     dedicated::disconnect(client, upstreams);
 }

@@ -6,11 +6,10 @@
 use cache_protocol::commands::{Command, Local, Route};
 use cache_protocol::keys::{Arguments, Key};
 use cache_protocol::memcache::ReplyKind;
-use cache_protocol::resp::push_request;
 
 use super::multi_key::{MultiKeyError, Server, locate_keys};
 use super::watch::{conflict, is_with_watched_keys, unwatch};
-use super::{answers, keyless, redirects, split_transaction};
+use super::{keyless, local, redirects, split_transaction};
 use crate::client::Client;
 use crate::client::session::WatchFailure;
 use crate::connection::dedicated;
@@ -22,7 +21,7 @@ use crate::pool::Pool;
 use crate::state::request::ExpectedReply;
 use crate::state::transaction::{Transaction, push_transaction};
 
-/// Most commands in a transaction. Each of them gets a reply from the server.
+/// Maximum number of commands in a transaction. Each of them gets a reply from the server.
 const COMMANDS_MAX: usize = UPSTREAM_REQUESTS_MAX;
 const WATCH_WAS_REFUSED: &str = "the WATCH before it was refused";
 const ON_OTHER_SERVER: &str = "its key is on another server than the keys before it; keys with the same hash tag are on one server";
@@ -35,8 +34,10 @@ const KEYS_HAVE_MOVED: &[u8] =
 pub(super) fn begin_or_end(client: &mut Client, command: &Command) {
     match command.name {
         "multi" => begin(client),
-        "exec" => client.replies.answer(b"-ERR EXEC without MULTI\r\n"),
-        _ => client.replies.answer(b"-ERR DISCARD without MULTI\r\n"),
+        "exec" => client.replies.reply_locally(b"-ERR EXEC without MULTI\r\n"),
+        _ => client
+            .replies
+            .reply_locally(b"-ERR DISCARD without MULTI\r\n"),
     }
 }
 
@@ -48,7 +49,7 @@ fn begin(client: &mut Client) {
         transaction.refuse(WATCH_WAS_REFUSED);
     }
     client.session.begin_transaction(transaction);
-    client.replies.answer(b"+OK\r\n");
+    client.replies.reply_locally(b"+OK\r\n");
 }
 
 /// Handles a command that follows `MULTI`.
@@ -69,14 +70,14 @@ pub(super) fn handle(
         ("discard", _) => {
             client.session.take_transaction();
             unwatch(client, upstreams);
-            client.replies.answer(b"+OK\r\n");
+            client.replies.reply_locally(b"+OK\r\n");
         }
         ("multi", _) => client
             .replies
-            .answer(b"-ERR MULTI calls can not be nested\r\n"),
-        (_, Route::Local(local @ (Local::Quit | Local::Reset))) => {
+            .reply_locally(b"-ERR MULTI calls can not be nested\r\n"),
+        (_, Route::Local(kind @ (Local::Quit | Local::Reset))) => {
             client.session.take_transaction();
-            return answers::handle(client, upstreams, local, args);
+            return local::handle(client, upstreams, kind, args);
         }
         (name, route) => match check_route(upstreams.pool(client.pool), route, args) {
             Ok(()) => {
@@ -106,13 +107,13 @@ pub(super) fn queue(
         return;
     };
     transaction.push(frame, keys);
-    client.replies.answer(b"+QUEUED\r\n");
+    client.replies.reply_locally(b"+QUEUED\r\n");
 }
 
 fn refuse_command(client: &mut Client, name: &str, reason: &str) {
     client.session.note_refusal(name.as_bytes());
     let error = format!("-ERR '{name}' is not possible in a transaction: {reason}\r\n");
-    client.replies.answer(error.as_bytes());
+    client.replies.reply_locally(error.as_bytes());
 }
 
 /// Checks that the transaction of a client has room for a command, and can reach the server of its keys.
@@ -214,18 +215,18 @@ fn execute(client: &mut Client, upstreams: &mut Upstreams) {
     upstreams.account_requests(client);
     if let Some(reason) = transaction.refusal() {
         let error = format!("-EXECABORT Transaction discarded, because {reason}\r\n");
-        return client.replies.answer(error.as_bytes());
+        return client.replies.reply_locally(error.as_bytes());
     }
     if transaction.is_aborted() {
         return client
             .replies
-            .answer(b"-EXECABORT Transaction discarded because of previous errors.\r\n");
+            .reply_locally(b"-EXECABORT Transaction discarded because of previous errors.\r\n");
     }
     if client.session.watch_failure().is_some() {
-        return client.replies.answer(conflict(client));
+        return client.replies.reply_locally(conflict(client));
     }
     if transaction.command_count() == 0 && client.session.watch().is_none() {
-        return client.replies.answer(b"*0\r\n");
+        return client.replies.reply_locally(b"*0\r\n");
     }
 
     let now_us = upstreams.now_us;
@@ -241,7 +242,7 @@ fn execute(client: &mut Client, upstreams: &mut Upstreams) {
         _ => {
             if !may_split || split_transaction::execute(client, upstreams, &transaction).is_err() {
                 // A server has failed, come back or been added since the commands were queued.
-                client.replies.answer(KEYS_HAVE_MOVED);
+                client.replies.reply_locally(KEYS_HAVE_MOVED);
             }
         }
     }
@@ -251,13 +252,11 @@ fn execute(client: &mut Client, upstreams: &mut Upstreams) {
 fn send(client: &mut Client, upstreams: &mut Upstreams, transaction: &Transaction, server: Server) {
     let seq = client.replies.expect_reply();
     let sender = sender(client, transaction.bytes().len());
-    let sent = upstreams.check_memory_budget().and_then(|()| {
-        upstreams.check_queue_of(sender, server?)?;
-        let unread_replies = transaction.command_count() + 1;
+    let has_room = upstreams.check_room(sender, server.into_iter());
+    let sent = has_room.and(server).and_then(|server| {
+        let count = transaction.command_count();
         let expected = ExpectedReply::whole(seq, ReplyKind::Line);
-        upstreams.send_with_unread_replies(sender, server?, unread_replies, expected, |out| {
-            push_transaction(out, transaction.bytes());
-        })
+        upstreams.send_transaction(sender, server, transaction.bytes(), count, expected)
     });
     if let Err(failure) = sent {
         fail(client, upstreams, seq, failure);
@@ -277,7 +276,7 @@ fn execute_watched(
             Ok(())
         }
         (_, Ok(Err(failure))) => Err(failure),
-        _ => return client.replies.answer(KEYS_HAVE_MOVED),
+        _ => return client.replies.reply_locally(KEYS_HAVE_MOVED),
     };
     if let Err(failure) = checked.and(upstreams.check_memory_budget()) {
         let seq = client.replies.expect_reply();
@@ -293,9 +292,7 @@ fn execute_watched(
         // The client has changed its protocol since `WATCH`.
         up.resp3 = sender.resp3;
         let version = if sender.resp3 { b"3" } else { b"2" };
-        upstreams.send_dedicated(claim.upstream, sender, [ReplyTarget::Unread], |out| {
-            push_request(out, &[b"HELLO", version]);
-        });
+        upstreams.send_unread(claim.upstream, sender, &[b"HELLO", version]);
     }
     // Only the watched keys are known to have left the former node of their slot.
     let is_watched = |key| claim.keys.iter().any(|watched| watched == key);

@@ -6,17 +6,17 @@
 
 use cache_protocol::commands::Command;
 use cache_protocol::keys::{Arguments, Layout};
-use cache_protocol::resp::push_request;
 
+use super::admission::refuse_unsupported;
 use super::multi_key::{MultiKeyError, locate_keys};
 use super::redirects;
 use crate::client::Client;
 use crate::connection::dedicated;
-use crate::connection::upstream::ReplyTarget;
+
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
 use crate::forward::{Handled, fail_dedicated, sender};
-use crate::refusal::Refusal;
+
 use crate::state::ownership::Purpose;
 use crate::state::redirects::{Attempt, Refused};
 
@@ -42,11 +42,7 @@ pub(super) fn watch(
     };
     let Some(server) = server else {
         client.session.refuse_watch();
-        client.replies.answer(
-            Refusal::unsupported(command.name, reason)
-                .reply()
-                .as_bytes(),
-        );
+        refuse_unsupported(client, command.name, reason);
         return Handled::Done;
     };
 
@@ -141,8 +137,6 @@ pub(super) fn unwatch(client: &mut Client, upstreams: &mut Upstreams) {
         return;
     };
     let sender = sender(client, 0);
-    upstreams.send_dedicated(claim.upstream, sender, [ReplyTarget::Unread], |out| {
-        push_request(out, &[b"UNWATCH"]);
-    });
+    upstreams.send_unread(claim.upstream, sender, &[b"UNWATCH"]);
     upstreams.finish_dedicated(claim.upstream);
 }

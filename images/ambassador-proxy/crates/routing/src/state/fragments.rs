@@ -1,10 +1,11 @@
 //! Merges the replies of several servers into one reply for the client.
 
 use cache_protocol::description::{elements, strings};
-use cache_protocol::resp::{ReplyScan, push_bulk, push_header};
+use cache_protocol::resp::{ReplyScan, push_bulk, push_header, push_request};
 use cache_protocol::{Scan, Span, decimal, memcache};
 
 use super::cursor::Position;
+use super::split::SplitPlan;
 use crate::failure::is_overload_error;
 use crate::pool::Owners;
 
@@ -111,6 +112,12 @@ impl MergedReply {
         }
     }
 
+    /// Expects the replies to the fragments of `plan`.
+    pub(crate) fn for_plan(merge: Merge, strict: bool, plan: &SplitPlan) -> MergedReply {
+        let fragments = plan.fragments.len() as u16;
+        MergedReply::new(merge, strict, fragments, plan.order.clone())
+    }
+
     /// Stores the keys, which [`Merge::Values`] needs.
     pub(crate) fn with_keys<'a>(mut self, keys: impl Iterator<Item = &'a [u8]>) -> MergedReply {
         for key in keys {
@@ -147,7 +154,8 @@ impl MergedReply {
         self.keys.len() + self.step_bytes + lists + replies.sum::<usize>()
     }
 
-    /// Gives each key of a fragment a fragment of its own, and returns their numbers. `None` if there would be too many.
+    /// Gives each key of a fragment a fragment of its own, and returns their numbers. `None` if there would be too
+    /// many.
     pub(crate) fn split_fragment(&mut self, fragment: u16) -> Option<Vec<u16>> {
         if self.fragments.len() + self.order.len() >= usize::from(u16::MAX) {
             return None;
@@ -176,7 +184,8 @@ impl MergedReply {
         self.missing_replies == 0
     }
 
-    /// Takes an error in place of the reply of one server. For most merges, the first error is the reply for the client.
+    /// Takes an error in place of the reply of one server. For most merges, the first error is the reply for the
+    /// client.
     pub(crate) fn fail(&mut self, fragment: u16, error: &[u8]) {
         if matches!(self.merge, Merge::LeastOfWorking | Merge::Transaction) {
             let fragment = &mut self.fragments[usize::from(fragment)];
@@ -306,7 +315,7 @@ impl MergedReply {
         let next_cursor = self.position.as_ref()?.next_cursor(decimal(digits)?);
         push_header(out, b'*', 2);
         push_bulk(out, next_cursor.to_string().as_bytes());
-        push_names(out, &self.owned_names(0, keys)?);
+        push_request(out, &self.owned_names(0, keys)?);
         Some(())
     }
 
@@ -315,7 +324,7 @@ impl MergedReply {
         for (number, fragment) in self.fragments.iter().enumerate() {
             names.extend(self.owned_names(number, &fragment.bytes)?);
         }
-        push_names(out, &names);
+        push_request(out, &names);
         Some(())
     }
 
@@ -383,13 +392,6 @@ impl MergedReply {
         }
         out.extend_from_slice(b"END\r\n");
         Some(())
-    }
-}
-
-fn push_names(out: &mut Vec<u8>, names: &[&[u8]]) {
-    push_header(out, b'*', names.len() as u64);
-    for name in names {
-        push_bulk(out, name);
     }
 }
 

@@ -15,7 +15,7 @@ use crate::pool::Pool;
 pub(crate) struct Owner {
     pub(crate) client: ClientId,
     pub(crate) purpose: Purpose,
-    /// `None` when the client has given the connection up.
+    /// `None` when the client has released the connection.
     pub(crate) permit: Option<Permit>,
 }
 
@@ -26,7 +26,7 @@ pub(crate) enum Purpose {
     Watching,
     Subscribing,
     Passthrough,
-    /// The client has given the connection up. It becomes free with the last reply.
+    /// The client has released the connection. It becomes free with the last reply.
     Finishing,
 }
 

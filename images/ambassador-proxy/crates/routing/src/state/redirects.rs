@@ -18,7 +18,7 @@ const RETRY: RetryPolicy = RetryPolicy {
     first_pause: Duration::from_millis(1),
     pause_max: Duration::from_millis(100),
 };
-/// So many redirects in a row are followed without a pause, such as `MOVED` and then `ASK`.
+/// This many consecutive redirects are followed without a pause, such as `MOVED` and then `ASK`.
 const QUICK_ATTEMPTS: u32 = 2;
 /// A request that a node refuses after this time was accepted at first, as a blocking command is. In µs.
 const ACCEPTED_US_MIN: u64 = 1_000_000;

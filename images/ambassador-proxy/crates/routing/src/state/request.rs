@@ -42,13 +42,18 @@ pub(crate) struct Sender {
 // === impl ExpectedReply ===
 
 impl ExpectedReply {
+    #[inline]
+    pub(crate) fn new(seq: u64, fragment: u16, kind: ReplyKind) -> ExpectedReply {
+        ExpectedReply {
+            seq,
+            fragment,
+            kind,
+        }
+    }
+
     /// The reply to a request that was not split.
     #[inline]
     pub(crate) fn whole(seq: u64, kind: ReplyKind) -> ExpectedReply {
-        ExpectedReply {
-            seq,
-            fragment: WHOLE,
-            kind,
-        }
+        ExpectedReply::new(seq, WHOLE, kind)
     }
 }

@@ -8,7 +8,7 @@ impl World {
     }
 
     /// Lets a client write some requests.
-    pub(super) fn ask(&mut self, index: u32) {
+    pub(super) fn send_next_request(&mut self, index: u32) {
         if self.is_ending {
             return;
         }
@@ -29,11 +29,11 @@ impl World {
         let Some(peer) = self.peers.get_mut(&index) else {
             return;
         };
-        if peer.told_to_wait || peer.eof {
+        if peer.is_paused || peer.eof {
             return;
         }
         if !self.core.client_wants_read(index) {
-            peer.told_to_wait = true;
+            peer.is_paused = true;
             return;
         }
         let left = peer.client.outbox.len() - peer.client.sent;
@@ -193,7 +193,7 @@ impl World {
         let wants = &peer.client.wants;
         assert!(
             is_allowed,
-            "client {index} closed without its answers: {wants:?}{state}"
+            "client {index} closed without its replies: {wants:?}{state}"
         );
     }
 }

@@ -48,7 +48,7 @@ pub(super) struct DedicatedClient {
     /// The messages that the client has to get, and those that it has got. Each is a subscription and a token.
     owed: BTreeSet<(String, String)>,
     received: BTreeSet<(String, String)>,
-    pub(super) told_to_wait: bool,
+    pub(super) is_paused: bool,
 }
 
 /// A reply. After a fault, an error may come instead.
@@ -80,7 +80,7 @@ impl DedicatedClient {
         format!("{}-{}", self.name, self.tokens)
     }
 
-    fn ask_as_subscriber(&mut self, rng: &mut Rng) {
+    fn send_as_subscriber(&mut self, rng: &mut Rng) {
         let channel = CHANNELS[rng.below(CHANNELS.len())];
         match rng.below(9) {
             0..4 => self.send(&["SUBSCRIBE", channel], Expected::Subscribed(channel)),
@@ -94,7 +94,7 @@ impl DedicatedClient {
         }
     }
 
-    fn ask_as_worker(&mut self, rng: &mut Rng) {
+    fn send_as_worker(&mut self, rng: &mut Rng) {
         let tag = format!("{{t{}}}", rng.below(4));
         let token = self.next_token();
         match rng.below(7) {
@@ -283,16 +283,16 @@ impl World {
             }
             if !self.is_ending && client.expected.len() < 8 && self.rng.once_in(4) {
                 if client.is_subscriber {
-                    client.ask_as_subscriber(&mut self.rng);
+                    client.send_as_subscriber(&mut self.rng);
                 } else {
-                    client.ask_as_worker(&mut self.rng);
+                    client.send_as_worker(&mut self.rng);
                 }
             }
-            if client.outbox.is_empty() || client.told_to_wait {
+            if client.outbox.is_empty() || client.is_paused {
                 continue;
             }
             if !self.core.client_wants_read(index) {
-                client.told_to_wait = true;
+                client.is_paused = true;
                 continue;
             }
             let length = client.outbox.len().min([20, 65_536][self.rng.below(2)]);

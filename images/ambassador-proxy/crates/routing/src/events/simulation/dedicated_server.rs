@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use cache_protocol::resp::{push_header, push_request};
 
-/// The server's reply to `EXEC` after a refused command. No client may get it, because it does not tell the reason.
+/// The server's reply to `EXEC` after a refused command. No client may get it, because it does not include the reason.
 pub(super) const ABORTED_WITHOUT_REASON: &str = "-EXECABORT see above";
 
 /// An action of a server.
@@ -53,7 +53,7 @@ pub(super) struct Context {
 /// The result of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    Answered,
+    Replied,
     Blocked,
     /// The command belongs to another part of the simulation.
     Unknown,
@@ -65,7 +65,7 @@ pub(super) fn matches(subscription: &str, channel: &str) -> bool {
 }
 
 impl DedicatedServer {
-    pub(super) fn answer(
+    pub(super) fn respond(
         &mut self,
         session: &mut DedicatedSession,
         args: &[&str],
@@ -75,7 +75,7 @@ impl DedicatedServer {
         let name = args[0].to_ascii_lowercase();
         if name.ends_with("subscribe") || name == "ping" {
             session.change_subscriptions(&name, args, out);
-            return Outcome::Answered;
+            return Outcome::Replied;
         }
         let is_subscribed = !session.subscriptions.is_empty();
         assert!(!is_subscribed, "{name} meets the subscriptions of a client");
@@ -114,7 +114,7 @@ impl DedicatedServer {
             _ => return Outcome::Unknown,
         };
         out.extend_from_slice(format!("{reply}\r\n").as_bytes());
-        Outcome::Answered
+        Outcome::Replied
     }
 
     /// Executes or queues a write. Its key ends with the token of the `WATCH` that has to protect it, if any.

@@ -64,7 +64,7 @@ impl Server {
     }
 
     /// Replies to the first request in the inbox. Returns whether there was a complete one.
-    pub(super) fn answer(&mut self, session: &mut Session, out_of_memory: bool) -> bool {
+    pub(super) fn respond(&mut self, session: &mut Session, out_of_memory: bool) -> bool {
         let taken = if self.is_redis {
             self.redis(session, out_of_memory)
         } else {
@@ -115,9 +115,9 @@ impl Server {
             has_more_input: session.inbox.len() > taken,
         };
         let words: Vec<&str> = args.iter().map(|arg| text(arg)).collect();
-        match (self.dedicated).answer(&mut session.dedicated, &words, context, &mut session.outbox)
+        match (self.dedicated).respond(&mut session.dedicated, &words, context, &mut session.outbox)
         {
-            Outcome::Answered => {
+            Outcome::Replied => {
                 session.is_in_transaction &= name != b"exec";
                 return taken;
             }

@@ -24,7 +24,7 @@ pub(super) struct TransactionClient {
     /// Whether the client has sent `WATCH` since its last transaction or `UNWATCH`.
     is_watching: bool,
     transaction: Option<OpenTransaction>,
-    pub(super) told_to_wait: bool,
+    pub(super) is_paused: bool,
 }
 
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ impl TransactionClient {
     }
 
     /// Sends any command that fits the state of the connection.
-    fn ask(&mut self, rng: &mut Rng, big: bool) {
+    fn send_next_request(&mut self, rng: &mut Rng, big: bool) {
         match (self.transaction.is_some(), rng.below(10)) {
             (false, 0 | 1) => {
                 self.is_watching = true;
@@ -188,7 +188,7 @@ impl World {
                 expected: VecDeque::new(),
                 is_watching: false,
                 transaction: None,
-                told_to_wait: false,
+                is_paused: false,
             };
             if plan.conf.redis_auth.is_some() {
                 client.send(&["AUTH", server::PASSWORD], Expected::Always("+OK"));
@@ -202,13 +202,13 @@ impl World {
         for index in self.transaction_clients.keys().copied().collect::<Vec<_>>() {
             let client = self.transaction_clients.get_mut(&index).expect("listed");
             if !self.is_ending && self.rng.once_in(3) {
-                client.ask(&mut self.rng, self.big);
+                client.send_next_request(&mut self.rng, self.big);
             }
-            if client.outbox.is_empty() || client.told_to_wait {
+            if client.outbox.is_empty() || client.is_paused {
                 continue;
             }
             if !self.core.client_wants_read(index) {
-                client.told_to_wait = true;
+                client.is_paused = true;
                 continue;
             }
             let length = client.outbox.len().min([20, 65_536][self.rng.below(2)]);

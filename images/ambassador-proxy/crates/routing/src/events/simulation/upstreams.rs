@@ -27,12 +27,12 @@ impl World {
                 if self.core.has_client(index) {
                     self.core.client_resume(index);
                     if let Some(client) = self.dedicated.clients.get_mut(&index) {
-                        client.told_to_wait = false;
+                        client.is_paused = false;
                         continue;
                     }
                     match self.transaction_clients.get_mut(&index) {
-                        Some(client) => client.told_to_wait = false,
-                        None => self.peer(index).told_to_wait = false,
+                        Some(client) => client.is_paused = false,
+                        None => self.peer(index).is_paused = false,
                     }
                     self.read_client(index);
                 }
@@ -42,7 +42,7 @@ impl World {
             done += list.len();
             for index in list.drain(..) {
                 if let Some(connection) = self.connections.get_mut(&index) {
-                    connection.told_to_wait = false;
+                    connection.is_paused = false;
                     self.read_upstream(index);
                 }
             }
@@ -128,7 +128,7 @@ impl World {
         let faulty = self.faults && !self.is_ending;
         for _ in 0..1 + self.rng.below(5) {
             let out_of_memory = faulty && self.rng.once_in(60);
-            if !server.answer(&mut connection.session, out_of_memory) {
+            if !server.respond(&mut connection.session, out_of_memory) {
                 break;
             }
             self.activity += 1;
@@ -144,12 +144,11 @@ impl World {
         let Some(connection) = self.connections.get_mut(&index) else {
             return;
         };
-        if connection.told_to_wait || !connection.is_up || self.core.upstream_state(index).is_none()
-        {
+        if connection.is_paused || !connection.is_up || self.core.upstream_state(index).is_none() {
             return;
         }
         if !self.core.upstream_wants_read(index) {
-            connection.told_to_wait = true;
+            connection.is_paused = true;
             return;
         }
         let left = connection.session.outbox.len();

@@ -41,7 +41,7 @@ struct Peer {
     outbox: Vec<u8>,
     inbox: Vec<u8>,
     expected: VecDeque<Expected>,
-    told_to_wait: bool,
+    is_paused: bool,
 }
 
 struct World {
@@ -125,7 +125,7 @@ impl World {
         let connection = self.connections.keys().nth(position).copied();
         let amount = 1 + self.below(200);
         match (self.below(100), connection) {
-            (0..12, _) => self.ask(client),
+            (0..12, _) => self.send_next_request(client),
             (12..30, _) => self.read_client(client, amount),
             (30..60, Some(index)) => self.serve(index, amount % 4),
             (60..92, Some(index)) => self.read_upstream(index, amount),
@@ -276,7 +276,7 @@ impl World {
     }
 
     /// Adds a request, or a transaction, to the pipeline of a client.
-    fn ask(&mut self, client: usize) {
+    fn send_next_request(&mut self, client: usize) {
         self.last_write += CLIENTS as u64;
         let number = self.last_write + client as u64;
         let text = number.to_string();
@@ -352,11 +352,11 @@ impl Peer {
 impl World {
     fn read_client(&mut self, client: usize, bytes_max: usize) {
         let peer = &mut self.peers[client];
-        if peer.told_to_wait || peer.outbox.is_empty() {
+        if peer.is_paused || peer.outbox.is_empty() {
             return;
         }
         if !self.core.client_wants_read(client as u32) {
-            peer.told_to_wait = true;
+            peer.is_paused = true;
             return;
         }
         let length = bytes_max.min(peer.outbox.len());
@@ -384,7 +384,7 @@ impl World {
         let mut list = Vec::new();
         self.core.take_clients_to_resume(&mut list);
         for index in list.drain(..) {
-            self.peers[index as usize].told_to_wait = false;
+            self.peers[index as usize].is_paused = false;
             self.core.client_resume(index);
         }
         self.flush_upstreams();

@@ -35,7 +35,7 @@ struct Peer {
     index: u32,
     to_proxy: Vec<u8>,
     wants_eof: bool,
-    told_to_wait: bool,
+    is_paused: bool,
     from_proxy: Vec<u8>,
     stopped: bool,
     breaks: bool,
@@ -48,7 +48,7 @@ struct ServerConnection {
     from_proxy: Vec<u8>,
     to_proxy: Vec<u8>,
     is_up: bool,
-    told_to_wait: bool,
+    is_paused: bool,
 }
 
 pub(super) struct Harness {
@@ -74,7 +74,7 @@ pub(super) fn play(name: &str, text: &str) {
         if line.is_empty() || line.starts_with('#') || line.starts_with("budget ") {
             continue;
         }
-        harness.say(line).unwrap_or_else(|wrong| {
+        harness.run_line(line).unwrap_or_else(|wrong| {
             panic!("scenario {name:?}, line {}: {line}\n{wrong}", number + 1)
         });
     }
@@ -123,7 +123,7 @@ impl Harness {
         }
     }
 
-    fn say(&mut self, line: &str) -> Result<(), String> {
+    fn run_line(&mut self, line: &str) -> Result<(), String> {
         self.core.set_now(self.now_us);
         let (who, what) = line.split_once(' ').unwrap_or((line, ""));
         match who {
@@ -198,7 +198,7 @@ impl Harness {
             }
             self.now_us = next.max(self.now_us);
             self.core.set_now(self.now_us);
-            // The worker asks for the deadline again in the same way. The core must not have moved it into the future.
+            // The worker reads the deadline again in the same way. The core must not have moved it into the future.
             if self.now_us >= self.core.next_deadline_us() {
                 self.core.expire();
             }
@@ -335,11 +335,11 @@ impl Harness {
                 .peers
                 .values_mut()
                 .find(|peer| peer.index == index && !peer.closed);
-            let Some(peer) = peer.filter(|peer| !peer.told_to_wait) else {
+            let Some(peer) = peer.filter(|peer| !peer.is_paused) else {
                 return;
             };
             if !self.core.client_wants_read(index) {
-                peer.told_to_wait = true;
+                peer.is_paused = true;
                 return;
             }
             if peer.to_proxy.is_empty() {
@@ -450,11 +450,11 @@ impl Harness {
             let Some(connection) = self.connections.get_mut(&index) else {
                 return;
             };
-            if connection.told_to_wait || connection.to_proxy.is_empty() {
+            if connection.is_paused || connection.to_proxy.is_empty() {
                 return;
             }
             if !self.core.upstream_wants_read(index) {
-                connection.told_to_wait = true;
+                connection.is_paused = true;
                 return;
             }
             let length = connection.to_proxy.len().min(65_536);
@@ -522,7 +522,7 @@ impl Harness {
                     self.core.client_resume(index);
                     let mut peers = self.peers.values_mut();
                     if let Some(peer) = peers.find(|peer| peer.index == index && !peer.closed) {
-                        peer.told_to_wait = false;
+                        peer.is_paused = false;
                     }
                     self.read_client(index);
                 }
@@ -531,7 +531,7 @@ impl Harness {
             done += list.len();
             for index in list.drain(..) {
                 if let Some(connection) = self.connections.get_mut(&index) {
-                    connection.told_to_wait = false;
+                    connection.is_paused = false;
                 }
                 self.read_upstream(index);
             }

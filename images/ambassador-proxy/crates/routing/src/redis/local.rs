@@ -1,9 +1,9 @@
-//! Replies to Redis commands that no single server can answer for the whole pool.
+//! Handles the Redis commands to which the proxy replies itself, because no single server represents the pool.
 
 use cache_protocol::commands::Local;
+use cache_protocol::decimal;
 use cache_protocol::keys::Arguments;
 use cache_protocol::resp::{push_bulk, push_header};
-use cache_protocol::{Span, decimal};
 
 use super::watch::unwatch;
 use super::{continuity, subscriptions};
@@ -43,7 +43,7 @@ pub(super) fn handle(
             Ok(Some(_)) | Err(_) => {}
         }
     }
-    answer(client, upstreams, local, args.frame, args.spans);
+    reply(client, upstreams, local, args);
     Handled::Done
 }
 
@@ -59,15 +59,9 @@ fn lacks_primary(client: &Client, upstreams: &Upstreams) -> bool {
     client.continuity.failure.is_some() || !pool.connections[0].all().any(is_ready)
 }
 
-/// Replies to a command without asking a server.
-fn answer(
-    client: &mut Client,
-    upstreams: &mut Upstreams,
-    local: Local,
-    frame: &[u8],
-    args: &[Span],
-) {
-    let arg = |at: usize| args.get(at).map(|span| span.of(frame));
+/// Replies to a command without contacting a server.
+fn reply(client: &mut Client, upstreams: &mut Upstreams, local: Local, args: Arguments<'_>) {
+    let arg = |at: usize| args.words(at).next();
     let strict = upstreams.pool(client.pool).strict;
     let mut out = Vec::new();
     match local {
@@ -78,7 +72,7 @@ fn answer(
         Local::Echo => push_bulk(&mut out, arg(1).unwrap_or_default()),
         Local::Quit => {
             if !strict {
-                client.replies.answer(b"+OK\r\n");
+                client.replies.reply_locally(b"+OK\r\n");
             }
             return client.replies.end(CloseState::AfterReplies);
         }
@@ -91,11 +85,11 @@ fn answer(
                 Ok(()) => "+OK\r\n",
                 Err(error) => error,
             };
-            client.replies.answer(reply.as_bytes());
+            client.replies.reply_locally(reply.as_bytes());
             return passthrough::open(client, upstreams);
         }
         Local::Hello => {
-            let words: Vec<&[u8]> = args[1..].iter().map(|span| span.of(frame)).collect();
+            let words: Vec<&[u8]> = args.words(1).collect();
             let previous_resp3 = client.session.resp3();
             let result = hello(client, upstreams, &words);
             // Requests in the other protocol take another connection. They must not overtake earlier ones.
@@ -111,7 +105,7 @@ fn answer(
                     push_hello(&mut out, client, version);
                 }
                 Err(error) => {
-                    client.replies.answer(error.as_bytes());
+                    client.replies.reply_locally(error.as_bytes());
                     // The error may be in an option after a correct password.
                     return passthrough::open(client, upstreams);
                 }
@@ -119,9 +113,9 @@ fn answer(
         }
         Local::Client => {
             client_command(client, arg(1).unwrap_or_default(), arg(2), &mut out);
-            if turns_replies_off(arg(1), arg(2)) {
+            if args.is(1, b"reply") && args.is_one_of(2, &[b"off", b"skip"]) {
                 // The client does not expect replies to its next requests, but would get them.
-                client.replies.answer(&out);
+                client.replies.reply_locally(&out);
                 return close_after_error(client, upstreams);
             }
         }
@@ -151,7 +145,7 @@ fn answer(
             out.extend_from_slice(b"+OK\r\n");
         }
     }
-    client.replies.answer(&out);
+    client.replies.reply_locally(&out);
 }
 
 /// Handles `SELECT`, and returns the reply.
@@ -205,7 +199,7 @@ fn authenticate(
         None => true,
         Some(user) => user == conf.redis_user.as_deref().unwrap_or("default").as_bytes(),
     };
-    // All bytes are compared, so that the duration does not tell how many of them were right.
+    // All bytes are compared, so that the duration does not reveal how many of them were right.
     let expected = expected.expose().as_bytes();
     let differences = expected
         .iter()
@@ -282,34 +276,21 @@ fn push_hello(out: &mut Vec<u8>, client: &Client, version: Version) {
     } else {
         push_header(out, b'*', 14)
     }
-    let mut text = |key: &str, value: &str| {
-        push_bulk(out, key.as_bytes());
-        push_bulk(out, value.as_bytes());
-    };
-    text("server", "redis");
-    text("version", &version.to_string());
+    push_pair(out, "server", "redis");
+    push_pair(out, "version", &version.to_string());
     push_bulk(out, b"proto");
     push_header(out, b':', if resp3 { 3 } else { 2 });
     push_bulk(out, b"id");
     push_header(out, b':', u64::from(client.id.generation));
-    let mut text = |key: &str, value: &str| {
-        push_bulk(out, key.as_bytes());
-        push_bulk(out, value.as_bytes());
-    };
-    text("mode", "standalone");
-    text("role", "master");
+    push_pair(out, "mode", "standalone");
+    push_pair(out, "role", "master");
     push_bulk(out, b"modules");
     push_header(out, b'*', 0);
 }
 
-/// Whether the command is `CLIENT REPLY OFF` or `CLIENT REPLY SKIP`.
-fn turns_replies_off(subcommand: Option<&[u8]>, argument: Option<&[u8]>) -> bool {
-    is_word(subcommand, b"reply") && (is_word(argument, b"off") || is_word(argument, b"skip"))
-}
-
-/// Whether an argument is this word, in upper or lower case.
-fn is_word(argument: Option<&[u8]>, word: &[u8]) -> bool {
-    argument.is_some_and(|argument| argument.eq_ignore_ascii_case(word))
+fn push_pair(out: &mut Vec<u8>, name: &str, value: &str) {
+    push_bulk(out, name.as_bytes());
+    push_bulk(out, value.as_bytes());
 }
 
 /// Handles `CLIENT` with the subcommands that libraries send when they connect. Servers get none of them.
