@@ -162,7 +162,7 @@ fn show(
     steps: impl FnOnce() -> Result<()>,
     addresses: impl FnOnce() -> Result<Vec<(&'static str, String)>>,
 ) -> Result<()> {
-    let command = compose.hint();
+    let command = compose.hint()?;
     println!("To list the containers:            {command} ps");
     println!("To clean up after an interrupt:    {command} down --volumes");
 

@@ -1,6 +1,7 @@
 //! Starts a recipe of `compose/` as a project of its own, and removes it when the value is dropped.
 
 use std::collections::hash_map::RandomState;
+use std::fs;
 use std::hash::{BuildHasher, Hasher};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -28,6 +29,9 @@ const STATE_TEMPLATE: &str = "{{.Name}} \
     {{if and (eq .State.Status \"exited\") (eq .State.ExitCode 0)}}done healthy{{else}}\
     {{.State.Status}} \
     {{if .State.Health}}{{.State.Health.Status}}{{else}}healthy{{end}}{{end}}";
+
+/// Directory of the files that [`Compose::hint`] writes, relative to the repository's root.
+const ENV_FILES: &str = "target/demo";
 
 /// Variables such as `LOG_SIDECAR_IMAGE`, which [`use_tag`] has set.
 static IMAGE_VARIABLES: OnceLock<Vec<(String, String)>> = OnceLock::new();
@@ -164,11 +168,37 @@ impl Compose {
         self
     }
 
-    /// The beginning of a compose command for this project, to be shown to the user.
-    #[must_use]
-    pub fn hint(&self) -> String {
-        let file = self.file.strip_prefix(root()).unwrap_or(&self.file);
-        format!("docker compose -p {} -f {}", self.project, file.display())
+    /// The beginning of a compose command for this project, which a user can paste into a shell in the repository's
+    /// root. The command reads the project's variables from a file, so `up` uses the images that the project started with.
+    ///
+    /// # Errors
+    /// The file of variables cannot be written.
+    pub fn hint(&self) -> Result<String> {
+        let mut lines = vec![
+            format!("COMPOSE_PROJECT_NAME='{}'\n", self.project),
+            format!("COMPOSE_FILE='{}'\n", self.file.display()),
+        ];
+        for (name, value) in self.variables() {
+            lines.push(format!("{name}='{value}'\n"));
+        }
+
+        let env_file = format!("{ENV_FILES}/{}.env", self.project);
+        fs::create_dir_all(root().join(ENV_FILES))
+            .and_then(|()| fs::write(root().join(&env_file), lines.concat()))
+            .with_context(|| format!("cannot write {env_file}"))?;
+        Ok(format!("docker compose --env-file {env_file}"))
+    }
+
+    /// The variables that select the project's images, followed by its own settings.
+    fn variables(&self) -> Vec<(String, String)> {
+        let mut variables = IMAGE_VARIABLES.get().cloned().unwrap_or_default();
+        for (name, image) in main_containers::variables() {
+            variables.push((name.to_owned(), image));
+        }
+        for &(name, value) in &self.settings {
+            variables.push((name.to_owned(), value.to_owned()));
+        }
+        variables
     }
 
     /// Name of the project. The names of its networks and volumes begin with it.
@@ -321,9 +351,7 @@ impl Compose {
             .args(["compose", "-p", &self.project, "-f"])
             .arg(&self.file)
             .args(arguments)
-            .envs(main_containers::variables())
-            .envs(IMAGE_VARIABLES.get().cloned().unwrap_or_default())
-            .envs(self.settings.iter().copied());
+            .envs(self.variables());
         output(&mut command)
     }
 }

@@ -30,7 +30,7 @@ pub(super) fn run(args: &Args) -> Result<()> {
 fn steps(recipe: &ContainerInit) -> Result<()> {
     step("Show the status of Redis. The same command works for the other two programs.");
     println!("{}", recipe.ctl("redis", &["status"])?);
-    let compose = recipe.compose.hint();
+    let compose = recipe.compose.hint()?;
     hint(&format!(
         "{compose} exec bank /init/container-init ctl status"
     ));

@@ -76,13 +76,15 @@ fn steps(application: &DocumentSearch) -> Result<()> {
     print_results(&application.wait_found("container", &ids)?);
 
     step("One of two replicas counts the documents of each shard.");
-    println!(
-        "{}",
-        eventually("a report", || application.page("/report"))?
-    );
+    let report = eventually("a report that covers both shards", || {
+        let report = application.page("/report")?;
+        ensure!(!report.contains("null"), "a shard is missing: {report}");
+        Ok(report)
+    })?;
+    println!("{report}");
     hint(&format!(
         "{} exec logs /log-sidecar cat --stream report",
-        compose.hint()
+        compose.hint()?
     ));
     Ok(())
 }

@@ -81,7 +81,7 @@ fn kill_sidecar(recipe: &LeaderElection) -> Result<()> {
         recipe.fail_over(|leader| recipe.compose.control("kill", &sidecar(leader.member)))?;
     print_failover(recipe, &failover);
     let killed = sidecar(failover.old.member);
-    hint(&format!("{} kill {killed}", recipe.compose.hint()));
+    hint(&format!("{} kill {killed}", recipe.compose.hint()?));
     recipe.compose.control("start", &killed)?;
     recipe.settle()?;
     println!("{killed} is running again and takes part in elections.");

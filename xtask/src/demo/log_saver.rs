@@ -30,7 +30,7 @@ fn addresses(recipe: &LogSaver) -> Result<Vec<(&'static str, String)>> {
 }
 
 fn steps(recipe: &LogSaver) -> Result<()> {
-    let command = format!("{} exec log-sidecar /log-sidecar", recipe.compose.hint());
+    let command = format!("{} exec log-sidecar /log-sidecar", recipe.compose.hint()?);
 
     step(
         "Send requests to nginx. It logs a line for each, and its log is rotated every 3 seconds.",

@@ -144,7 +144,7 @@ fn kill_adapter(recipe: &Metrics) -> Result<()> {
     recipe.compose.control("kill", Side::Mailer.adapter())?;
     hint(&format!(
         "{} kill {}",
-        recipe.compose.hint(),
+        recipe.compose.hint()?,
         Side::Mailer.adapter()
     ));
     let up = "up{job=\"mailer\"}";

@@ -74,7 +74,7 @@ fn kill_memcached(recipe: &ShardedCache) -> Result<()> {
         "Kill memcached-1. After a few errors the proxy ejects it: the other servers get its keys.",
     );
     recipe.compose.control("kill", "memcached-1")?;
-    hint(&format!("{} kill memcached-1", recipe.compose.hint()));
+    hint(&format!("{} kill memcached-1", recipe.compose.hint()?));
 
     let mut attempt = 0;
     wait::until("reading without errors", NOTICED_WITHIN, || {
@@ -109,7 +109,7 @@ fn start_memcached(recipe: &ShardedCache) -> Result<()> {
          them.",
     );
     recipe.compose.control("start", "memcached-1")?;
-    hint(&format!("{} start memcached-1", recipe.compose.hint()));
+    hint(&format!("{} start memcached-1", recipe.compose.hint()?));
 
     let mut errors = 0;
     wait::until("keys on memcached-1", NOTICED_WITHIN, || {
@@ -131,7 +131,7 @@ fn pause_redis(recipe: &ShardedCache) -> Result<()> {
          fails until the pause ends.",
     );
     recipe.compose.control("pause", "redis-1")?;
-    hint(&format!("{} pause redis-1", recipe.compose.hint()));
+    hint(&format!("{} pause redis-1", recipe.compose.hint()?));
     let result = recipe.read(Store::Db, FEW_KEYS);
     recipe.compose.control("unpause", "redis-1")?;
 

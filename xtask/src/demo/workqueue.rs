@@ -48,7 +48,7 @@ fn steps(recipe: &WorkQueue) -> Result<()> {
     println!("The counts match: every word was counted exactly once.");
     hint(&format!(
         "{} exec worker-0 head /data/results/total",
-        recipe.compose.hint()
+        recipe.compose.hint()?
     ));
     Ok(())
 }

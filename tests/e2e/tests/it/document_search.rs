@@ -2,7 +2,10 @@
 
 mod soak;
 
+use std::process::Command;
+
 use anyhow::{Context, Result, ensure};
+use e2e::compose::Compose;
 use e2e::document_search::{DocumentSearch, eventually};
 use e2e::metrics::value_of;
 
@@ -10,6 +13,23 @@ use e2e::metrics::value_of;
 fn an_upload_is_found_cached_counted_and_archived() -> Result<()> {
     let application = DocumentSearch::start()?;
     use_once(&application).with_context(|| application.compose.logs())
+}
+
+#[test]
+fn the_command_that_a_demo_prints_selects_the_same_project_and_images() -> Result<()> {
+    let file = e2e::root().join("compose/document-search/compose.yml");
+    let compose = Compose::of_file(&file, "hint")?.with("LOG_SIDECAR_IMAGE", "log-sidecar:other");
+
+    let mut shell = Command::new("sh");
+    shell.current_dir(e2e::root());
+    shell.args(["-c", &format!("{} config", compose.hint()?)]);
+    let output = shell.output()?;
+    assert!(output.status.success(), "{output:?}");
+    let pasted = String::from_utf8(output.stdout)?;
+
+    assert!(pasted.contains("image: log-sidecar:other"), "{pasted}");
+    assert_eq!(pasted.trim(), compose.run(&["config"])?.trim());
+    Ok(())
 }
 
 fn use_once(application: &DocumentSearch) -> Result<()> {
