@@ -283,7 +283,7 @@ impl State {
     fn update_shards(&mut self) {
         let mut shards = Vec::with_capacity(self.targets.len());
         let mut assigned = BTreeSet::new();
-        for replicas in std::mem::take(&mut self.targets) {
+        for replicas in self.targets.clone() {
             let mut endpoints = Vec::new();
             for target in &replicas {
                 let addresses = self.addresses.get(&target.authority).cloned();
@@ -293,7 +293,6 @@ impl State {
                     endpoints.push(index);
                 }
             }
-            self.targets.push(replicas);
             shards.push(endpoints);
         }
         self.balancer.shards = shards;
@@ -347,19 +346,45 @@ impl State {
 mod tests {
     use super::*;
 
-    #[test]
-    fn replicas_with_new_addresses_get_distinct_endpoints() {
-        let target = Target::parse("http://leaf:80/").unwrap();
-        let mut state = State {
+    fn state(targets: Vec<Vec<Target>>) -> State {
+        State {
             protocol: Protocol::Http1,
             tls: None,
             balancer: Balancer::new(1, Hedging::default(), 1),
             peers: Vec::new(),
             indices: HashMap::new(),
-            targets: vec![vec![target]],
+            targets,
             addresses: BTreeMap::new(),
             names: BTreeMap::new(),
-        };
+        }
+    }
+
+    #[test]
+    fn a_leaf_that_returns_to_its_address_keeps_its_endpoint_among_many_shards() {
+        let replicas = |shard| vec![Target::parse(&format!("http://leaf-{shard}:80/")).unwrap()];
+        let mut state = state((0..100).map(replicas).collect());
+        let address = |port| vec![SocketAddr::from(([127, 0, 0, 1], port))];
+        for shard in 0..100 {
+            let name = format!("leaf-{shard}:80");
+            state.addresses.insert(name, address(1000 + shard));
+        }
+        state.update_shards();
+        let first = Arc::clone(&state.peers[state.balancer.shards[0][0]]);
+
+        for port in [2000, 2001, 1000] {
+            let name = "leaf-0:80".to_owned();
+            state.addresses.insert(name, address(port));
+            state.update_shards();
+        }
+
+        let last = &state.peers[state.balancer.shards[0][0]];
+        assert!(Arc::ptr_eq(&first, last));
+    }
+
+    #[test]
+    fn replicas_with_new_addresses_get_distinct_endpoints() {
+        let target = Target::parse("http://leaf:80/").unwrap();
+        let mut state = state(vec![vec![target]]);
         for change in 0..200_u16 {
             let ports = [1000 + 2 * change, 1001 + 2 * change];
             let addresses = ports.map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
