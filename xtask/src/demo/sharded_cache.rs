@@ -12,8 +12,7 @@ use super::{Args, hint, show, step};
 
 /// Number of keys that are written and read together.
 const KEYS: u32 = 300;
-/// Number of keys that are read while a server is paused. Each key of that server takes until the
-/// timeout.
+/// Number of keys that are read while a server is paused. Each read from that server times out.
 const FEW_KEYS: u32 = 30;
 /// Longest wait until ambassador-proxy notices that a server has stopped or started.
 const NOTICED_WITHIN: Duration = Duration::from_secs(30);
@@ -47,7 +46,7 @@ fn steps(recipe: &ShardedCache) -> Result<()> {
 
 fn write_keys(recipe: &ShardedCache) -> Result<()> {
     step(
-        "Write keys. The application knows one memcached and one Redis, and each is three servers.",
+        "Write keys. The application sees one memcached and one Redis; each is sharded over three servers.",
     );
     for store in [Store::Cache, Store::Db] {
         let filled = recipe.fill(store, KEYS)?;
@@ -75,7 +74,7 @@ fn kill_memcached(recipe: &ShardedCache) -> Result<()> {
         "Kill memcached-1. After a few errors the proxy ejects it: the other servers get its keys.",
     );
     recipe.compose.control("kill", "memcached-1")?;
-    hint(&format!("{} kill memcached-1", recipe.compose.hint()));
+    hint(&format!("{} kill memcached-1", recipe.compose.hint()?));
 
     let mut attempt = 0;
     wait::until("reading without errors", NOTICED_WITHIN, || {
@@ -110,12 +109,12 @@ fn start_memcached(recipe: &ShardedCache) -> Result<()> {
          them.",
     );
     recipe.compose.control("start", "memcached-1")?;
-    hint(&format!("{} start memcached-1", recipe.compose.hint()));
+    hint(&format!("{} start memcached-1", recipe.compose.hint()?));
 
     let mut errors = 0;
     wait::until("keys on memcached-1", NOTICED_WITHIN, || {
         errors += recipe.fill(Store::Cache, KEYS)?.errors;
-        // The question fails until the server listens.
+        // The query fails until the server listens.
         Ok(recipe.items("memcached-1").ok().filter(|&items| items > 0))
     })?;
     // The proxy may have started to use the server while the keys were being written.
@@ -132,7 +131,7 @@ fn pause_redis(recipe: &ShardedCache) -> Result<()> {
          fails until the pause ends.",
     );
     recipe.compose.control("pause", "redis-1")?;
-    hint(&format!("{} pause redis-1", recipe.compose.hint()));
+    hint(&format!("{} pause redis-1", recipe.compose.hint()?));
     let result = recipe.read(Store::Db, FEW_KEYS);
     recipe.compose.control("unpause", "redis-1")?;
 
@@ -143,7 +142,7 @@ fn pause_redis(recipe: &ShardedCache) -> Result<()> {
     );
     print_errors(&read.error_texts);
 
-    println!("The pause of redis-1 ends …");
+    println!("Resuming redis-1 …");
     let read = wait::until("reading without errors", NOTICED_WITHIN, || {
         let read = recipe.read(Store::Db, KEYS)?;
         Ok((read.errors == 0).then_some(read))

@@ -59,7 +59,7 @@ fn leads_again_after_a_drain_that_was_undone_at_once() {
     let lead = || http::post(api, "/becomeLeader", "").is_ok_and(|response| response.status == 200);
     let change = |path| {
         http::post(admin, path, "")
-            .expect("the admin port answers")
+            .expect("the admin port responds")
             .status
     };
     wait::until("it leads", lead);
@@ -139,7 +139,7 @@ fn each_chart_names_a_metric_that_exists() {
 }
 
 #[test]
-fn a_request_for_the_state_is_told_why_there_is_none() {
+fn the_state_endpoint_explains_why_there_is_no_state() {
     let group = Group::start(2, &[]);
     let response = http::get(group.member(0).admin, "/mgmt/v1/state").unwrap();
     assert_eq!(response.status, 501);
@@ -147,7 +147,7 @@ fn a_request_for_the_state_is_told_why_there_is_none() {
 }
 
 #[test]
-fn new_clients_are_refused_while_the_last_requests_are_answered() {
+fn new_clients_are_refused_while_the_last_requests_are_served() {
     let [api, probe, admin] = std::array::from_fn(|_| free_address());
     let args =
         format!("--backend single --id a --http {api} --probe-addr {probe} --admin-addr {admin}");

@@ -28,7 +28,7 @@ fn setup(dir: &Path, host: &str) -> Setup {
     let leaf = format!("{{url: 'http://{host}:1?part={{shard}}'}}");
     let route = format!("{{path: /search, shards: 2, leaf: {leaf}, merge: raw}}");
     std::fs::write(&file, format!("routes: [{route}]\n")).unwrap();
-    // Nobody serves that path, and the root says so.
+    // No route has this path, so the root responds with 404.
     let request = "GET /none HTTP/1.1\r\nHost: localhost\r\n\r\n";
     Setup {
         args: format!("--config {} --listen {requests}", file.display()),
