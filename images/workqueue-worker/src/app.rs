@@ -32,7 +32,7 @@ use serde_json::json;
 use tokio::net::TcpStream;
 
 use self::saved_queue::SavedQueue;
-use self::tokens::{check_token_file, check_token_is_accepted, read_tokens};
+use self::tokens::{check_token_file, check_token_is_accepted};
 use self::work::Work;
 use crate::client::Client;
 use crate::config::{self, Args, Config};
@@ -120,7 +120,7 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
         true => Some(Config::load(loaded.shared.config.as_deref())?),
         false => None,
     };
-    let tokens = read_tokens(args)?;
+    let tokens = args.read_tokens()?;
 
     let handle = Builder::new(IMAGE, &loaded.shared)?
         .effective(loaded.effective.clone())
@@ -361,7 +361,10 @@ fn reload(handle: &Handle, broker: &Broker, config: &Config) {
         async move {
             let config = Config::load(loaded.shared.config.as_deref());
             let config = config.map_err(|error| error.to_string())?;
-            read_tokens(&loaded.args).map_err(|error| format!("{error:#}"))?;
+            loaded
+                .args
+                .read_tokens()
+                .map_err(|error| format!("{error:#}"))?;
             let others = [
                 ("retention", config.keep_ms != before.keep_ms),
                 ("blobs", config.blobs != before.blobs),
@@ -385,16 +388,25 @@ fn reload(handle: &Handle, broker: &Broker, config: &Config) {
     });
 }
 
+/// Adds a health check that runs every second, and fails while `problem` returns a reason.
+fn add_check(
+    handle: &Handle,
+    name: &'static str,
+    critical: Critical,
+    problem: impl Fn() -> Option<String> + Send + Sync + 'static,
+) {
+    let second = Duration::from_secs(1);
+    let check = move || std::future::ready(problem().map_or(Ok(()), Err));
+    handle.check(name, critical, second, second, check);
+}
+
 /// Shows the worker in the status, and reports the process as not ready while the worker cannot run commands.
 fn watch(handle: &Handle, worker: &Arc<Worker>) {
     let shown_worker = Arc::clone(worker);
     handle.add_facts(move |facts| status::describe_worker(&shown_worker, facts));
 
     let worker = Arc::clone(worker);
-    let second = Duration::from_secs(1);
-    handle.check("worker", Critical::Yes, second, second, move || {
-        std::future::ready(worker.error().map_or(Ok(()), Err))
-    });
+    add_check(handle, "worker", Critical::Yes, move || worker.error());
 }
 
 /// The CPUs and the memory that commands may use: all of this machine, unless `--jobs` says less.
@@ -436,8 +448,7 @@ fn observe(handle: &Handle, broker: &Broker, state: &Path) {
     let state = state.to_owned();
     let identity = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
     let identity_at_start = identity(&state);
-    let second = Duration::from_secs(1);
-    handle.check("queue", Critical::Yes, second, second, move || {
+    add_check(handle, "queue", Critical::Yes, move || {
         // Changes that are written to deleted files are lost when the process ends.
         let is_replaced = identity(&state) != identity_at_start;
         let replaced = is_replaced.then(|| {
@@ -448,6 +459,6 @@ fn observe(handle: &Handle, broker: &Broker, state: &Path) {
             )
         });
         let error = queue.error().or_else(|| queue.forwarding_error());
-        std::future::ready(error.or(replaced).map_or(Ok(()), Err))
+        error.or(replaced)
     });
 }

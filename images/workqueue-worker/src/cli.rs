@@ -33,7 +33,6 @@ use tracing::info;
 use crate::client::Client;
 use crate::config::Args;
 use crate::protocol::reply::{Unavailable, unless_refused};
-use crate::protocol::tokens::Tokens;
 use crate::worker::attempt::Finished;
 use crate::{IMAGE, print};
 
@@ -63,12 +62,7 @@ struct QueueCommand<'a> {
 /// The command is wrong, or the queue has refused it.
 pub(crate) fn run(name: &str, matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
     let runtime = management::blocking::runtime(management::blocking::THREADS_MAX)?;
-    let tokens = args
-        .token_file
-        .as_deref()
-        .map(Tokens::read)
-        .transpose()?
-        .unwrap_or_default();
+    let tokens = args.read_tokens()?;
     let client = Client::new(&args.url, &tokens, runtime.handle().clone())?;
     let command = QueueCommand {
         matches,

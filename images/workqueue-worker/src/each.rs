@@ -11,10 +11,9 @@ mod results;
 mod rows;
 
 use std::collections::BTreeSet;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 use std::fs;
 use std::io;
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf, absolute};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +21,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use management::lock;
-use queue::name::{decoded, encoded, hash};
+use queue::name::{decoded_path, encoded_path, hash};
 use queue::notify::{Event, Target};
 use queue::pipeline::{Pipeline, Retry, Run, Stage};
 use queue::{Content, Failure, File, Item, Outcome, Submitted, Verdict};
@@ -150,9 +149,9 @@ impl Each {
         let run = Run {
             command: self.command.clone(),
             grace_ms: 10_000,
-            publish: Some(encoded(self.output.as_os_str().as_bytes())),
+            publish: Some(encoded_path(&self.output)),
             replace: true,
-            inputs: Some(encoded(self.input.as_os_str().as_bytes())),
+            inputs: Some(encoded_path(&self.input)),
             ..Run::default()
         };
         let stage = Stage {
@@ -224,16 +223,12 @@ impl Each {
             meta: submitted.meta.clone(),
             ..Item::default()
         };
-        let name = submitted
-            .files
-            .first()
-            .map(|file| decoded(&file.name))
-            .unwrap_or_default();
+
         use_paths(&ItemPaths {
             item: &item,
             input: path,
             input_dir: path.parent().unwrap_or(&self.input),
-            output: &self.output.join(OsStr::from_bytes(&name)),
+            output: &self.output.join(decoded_path(item.input_name())),
             output_dir: &self.output,
         })
     }
@@ -289,9 +284,7 @@ impl Each {
 
     /// Passes on the output of a command that has ended, and reports its failure.
     pub(crate) fn ended(&self, item: &Item, finished: &Finished) {
-        let name = item.files.first().map(|file| decoded(&file.name));
-        let name = OsString::from_vec(name.unwrap_or_default());
-        let name = Path::new(&name);
+        let name = &decoded_path(item.input_name());
 
         let has_result = match &finished.outcome {
             Outcome::Done(_) => true,
@@ -382,10 +375,8 @@ impl Each {
 
     /// Where the outputs of an item are, also if the directory was moved since they were made.
     fn paths_of(&self, files: &[File]) -> Vec<PathBuf> {
-        let names = files.iter().map(|file| decoded(&file.name));
-        names
-            .map(|name| self.output.join(OsStr::from_bytes(&name)))
-            .collect()
+        let names = files.iter().map(|file| decoded_path(&file.name));
+        names.map(|name| self.output.join(name)).collect()
     }
 }
 

@@ -12,10 +12,8 @@ pub(crate) mod exec;
 mod slots;
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::fs::{self, TryLockError};
 use std::io::{self, Read, Seek, SeekFrom};
-use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -26,7 +24,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use management::{Handle, Load, NamedMutex, lock};
-use queue::name::decoded;
+use queue::name::decoded_path;
 use queue::pipeline::{Pipeline, Resources, Run};
 use queue::{Beat, Claim, Claimed, Failure, Held, Item, Outcome, Report, Verdict, ask};
 use rustix::fs::OFlags;
@@ -326,7 +324,7 @@ impl Worker {
         let pipeline = self.pipeline.lock();
         let stage = &pipeline.stages[pipeline.index(&item.stage)?];
         let dir = stage.run.as_ref()?.publish.as_ref()?;
-        Some(OsString::from_vec(decoded(dir)).into())
+        Some(decoded_path(dir))
     }
 
     /// Asks the queue for items whenever another command may start.

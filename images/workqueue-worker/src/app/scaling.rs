@@ -11,13 +11,14 @@ use management::{Builder, Critical, Drain, Load, Loaded, LoggedReasons, lock};
 use tokio::sync::watch;
 use tracing::warn;
 
-use super::{observe_client, read_tokens};
+use super::{add_check, observe_client};
 use crate::IMAGE;
 use crate::cli::scale::Scaler;
 use crate::client::Client;
 use crate::config::{Args, ScaleArgs};
 
 /// Connects the task of the scaler with the life cycle of the process.
+#[derive(Default)]
 struct Scaling {
     is_drained: watch::Sender<bool>,
     /// During a pause, the number of workers stays as it is.
@@ -30,7 +31,7 @@ struct Scaling {
 
 pub(super) fn run(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
     let config = ScaleArgs::read(matches)?;
-    let tokens = read_tokens(&loaded.args)?;
+    let tokens = loaded.args.read_tokens()?;
     let builder = Builder::new(IMAGE, &loaded.shared)?.effective(loaded.effective.clone());
     // A queue or a worker on the same machine may have the ports.
     let handle = builder.any_port_if_taken().start()?;
@@ -40,18 +41,12 @@ pub(super) fn run(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCod
     let queue = Client::new(&loaded.args.url, &tokens, runtime.clone())?;
     observe_client(&handle, &queue);
     let scaler = Scaler::new(&config, queue)?;
-    let scaling = Arc::new(Scaling {
-        is_drained: watch::Sender::new(false),
-        is_paused: AtomicBool::new(false),
-        has_ended: Mutex::new(false),
-        error: Mutex::default(),
-    });
+    let scaling = Arc::new(Scaling::default());
     handle.spawn("scale", Arc::clone(&scaling).repeat(scaler, config.every));
 
     let checked = Arc::clone(&scaling);
-    let second = Duration::from_secs(1);
-    handle.check("scale", Critical::Yes, second, second, move || {
-        std::future::ready(lock(&checked.error).clone().map_or(Ok(()), Err))
+    add_check(&handle, "scale", Critical::Yes, move || {
+        lock(&checked.error).clone()
     });
     handle.set_ready(true);
     Ok(handle.run(scaling).into())

@@ -9,7 +9,7 @@ use management::settings::Source;
 use management::{Handle, Listener, Loaded};
 use tokio::sync::watch;
 
-use super::{read_tokens, serve_api};
+use super::serve_api;
 use crate::config::Args;
 use crate::protocol::outcome::RunOutcome;
 use crate::server::api::Api;
@@ -43,7 +43,7 @@ impl RunWebUi {
             return Ok(None);
         }
         let args = &loaded.args;
-        let tokens = read_tokens(args)?;
+        let tokens = args.read_tokens()?;
         tokens.ensure_protects(args.listen)?;
 
         let (outcome, receiver) = watch::channel(None);

@@ -4,12 +4,9 @@
 //! this process sees its directory: the worker had the same root file system, or another of its outputs is visible.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
-use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
 
 use anyhow::Result;
-use queue::name::decoded;
+use queue::name::decoded_path;
 use queue::{Choice, IDS_MAX, Item, State, ask};
 
 use super::QueueCommand;
@@ -101,9 +98,9 @@ impl Outputs {
     fn add(&mut self, item: &Item, directory: &str) {
         let mut is_incomplete = false;
         for name in item.published_names() {
-            let path = decoded(&format!("{directory}/{name}"));
+            let path = decoded_path(&format!("{directory}/{name}"));
             // A directory that this user may not read proves nothing.
-            if let Ok(exists) = Path::new(OsStr::from_bytes(&path)).try_exists() {
+            if let Ok(exists) = path.try_exists() {
                 self.has_visible_file |= exists;
                 is_incomplete |= !exists;
             }

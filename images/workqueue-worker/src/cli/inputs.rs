@@ -2,7 +2,6 @@
 
 use std::fs::{self, File, Metadata};
 use std::io;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,7 +9,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use object_store::ObjectMeta;
 use queue::Meta;
-use queue::name::{encoded, hash};
+use queue::name::{encoded_path, hash};
 
 use crate::inputs::rows::Row;
 use crate::inputs::walk::{FileFilter, SkipReason, Skipped, walk};
@@ -94,7 +93,7 @@ impl Input {
             // Find out now whether the file can be read, before others are sent.
             File::open(path)?;
         }
-        let name = encoded(name.as_os_str().as_bytes());
+        let name = encoded_path(name);
         let size = metadata.len();
         let source = fs::canonicalize(path)?.display().to_string();
         let version = format!(

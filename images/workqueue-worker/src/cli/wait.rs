@@ -1,6 +1,5 @@
 //! `wait` and `submit --wait`: wait until items have ended, and tell the user what they wait for.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
@@ -48,12 +47,6 @@ struct Tally {
     open: Option<String>,
 }
 
-/// Reasons for waiting that the user was told of. Each is printed once, and again if it comes back.
-#[derive(Default)]
-struct Explanations {
-    printed: BTreeSet<String>,
-}
-
 impl QueueCommand<'_> {
     pub(super) async fn wait(&self) -> Result<u8> {
         let run = self.text("run").unwrap_or_default();
@@ -74,7 +67,8 @@ impl QueueCommand<'_> {
         let mut last_change = Instant::now();
         let mut last_explained = Instant::now();
         let mut progress = management::Progress::new("items ended", 0);
-        let mut explanations = Explanations::default();
+        // Each reason for waiting is printed once, and again if it comes back.
+        let mut printed_reasons = Vec::new();
         let mut tally = Tally::default();
         loop {
             let left = limit.map_or(Duration::MAX, |limit| {
@@ -110,7 +104,11 @@ impl QueueCommand<'_> {
                 last_explained = Instant::now();
                 let is_slow = last_change.elapsed() > UNEXPLAINED_MAX;
                 if let Ok(status) = self.client.ask(ask::Status).await {
-                    explanations.print(reasons(&status, &tally, is_slow));
+                    let reasons = reasons(&status, &tally, is_slow);
+                    for reason in reasons.iter().filter(|it| !printed_reasons.contains(*it)) {
+                        explain(reason);
+                    }
+                    printed_reasons = reasons;
                 }
             }
             sleep(POLL_INTERVAL).await;
@@ -310,19 +308,6 @@ fn time_of_day(time: SystemTime) -> String {
         minutes % 60,
         seconds % 60
     )
-}
-
-// === impl Explanations ===
-
-impl Explanations {
-    fn print(&mut self, reasons: Vec<String>) {
-        for reason in &reasons {
-            if !self.printed.contains(reason) {
-                explain(reason);
-            }
-        }
-        self.printed = reasons.into_iter().collect();
-    }
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use queue_store::redis::Contact;
 
 use super::redis_args::RedisArgs;
 use super::store::{self, StoreLocation};
+use crate::protocol::tokens::Tokens;
 
 /// The image's own flags.
 #[derive(clap::Args, Clone, Debug)]
@@ -57,6 +58,14 @@ impl Args {
         };
         // Commands get paths in this directory, and may change their current directory.
         Ok(std::path::absolute(dir)?)
+    }
+
+    /// Reads the access tokens, if there is a file for them.
+    pub(crate) fn read_tokens(&self) -> Result<Tokens> {
+        match &self.token_file {
+            Some(path) => Tokens::read(path),
+            None => Ok(Tokens::default()),
+        }
     }
 
     /// Whether other processes can take over the queue.

@@ -4,12 +4,11 @@ pub(super) mod keys;
 mod values;
 
 use std::collections::BTreeMap;
-use std::os::unix::ffi::OsStrExt;
 
 use management::ConfigError;
 use management::settings::Field;
 use management::settings::values::{Entries, FilePath, Number};
-use queue::name::encoded;
+use queue::name::{encoded, encoded_path};
 use queue::pipeline::{
     Bucket, ExitMeaning, Kind, Mode, Need, Order, Property, Resources, Retry, Run, Scope, Stage,
 };
@@ -177,7 +176,7 @@ fn run(stage: &Field<'_>, command: Vec<String>, mode: Mode) -> Result<Run, Confi
 fn publish_target(field: &Field<'_>) -> Result<(String, Option<Bucket>), ConfigError> {
     let Some(url) = field.exact_text().ok().filter(|text| bucket::is_url(text)) else {
         let FilePath(dir) = field.deserialize()?;
-        return Ok((encoded(dir.as_os_str().as_bytes()), None));
+        return Ok((encoded_path(&dir), None));
     };
     if bucket::parse(&url).is_none() || url.contains('{') {
         return Err(field.invalid_value(format!(

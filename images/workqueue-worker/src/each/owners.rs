@@ -78,7 +78,7 @@ impl Source for EachSource {
     }
 
     fn reserve(&self, item: &Item, outputs: &[Output]) -> Result<()> {
-        let input = item.files.first().map_or("", |file| &file.name);
+        let input = item.input_name();
         let mut owners = lock(&self.owners);
 
         let is_new = |output: &Output| !owners.by_output.contains_key(&output.name);
@@ -133,7 +133,7 @@ impl Owners {
     fn add_earlier(&mut self, broker: &Broker, each: &Each) -> Result<()> {
         for items in pages(broker, State::Done) {
             for item in items?.iter().filter(|item| each.is_current(item)) {
-                let input = item.files.first().map_or("", |file| &file.name);
+                let input = item.input_name();
                 for output in &item.outputs {
                     let owner = Owner {
                         input: input.to_owned(),

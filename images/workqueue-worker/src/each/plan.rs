@@ -1,10 +1,9 @@
 //! Finds the inputs of `run --each`, and checks their commands before any of them runs.
 
 use std::collections::HashMap;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::fs;
 use std::hash::BuildHasher;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -13,7 +12,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, bail};
 use command_quoting::NameInProgram;
 use management::lock;
-use queue::name::{decoded, encoded, hash};
+use queue::name::{decoded_path, encoded_path, hash};
 use queue::{Content, File, Meta, Submitted, Version};
 
 use super::Each;
@@ -87,9 +86,7 @@ impl Each {
         let has_errors = found.skipped.iter().any(Skipped::is_error);
         self.has_unreadable.store(has_errors, Ordering::Relaxed);
 
-        let plan = |file: FoundFile| {
-            self.plan_file(&encoded(file.name.as_os_str().as_bytes()), &file.metadata)
-        };
+        let plan = |file: FoundFile| self.plan_file(&encoded_path(&file.name), &file.metadata);
         Ok(found.files.into_iter().map(plan).collect())
     }
 
@@ -135,8 +132,7 @@ impl Each {
 
     /// For a row, only messages show this path. The file of a row is written when its command starts.
     pub(crate) fn path(&self, planned: &Planned) -> PathBuf {
-        self.input
-            .join(OsStr::from_bytes(&decoded(self.name(planned))))
+        self.input.join(decoded_path(self.name(planned)))
     }
 
     pub(crate) fn file_name(&self, planned: &Planned) -> String {
@@ -150,7 +146,7 @@ impl Each {
     pub(crate) fn submitted(&self, planned: &Planned) -> Submitted {
         let (size, content, meta) = match planned.input {
             Input::File { size, .. } => {
-                let path = encoded(self.path(planned).as_os_str().as_bytes());
+                let path = encoded_path(&self.path(planned));
                 (size, Content::Path(path), Meta::new())
             }
             Input::Row { index } => {

@@ -1,13 +1,12 @@
 //! `run --each` for the lines of a list or the rows of a table.
 
 use std::ffi::OsStr;
-use std::os::unix::ffi::OsStrExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use queue::Submitted;
-use queue::name::decoded;
+use queue::name::decoded_path;
 
 use super::{Each, STATE, quoted};
 use crate::inputs::rows::{Row, RowReader};
@@ -35,8 +34,7 @@ impl Each {
     /// The command of a row as one would type it. The file of a row exists only while the worker runs its command, so
     /// a command that reads this file begins by writing it.
     pub(super) fn shown_for_row(&self, submitted: &Submitted, name: &str, text: &str) -> String {
-        let name = decoded(name);
-        let name = Path::new(OsStr::from_bytes(&name));
+        let name = &decoded_path(name);
         let path = self.output.join(STATE).join(SHOWN_ROWS).join(name);
         let command = self.shown_for_file(submitted, &path);
         let reads_file = command != self.shown_for_file(submitted, &self.input.join(name));

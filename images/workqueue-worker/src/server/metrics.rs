@@ -1,7 +1,9 @@
 //! The image's own metrics.
 
+use std::time::Duration;
+
 use management::{Chart, Families, Metric};
-use queue::{StageStatus, State};
+use queue::{StageStatus, State, Status};
 
 use crate::server::broker::Statistics;
 
@@ -47,28 +49,19 @@ pub(crate) fn read(statistics: &Statistics, families: &mut Families) {
          the same key), done, dead (dead-letter queue) or cancelled",
         items,
     );
-    let waited = status.stages.iter().map(|stage| {
-        (
-            [stage.name.clone()],
-            std::time::Duration::from_millis(stage.waited_ms).as_secs_f64(),
-        )
+    let waited = by_stage(status, |stage| {
+        Duration::from_millis(stage.waited_ms).as_secs_f64()
     });
     let help = "How long the stage's next ready item has waited for a worker; 0 if none is ready";
     families.gauges("workqueue_worker_waited_seconds", &["stage"], help, waited);
-    let paused = status
-        .stages
-        .iter()
-        .map(|stage| ([stage.name.clone()], stage.paused.is_some()));
+    let paused = by_stage(status, |stage| stage.paused.is_some());
     families.gauges(
         "workqueue_worker_paused",
         &["stage"],
         "1 if the stage is paused, otherwise 0. A stage pauses itself if its command cannot start",
         paused,
     );
-    let demand = status
-        .stages
-        .iter()
-        .map(|stage| ([stage.name.clone()], demand(stage)));
+    let demand = by_stage(status, demand);
     let help = "Items that are running or could start now. Divide by a worker's --jobs to get the desired \
         number of workers";
     families.gauges("workqueue_worker_demand_items", &["stage"], help, demand);
@@ -119,6 +112,15 @@ pub(crate) fn read_shared(statistics: &Statistics, kept_copies: usize, families:
         "Export files in --state with changes that Redis lost. Import or remove them",
         kept_copies as u64,
     );
+}
+
+/// One sample for each stage, with the name of the stage as its label.
+fn by_stage<T>(
+    status: &Status,
+    value: fn(&StageStatus) -> T,
+) -> impl Iterator<Item = ([String; 1], T)> {
+    let stages = status.stages.iter();
+    stages.map(move |stage| ([stage.name.clone()], value(stage)))
 }
 
 /// Number of items of a stage that need a worker now.

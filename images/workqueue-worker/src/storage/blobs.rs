@@ -24,8 +24,9 @@ use object_store::path::Path as Key;
 use object_store::{GetResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutOptions};
 use queue::records::Records;
 use queue::{Leftover, Leftovers};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::runtime::Handle;
+use tokio_util::io::ReaderStream;
 
 use self::failure::{explained, was_silent};
 pub(crate) use self::location::location;
@@ -499,12 +500,7 @@ fn below(dir: &Key, key: &str) -> Key {
 pub(crate) fn chunks(
     file: impl AsyncRead + Unpin + Send + 'static,
 ) -> impl Stream<Item = io::Result<Bytes>> + Unpin + Send {
-    stream::try_unfold(file, async |mut file| {
-        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-        let read_bytes = file.read_buf(&mut chunk).await?;
-        io::Result::Ok((read_bytes > 0).then(|| (Bytes::from(chunk), file)))
-    })
-    .boxed()
+    ReaderStream::with_capacity(file, CHUNK_BYTES)
 }
 
 /// Repeats a request while the store is not available. Otherwise a short failure of the store would repeat the

@@ -14,14 +14,13 @@ use std::cell::{Cell, OnceCell};
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
 use command_quoting::NameInProgram;
 use management::duration::{self, millis};
-use queue::name::{decoded, is_inside, numbered};
+use queue::name::{decoded_path, is_inside, numbered};
 use queue::pipeline::{self, ExitMeaning, Kind, Mode, Run, Stage};
 use queue::{Content, Failure, File, Item, Outcome, Usage, Verdict};
 use rustix::io::Errno;
@@ -491,11 +490,6 @@ fn attempt_number(item: &Item) -> u64 {
     item.failures + item.crashes + 1
 }
 
-/// The path that is stored as an encoded text.
-fn decoded_path(text: &str) -> PathBuf {
-    PathBuf::from(OsString::from_vec(decoded(text)))
-}
-
 fn judge_error(error: &anyhow::Error) -> AttemptResult {
     let text = format!("{error:#}");
     if error.is::<NameInProgram>() {
@@ -614,7 +608,7 @@ pub(crate) fn within(dir: &Path, name: &str) -> Result<PathBuf> {
     if !is_inside(name) {
         bail!("invalid file name {name:?}: expected a relative path that stays in its directory");
     }
-    let path = dir.join(OsString::from_vec(decoded(name)));
+    let path = dir.join(decoded_path(name));
     if let Some(parent) = path.parent()
         && parent != dir
         && let Err(error) = fs::create_dir_all(parent)

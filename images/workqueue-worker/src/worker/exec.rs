@@ -244,20 +244,6 @@ impl Process {
 // === impl Task ===
 
 impl Task {
-    /// Runs the command to its end, for callers that need no more than its log.
-    ///
-    /// # Errors
-    /// This machine cannot run the command.
-    pub(crate) fn run(&self, place: &ExecTarget, stop: &Stop, log: &mut Log) -> io::Result<Ended> {
-        let mut record = Record {
-            log: std::mem::take(log),
-            ..Record::default()
-        };
-        let ended = self.run_and_record(place, stop, &mut record);
-        *log = record.log;
-        ended
-    }
-
     /// Runs the command to its end, and records what is known of it.
     ///
     /// # Errors

@@ -169,6 +169,12 @@ pub struct Item {
 }
 
 impl Item {
+    /// Encoded name of the first input file. Empty if the item has no file.
+    #[must_use]
+    pub fn input_name(&self) -> &str {
+        self.files.first().map_or("", |file| &file.name)
+    }
+
     /// Names of the files that the item has published, if its stage has `replace: true`.
     pub fn published_names(&self) -> impl Iterator<Item = &String> {
         let outputs = self.outputs.iter().filter(|_| self.published.is_empty());
@@ -366,19 +372,11 @@ fn is_zero(number: &u64) -> bool {
 impl Run {
     /// Number of the submission's items that are counted together with those in this state.
     pub(crate) fn count(&mut self, state: State) -> &mut u64 {
-        if state.is_final() {
-            self.ended(state)
-        } else {
-            &mut self.left
-        }
-    }
-
-    /// Number of the submission's items that ended in this state.
-    pub(crate) fn ended(&mut self, state: State) -> &mut u64 {
         match state {
+            State::Done => &mut self.done,
             State::Dead => &mut self.dead,
             State::Cancelled => &mut self.cancelled,
-            _ => &mut self.done,
+            _ => &mut self.left,
         }
     }
 }

@@ -648,6 +648,11 @@ impl Transaction<'_> {
         read(self.records, &key::item(id))
     }
 
+    /// The item that an entry of the index names.
+    fn indexed_item(&self, id: &[u8]) -> Result<Item> {
+        self.item(str::from_utf8(id)?)?.context(MISSING_ITEM)
+    }
+
     /// The record of a submission, to change it.
     fn run(&mut self, name: &str) -> Result<Option<&mut Run>> {
         if !self.queue.runs.contains_key(name) {

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
-use std::path::{Component, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 /// Longest name that the file systems of Linux allow.
 const NAME_BYTES_MAX: usize = 255;
@@ -37,9 +37,19 @@ pub fn decoded(text: &str) -> Vec<u8> {
     percent_encoding::percent_decode_str(text).collect()
 }
 
+/// Writes a path as [`encoded`] does.
+pub fn encoded_path(path: &Path) -> String {
+    encoded(path.as_os_str().as_encoded_bytes())
+}
+
+/// Reads a path from a text that [`encoded_path`] has written.
+pub fn decoded_path(text: &str) -> PathBuf {
+    OsString::from_vec(decoded(text)).into()
+}
+
 /// Whether an encoded name stays below the directory in which it is used.
 pub fn is_inside(name: &str) -> bool {
-    let name = PathBuf::from(OsString::from_vec(decoded(name)));
+    let name = decoded_path(name);
     let inside = name
         .components()
         .all(|part| matches!(part, Component::Normal(_)));

@@ -322,13 +322,10 @@ impl Pipeline {
                 }
             }
         }
-        let gathers = |at: &usize| matches!(self.stages[*at].kind, Kind::Gather { .. });
+        let is_gather = |at: usize| matches!(self.stages[at].kind, Kind::Gather { .. });
         let gathers = |row: Vec<bool>| {
-            row.iter()
-                .enumerate()
-                .filter(|(_, it)| **it)
-                .map(|(at, _)| at)
-                .filter(gathers)
+            (0..row.len())
+                .filter(|&at| row[at] && is_gather(at))
                 .collect()
         };
         after.into_iter().map(gathers).collect()
@@ -392,11 +389,7 @@ impl Property {
     #[must_use]
     pub fn of(&self, item: &Item) -> String {
         match self {
-            Self::Name => item
-                .files
-                .first()
-                .map(|file| file.name.clone())
-                .unwrap_or_default(),
+            Self::Name => item.input_name().to_owned(),
             Self::Root => item.root.clone(),
             Self::Run => item.run.clone(),
             Self::Meta(name) => text(&item.meta, name),

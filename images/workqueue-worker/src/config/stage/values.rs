@@ -6,6 +6,8 @@ use management::settings::{scalar, words};
 use queue::pipeline::{Condition, Property};
 use serde::Deserialize;
 
+use crate::config::store::http_url;
+
 pub(crate) const NAME: &str = "a name of at most 64 letters, digits, - and _";
 const CONDITION: &str = "a condition such as name=*.png|*.jpg or meta.size!=small";
 const URL: &str = "a URL such as http://127.0.0.1:8080/";
@@ -24,7 +26,7 @@ pub(super) enum CommandValue {
 scalar!(pub(super) NotAList(std::convert::Infallible), |text| Err(as_list(text)));
 scalar!(pub(super) ConditionValue(Condition), CONDITION, parse_condition);
 scalar!(pub(super) PropertyValue(Property), PROPERTY, parse_property);
-scalar!(pub(super) Url(String), URL, url);
+scalar!(pub(super) Url(String), URL, |text| http_url(text).ok());
 scalar!(pub(super) Rate(f64), RATE, rate);
 scalar!(pub(super) Processors(u64), PROCESSORS, cpu);
 scalar!(pub(super) TimeLimit(Option<u64>), time_limit);
@@ -37,12 +39,6 @@ pub(crate) fn name(text: &str) -> Option<String> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
     let is_valid = !text.is_empty() && text.len() <= 64 && text.chars().all(is_allowed);
     is_valid.then(|| text.to_owned())
-}
-
-fn url(text: &str) -> Option<String> {
-    let url: reqwest::Url = text.parse().ok()?;
-    let is_http = ["http", "https"].contains(&url.scheme());
-    is_http.then(|| text.to_owned())
 }
 
 /// Says how to write a command as a list, if it was written as a single text.

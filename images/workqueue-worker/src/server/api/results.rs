@@ -1,8 +1,6 @@
 //! Serves the results that stages have published to directories, if this machine has these directories.
 
-use std::ffi::OsString;
 use std::io::ErrorKind;
-use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -11,7 +9,7 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use management::Problem;
-use queue::name::decoded;
+use queue::name::decoded_path;
 use queue::{Content, File, ask};
 use serde::Deserialize;
 
@@ -85,7 +83,7 @@ async fn published_file(api: &Api, stage: &str, path: &str) -> Result<Option<Pat
         return Ok(None);
     };
 
-    let [dir, path] = [dir, path].map(|path| PathBuf::from(OsString::from_vec(decoded(path))));
+    let [dir, path] = [dir, path].map(decoded_path);
     let real_paths = async {
         let dir = tokio::fs::canonicalize(dir).await?;
         let path = tokio::fs::canonicalize(path).await?;

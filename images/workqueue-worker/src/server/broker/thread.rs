@@ -171,19 +171,7 @@ impl QueueThread {
             let pause = self.pause_until(due_ms);
             let sleep_started = Instant::now();
             let first = match self.messages.recv_timeout(pause) {
-                Ok(Message::Ask(first)) => Some(first),
-                Ok(Message::Export(export)) => {
-                    self.exports.push(export);
-                    None
-                }
-                Ok(Message::WaitingWorkers(response)) => {
-                    self.tell_waiting_workers(response);
-                    None
-                }
-                Ok(Message::End(end)) => {
-                    self.end = Some(end);
-                    None
-                }
+                Ok(message) => self.receive(message),
                 Err(RecvTimeoutError::Timeout) => None,
                 Err(RecvTimeoutError::Disconnected) => return,
             };
@@ -215,6 +203,17 @@ impl QueueThread {
                 return;
             }
         }
+    }
+
+    /// Returns the request in a message. Other messages are handled here, or noted for after the transaction.
+    fn receive(&mut self, message: Message) -> Option<PendingRequest> {
+        match message {
+            Message::Ask(request) => return Some(request),
+            Message::Export(export) => self.exports.push(export),
+            Message::WaitingWorkers(response) => self.tell_waiting_workers(response),
+            Message::End(end) => self.end = Some(end),
+        }
+        None
     }
 
     /// Writes all records for another thread.
@@ -264,12 +263,7 @@ impl QueueThread {
         while batch.len() < BATCH_MAX
             && let Ok(next) = self.messages.try_recv()
         {
-            match next {
-                Message::Ask(next) => batch.push(next),
-                Message::Export(export) => self.exports.push(export),
-                Message::WaitingWorkers(response) => self.tell_waiting_workers(response),
-                Message::End(end) => self.end = Some(end),
-            }
+            batch.extend(self.receive(next));
         }
         batch
     }

@@ -14,7 +14,7 @@ use retry_policy::RetryPolicy;
 use tracing::{info, warn};
 
 use crate::protocol::reply::{Pending, ReplyReceiver, ReplyTo};
-use crate::worker::exec::{Ended, ExecTarget, Log, Stop, Task};
+use crate::worker::exec::{Ended, ExecTarget, Record, Stop, Task};
 
 const LOG_TARGET: &str = "workqueue_worker::notify::deliver";
 /// Longest time for a command or a webhook.
@@ -188,14 +188,14 @@ fn run_command(command: &[String], event: &Event) -> Result<()> {
         timeout: Some(TIMEOUT),
         grace: GRACE,
     };
-    let mut log = Log::default();
+    let mut record = Record::default();
     let ended = task
-        .run(&ExecTarget::Here, &*Stop::new()?, &mut log)
+        .run_and_record(&ExecTarget::Here, &*Stop::new()?, &mut record)
         .with_context(|| format!("the worker could not run the notification command {program}; check its limits of processes and open files"))?;
     match ended {
         Ended::Exit(0) => Ok(()),
         Ended::Exit(code) => {
-            let output = log.end(LOG_BYTES);
+            let output = record.log.end(LOG_BYTES);
             bail!(
                 "the notification command {program} exited with code {code}: {}",
                 output.trim()

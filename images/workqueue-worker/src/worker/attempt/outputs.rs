@@ -1,14 +1,14 @@
 //! Finds the output files of a command, and saves them in the queue, in the blob store, in a directory or in a bucket.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, BufRead, BufReader, ErrorKind};
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use queue::exact::quote_long_numbers;
-use queue::name::{decoded, encoded};
+use queue::name::{decoded_path, encoded_path};
 use queue::{Beat, Content, File, Item, Meta, PlannedOutput, ask};
 use ring::digest;
 
@@ -57,7 +57,7 @@ pub(super) fn take(
         .publish
         .as_ref()
         .filter(|_| !attempt.item.partial && attempt.run.bucket.is_none());
-    let target = target.map(|to| PathBuf::from(OsString::from_vec(decoded(to))));
+    let target = target.map(|to| decoded_path(to));
     let target = target.filter(|_| !paths.is_empty());
     let mut member = match attempt.sync_groups {
         Some(groups) if target.is_some() => groups.join(),
@@ -72,7 +72,7 @@ pub(super) fn take(
             let unchanged = refuse(attempt, path, &to.join(name))?;
             planned.extend(plan(attempt, source, path, name, unchanged)?);
             outputs.push(Output {
-                name: encoded(name.as_os_str().as_bytes()),
+                name: encoded_path(name),
                 from: path.clone(),
                 to: to.join(name),
             });
@@ -90,7 +90,7 @@ pub(super) fn take(
             continue;
         }
         let relative = path.strip_prefix(&dir).unwrap_or(path);
-        let name = encoded(relative.as_os_str().as_bytes());
+        let name = encoded_path(relative);
         let size = path.metadata()?.len();
         let meta = meta(path)?;
         let content = match (&target, &bucket) {
@@ -168,7 +168,7 @@ fn plan(
         return Ok(None);
     }
     Ok(Some(PlannedOutput {
-        name: encoded(name.as_os_str().as_bytes()),
+        name: encoded_path(name),
         digest: sha256(path)?,
         unchanged,
     }))

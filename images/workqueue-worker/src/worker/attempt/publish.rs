@@ -7,13 +7,12 @@
 
 use std::fs::{self, File as Open};
 use std::io::Read;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use queue::Item;
-use queue::name::encoded;
+use queue::name::encoded_path;
 use rustix::fs::{CWD, RenameFlags, XattrFlags, getxattr, link, rename, renameat_with, setxattr};
 use rustix::io::Errno;
 
@@ -98,7 +97,7 @@ pub(super) fn publish(
         moved?;
     }
     member.add(to);
-    Ok(encoded(to.as_os_str().as_bytes()))
+    Ok(encoded_path(to))
 }
 
 fn copy(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<()> {

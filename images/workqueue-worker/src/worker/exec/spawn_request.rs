@@ -7,9 +7,8 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::net::UnixStream;
-use std::path::Path;
 
-use queue::name::{decoded, encoded};
+use queue::name::{decoded, encoded, encoded_path};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
@@ -29,15 +28,14 @@ struct SpawnRequest {
 
 impl From<&Spawn> for SpawnRequest {
     fn from(spawn: &Spawn) -> Self {
-        let text = |path: &Path| encoded(path.as_os_str().as_bytes());
         let words = spawn.words.iter().map(|word| encoded(word.as_bytes()));
         let env = spawn
             .env
             .iter()
             .map(|(name, value)| (name.clone(), encoded(value.as_bytes())));
         Self {
-            stdin: text(&spawn.stdin),
-            stdout: text(&spawn.stdout),
+            stdin: encoded_path(&spawn.stdin),
+            stdout: encoded_path(&spawn.stdout),
             words: words.collect(),
             env: env.collect(),
         }

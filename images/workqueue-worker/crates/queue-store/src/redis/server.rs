@@ -1,6 +1,6 @@
 //! Finds the Redis server that has the queue, and repeats calls that another server or a later attempt can serve.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -13,7 +13,7 @@ use settings::{ConfigError, Location, read_text};
 use super::certificates::{Connector, TlsSettings, explain};
 use super::connection::{Connection, RESPONSE_TIMEOUT};
 use super::requirements::{Info, UnsuitableServer};
-use super::url::{Kind, RedisUrl};
+use super::url::Kind;
 use super::{Durability, RedisConfig, TemporaryError, keys};
 
 /// Pause before a call is repeated.
@@ -31,13 +31,9 @@ const PASSWORD_BYTES_MAX: u64 = 64 * 1024;
 
 /// The server that has the queue, and the connection to it.
 pub(super) struct Server {
-    url: RedisUrl,
-    password_file: Option<PathBuf>,
-    sentinel_user: Option<String>,
-    sentinel_password_file: Option<PathBuf>,
+    config: RedisConfig,
     /// `None` without TLS.
     connector: Option<Connector>,
-    durability: Durability,
     /// A key of the queue. In a cluster, a command with it leads to the node that has the queue.
     key: String,
     connection: Option<Connection>,
@@ -76,11 +72,7 @@ impl Server {
         let connector = config.url.has_tls.then(|| Connector::new(&config.tls));
         Ok(Self {
             connector: connector.transpose()?,
-            sentinel_user: config.sentinel_user.clone(),
-            sentinel_password_file: config.sentinel_password_file.clone(),
-            url: config.url.clone(),
-            password_file: config.password_file.clone(),
-            durability: config.durability,
+            config: config.clone(),
             key: keys::description(&config.prefix),
             connection: None,
             checked: None,
@@ -126,7 +118,7 @@ impl Server {
                     self.disconnect();
                     return Err(UnsuitableServer(format!(
                         "the Redis server {} {objection}",
-                        self.url
+                        self.config.url
                     ))
                     .into());
                 }
@@ -143,7 +135,7 @@ impl Server {
                 let error = explain(error.to_string());
                 return Err(anyhow!(
                     "the Redis server {} returned an error: {error}",
-                    self.url
+                    self.config.url
                 ));
             }
             if self.node.is_some() && referrals < REFERRALS_MAX {
@@ -156,7 +148,10 @@ impl Server {
                 } else {
                     explain(error.to_string())
                 };
-                let message = format!("the Redis server {} cannot be used: {reason}", self.url);
+                let message = format!(
+                    "the Redis server {} cannot be used: {reason}",
+                    self.config.url
+                );
                 return Err(TemporaryError(message).into());
             }
             thread::park_timeout(PAUSE);
@@ -170,7 +165,7 @@ impl Server {
             return Ok(None);
         }
         let info = Info(cmd("INFO").query(self.connection()?)?);
-        let Some(objection) = info.objection(self.durability) else {
+        let Some(objection) = info.objection(self.config.durability) else {
             self.checked = Some(Instant::now());
             return Ok(None);
         };
@@ -217,7 +212,7 @@ impl Server {
     /// Leaves a server that Sentinel does not name any more. After a planned failover, the old primary accepts changes
     /// for several seconds, and then drops them.
     fn confirm_primary(&mut self) {
-        let Kind::Sentinel { group } = &self.url.kind else {
+        let Kind::Sentinel { group } = &self.config.url.kind else {
             return;
         };
         if self.connection.is_none() || Instant::now() < self.confirm_at {
@@ -237,7 +232,7 @@ impl Server {
 
     /// The host of the URL that is asked for the queue.
     fn host(&self) -> &(String, u16) {
-        &self.url.hosts[self.next_host % self.url.hosts.len()]
+        &self.config.url.hosts[self.next_host % self.config.url.hosts.len()]
     }
 
     fn disconnect(&mut self) {
@@ -266,7 +261,7 @@ impl Server {
     }
 
     fn connect(&mut self) -> RedisResult<Connection> {
-        let address = match (self.node.clone(), self.url.kind.clone()) {
+        let address = match (self.node.clone(), self.config.url.kind.clone()) {
             (Some(node), _) => node,
             (None, Kind::Single | Kind::Cluster) => self.host().clone(),
             (None, Kind::Sentinel { group }) => {
@@ -278,11 +273,13 @@ impl Server {
         let mut connection = self.connect_to(&address)?;
         if let Some(password) = self.password()? {
             let mut login = cmd("AUTH");
-            login.arg(&self.url.user).arg(password);
+            login.arg(&self.config.url.user).arg(password);
             login.exec(&mut connection)?;
         }
-        if self.url.database != 0 {
-            cmd("SELECT").arg(self.url.database).exec(&mut connection)?;
+        if self.config.url.database != 0 {
+            cmd("SELECT")
+                .arg(self.config.url.database)
+                .exec(&mut connection)?;
         }
         Ok(connection)
     }
@@ -308,12 +305,12 @@ impl Server {
 
     /// Logs in with the user and the password for Sentinel, or else with those of the servers.
     fn log_in_to_sentinel(&mut self, sentinel: &mut Connection) -> RedisResult<()> {
-        let own_user = self.sentinel_user.as_ref();
+        let own_user = self.config.sentinel_user.as_ref();
         let mut login = cmd("AUTH");
-        match &self.sentinel_password_file {
+        match &self.config.sentinel_password_file {
             Some(path) => login.arg(own_user).arg(read_password(path)?),
             None => login
-                .arg(own_user.or(self.url.user.as_ref()))
+                .arg(own_user.or(self.config.url.user.as_ref()))
                 .arg(self.password()?.unwrap_or_default()),
         };
         match login.exec(sentinel) {
@@ -330,16 +327,16 @@ impl Server {
 
     fn connect_to(&mut self, address: &(String, u16)) -> RedisResult<Connection> {
         Ok(match &mut self.connector {
-            Some(connector) => connector.connect(address, &self.url.hosts)?,
+            Some(connector) => connector.connect(address, &self.config.url.hosts)?,
             None => Connection::plain(address)?,
         })
     }
 
     /// The current password. Its file may have changed since the last connection.
     fn password(&self) -> RedisResult<Option<String>> {
-        match &self.password_file {
+        match &self.config.password_file {
             Some(path) => read_password(path).map(Some),
-            None => Ok(self.url.password.clone()),
+            None => Ok(self.config.url.password.clone()),
         }
     }
 
@@ -360,7 +357,7 @@ impl Server {
             };
             let message = format!(
                 "the Redis server {} has not stored the last change as --redis-durability demands: {reason}",
-                self.url
+                self.config.url
             );
             return Err(TemporaryError(message).into());
         }
@@ -373,7 +370,7 @@ impl Server {
             return Err((ErrorKind::Io, "the connection was closed").into());
         };
         let limit_ms = (RESPONSE_TIMEOUT / 4).as_millis() as u64;
-        match self.durability {
+        match self.config.durability {
             Durability::Async => Ok(None),
             Durability::Replicas(expected) => {
                 let replicas: u32 = cmd("WAIT").arg(expected).arg(limit_ms).query(connection)?;

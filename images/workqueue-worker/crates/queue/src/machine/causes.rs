@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
-use super::{Cause, CauseList, Item, MISSING_ITEM, State, Transaction, key};
+use super::{Cause, CauseList, Item, State, Transaction, key};
 use crate::records::Record;
 
 /// Failed items that one request reads to find their causes.
@@ -154,8 +154,7 @@ impl Transaction<'_> {
         let from = [prefix.as_slice(), &causes.read_until.to_be_bytes()].concat();
         let entries = self.records.scan(&from, &end, limit)?;
         for (_, id) in &entries {
-            let id = str::from_utf8(id)?;
-            let item = self.item(id)?.context(MISSING_ITEM)?;
+            let item = self.indexed_item(id)?;
             causes.insert(&item);
             // An item with a lower number may still fail in this millisecond, so its items are read again.
             let this_millisecond = Position::from(self.now) << 64;

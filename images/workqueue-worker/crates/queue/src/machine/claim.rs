@@ -2,12 +2,9 @@
 
 use std::cmp::min;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
-use super::{
-    Beat, Claim, Content, Failure, Item, Lease, MISSING_ITEM, State, Timing, Transaction, Verdict,
-    key,
-};
+use super::{Beat, Claim, Content, Failure, Item, Lease, State, Timing, Transaction, Verdict, key};
 use crate::pipeline::Stage;
 use crate::records::key_after;
 
@@ -54,8 +51,7 @@ impl Transaction<'_> {
             let [from, _] = key::items_in_state(self.number(stage), State::Delayed, "");
             let to = [from.as_slice(), &(self.now + 1).to_be_bytes()].concat();
             for (_, id) in self.records.scan(&from, &to, DUE_MAX)? {
-                let id = String::from_utf8(id)?;
-                let item = self.item(&id)?.context(MISSING_ITEM)?;
+                let item = self.indexed_item(&id)?;
                 self.enqueue(stage, item)?;
             }
         }
@@ -72,7 +68,7 @@ impl Transaction<'_> {
             let [mut from, to] = key::all_items_in_state(self.number(stage), State::Held);
             while let Some((index, id)) = self.records.scan(&from, &to, 1)?.pop() {
                 from = key_after(&index);
-                let item = self.item(&String::from_utf8(id)?)?.context(MISSING_ITEM)?;
+                let item = self.indexed_item(&id)?;
                 if self.must_wait_for_key(stage, &item)? {
                     // All further items with this key must wait too, and are not read.
                     let [_, end_of_key] =
@@ -130,9 +126,7 @@ impl Transaction<'_> {
         let Some((_, next)) = self.records.scan(&from, &to, 1)?.pop() else {
             return Ok(());
         };
-        let next = self
-            .item(&String::from_utf8(next)?)?
-            .context(MISSING_ITEM)?;
+        let next = self.indexed_item(&next)?;
         self.enqueue(stage, next)
     }
 
@@ -205,7 +199,7 @@ impl Transaction<'_> {
             let Some((_, id)) = self.records.scan(&from, &to, 1)?.pop() else {
                 return Ok(None);
             };
-            let mut item = self.item(&String::from_utf8(id)?)?.context(MISSING_ITEM)?;
+            let mut item = self.indexed_item(&id)?;
             let turn = self.stage_record(at).turn.max(item.turn);
             self.stage_record(at).turn = turn;
             let flow = key::flow(number, &item.key, item.priority);

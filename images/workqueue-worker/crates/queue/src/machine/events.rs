@@ -60,8 +60,7 @@ impl Transaction<'_> {
             return Ok(());
         }
         let run = self.run(&item.run)?.cloned().unwrap_or_default();
-        let name = item.files.first().map(|file| file.name.clone());
-        let name = name.unwrap_or_default();
+        let name = item.input_name().to_owned();
         let cause = item.attempts.last().map(|attempt| attempt.cause.clone());
         let cause = cause.unwrap_or_default();
         let event = Event {

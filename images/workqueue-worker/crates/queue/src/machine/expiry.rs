@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
-use super::{
-    Changed, Content, File, Item, MISSING_ITEM, Reply, Run, State, Transaction, key, read,
-};
+use super::flow::whole;
+use super::{Changed, Content, File, Item, Reply, Run, State, Transaction, key, read};
 use crate::item::Group;
 
 /// Items of a stage and state that one request removes, so that workers need not wait for long.
@@ -38,7 +37,7 @@ impl Transaction<'_> {
         let to = [from.as_slice(), &before.to_be_bytes()].concat();
         let mut removed = 0;
         for (_, id) in self.records.scan(&from, &to, ITEMS_REMOVED_MAX)? {
-            let item = self.item(str::from_utf8(&id)?)?.context(MISSING_ITEM)?;
+            let item = self.indexed_item(&id)?;
             if self.forget_groups(Some(stage), &item)? {
                 self.forget(stage, &item)?;
                 removed += 1;
@@ -60,10 +59,7 @@ impl Transaction<'_> {
         })?;
 
         for key in old {
-            let submission = Item {
-                run: String::from_utf8_lossy(&key[1..]).into_owned(),
-                ..Item::default()
-            };
+            let submission = whole(&String::from_utf8_lossy(&key[1..]));
             if self.forget_groups(None, &submission)? {
                 self.records.remove(&key)?;
             }

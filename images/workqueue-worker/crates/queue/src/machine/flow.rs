@@ -265,7 +265,7 @@ impl Transaction<'_> {
             return Ok(());
         };
         if let Some(run) = self.run(&item.run)? {
-            *run.ended(state) += 1;
+            *run.count(state) += 1;
         }
         let now = self.now;
         self.set_state(stage, &mut item, state, now)
@@ -278,8 +278,7 @@ impl Transaction<'_> {
         }
         let pipeline = self.queue.pipeline.clone();
         let at = &pipeline.stages[stage];
-        self.queue.summary.next += 1;
-        item.number = self.queue.summary.next;
+        item.number = self.next_sequence();
         item.stage.clone_from(&at.name);
         item.created_ms = self.now;
         item.epoch = self.queue.summary.epoch_min;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 
+use super::flow::whole;
 use super::{Checked, Item, Reply, Run, State, Transaction, key};
 use crate::item::Group;
 use crate::pipeline::OnDead;
@@ -115,11 +116,8 @@ impl Fsck {
     /// Compares the items of each stage with the numbers that the queue keeps for `status`.
     fn check_stages(&mut self, transaction: &Transaction<'_>) {
         for (stage_record, counts) in transaction.queue.summary.stages.iter().zip(&self.counts) {
-            let is_in_pipeline = transaction
-                .queue
-                .pipeline
-                .index(&stage_record.name)
-                .is_some();
+            let pipeline = &transaction.queue.pipeline;
+            let is_in_pipeline = pipeline.index(&stage_record.name).is_some();
             if is_in_pipeline && stage_record.counts != *counts {
                 self.problems.push(format!(
                     "stage {} has {counts:?} items in its states, but its record says {:?}",
@@ -143,11 +141,7 @@ impl Fsck {
             }
             if run.open {
                 // More files may come, so the joins of whole submissions wait for one more.
-                let submission = Item {
-                    run: name,
-                    ..Item::default()
-                };
-                for (at, scope, _) in transaction.groups(None, &submission) {
+                for (at, scope, _) in transaction.groups(None, &whole(&name)) {
                     let join = key::group(transaction.number(at), &scope);
                     *self.awaited.entry(join).or_default() += 1;
                 }

@@ -7,16 +7,10 @@ use anyhow::Result;
 
 use super::order::{byte_place, sort_by_name};
 use super::report::{below, following};
+use super::requeue::Passed;
 use super::{Failure, File, Item, Part, State, Transaction, Verdict, key, read, write};
 use crate::item::Group;
 use crate::pipeline::{Kind, OnDead, Order, Scope};
-
-/// The parts that were taken from a group, in their order.
-#[derive(Default)]
-struct Taken {
-    parts: Vec<Part>,
-    files: Vec<File>,
-}
 
 impl Transaction<'_> {
     /// The groups to which more may come from an item: those of later stages, and that of its own stage
@@ -249,7 +243,7 @@ impl Transaction<'_> {
     }
 
     /// Takes parts out of a group in their order, at most `limit` of them.
-    fn take_parts(&mut self, at: usize, scope: &str, limit: Option<u64>) -> Result<Taken> {
+    fn take_parts(&mut self, at: usize, scope: &str, limit: Option<u64>) -> Result<Passed> {
         let range = key::parts(self.number(at), scope);
         let mut found = Vec::new();
         for (key, files) in self.records.scan(&range[0], &range[1], usize::MAX)? {
@@ -270,7 +264,7 @@ impl Transaction<'_> {
         }
         found.truncate(limit.map_or(usize::MAX, |limit| limit as usize));
 
-        let mut taken = Taken::default();
+        let mut taken = Passed::default();
         for (part, files, key) in found {
             self.records.remove(&key)?;
             taken.parts.push(part);

@@ -222,7 +222,7 @@ impl Transaction<'_> {
         if let Some(run) = self.run(&item.run)? {
             run.left = run.left.saturating_sub(1);
             run.changed_ms = now;
-            *run.ended(state) += 1;
+            *run.count(state) += 1;
         }
         match state {
             State::Dead => self.leave_groups(stage, &item, |on_dead| on_dead != OnDead::Wait),

@@ -23,6 +23,7 @@ struct Withdrawn {
 }
 
 /// Parts of a group that were passed on, with their files.
+#[derive(Default)]
 pub(super) struct Passed {
     pub(super) parts: Vec<Part>,
     pub(super) files: Vec<File>,
@@ -110,7 +111,7 @@ impl Transaction<'_> {
         let unrouted = item.unrouted.len() as u64;
         if let Some(run) = self.run(&item.run)? {
             run.left += 1;
-            *run.ended(state) -= 1;
+            *run.count(state) -= 1;
             run.unrouted = run.unrouted.saturating_sub(unrouted);
         }
         self.forget_unrouted(&item);
@@ -487,11 +488,7 @@ impl Transaction<'_> {
         let state = item.state;
         let unrouted = item.unrouted.len() as u64;
         if let Some(run) = self.run(&item.run)? {
-            if state.is_final() {
-                *run.ended(state) -= 1;
-            } else {
-                run.left -= 1;
-            }
+            *run.count(state) -= 1;
             run.unrouted = run.unrouted.saturating_sub(unrouted);
         }
         let Some(stage) = self.stage_of(&item) else {

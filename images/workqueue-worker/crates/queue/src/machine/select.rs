@@ -1,15 +1,15 @@
 //! Lists and cancels the items that a user has chosen, and pauses stages.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use super::causes::cause_of;
 use super::flow::whole;
 use super::message::unknown_stage_message;
 use super::{
-    Changed, Choice, Content, Item, MISSING_ITEM, NamedRun, Page, Pause, Reply, RunList, State,
-    Transaction, key,
+    Changed, Choice, Content, Item, NamedRun, Page, Pause, Reply, RunList, State, Transaction, key,
 };
 use crate::pipeline::OnDead;
+use crate::records::key_after;
 
 /// Records looked at for one request, so that workers need not wait for long.
 const LOOKED_AT_MAX: usize = 5_000;
@@ -121,11 +121,10 @@ impl Transaction<'_> {
                 };
                 for (key, id) in entries {
                     to_look_at -= 1;
-                    let item = self.item(str::from_utf8(&id)?)?.context(MISSING_ITEM)?;
+                    let item = self.indexed_item(&id)?;
                     found.extend(Some(item).filter(|item| choice.includes(item)));
                     if to_look_at == 0 || found.len() >= limit {
-                        let next = [key.as_slice(), &[0]].concat();
-                        return Ok((found, Some(hex::encode(next))));
+                        return Ok((found, Some(hex::encode(key_after(&key)))));
                     }
                 }
                 if let Some(next) = unread {
@@ -158,7 +157,7 @@ impl Transaction<'_> {
         // Submissions that this transaction has changed are only in memory.
         self.queue.save(self.records)?;
         let [first, end] = key::all(b'r');
-        let from = after.map_or(first, |name| [key::run(name), vec![0]].concat());
+        let from = after.map_or(first, |name| key_after(&key::run(name)));
         let records = self.records.scan(&from, &end, LOOKED_AT_MAX)?;
 
         let mut list = RunList::default();
@@ -254,7 +253,7 @@ impl Transaction<'_> {
             let Some((last, _)) = some.last() else {
                 return Ok(());
             };
-            from = [last.as_slice(), &[0]].concat();
+            from = key_after(last);
             for (key, value) in &some {
                 look(self, key, value)?;
             }
