@@ -409,14 +409,14 @@ fn watch(handle: &Handle, worker: &Arc<Worker>) {
     add_check(handle, "worker", Critical::Yes, move || worker.error());
 }
 
-/// The CPUs and the memory that commands may use: all of this machine, unless `--jobs` says less.
+/// The CPUs and the memory that commands may use: all of this machine, unless `--jobs` sets a lower limit.
 fn machine(args: &Args, state: &Path) -> Result<Machine> {
-    let processors = std::thread::available_parallelism()
+    let cpus = std::thread::available_parallelism()
         .context("reading the number of CPUs failed; a sandbox must allow sched_getaffinity")?
         .get() as u64;
-    let slots = if args.jobs > 0 { args.jobs } else { processors };
+    let slots = if args.jobs > 0 { args.jobs } else { cpus };
     let total = Resources {
-        cpu: processors * 1000,
+        cpu: cpus * 1000,
         memory: processes::machine_memory_bytes(),
     };
     let place = args.shim.clone().map_or(ExecTarget::Here, ExecTarget::Shim);
@@ -449,7 +449,7 @@ fn observe(handle: &Handle, broker: &Broker, state: &Path) {
     let identity = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
     let identity_at_start = identity(&state);
     add_check(handle, "queue", Critical::Yes, move || {
-        // Changes that are written to deleted files are lost when the process ends.
+        // Changes that are written to deleted files are lost when the process exits.
         let is_replaced = identity(&state) != identity_at_start;
         let replaced = is_replaced.then(|| {
             format!(

@@ -1,4 +1,4 @@
-//! Runs the commands that ask a queue, such as `status` and `requeue`.
+//! Runs the client commands, such as `status` and `requeue`.
 
 mod checksum;
 mod content;
@@ -43,12 +43,12 @@ const LOG_TARGET: &str = "workqueue_worker::commands";
 const FINDING: u8 = 1;
 /// Exit code if the queue does not respond: `EX_UNAVAILABLE` of sysexits.h.
 const QUEUE_UNAVAILABLE: u8 = 69;
-/// Exit code when the time of `--timeout` is over, as that of the program `timeout`.
+/// Exit code when `--timeout` expires, the same as that of coreutils' `timeout`.
 const TIMED_OUT: u8 = 124;
 /// Interval at which the queue is polled while a command waits for a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-/// A command that asks the queue.
+/// A client command.
 struct QueueCommand<'a> {
     matches: &'a ArgMatches,
     client: Client,
@@ -106,7 +106,7 @@ pub(crate) fn run(name: &str, matches: &ArgMatches, args: &Args) -> Result<ExitC
     }
 }
 
-/// Asks a queue for its pipeline, and waits until the queue responds.
+/// Fetches the pipeline of a queue, and waits until the queue responds.
 pub(crate) async fn pipeline(client: &Client) -> Pipeline {
     loop {
         match client.ask(ask::Pipeline).await {
@@ -188,10 +188,10 @@ pub(crate) fn check(pipeline: &Pipeline) {
     }
 }
 
-/// Copies this program into a directory, and tries whether it can be started there.
+/// Copies this binary into a directory, and checks that it can be executed there.
 ///
 /// # Errors
-/// The program cannot be copied or started.
+/// The binary cannot be copied or executed.
 pub(crate) fn install(matches: &ArgMatches) -> Result<ExitCode> {
     let dir = matches
         .get_one::<PathBuf>("folder")
@@ -311,7 +311,7 @@ impl QueueCommand<'_> {
                     &Value::Null,
                 )?;
                 for attempt in &item.attempts {
-                    // What was kept is told whole below.
+                    // A stored log is printed in full below.
                     let log = if item.logs.is_empty() {
                         attempt.log.trim_end()
                     } else {

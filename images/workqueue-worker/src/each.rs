@@ -209,8 +209,7 @@ impl Each {
         self.display.message(&text);
     }
 
-    /// Calls `use_places` with the names in braces of a file, as if its outputs were made in their final
-    /// places.
+    /// Calls `use_paths` with the placeholder values of a file, as if its outputs were written to their final paths.
     fn with_paths<T>(
         &self,
         submitted: &Submitted,
@@ -233,7 +232,7 @@ impl Each {
         })
     }
 
-    /// Sends the notification for which `--notify` asks.
+    /// Sends the notification that `--notify` requests.
     pub(crate) async fn notify(&self, outcome: &RunOutcome) {
         let Some(target) = &self.notify else { return };
         let RunOutcome {
@@ -334,7 +333,7 @@ impl Each {
         }
     }
 
-    /// Names the outputs that a command was told to write and has not written, although it has succeeded.
+    /// Names the outputs that a successful command names in its arguments but has not written.
     fn warn_of_missing_outputs(&self, item: &Item, name: &Path, files: &[File]) {
         let outputs = self.with_paths(&submitted(item), &self.input.join(name), |item_paths| {
             NamedOutputs::new(&self.command, item_paths)

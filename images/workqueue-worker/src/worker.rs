@@ -1,4 +1,4 @@
-//! Asks the queue for items, and runs their commands, several at the same time.
+//! Claims items from the queue, and runs their commands, several at the same time.
 //!
 //! Each item has a lease, which the worker renews while the command runs. A thread runs one command after the
 //! other in a directory of its own, and waits in between.
@@ -44,7 +44,7 @@ use crate::protocol::reply::AskError;
 use crate::protocol::source::{RETRY, Source, is_held};
 use crate::protocol::worker_name;
 
-/// How long the queue may wait for an item before it answers a request for work.
+/// How long the queue may wait for an item before it responds to a claim.
 const WAIT_MS: u64 = 20_000;
 /// The wait for a request that offers only some of the slots. A pending request does not include the slots, CPUs and
 /// memory that become free meanwhile, and cancelling it could lose a response with items, so it is renewed often.
@@ -99,14 +99,14 @@ struct Work {
     stop: Arc<Stop>,
 }
 
-/// A thread that waits for an item. The thread ends when this is dropped.
+/// A thread that waits for an item. The thread exits when this is dropped.
 struct IdleThread {
     works: Sender<Work>,
     /// Directory in which the thread runs its commands.
     dir: PathBuf,
 }
 
-/// Runs commands until it is told to stop.
+/// Runs commands until it is stopped.
 pub(crate) struct Worker {
     /// Name that no other worker has, and that changes with each start.
     name: String,
@@ -131,7 +131,7 @@ pub(crate) struct Worker {
     /// Set for good after an error of the machine, because the threads for items ahead may have caused it.
     has_had_error: AtomicBool,
     backoff: Mutex<Backoff>,
-    /// Wakes the task that asks for work, because a command has ended or a pause is over.
+    /// Wakes the task that claims items, because a command has ended or a pause is over.
     changed: Notify,
 }
 
@@ -258,7 +258,7 @@ impl Worker {
     pub(crate) fn end(&self, time_limit: Duration) {
         self.pause(true);
         for running in self.state.lock().running.values() {
-            running.stop.ask();
+            running.stop.request();
         }
         let deadline = Instant::now() + time_limit;
         while self.state.lock().unfinished > 0 && Instant::now() < deadline {
@@ -327,7 +327,7 @@ impl Worker {
         Some(decoded_path(dir))
     }
 
-    /// Asks the queue for items whenever another command may start.
+    /// Claims items whenever another command may start.
     async fn claim_items(self: &Arc<Self>) {
         let mut wait_ms = WAIT_MS;
         loop {
@@ -462,7 +462,7 @@ impl Worker {
     /// Gives an item to a waiting thread, or to a new one.
     fn start_item(self: &Arc<Self>, item: Item) {
         if self.usable_slots() == 0 {
-            // The item was on its way when an error began the pause.
+            // The item was in flight when an error began the pause.
             self.release(&item);
         } else if let Err(error) = self.give_to_thread(&item) {
             self.set_error(format!("preparing a command failed: {error}"));
@@ -505,8 +505,8 @@ impl Worker {
         state.started += 1;
         state.unfinished += 1;
         if state.is_paused {
-            // The item was on its way when the worker was told to stop.
-            stop.ask();
+            // The item was in flight when the worker was stopped.
+            stop.request();
         }
         let running = RunningItem {
             stop: Arc::clone(&stop),
@@ -557,7 +557,7 @@ impl Worker {
     fn run_thread(&self, mut works: Receiver<Work>, mut dir: AttemptDir) {
         while let Ok(work) = works.recv() {
             if self.run_items(work, &mut dir).is_err() {
-                // This thread ends, and a new one gets an empty directory.
+                // This thread exits, and a new one gets an empty directory.
                 return;
             }
             let mut idle_threads = lock(&self.idle_threads);
@@ -591,8 +591,8 @@ impl Worker {
             let dir = attempt_dir.path();
             next = self.report(&work.item, dir, report);
             self.state.lock().unfinished -= 1;
-            // After the report, no other thread can ask this item to stop.
-            if !work.stop.is_asked() {
+            // After the report, no other thread can stop this item.
+            if !work.stop.is_requested() {
                 lock(&self.spare_stops).push(work.stop);
             }
 
@@ -620,7 +620,7 @@ impl Worker {
             let _ = dir.write_item(&description.unwrap_or_default());
         });
         let is_too_late = has_waited && (self.usable_slots() == 0 || self.state.lock().is_paused);
-        (!is_too_late && !work.stop.is_asked()).then_some(slot)
+        (!is_too_late && !work.stop.is_requested()).then_some(slot)
     }
 
     /// Starts no commands for a while, because this worker cannot run them.
@@ -727,7 +727,7 @@ impl Worker {
         // Both requests are sent before a response is read, so the queue handles them in one transaction.
         let claim = self.claim_after(&lease);
         let claim_reply = claim.map(|claim| self.source.ask(ask::Claim(claim)));
-        // The queue answers this request last, so the thread sleeps only once.
+        // The queue replies to this request last, so the thread sleeps only once.
         let claimed = claim_reply.and_then(|response| response.blocking_reply().ok());
 
         if !is_held(item, self.source.as_ref(), &report, report_reply) {
@@ -776,7 +776,7 @@ impl Worker {
                 let state = self.state.lock();
                 let running = state.running.get(&(beat.id, beat.epoch));
                 if let Some(running) = running.filter(|_| !is_held) {
-                    running.stop.ask();
+                    running.stop.request();
                 }
             }
         }

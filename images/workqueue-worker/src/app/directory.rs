@@ -1,4 +1,4 @@
-//! Runs a command for all files of a directory, and ends.
+//! Runs a command for all files of a directory, and exits.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -29,7 +29,7 @@ use crate::{IMAGE, print};
 const UNFINISHED: [State; 4] = [State::Held, State::Delayed, State::Ready, State::Leased];
 /// Items in one request.
 const CHUNK: usize = 1000;
-/// Pause before the next look at files that another program is writing.
+/// Interval between checks of files that another program is writing.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// While more than this many files are left, the counts of the queue are read only after [`BUSY_PAUSE`].
 const MANY_FILES: u64 = 50;
@@ -65,7 +65,7 @@ struct Driver {
     is_restart: bool,
 }
 
-/// Says why nothing can be done.
+/// Reports a configuration error, and returns its exit code.
 pub(super) fn misconfigured(error: &anyhow::Error) -> ExitCode {
     management::logging::last_words(IMAGE.name, error);
     MISCONFIGURED.into()
@@ -269,7 +269,7 @@ impl Driver {
                 // Waking up after each of many short commands would take CPU time from them.
                 thread::park_timeout(BUSY_PAUSE);
             }
-            // The progress bar and growing files need a look from time to time.
+            // The progress bar and growing files need periodic updates.
             let change =
                 async { tokio::time::timeout(POLL_INTERVAL, transactions.changed()).await };
             if let Ok(Err(_)) = self.runtime.block_on(change) {
@@ -287,7 +287,7 @@ impl Driver {
         name_crashing_items(&self.each, &self.broker)
     }
 
-    /// Whether the process was asked to stop or to drain. After a pause, the run continues.
+    /// Whether the process is shutting down or draining. After a pause, the run continues.
     fn is_stopped(&self) -> bool {
         use management::State::{Paused, Running};
         !matches!(self.handle.state(), Running | Paused)

@@ -13,20 +13,20 @@ use crate::protocol::reply::AskError;
 use crate::server::broker::{Broker, WorkerList};
 use crate::worker::Worker;
 
-/// How long the queue may take to tell its workers and stages.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
+/// How long the queue may take to list its workers and stages.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A ready item should start at once. After this time, there are too few workers, or none.
 const WAITED_LONG: Duration = Duration::from_secs(30);
 
 /// Adds the facts of the queue. Must be called on a thread for blocking calls of the management interface.
 pub(super) fn describe_queue(broker: &Broker, facts: &mut Facts) {
-    let asking = async {
+    let query = async {
         let workers = broker.workers().await?;
         let status = broker.ask(ask::Status).await?;
         Ok::<_, AskError>((status, workers))
     };
     let runtime = tokio::runtime::Handle::current();
-    match runtime.block_on(tokio::time::timeout(ANSWERED_WITHIN, asking)) {
+    match runtime.block_on(tokio::time::timeout(RESPONSE_TIMEOUT, query)) {
         Ok(Ok((status, workers))) => add_queue(&status, &workers, facts),
         Ok(Err(error)) => facts.add(Level::Trouble, "queue", &error.to_string()),
         Err(_) => facts.add(Level::Trouble, "queue", "does not respond in time"),

@@ -16,7 +16,7 @@ use crate::server::api::Api;
 use crate::server::broker::Broker;
 use crate::storage::blobs::Blobs;
 
-/// How long an open page may delay the end of the process. A page on the same machine gets the result
+/// How long an open page may delay the exit of the process. A page on the same machine gets the result
 /// within a millisecond.
 const OUTCOME_DELIVERY_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -64,7 +64,7 @@ impl RunWebUi {
     pub(super) fn end(&self, outcome: RunOutcome) {
         self.outcome.send_replace(Some(outcome));
         // Each page has a request that waits for the result and has a receiver. One more is in the API. As
-        // soon as a request has the result, the process does not end before the response is sent.
+        // soon as a request has the result, the process does not exit before the response is sent.
         let start = Instant::now();
         while self.outcome.receiver_count() > 1 && start.elapsed() < OUTCOME_DELIVERY_TIMEOUT {
             thread::park_timeout(Duration::from_millis(1));

@@ -22,7 +22,7 @@ pub(super) struct Input {
     /// Encoded name below the directory that was named.
     pub(super) name: String,
     pub(super) size: u64,
-    /// Tells the file from other files, and from other versions of itself.
+    /// Distinguishes the file from other files, and from other versions of itself.
     pub(super) id: String,
     /// The absolute path or the URL of the file, object or table. Empty for a pipe.
     pub(super) source: String,

@@ -66,12 +66,12 @@ impl Scaler {
         })
     }
 
-    /// Asks the queue once, and changes the number of workers if that is necessary.
+    /// Polls the queue once, and changes the number of workers if that is necessary.
     ///
     /// # Errors
     /// The queue or the platform does not respond, and no worker is stopped then. Or new workers do not run.
     pub(crate) async fn adjust(&mut self) -> Result<()> {
-        let needed = self.ask_queue().await;
+        let needed = self.needed_workers().await;
         let current = match &mut self.workers {
             Workers::Docker(copies) => copies.count().await?,
             Workers::Kubernetes(deployment) => deployment.replicas().await?,
@@ -123,7 +123,7 @@ impl Scaler {
         Ok(())
     }
 
-    async fn ask_queue(&self) -> Result<u64> {
+    async fn needed_workers(&self) -> Result<u64> {
         let mut reply = self.queue.ask(ask::Scale(self.query.clone())).await;
         // Queues of earlier versions have no `/scale`, but their status has the same numbers.
         if let Err(AskError::Refused(_)) = reply

@@ -114,7 +114,7 @@ impl QueueCommand<'_> {
         Ok(code)
     }
 
-    /// Says why the outputs differ from those of a run from scratch, although no item has failed.
+    /// Explains why the outputs differ from those of a run from scratch, although no item has failed.
     async fn shortfall(
         &self,
         versioning: Versioning,
@@ -250,7 +250,7 @@ impl QueueCommand<'_> {
         Ok((receipt, unlisted))
     }
 
-    /// Tells the user about known files if the queue runs an earlier version, which cannot list or repeat them.
+    /// Prints a note about known files if the queue runs an earlier version, which cannot list or repeat them.
     async fn explain_unlisted(&self, files: u64, is_repeated: bool) -> Result<()> {
         if self.known(Vec::new()).await?.is_some() {
             return Ok(());
@@ -286,7 +286,7 @@ impl QueueCommand<'_> {
         Ok(())
     }
 
-    /// Asks which submissions have some of the files.
+    /// Queries which submissions have some of the files.
     async fn known_runs(&self, files: &[Input]) -> Result<Vec<KnownRun>> {
         let mut items: BTreeMap<String, Vec<KnownItem>> = BTreeMap::new();
         for some in files.chunks(IDS_MAX) {
@@ -508,7 +508,7 @@ fn results_to_repeat(known_runs: &[KnownRun]) -> Again {
     }
 }
 
-/// Tells the user why files are not processed, and how they can be.
+/// Explains why files are not processed, and how they can be.
 fn explain_known(known_runs: &[KnownRun], versioning: Option<Versioning>) {
     let is_refreshed = |file: &KnownItem| {
         versioning.is_some_and(|it| it.is_stale(file) || (it.joins && file.outdated > 0))

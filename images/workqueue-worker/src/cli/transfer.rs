@@ -78,7 +78,7 @@ fn open(path: &Path) -> Result<impl Read> {
     Ok(input)
 }
 
-/// Opens a file, and tells whether `ctl state save` has written it.
+/// Opens a file, and returns whether `ctl state save` has written it.
 fn open_at_start(path: &Path) -> Result<(BufReader<File>, bool)> {
     let failed = || format!("reading {} failed", path.display());
     let mut input = BufReader::new(File::open(path).with_context(failed)?);

@@ -1,4 +1,4 @@
-//! `wait` and `submit --wait`: wait until items have ended, and tell the user what they wait for.
+//! `wait` and `submit --wait`: wait until items have ended, and print what they are waiting for.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -17,7 +17,7 @@ use crate::protocol::reply::{AskError, ReplyTo, unless_refused};
 use crate::protocol::source::RETRY;
 use crate::server::notify::send_with_retries;
 
-/// How long a change may take before the user is told what it waits for.
+/// Time without progress after which the reason for waiting is printed.
 const UNEXPLAINED_MAX: Duration = Duration::from_secs(5);
 /// How long commands that do not wait for items go on when the queue does not respond any more.
 const OUTAGE_MAX: Duration = Duration::from_mins(1);
@@ -143,7 +143,7 @@ impl QueueCommand<'_> {
         }
     }
 
-    /// Sends the notification for which `submit --notify` asks.
+    /// Sends the notification that `submit --notify` requests.
     async fn notify(&self, awaited: &Awaited, tally: &Tally) {
         // `wait` has no flag `--notify`.
         let target = self.matches.try_get_one::<Target>("notify");
@@ -202,14 +202,14 @@ impl QueueCommand<'_> {
         Ok(tally)
     }
 
-    /// Asks for the progress of submitted files. Queues of earlier versions cannot say it.
+    /// Queries the progress of submitted files. Returns `None` for queues of earlier versions, which lack this request.
     pub(super) async fn known(&self, ids: Vec<String>) -> Result<Option<Vec<KnownItem>>> {
         let reply = self.ask_with_retries(&ask::Known(ids)).await;
         Ok(unless_refused(reply)?.map(|known| known.submitted))
     }
 
-    /// Asks a queue that has answered before. If it cannot be reached now, because it is being restarted,
-    /// the request is repeated.
+    /// Sends a request to a queue that has responded before. If it cannot be reached now, because it is being
+    /// restarted, the request is repeated.
     pub(super) async fn ask_with_retries<A: Ask + Clone>(&self, request: &A) -> ReplyTo<A> {
         // `wait` has no flag `--wait`.
         let waits = self.matches.try_get_one::<bool>("wait").ok().flatten();
@@ -246,7 +246,7 @@ pub(super) fn explain(sentence: &str) {
     print::note(printable(sentence));
 }
 
-/// Says why items do not end, as far as the queue knows it.
+/// Explains why items do not finish, as far as the queue knows it.
 fn reasons(status: &Status, tally: &Tally, is_slow: bool) -> Vec<String> {
     let mut reasons = Vec::new();
     if tally.items.left > 0 {

@@ -20,7 +20,7 @@ use super::wait::explain;
 use crate::inputs::walk::{FileFilter, FoundFile, walk};
 use crate::protocol::reply::{AskError, Unavailable};
 
-/// Time between two looks at the directories.
+/// Interval between scans of the directories.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A file that has not changed for this time is complete, unless a process has it open for writing.
 const UNCHANGED_MIN: Duration = Duration::from_secs(2);

@@ -1,7 +1,7 @@
-//! Takes requests to another address of the queue when one refuses connections, answers with an error, or hangs.
+//! Fails over to another address of the queue when one refuses connections, returns an error, or hangs.
 //!
 //! A slow response proves nothing, because all processes of a queue wait during a takeover. So a request is abandoned
-//! early only when another address answers and its own does not.
+//! early only when another address responds and its own does not.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -25,7 +25,7 @@ const NEXT_TRY_AFTER: Duration = Duration::from_secs(1);
 const HANG_CHECK_STEP: Duration = Duration::from_secs(2);
 
 impl Client {
-    /// Sends a request to the addresses of the queue until one of them answers.
+    /// Sends a request to the addresses of the queue until one of them responds.
     pub(super) async fn call_any(&self, request: Request) -> Result<Reply, Unavailable> {
         if matches!(
             request,
@@ -57,7 +57,7 @@ impl Client {
     }
 
     /// Sends a request that is cheap and may be carried out twice. While its response is late, it is also sent over new
-    /// connections, to one address after the other. The first answer counts.
+    /// connections, to one address after the other. The first response counts.
     async fn race(&self, request: Request) -> Result<Reply, Unavailable> {
         let start_try = |route: Arc<Route>| {
             let request = request.clone();
@@ -158,7 +158,7 @@ impl Client {
     }
 }
 
-/// Whether a request does no harm and gets the right answer, also if the queue has already carried it out.
+/// Whether a request is idempotent: it is harmless and gets the right reply even if the queue has already executed it.
 pub(crate) fn may_be_repeated(request: &Request) -> bool {
     !matches!(
         request,

@@ -17,10 +17,10 @@ const CLAIM_TIMEOUT: Duration = Duration::from_secs(20);
 const DOUBLINGS_MAX: u32 = 4;
 /// A response gets one more second for this number of bytes.
 const BYTES_PER_SECOND: u64 = 1024 * 1024;
-/// Longest answer without items.
+/// Maximum size of a response without items.
 const BYTES_MAX: usize = 256 * 1024 * 1024;
-/// Longest answer with items. The item of a join has the small texts of all its parts, so this is more than the largest
-/// record of a queue in files, which has 3 GiB.
+/// Maximum size of a response with items. The item of a join has the small texts of all its parts, so this is more than
+/// the largest record of a queue in files, which has 3 GiB.
 const ITEM_BYTES_MAX: usize = u32::MAX as usize;
 
 /// Counts the requests for work that have timed out since the last item arrived. Each of them doubles the time for the
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_an_answer_with_items_may_have_the_size_of_a_large_join() {
+    async fn only_a_response_with_items_may_have_the_size_of_a_large_join() {
         let response = || Response::from(axum::http::Response::new(vec![0; BYTES_MAX + 1]));
 
         let claim =

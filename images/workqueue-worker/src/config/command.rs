@@ -90,12 +90,12 @@ pub(crate) fn command() -> Command {
         )
         .subcommand(super::scale::command().defer(|scale| help::hide(scale, &[QUEUE_FLAGS, REDIS_FLAGS, WORKER_FLAGS, &["state"]].concat())))
         .subcommand(submit::command())
-        .subcommand(asking(
+        .subcommand(client_command(
             "status",
             "Count items by stage and state (`dead` is the dead-letter queue)",
         ))
         .subcommand(
-            asking("wait", "Wait for all items of a submission to finish").args([
+            client_command("wait", "Wait for all items of a submission to finish").args([
                 Arg::new("run")
                     .required(true)
                     .value_name("RUN")
@@ -108,35 +108,35 @@ pub(crate) fn command() -> Command {
                 .value_parser(management::duration::parse),
             ]),
         )
-        .subcommand(choosing(
+        .subcommand(item_command(
             "logs",
             "Print the errors and output of failed attempts [default: all dead-lettered items]",
         ))
-        .subcommand(choosing(
+        .subcommand(item_command(
             "requeue",
             "Retry dead-lettered items. Items given by ID rerun even if they are done or cancelled",
         ))
-        .subcommand(choosing(
+        .subcommand(item_command(
             "cancel",
             "Cancel waiting, running or dead-lettered items",
         ))
         .subcommand(
-            asking(
+            client_command(
                 "pause",
                 "Stop starting items; running commands continue",
             )
             .args(stage()),
         )
-        .subcommand(asking("resume", "Start items again after a pause").args(stage()))
+        .subcommand(client_command("resume", "Start items again after a pause").args(stage()))
         .subcommand(
-            asking(
+            client_command(
                 "drain",
                 "Stop starting items, and wait for the running ones to finish",
             )
             .args(stage()),
         )
         .subcommand(
-            asking(
+            client_command(
                 "gc",
                 "Remove finished items older than `retention`, and unreferenced blobs. This also runs \
                  automatically every 10 minutes",
@@ -146,7 +146,7 @@ pub(crate) fn command() -> Command {
                 "Only list the blobs that would be removed",
             )),
         )
-        .subcommand(asking(
+        .subcommand(client_command(
             "fsck",
             "Check the queue for corruption and missing blobs",
         ))
@@ -173,8 +173,8 @@ fn file(help: &'static str) -> Arg {
 }
 
 /// A command about some items.
-fn choosing(name: &'static str, about: &'static str) -> Command {
-    asking(name, about).args([
+fn item_command(name: &'static str, about: &'static str) -> Command {
+    client_command(name, about).args([
         Arg::new("id")
             .num_args(0..)
             .value_name("ITEM")
@@ -189,8 +189,8 @@ fn choosing(name: &'static str, about: &'static str) -> Command {
     ])
 }
 
-/// A command that asks the queue at `--url`.
-fn asking(name: &'static str, about: &'static str) -> Command {
+/// A client command for the queue at `--url`.
+fn client_command(name: &'static str, about: &'static str) -> Command {
     Command::new(name)
         .about(about)
         .arg(set("json", "Print JSON instead of text"))

@@ -66,14 +66,14 @@ impl Default for RetentionKeys {
     }
 }
 
-/// What the file says.
+/// The content of the configuration file.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
     /// The stages.
     pub(crate) pipeline: Pipeline,
-    /// Finished items are forgotten after so long, milliseconds.
+    /// Retention of finished items, in milliseconds.
     pub(crate) keep_ms: u64,
-    /// Where what is too large for an item goes; into the directory of the queue if none.
+    /// Store for files that are too large to be inline. `None` means the state directory.
     pub(crate) blobs: Option<StoreConfig>,
 }
 
@@ -141,7 +141,7 @@ fn mark_passed_on(stages: &mut [Stage]) {
     }
 }
 
-/// The stages with those first that make files of others, and what they need checked.
+/// Validates the `needs` of all stages, and sorts the stages topologically.
 fn sorted(mut left: Vec<(Stage, &Field<'_>)>) -> Result<Vec<Stage>, ConfigError> {
     let names: Vec<String> = left.iter().map(|(stage, _)| stage.name.clone()).collect();
     for (stage, field) in &left {

@@ -99,7 +99,7 @@ impl Each {
     fn plan_file(&self, name: &str, metadata: &fs::Metadata) -> Planned {
         let size = metadata.len();
         let version = format!("{} {} {size}", metadata.mtime(), metadata.mtime_nsec());
-        // A modification time in the future says nothing.
+        // A modification time in the future is ignored.
         let is_old = |at: SystemTime| at.elapsed().map_or(true, |age| age >= AT_REST);
         Planned {
             id: self.register(name, &version),
@@ -218,7 +218,7 @@ impl Each {
         Ok(())
     }
 
-    /// Says how to write the command so that `a.png` and `a.jpg` have different outputs.
+    /// Explains how to write the command so that `a.png` and `a.jpg` have different outputs.
     fn advice_for_names(&self) -> String {
         const WITHOUT_EXTENSION: &str = "{out.}";
         let arguments = self.command.iter();

@@ -15,7 +15,7 @@ pub(super) const NOTHING: &str = "nothing was run";
 /// Directory in that of the queue to which the commands of `--dry-run` and `--joblog` write their rows.
 const SHOWN_ROWS: &str = "rows";
 
-/// Reads the rows of IN. Returns `None` if no flag asks for rows.
+/// Reads the rows of IN. Returns `None` if no flag selects a row format.
 pub(super) fn read(matches: &ArgMatches, input: Option<&PathBuf>) -> Result<Option<Vec<Row>>> {
     let Some(input) = input else { return Ok(None) };
     let Some(mut reader) = RowReader::new(matches) else {

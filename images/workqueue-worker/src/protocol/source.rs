@@ -26,13 +26,13 @@ pub(crate) trait Source: Send + Sync {
     /// Stores a file as a blob, and may remove the file. Errors are those of [`Source::fetch`].
     fn store(&self, from: &Path, key: &str) -> Result<()>;
 
-    /// Whether the worker may publish without telling the queue, which has no other worker, no client, and no item of
+    /// Whether the worker may publish without notifying the queue, which has no other worker, no client, and no item of
     /// other inputs or versions.
     fn is_exclusive(&self) -> bool {
         false
     }
 
-    /// Asks whether an item may publish these outputs. If another input has made one of them, the error is
+    /// Checks whether an item may publish these outputs. If another input has made one of them, the error is
     /// [`OutputTaken`].
     fn reserve(&self, _item: &Item, _outputs: &[Output]) -> Result<()> {
         Ok(())

@@ -11,7 +11,7 @@ use management::{ConfigError, Location, Secret, WatchedFile, bearer, lock};
 /// Permissions of a token. Each includes the ones before it.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum Scope {
-    /// Submit files, and see how things stand.
+    /// Submit files, and read the state of the queue.
     Submit,
     /// Work on items.
     Work,

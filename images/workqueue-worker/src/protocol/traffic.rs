@@ -18,10 +18,10 @@ pub(crate) struct ApiTraffic {
 /// The traffic with the queue of another process.
 #[derive(Default)]
 pub(crate) struct QueueTraffic {
-    /// The address from which the first answer came.
+    /// The address from which the first response came.
     pub(crate) peer: OnceLock<SocketAddr>,
     pub(crate) connections: AtomicU64,
-    /// Bytes in the bodies of requests and answers.
+    /// Bytes in the bodies of requests and responses.
     pub(crate) bytes: Bytes,
     pub(crate) requests: AtomicU64,
     pub(crate) responses: AtomicU64,
@@ -119,7 +119,7 @@ impl TrafficSource for QueueTraffic {
             kind: TrafficKind::Upstream,
             name: "queue".to_owned(),
             address: peer.map(ToString::to_string).unwrap_or_default(),
-            // The HTTP client does not tell how many idle connections it keeps.
+            // The HTTP client does not expose how many idle connections it keeps.
             open: self.waiting.load(Relaxed),
             connections: self.connections.load(Relaxed),
             bytes_in: self.bytes.received.load(Relaxed),

@@ -1,4 +1,4 @@
-//! Names of workers, which also tell whether two processes see the same files.
+//! Names of workers, which also show whether two processes see the same files.
 
 use std::os::unix::fs::MetadataExt;
 use std::time::UNIX_EPOCH;

@@ -109,15 +109,15 @@ impl Api {
         ))
     }
 
-    /// Says what the token of a request allows.
+    /// Returns what the token of a request allows.
     fn access(&self, headers: &HeaderMap) -> Result<Access, Problem> {
         self.admit(headers, Scope::Submit)?;
-        let rights = [Scope::Admin, Scope::Work, Scope::Submit];
-        let rights = rights
+        let scopes = [Scope::Admin, Scope::Work, Scope::Submit];
+        let granted = scopes
             .into_iter()
             .find(|scope| self.tokens.admit(headers, *scope));
         Ok(Access {
-            rights: rights.unwrap_or(Scope::Submit).as_str().to_owned(),
+            rights: granted.unwrap_or(Scope::Submit).as_str().to_owned(),
             ends: self.outcome.is_some(),
         })
     }
@@ -361,12 +361,12 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
         .route("/v1/events", get(events))
         .route("/v1/blobs/{*key}", get(fetch).put(store));
     for call in CALLS {
-        let answer = async |State(api): State<Arc<Api>>,
-                            Extension(slot): Extension<Slot>,
-                            names: RawPathParams,
-                            Query(query): Query<Vec<(String, String)>>,
-                            headers: HeaderMap,
-                            body: Bytes| {
+        let handler = async |State(api): State<Arc<Api>>,
+                             Extension(slot): Extension<Slot>,
+                             names: RawPathParams,
+                             Query(query): Query<Vec<(String, String)>>,
+                             headers: HeaderMap,
+                             body: Bytes| {
             let name = names
                 .iter()
                 .next()
@@ -377,7 +377,7 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
             api.call(call, &headers, &Received { name, query, body })
                 .await
         };
-        router = router.route(call.path, on(call.filter(), answer));
+        router = router.route(call.path, on(call.filter(), handler));
     }
     router
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
@@ -385,7 +385,7 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
         .with_state(Arc::clone(api))
 }
 
-/// Adds the headers that all answers need.
+/// Adds the headers that all responses need.
 async fn with_common_headers(mut response: Response) -> Response {
     let status = response.status();
     let headers = response.headers_mut();

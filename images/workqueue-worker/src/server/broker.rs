@@ -1,4 +1,4 @@
-//! The way to the thread that owns the queue. Other threads send it requests, and get answers.
+//! A handle to the thread that owns the queue. Other threads use it to send requests and receive replies.
 //!
 //! `thread` handles the requests. If the queue is on Redis and another process serves it, `forward` sends them there.
 
@@ -66,11 +66,11 @@ struct Latest {
     transactions: watch::Sender<u64>,
     /// Whether the process is paused, so that workers get no items.
     is_paused: AtomicBool,
-    /// Whether the process ends, so that the store must not wait for a Redis server.
+    /// Whether the process is shutting down, so that the store must not wait for a Redis server.
     is_ending: Arc<AtomicBool>,
 }
 
-/// Where requests are answered.
+/// Which process serves requests.
 #[derive(Clone)]
 enum Service {
     /// This process serves the queue.
@@ -87,7 +87,7 @@ type ReplySender = oneshot::Sender<Result<Reply, Unavailable>>;
 enum Message {
     Ask(PendingRequest),
     Export(PendingExport),
-    /// An operator asks which workers wait for an item.
+    /// A query for the workers that wait for an item.
     WaitingWorkers(oneshot::Sender<WaitingWorkers>),
     /// The thread must end. It drops the sender then.
     End(Sender<()>),
@@ -173,7 +173,7 @@ impl Broker {
         let _ = self.messages.send(Message::Ask(pending));
     }
 
-    /// Stops giving items to workers, or continues. All other requests are answered as usual.
+    /// Stops giving items to workers, or continues. All other requests are served as usual.
     pub(crate) fn pause(&self, is_paused: bool) {
         self.latest.is_paused.store(is_paused, Ordering::Relaxed);
         if !is_paused {
@@ -198,7 +198,7 @@ impl Broker {
         receiver.recv().map_err(|_| Unavailable::ending())?
     }
 
-    /// Closes the queue, so that another process can open it at once. All requests must have been answered.
+    /// Closes the queue, so that another process can open it at once. All requests must have completed.
     pub(crate) fn end(&self) {
         self.latest.is_ending.store(true, Ordering::Relaxed);
         let (ended, receiver) = channel();

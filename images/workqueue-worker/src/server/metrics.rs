@@ -100,7 +100,7 @@ pub(crate) fn read(statistics: &Statistics, families: &mut Families) {
     );
 }
 
-/// Adds the metrics that tell about a queue on Redis. For a queue in files, they are 0.
+/// Adds the metrics of a queue on Redis. For a queue in files, they are 0.
 pub(crate) fn read_shared(statistics: &Statistics, kept_copies: usize, families: &mut Families) {
     families.gauge(
         "workqueue_worker_differing_settings",

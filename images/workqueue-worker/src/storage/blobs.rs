@@ -59,7 +59,7 @@ pub(crate) struct Blobs {
     shared: Key,
     /// Changes if the whole queue on Redis is replaced by another one.
     queue_dir: Arc<Mutex<QueueDir>>,
-    /// Tells whether the process that serves the queue has another store.
+    /// Shows whether the process that serves the queue has another store.
     differences: Arc<Mutex<Differences>>,
     runtime: Handle,
 }
@@ -196,7 +196,7 @@ impl Blobs {
         }
     }
 
-    /// Asks for the size and age of single objects, several at the same time. Returns `None` for each object that
+    /// Fetches the size and age of single objects, several at the same time. Returns `None` for each object that
     /// does not exist.
     async fn heads(&self, objects: Vec<Key>) -> object_store::Result<Vec<Option<ObjectMeta>>> {
         let mut requests = Vec::with_capacity(objects.len());
@@ -468,7 +468,7 @@ impl QueueDir {
     }
 }
 
-/// Asks for the size and age of an object. Returns `None` if it does not exist.
+/// Fetches the size and age of an object. Returns `None` if it does not exist.
 async fn head(
     store: Arc<dyn ObjectStore>,
     object: Key,

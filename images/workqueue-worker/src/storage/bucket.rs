@@ -178,7 +178,7 @@ pub(crate) fn version(object: &ObjectMeta) -> String {
     }
 }
 
-/// Error: a store has not done what it was asked for.
+/// Error: a request to an object store has failed.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", .0.reason)]
 pub(crate) struct StoreError(Problem);

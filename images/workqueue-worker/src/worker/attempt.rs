@@ -39,11 +39,11 @@ use crate::worker::exec::push::push;
 use crate::worker::exec::{Ended, ExecTarget, Exit, Log, NotStarted, Record, Stop, Streams, Task};
 
 const LOG_TARGET: &str = "workqueue_worker::attempt";
-/// File that describes the item of an attempt. After a crash it tells the worker which attempt was cut off.
+/// File that describes the item of an attempt. After a crash it shows which attempt was interrupted.
 pub(crate) const ITEM: &str = "item.json";
 /// Directories of an attempt: its inputs, its outputs, and temporary files of the command.
 const DIRS: [&str; 3] = ["in", "out", "tmp"];
-/// File in which a command says when it wants to be tried again.
+/// File to which a command writes the delay before its retry.
 const RETRY_AFTER: &str = "retry_after";
 /// How many bytes from the end of a command's output are stored with a failed item.
 const LOG_TAIL_BYTES: usize = 4 * 1024;
@@ -227,7 +227,7 @@ impl Attempt<'_> {
                     }
                 };
                 let ended = process
-                    .ask(&item, task.timeout, stop, &mut record.log)
+                    .run_item(&item, task.timeout, stop, &mut record.log)
                     .with_context(|| place.run_failure())?;
                 *response = process.text.take().filter(|_| self.run.stdout);
                 Ok(ended)
@@ -240,7 +240,7 @@ impl Attempt<'_> {
         self.run.inputs.is_some()
     }
 
-    /// Saves the outputs of a command that has succeeded, or says what its end means.
+    /// Saves the outputs of a command that has succeeded, or classifies its failure.
     fn judge(&self, ended: Ended, response: Option<String>, source: &dyn Source) -> AttemptResult {
         let crashed = |cause: &str| AttemptResult::Failed(cause.to_owned(), Verdict::Crash);
         match ended {
@@ -397,7 +397,7 @@ impl Attempt<'_> {
             Content::Blob(key) => {
                 source.fetch(key, path)?;
                 let size = path.metadata()?.len();
-                // Clients need not say how large a file is.
+                // The size is optional in a submission.
                 let expected = file.size;
                 ensure!(
                     expected == 0 || size == expected,

@@ -1,7 +1,7 @@
 //! Runs a command within limits: its time, the memory for its output, and the processes that it starts.
 //!
-//! The parent of the command is another copy of this program, the [`supervisor`]. When the command ends,
-//! the supervisor ends all processes that the command has started, also daemons.
+//! The parent of the command is another process of this binary, the [`supervisor`]. When the command exits, the
+//! supervisor kills all processes that the command has started, also daemons.
 
 mod descriptors;
 mod local;
@@ -87,7 +87,7 @@ pub(crate) struct NotStarted(String);
 pub(crate) struct Stop {
     event: OwnedFd,
     notify: Notify,
-    asked: AtomicBool,
+    requested: AtomicBool,
 }
 
 /// Where commands are run.
@@ -146,33 +146,33 @@ impl Stop {
         Ok(Arc::new(Self {
             event,
             notify: Notify::new(),
-            asked: AtomicBool::new(false),
+            requested: AtomicBool::new(false),
         }))
     }
 
-    /// Asks the command to end.
-    pub(crate) fn ask(&self) {
-        self.asked.store(true, Ordering::Release);
+    /// Requests that the command stops.
+    pub(crate) fn request(&self) {
+        self.requested.store(true, Ordering::Release);
         // The write can only fail if the counter is full, and then the command knows already.
         let _ = rustix::io::write(&self.event, &1_u64.to_ne_bytes());
         self.notify.notify_one();
     }
 
-    /// Waits until another thread calls [`Self::ask`].
-    async fn asked(&self) {
+    /// Waits until another thread calls [`Self::request`].
+    async fn requested(&self) {
         self.notify.notified().await;
     }
 
-    /// Whether a thread has called [`Self::ask`].
-    pub(crate) fn is_asked(&self) -> bool {
-        self.asked.load(Ordering::Acquire)
+    /// Whether a thread has called [`Self::request`].
+    pub(crate) fn is_requested(&self) -> bool {
+        self.requested.load(Ordering::Acquire)
     }
 }
 
 // === impl ExecTarget ===
 
 impl ExecTarget {
-    /// Says what failed, for errors of commands that could not run.
+    /// The context for errors of commands that could not run.
     pub(crate) fn run_failure(&self) -> String {
         match self {
             Self::Here => "running the command failed".to_owned(),
@@ -213,7 +213,7 @@ impl Process {
         }
     }
 
-    /// Kills a command that did not end when it was asked to. The `shim` does this for its commands.
+    /// Kills a command that ignored the request to stop. The `shim` does this for its commands.
     fn abandon(&mut self) {
         if let Self::Here(local) = self {
             local.abandon();
@@ -336,7 +336,7 @@ impl Task {
             if !has_ended && is_ready[pipes.len()] {
                 has_ended = true;
                 deadline = Some(Instant::now() + OUTPUT_DRAIN_TIMEOUT);
-            } else if reason.is_none() && stop.is_asked() {
+            } else if reason.is_none() && stop.is_requested() {
                 reason = Some(Ended::Stopped);
                 deadline = Some(Instant::now() + self.grace);
                 send_control(control, supervisor::TERMINATE);
@@ -373,16 +373,16 @@ pub(crate) fn is_not_offered(error: Errno) -> bool {
     )
 }
 
-/// Names of the variables that configure this program.
+/// Names of the variables that configure this binary.
 fn own_variables() -> impl Iterator<Item = OsString> {
     let prefix = crate::IMAGE.variable("");
     let names = std::env::vars_os().map(|(name, _)| name);
     names.filter(move |name| name.as_encoded_bytes().starts_with(prefix.as_bytes()))
 }
 
-/// Sends an order to a supervisor, which may have ended just now.
-fn send_control(control: &mut UnixStream, order: &[u8]) {
-    let _ = control.write_all(order);
+/// Sends a control message to a supervisor, which may have just exited.
+fn send_control(control: &mut UnixStream, message: &[u8]) {
+    let _ = control.write_all(message);
 }
 
 /// Waits until a descriptor is ready or the deadline has passed. A signal does not end the wait.

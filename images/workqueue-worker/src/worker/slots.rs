@@ -19,7 +19,7 @@ struct State {
     waiting: VecDeque<SyncSender<u64>>,
 }
 
-/// The right to run a command. The slot is free again when this is dropped.
+/// A permit to run a command. The slot is free again when this is dropped.
 pub(super) struct Slot<'a> {
     slots: &'a Slots,
     pub(super) number: u64,

@@ -70,7 +70,7 @@ impl Aged {
         self.aged.store(aged, Ordering::Relaxed);
     }
 
-    /// The real store, without a way that changes answers.
+    /// The real store, without a proxy that changes responses.
     fn bucket(&self, name: &str) -> Arc<dyn ObjectStore> {
         let credentials = CREDENTIALS.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let config = StoreConfig {
@@ -365,7 +365,7 @@ fn blobs_of_the_first_version_are_found_and_removed() {
     assert_eq!(read("made/by-hand").status, 200);
 }
 
-/// The other queue may have given the same name to a blob, so nobody knows whose it is.
+/// The other queue may have given the same name to a blob, so its owner is unknown.
 #[test]
 fn blobs_of_the_first_version_stay_beside_another_queue() {
     let served = left_by_the_first_version();

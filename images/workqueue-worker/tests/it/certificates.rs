@@ -61,7 +61,7 @@ stages:
     );
 }
 
-/// What a login service of AWS answers.
+/// The response of an AWS credentials endpoint.
 const CREDENTIALS: &str = "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
     <SessionToken>token</SessionToken><SecretAccessKey>secret</SecretAccessKey>\
     <AccessKeyId>from-login</AccessKeyId><Expiration>2100-01-01T00:00:00Z</Expiration>\

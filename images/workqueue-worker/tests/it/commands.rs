@@ -1,4 +1,4 @@
-//! The commands that ask a queue.
+//! The client commands.
 
 use std::fs;
 use std::process::Command;
@@ -9,17 +9,17 @@ use crate::harness::{Served, program, summary};
 
 const PICKY: &str = "
 stages:
-  picky: {run: [sh, -c, 'cat \"$0\"; test -e mended', '{in}'], retry: {max: 2, base: 1ms}}
+  picky: {run: [sh, -c, 'cat \"$0\"; test -e fixed', '{in}'], retry: {max: 2, base: 1ms}}
   gone: {run: [no-such-program]}
 ";
 
 #[test]
 fn dead_items_are_listed_and_requeued() {
     let served = Served::new(PICKY);
-    let mended = served.dir.path("mended");
+    let fixed = served.dir.path("fixed");
     served.dir.write(
         "pipeline.yaml",
-        &PICKY.replace("mended", mended.to_str().unwrap()),
+        &PICKY.replace("fixed", fixed.to_str().unwrap()),
     );
     let _queue = served.start("run", "state", &[]);
     served.dir.write("a.txt", "what is wrong with a");
@@ -49,7 +49,7 @@ fn dead_items_are_listed_and_requeued() {
     );
     let output = served.ask(&["wait", "one", "--timeout", "100ms"]);
     assert_eq!(summary(&output).1, Some(124));
-    served.dir.write("mended", "");
+    served.dir.write("fixed", "");
     assert_eq!(
         summary(&served.ask(&["requeue", "--error", "wrong with a"])).0,
         "items=1"

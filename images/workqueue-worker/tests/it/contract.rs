@@ -1,4 +1,4 @@
-//! What commands may rely on, and what they cannot do to others.
+//! The contract with commands: their guarantees, and their isolation from each other.
 
 use std::fs;
 use std::io::Read;
@@ -169,7 +169,7 @@ fn all_output_is_passed_on_and_costs_little_memory() {
 }
 
 #[test]
-fn the_program_installs_itself() {
+fn the_binary_installs_itself() {
     let dir = Dir::new();
     let target = dir.path("bin");
     let output = program(&["install", target.to_str().unwrap()])

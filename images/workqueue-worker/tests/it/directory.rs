@@ -153,7 +153,7 @@ fn an_impossible_run_is_refused_before_any_command_starts() {
 /// Runs a command where outputs are on a disk of their own, and then says what else is to be seen there.
 fn on_a_disk(dir: &Dir, options: &str, command: &Command, then: &str) -> (Option<i32>, String) {
     fs::create_dir(dir.path("out")).unwrap();
-    // What is mounted there is gone with the process, and seen by nobody else.
+    // The mount is private to the process, and disappears when it exits.
     let script =
         format!("mount -t tmpfs -o {options} none . && \"$@\"; code=$?; {then}; exit $code");
     let mut inside = Command::new("unshare");
@@ -213,8 +213,8 @@ fn the_next_call_retries_dead_files() {
         "{in}",
         "{out}",
     ];
-    let mended = dir.path("mended");
-    let command = [&command[..], &[mended.to_str().unwrap()]].concat();
+    let fixed = dir.path("fixed");
+    let command = [&command[..], &[fixed.to_str().unwrap()]].concat();
     let output = dir
         .each(&["--max-attempts", "2"], &command)
         .output()
@@ -223,7 +223,7 @@ fn the_next_call_retries_dead_files() {
         summary(&output),
         ("done=1 dead=1 cancelled=0 left=0".to_owned(), Some(1))
     );
-    dir.write("mended", "");
+    dir.write("fixed", "");
     let output = dir.each(&[], &command).output().unwrap();
     assert_eq!(
         summary(&output),

@@ -108,7 +108,7 @@ fn commands_that_run_at_the_same_time_have_different_slots() {
     assert!(supervisors.len() <= 2, "{supervisors:?}");
 }
 
-/// Each command answers only when both slots are in use. The second stage keeps its commands running.
+/// Each command responds only when both slots are in use. The second stage keeps its commands running.
 const SLOTS: &str = r#"
 stages:
   once:
@@ -193,7 +193,7 @@ fn workers_and_commands_pass_over_addresses_that_refuse_hang_or_fail() {
 }
 
 #[test]
-fn a_change_whose_answer_is_lost_is_not_sent_to_another_address() {
+fn a_change_whose_response_is_lost_is_not_sent_to_another_address() {
     let served = Served::new("stages: {a: {run: ['true']}}");
     let _queue = served.start("serve", "queue", &[]);
     let queue = served.at;

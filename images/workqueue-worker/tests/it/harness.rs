@@ -1,4 +1,4 @@
-//! What the tests share: directories, the program, a queue that is served.
+//! Test harness: temporary directories, the binary, and a running queue.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -78,7 +78,7 @@ fn read_all(root: &Path, dir: &Path, files: &mut BTreeMap<String, String>) {
     }
 }
 
-/// The program on ports of its own.
+/// A command for the binary, with free management ports.
 pub(crate) fn program(args: &[&str]) -> Command {
     let [probe, admin] = [free_address(), free_address()].map(|address| address.to_string());
     let ports = [
@@ -147,14 +147,14 @@ impl Served {
         format!("http://{}", self.at)
     }
 
-    /// Runs a command that asks the queue.
+    /// Runs a client command.
     pub(crate) fn ask(&self, args: &[&str]) -> Output {
         program(&[args, &["--url", &self.url()]].concat())
             .output()
             .unwrap()
     }
 
-    /// What the queue says.
+    /// Gets a JSON document from the queue's API.
     pub(crate) fn get(&self, name: &str) -> Value {
         let response = http::get(self.at, &format!("/v1/{name}")).unwrap();
         assert_eq!(response.status, 200, "{}", response.text());

@@ -1,4 +1,4 @@
-//! What the image does, seen from outside.
+//! Black-box tests of the binary.
 
 #![expect(
     clippy::unwrap_used,

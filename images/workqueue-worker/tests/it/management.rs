@@ -1,4 +1,4 @@
-//! What the image has in common with all others.
+//! Conformance tests of the management interface that all images share.
 
 use std::io::Write;
 use std::path::Path;
@@ -57,7 +57,7 @@ fn setup(dir: &Path, host: &str) -> Setup {
 }
 
 #[test]
-fn ends_although_a_worker_waits_for_an_item() {
+fn exits_although_a_worker_waits_for_an_item() {
     let dir = tempfile::tempdir().unwrap();
     let setup = setup(dir.path(), "127.0.0.1");
     let [probe, admin] = std::array::from_fn(|_| free_address().to_string());
@@ -84,7 +84,7 @@ fn ends_although_a_worker_waits_for_an_item() {
     client
         .write_all(&http::request("POST", "/v1/claim", &headers, claim))
         .unwrap();
-    // The queue answers in the order in which it is asked.
+    // The queue handles requests in the order of their arrival.
     assert!(status());
 
     let start = Instant::now();

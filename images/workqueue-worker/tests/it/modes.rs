@@ -9,7 +9,7 @@ use testing::{Child, Signal, free_address, wait};
 
 use crate::harness::{Served, program, summary};
 
-/// What is done says where it was done.
+/// Each result records where its command ran.
 const ELSEWHERE: &str = r#"
 stages:
   slow: {run: [sh, -c, 'echo x >> begun; test "$WQ_ATTEMPT" != 1 || sleep 100; cat "$0"; echo $WHERE', "{in}"], stdout: out, retry: {base: 1ms}}
@@ -176,7 +176,7 @@ fn workers_follow_a_change_of_the_pipeline() {
     queue.signal(Signal::SIGHUP);
     queue.logged("configuration reloaded");
     assert_eq!(made("two"), "new");
-    // What is wrong changes nothing.
+    // An invalid configuration changes nothing.
     served
         .dir
         .write("pipeline.yaml", "stages: {a: {needs: [a], run: [x]}}");

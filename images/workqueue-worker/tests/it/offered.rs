@@ -5,7 +5,8 @@ use testing::offered::Offered;
 
 use crate::harness::{Dir, PROGRAM, Served, summary};
 
-/// Paths that the queue answers at once. The OpenAPI document has all others, with the members of their answers.
+/// Paths for which the queue responds at once. The OpenAPI document has all others, with the members of their
+/// responses.
 const PATHS: [&str; 14] = [
     "/",
     "/openapi.json",
@@ -65,9 +66,9 @@ fn answers_offered_by_released_versions() {
     let output = offered.add_exit("status is told", &["status", "--json", "--url", &url]);
     offered.add_json_lines("status", &output.stdout);
     for path in PATHS {
-        let answer = http::get(served.at, path).unwrap();
-        offered.add(format!("status {} of GET {path}", answer.status));
-        if let Ok(document) = serde_json::from_slice(&answer.body) {
+        let response = http::get(served.at, path).unwrap();
+        offered.add(format!("status {} of GET {path}", response.status));
+        if let Ok(document) = serde_json::from_slice(&response.body) {
             offered.add_json(path, &document);
         }
     }

@@ -27,7 +27,7 @@ fn pause(process: &Child, time: &str) {
     wait::until("the pause is accepted", || {
         http::post(admin(process), &path, "{}").unwrap().status < 300
     });
-    // The management thread has told the image about the pause before it answers a further request.
+    // The management thread has applied the pause before it serves a further request.
     http::get(admin(process), "/mgmt/v1/lifecycle").unwrap();
 }
 

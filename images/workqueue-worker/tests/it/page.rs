@@ -6,20 +6,20 @@ use testing::{Child, Signal, free_address, http, wait};
 
 use crate::harness::{Dir, Served};
 
-/// Fails as long as the file `mended` is missing.
+/// Fails as long as the file `fixed` is missing.
 const PICKY: &str = "
 pipeline: letters
 stages:
   check:
-    run: [sh, -c, 'test -e MENDED || { echo \"<b>cannot</b> read $1\"; exit 3; }; cp \"$1\" \"$2\"', sh, '{in}', '{out}']
+    run: [sh, -c, 'test -e FIXED || { echo \"<b>cannot</b> read $1\"; exit 3; }; cp \"$1\" \"$2\"', sh, '{in}', '{out}']
     retry: {max: 2, base: 1ms}
 ";
 
-/// A queue in which these files have failed. They are done when the file `mended` exists.
+/// A queue in which these files have failed. They are done when the file `fixed` exists.
 fn queue_with_failed(names: &[&str]) -> (Served, Child) {
     let served = Served::new("");
-    let mended = served.dir.path("mended");
-    let pipeline = PICKY.replace("MENDED", mended.to_str().unwrap());
+    let fixed = served.dir.path("fixed");
+    let pipeline = PICKY.replace("FIXED", fixed.to_str().unwrap());
     served.dir.write("pipeline.yaml", &pipeline);
     let queue = served.start("run", "state", &[]);
     for name in names {
@@ -89,7 +89,7 @@ fn a_failed_item_is_found_read_and_retried() {
     browser.until(&says("#item details[open] pre", "<b>cannot</b> read /"));
     assert_eq!(browser.run("document.querySelectorAll('img, b').length"), 0);
 
-    served.dir.write("mended", "");
+    served.dir.write("fixed", "");
     browser.click(&button("#item", "Retry"));
     browser.until(&says("#item-state", "done in stage check"));
     browser.until(&says("#failures-note", "The dead-letter queue is empty."));
@@ -116,7 +116,7 @@ fn items_with_the_same_cause_are_retried_or_cancelled_together() {
     assert_eq!(response.unwrap().json()["changed"], 3);
     browser.until(&says("#failures", "3 items in stage check"));
 
-    served.dir.write("mended", "");
+    served.dir.write("fixed", "");
     browser.click(&button("#failures", "Retry all"));
     browser.until(&says("#message", "Retried 3 items."));
     browser.until(&says("#submissions", "3 of 3 items done"));
@@ -149,7 +149,7 @@ fn the_page_can_be_used_with_the_keyboard_alone() {
 
     browser.press("Enter");
     browser.until("document.activeElement.id === 'item-name'");
-    served.dir.write("mended", "");
+    served.dir.write("fixed", "");
     browser.tab_to("document.querySelector('#item-retry')");
     browser.press("Enter");
     browser.until(&says("#item-state", "done in stage check"));
@@ -188,7 +188,7 @@ fn a_phone_and_both_themes_are_supported() {
 }
 
 #[test]
-fn an_unreachable_queue_is_reported_until_it_answers() {
+fn an_unreachable_queue_is_reported_until_it_responds() {
     let (served, mut queue) = queue_with_failed(&["one.txt"]);
     let Some(mut browser) = Browser::open(&served.url()) else {
         return;
@@ -203,7 +203,7 @@ fn an_unreachable_queue_is_reported_until_it_answers() {
 }
 
 #[test]
-fn a_token_is_asked_for_and_its_permissions_are_explained() {
+fn a_token_is_requested_and_its_permissions_are_explained() {
     let served = Served::new(PICKY);
     served.dir.write("tokens", "submit reader\nadmin owner\n");
     let tokens = served.dir.path("tokens");

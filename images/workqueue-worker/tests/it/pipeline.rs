@@ -203,13 +203,13 @@ fn the_next_stage_reads_files_that_a_stage_has_published() {
     );
 }
 
-/// Its command waits for somebody to let it go.
+/// A queue whose command blocks until the test releases it.
 const SLOW: &str = r#"
 stages:
   slow: {run: [sh, -c, 'until test -e go; do sleep 0.01; done; cat "$0" > "$1"', "{in}", "{out}"], publish: results, retry: {base: 1ms}}
 "#;
 
-/// It goes on when the file `go` is there.
+/// The command continues when the file `go` exists.
 fn slow() -> Served {
     let served = Served::new(SLOW);
     let go = served.dir.path("go;");
@@ -268,7 +268,7 @@ fn large_files_go_through_an_object_store() {
     let Some((_store, port)) = testing::seaweed::start(store.path()) else {
         return;
     };
-    // At first it comes and goes, answers are lost, and others are slow.
+    // At first the store is flaky: some responses are lost, and others are slow.
     let bad = |number, _| match number {
         0 | 5 => Fault::Close,
         1 | 6 => Fault::Reset(0),

@@ -181,7 +181,7 @@ fn keeps_running(example: &Example) -> bool {
     })
 }
 
-/// Starts a script. Its last command must begin with `exec`, so that the program ends with the test.
+/// Starts a script. Its last command must begin with `exec`, so that the process exits with the test.
 fn start(script: &str, dir: &Path) -> Child {
     let mut command = child::command("sh", &["-e", "-c", script]);
     command.env("PATH", "/usr/bin:/bin").current_dir(dir);

@@ -40,7 +40,7 @@ fn install(dir: &Path) {
     assert!(output.unwrap().status.success());
 }
 
-/// Starts a command with the program that was installed in a directory.
+/// Starts a command with the binary that was installed in a directory.
 fn start_installed(dir: &Path, command: &Command) -> Child {
     let arguments: Vec<_> = command.get_args().collect();
     let mut installed = child::command(dir.join("workqueue-worker"), &arguments);
@@ -81,7 +81,7 @@ fn assert_waits_without_an_attempt(served: &Served) {
 }
 
 #[test]
-fn commands_run_after_the_file_of_the_program_was_replaced_or_removed() {
+fn commands_run_after_the_binary_was_replaced_or_removed() {
     let served = Served::new(COPY);
     let _queue = served.start("serve", "queue", &[]);
     let tools = served.dir.path("tools");

@@ -65,8 +65,8 @@ fn submit(served: &Served, ids: std::ops::Range<u32>) {
 #[test]
 fn the_replicas_follow_the_queue_and_stay_while_it_is_unreachable() {
     let deployment = Arc::new(Deployment::default());
-    let answering = Arc::clone(&deployment);
-    let server = Server::start(move |request| answering.response(request));
+    let served_deployment = Arc::clone(&deployment);
+    let server = Server::start(move |request| served_deployment.response(request));
     let served = Served::new("stages: {copy: {run: [cat]}}");
     let mut queue = served.start("serve", "queue", &[]);
     served.dir.write("account/namespace", "media\n");
@@ -113,8 +113,8 @@ fn the_replicas_follow_the_queue_and_stay_while_it_is_unreachable() {
 #[test]
 fn the_replicas_follow_a_queue_of_an_earlier_version() {
     let deployment = Arc::new(Deployment::default());
-    let answering = Arc::clone(&deployment);
-    let server = Server::start(move |request| answering.response(request));
+    let served_deployment = Arc::clone(&deployment);
+    let server = Server::start(move |request| served_deployment.response(request));
     let served = Served::new("stages: {copy: {run: [cat]}}");
     let _queue = served.start("serve", "queue", &[]);
     served.dir.write("account/namespace", "media\n");

@@ -92,7 +92,7 @@ fn a_claim_whose_token_is_revoked_while_it_waits_gets_no_item() {
     let mut waiting = http::connect(queue.at, wait::LONGEST).unwrap();
     let request = http::request("POST", "/v1/claim", &headers, &claim);
     waiting.write_all(&request).unwrap();
-    // The queue reads requests in the order of their connections, so the claim waits after this answer.
+    // The queue reads requests in the order of their connections, so the claim waits after this response.
     ask(&queue, "new", "GET", "/v1/status", "");
 
     queue.dir.write("tokens", "admin new\n");

@@ -1,4 +1,4 @@
-//! Uploads to a real object store, with a way before it that loses or refuses some requests.
+//! Uploads to a real object store, through a proxy that loses or refuses some requests.
 
 use std::ffi::OsStr;
 use std::io::Write;
@@ -19,7 +19,7 @@ stages:
   repeat: {run: [sh, -c, 'yes "$(cat "$WQ_IN")" | head -c SIZE > "$WQ_OUT"'], retry: {max: 1}}
 "#;
 
-/// Larger than what stands in an item itself.
+/// Larger than the limit for inline content.
 const SMALL_BLOB: usize = 40_000;
 /// Needs three parts.
 const LARGE_BLOB: usize = 20_000_000;

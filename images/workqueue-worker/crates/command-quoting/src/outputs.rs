@@ -16,7 +16,7 @@ const VARIABLES: [(&str, &str); 3] = [
 
 /// All outputs that a command names. Returns `None` if the command may write others.
 ///
-/// Two inputs with the same answer overwrite each other's outputs.
+/// Two inputs with the same result overwrite each other's outputs.
 pub fn outputs(command: &[String], values: Values<'_>) -> Option<Vec<PathBuf>> {
     let words: Vec<&str> = command.iter().map(String::as_str).collect();
     let mut found = Vec::new();

@@ -73,7 +73,7 @@ pub(crate) struct Writing<'txn> {
     changes: Changes,
 }
 
-/// Whether an error only says that there is no room for further bytes, which may change.
+/// Whether an error means that the disk or a quota is full, which may be temporary.
 pub fn is_full(error: &anyhow::Error) -> bool {
     let is_full = |error: &io::Error| {
         matches!(

@@ -61,7 +61,7 @@ pub fn files(state: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Tells the user what a kept copy is, and what to do with it.
+/// A message that explains a kept copy, and what to do with it.
 pub fn advice(file: &Path) -> String {
     format!(
         "the Redis server has lost items or changes, and another process has continued without them; the copy of this \

@@ -4,8 +4,8 @@
 //! which checks the owner and writes all changes, or none. So a process that was cut off can never change a queue
 //! that another one has taken over.
 //!
-//! Reading order: this file writes transactions, `ownership` takes over the queue, `history` tells which of two states
-//! is the later one, `membership` compares the settings of the processes, and `server` finds the server.
+//! Reading order: this file writes transactions, `ownership` takes over the queue, `history` decides which of two
+//! states is the later one, `membership` compares the settings of the processes, and `server` finds the server.
 
 mod certificates;
 mod config;
@@ -143,7 +143,7 @@ impl Transaction {
     }
 }
 
-/// Answer of the script that writes a transaction.
+/// Result of the script that writes a transaction.
 enum Written {
     Done,
     /// The server has only this version, because a replica without the latest transactions became the primary.
@@ -352,8 +352,8 @@ impl RedisRecords {
         written.is_ok()
     }
 
-    /// Writes the changes of a transaction, and waits until they are stored as `--redis-durability` says.
-    /// `removes_last_piece` says that the queue has had records in pieces, and has none afterwards.
+    /// Writes the changes of a transaction, and waits until they are stored as `--redis-durability` requires.
+    /// `removes_last_piece` means that the queue has had records in pieces, and has none afterwards.
     pub(crate) fn commit(
         &mut self,
         changes: Changes,

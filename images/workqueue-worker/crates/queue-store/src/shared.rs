@@ -285,7 +285,7 @@ impl Shared {
         self.discard_copy()
     }
 
-    /// Leaves the queue to its owner, and returns the way to that process.
+    /// Leaves the queue to its owner, and returns how to reach that process.
     fn follow(&mut self, stored: &Description) -> Result<Owner> {
         if let Some(constant) = &self.constant
             && let Some(value) = self.records.get(&constant.record.0)?

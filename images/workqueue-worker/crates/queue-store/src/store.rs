@@ -192,7 +192,7 @@ impl QueueStore {
         }
     }
 
-    /// Tells the other processes that this one serves the queue with this pipeline.
+    /// Announces to the other processes that this one serves the queue with this pipeline.
     ///
     /// # Errors
     /// See [`QueueStore::renew`].
@@ -253,7 +253,7 @@ impl QueueStore {
         self.redis.as_ref().is_some_and(Shared::has_copy)
     }
 
-    /// Tells the Redis server that this process still serves the queue. Must be called every few seconds.
+    /// Renews the lease of this process on the Redis server. Must be called every few seconds.
     ///
     /// # Errors
     /// The server does not respond, or another process has taken over the queue.
@@ -279,7 +279,7 @@ impl QueueStore {
         }
     }
 
-    /// A flag for another thread to set when the process ends. The store then stops waiting for the Redis server, so
+    /// A flag for another thread to set when the process exits. The store then stops waiting for the Redis server, so
     /// that there is time for [`QueueStore::close`].
     #[must_use]
     pub fn ending_flag(&self) -> Arc<AtomicBool> {

@@ -1,4 +1,4 @@
-//! A queue in files or on a Redis server gives the same answers as one in memory, and ends with the same records.
+//! A queue in files or on a Redis server returns the same replies as one in memory, and ends with the same records.
 
 mod lost_state;
 mod model;

@@ -426,7 +426,7 @@ impl Queue {
                 transaction.forget_old(keep_ms)
             }
             Request::Blobs => transaction.blobs().map(Reply::Blobs),
-            // The server answers these, because it has the blobs and knows the time of retention. They only come here
+            // The server handles these, because it has the blobs and knows the time of retention. They only come here
             // if a server that was passing them on has taken the queue over meanwhile.
             Request::Collect | Request::Leftovers => Ok(Reply::Refused(
                 "the queue has just moved to another process, and nothing was removed; repeat the request".to_owned(),

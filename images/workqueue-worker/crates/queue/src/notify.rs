@@ -5,7 +5,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Whom to tell about what. The section `notify` of the configuration file.
+/// The receivers of notifications: the section `notify` of the configuration file.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Notify {
     /// All items of a submission have ended.

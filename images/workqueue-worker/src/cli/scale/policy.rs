@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn no_worker_stops_while_the_queue_does_not_answer() {
+    fn no_worker_stops_while_the_queue_does_not_respond() {
         let responses = [Some(5), None, None, None, None, Some(0), Some(0), Some(0)];
         assert_eq!(follow(1, &responses), [5, 5, 5, 5, 5, 5, 5, 1]);
     }

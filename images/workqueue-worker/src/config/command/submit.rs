@@ -2,12 +2,12 @@
 
 use clap::{Arg, ArgAction, Command};
 
-use super::{asking, flag, notify, set};
+use super::{client_command, flag, notify, set};
 use crate::inputs::rows;
 use crate::inputs::walk::FileFilter;
 
 pub(super) fn command() -> Command {
-    let command = asking("submit", "Add files to the queue at --url")
+    let command = client_command("submit", "Add files to the queue at --url")
         .args([
             Arg::new("path")
                 .required(true)

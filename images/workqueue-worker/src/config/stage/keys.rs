@@ -15,8 +15,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use super::values::{
-    CommandValue, ConditionValue, KeepLog, Processors, PropertyValue, Rate, Stdin, Stdout,
-    TimeLimit, Url,
+    CommandValue, ConditionValue, Cpus, KeepLog, PropertyValue, Rate, Stdin, Stdout, TimeLimit, Url,
 };
 
 #[derive(Deserialize, JsonSchema)]
@@ -45,7 +44,7 @@ pub(crate) struct StageKeys {
     pub(super) rate: Option<Rate>,
     /// CPU request per item, such as `0.5` or `500m`. A worker starts only as many items as fit its machine or
     /// container.
-    pub(super) cpu: Option<Processors>,
+    pub(super) cpu: Option<Cpus>,
     /// Memory request per item, such as `2GiB`. It limits concurrency as `cpu` does, to prevent
     /// [OOM kills](#out-of-memory-oom).
     pub(super) memory: Option<Bytes<0, { 1 << 50 }>>,

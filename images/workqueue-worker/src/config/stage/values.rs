@@ -14,7 +14,7 @@ const URL: &str = "a URL such as http://127.0.0.1:8080/";
 const PROPERTY: &str = "name, root, run or meta.NAME";
 pub(super) const COMMAND: &str = "a program and its arguments, such as [cp, \"{in}\", \"{out}\"]";
 const RATE: &str = "a number of items per second such as 0.5, or with a time such as 10/m";
-const PROCESSORS: &str = "a number of CPUs, such as 0.5";
+const CPUS: &str = "a number of CPUs, such as 0.5";
 
 /// A command is a list. Any other value gives an error that says how to write the list.
 #[derive(Deserialize)]
@@ -28,7 +28,7 @@ scalar!(pub(super) ConditionValue(Condition), CONDITION, parse_condition);
 scalar!(pub(super) PropertyValue(Property), PROPERTY, parse_property);
 scalar!(pub(super) Url(String), URL, |text| http_url(text).ok());
 scalar!(pub(super) Rate(f64), RATE, rate);
-scalar!(pub(super) Processors(u64), PROCESSORS, cpu);
+scalar!(pub(super) Cpus(u64), CPUS, cpu);
 scalar!(pub(super) TimeLimit(Option<u64>), time_limit);
 words!(pub(super) Stdin(()), [("in", ())]);
 words!(pub(super) Stdout(()), [("out", ())]);
@@ -41,7 +41,7 @@ pub(crate) fn name(text: &str) -> Option<String> {
     is_valid.then(|| text.to_owned())
 }
 
-/// Says how to write a command as a list, if it was written as a single text.
+/// Explains how to write a command as a list, if it was written as a single text.
 fn as_list(command: &str) -> String {
     let needs_shell = |c: char| "|&;<>()$`\\\"'*?~#\n".contains(c);
     if command.trim().is_empty() {

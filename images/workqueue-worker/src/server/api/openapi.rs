@@ -30,7 +30,7 @@ pub(super) fn description() -> Value {
             "responses": file_response,
         })
     };
-    let mut json_answer = |about: &str, schema: Describe| {
+    let mut json_operation = |about: &str, schema: Describe| {
         json!({
             "summary": about,
             "security": security,
@@ -44,15 +44,15 @@ pub(super) fn description() -> Value {
     };
     let text_parameter = |name: &str, about: &str| json!({"name": name, "in": "query", "required": true, "description": about, "schema": {"type": "string"}});
     let mut paths = json!({
-        "/v1/access": {"get": json_answer(
+        "/v1/access": {"get": json_operation(
             "Permissions of this request's token",
             SchemaGenerator::subschema_for::<Access>,
         )},
-        "/v1/workers": {"get": json_answer(
+        "/v1/workers": {"get": json_operation(
             "Workers that have items or wait for one",
             SchemaGenerator::subschema_for::<WorkerList>,
         )},
-        "/v1/outcome": {"get": json_answer(
+        "/v1/outcome": {"get": json_operation(
             "Wait until `run --each` has processed all files, and get the result",
             SchemaGenerator::subschema_for::<LastState>,
         )},

@@ -1,4 +1,4 @@
-//! Serves the web UI of the queue: its markup, style and scripts, which are parts of the program.
+//! Serves the web UI of the queue: its markup, style and scripts, which are embedded in the binary.
 
 use axum::Router;
 use axum::routing::get;
@@ -21,7 +21,7 @@ const FILES: [File; 11] = [
     File::new("workers.js", include_str!("page/workers.js")),
 ];
 
-/// The routes of all files. They need no token, because they tell nothing about the queue.
+/// The routes of all files. They need no token, because they reveal nothing about the queue.
 pub(super) fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {
     page::router("/page", &FILES).route("/", get(async || INDEX.answer()))
 }

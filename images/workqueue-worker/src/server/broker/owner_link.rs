@@ -1,4 +1,4 @@
-//! The way to the process that serves a queue on Redis. The way is tested every second, so that a process that
+//! The link to the process that serves a queue on Redis. The link is tested every second, so that a process that
 //! cannot pass requests on is not ready, and never passes them to another queue.
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -53,7 +53,7 @@ enum LinkState {
 }
 
 impl OwnerLink {
-    /// Begins to test the way to the owner. The tests end when the link is dropped.
+    /// Begins to test the link to the owner. The tests end when the link is dropped.
     pub(super) fn start(
         client: Client,
         tokens: Tokens,
@@ -102,7 +102,7 @@ impl OwnerLink {
         ))
     }
 
-    /// Says so if the owner serves another pipeline.
+    /// Returns the error message if the owner serves another pipeline.
     pub(super) fn other_pipeline(&self) -> Option<String> {
         match self.state() {
             LinkState::OtherPipeline(reason) => Some(reason),
@@ -114,7 +114,7 @@ impl OwnerLink {
         lock(&self.state).clone()
     }
 
-    /// Tests the way with each token until the owner accepts one, and keeps that token. While a token is replaced, the
+    /// Tests the link with each token until the owner accepts one, and keeps that token. While a token is replaced, the
     /// processes have only some of their tokens in common.
     async fn test_tokens(&self) -> Result<LinkState, String> {
         let mut candidates = self.tokens.candidates().into_iter();
@@ -139,7 +139,7 @@ impl OwnerLink {
         result
     }
 
-    /// Asks the owner for its pipeline. The error says why it has not responded.
+    /// Fetches the owner's pipeline. The error is the reason why it has not responded.
     async fn test(&self) -> Result<LinkState, String> {
         let response =
             tokio::time::timeout(RESPONSE_TIMEOUT, self.client.call(Request::Pipeline)).await;

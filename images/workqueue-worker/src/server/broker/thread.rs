@@ -1,7 +1,7 @@
-//! The thread that owns the queue. It answers requests in groups.
+//! The thread that owns the queue. It handles requests in batches.
 //!
-//! All requests of a group are handled in one transaction. While this transaction is being written to the disk,
-//! the requests of the next group arrive. A response is sent when its transaction is on the disk.
+//! All requests of a batch are handled in one transaction. While this transaction is being written to the disk,
+//! the requests of the next batch arrive. A response is sent when its transaction is on the disk.
 //!
 //! If there is no item for a worker, its request waits here. The worker gets the first item that another
 //! transaction makes ready.
@@ -210,7 +210,7 @@ impl QueueThread {
         match message {
             Message::Ask(request) => return Some(request),
             Message::Export(export) => self.exports.push(export),
-            Message::WaitingWorkers(response) => self.tell_waiting_workers(response),
+            Message::WaitingWorkers(response) => self.list_waiting_workers(response),
             Message::End(end) => self.end = Some(end),
         }
         None
@@ -232,7 +232,7 @@ impl QueueThread {
         }
     }
 
-    fn tell_waiting_workers(&self, response: oneshot::Sender<WaitingWorkers>) {
+    fn list_waiting_workers(&self, response: oneshot::Sender<WaitingWorkers>) {
         let connected = self
             .waiting_workers
             .iter()
@@ -393,7 +393,7 @@ impl QueueThread {
         self.store.repair(&|| self.heartbeat.beat())
     }
 
-    /// Tells the readers and the notifier what a transaction has changed.
+    /// Publishes the changes of a transaction to readers and to the notifier.
     fn publish(&mut self, status: Status) {
         if self.latest.error().is_some() {
             self.latest.service.send_replace(Service::Here);
@@ -475,7 +475,7 @@ impl QueueThread {
     }
 }
 
-/// Answers requests with an error.
+/// Responds to requests with an error.
 fn refuse(responses: impl IntoIterator<Item = ReplySender>, reason: &str) {
     for response in responses {
         // The caller may have gone.

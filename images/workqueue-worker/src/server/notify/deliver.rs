@@ -58,19 +58,19 @@ impl Notifier {
         }
     }
 
-    /// Delivers events until the queue ends. `news` says that there are events.
-    pub(crate) fn run(mut self, news: &Receiver<()>) {
+    /// Delivers events until the queue ends. A message on `wakeups` signals new events.
+    pub(crate) fn run(mut self, wakeups: &Receiver<()>) {
         loop {
             let retries = self.failing.values().map(|failing| failing.retry_at);
             let received = match retries.min() {
-                Some(at) => news.recv_timeout(at.saturating_duration_since(Instant::now())),
-                None => news.recv().map_err(|_| RecvTimeoutError::Disconnected),
+                Some(at) => wakeups.recv_timeout(at.saturating_duration_since(Instant::now())),
+                None => wakeups.recv().map_err(|_| RecvTimeoutError::Disconnected),
             };
             if received == Err(RecvTimeoutError::Disconnected) {
                 return;
             }
-            // One look at the events answers all news that have come.
-            while news.try_recv().is_ok() {}
+            // One read of the events covers all pending wake-ups.
+            while wakeups.try_recv().is_ok() {}
             while self.deliver_some() {}
         }
     }
@@ -135,7 +135,7 @@ impl Notifier {
     }
 }
 
-/// Sends a notification for a process that is about to end. After a failure, there are two more attempts.
+/// Sends a notification for a process that is about to exit. After a failure, there are two more attempts.
 ///
 /// # Errors
 /// All attempts have failed. This is the error of the last one.

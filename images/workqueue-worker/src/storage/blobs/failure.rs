@@ -1,4 +1,4 @@
-//! Tells a store that cannot respond at the moment from one that refuses a request.
+//! Distinguishes a store that is temporarily unavailable from one that refuses a request.
 //!
 //! A worker waits for the first, and its item loses no attempt. The second is a failure of the item, because the
 //! same request would fail again.

@@ -1,4 +1,4 @@
-//! Names the store of the blobs, so that the processes of a queue on Redis can tell whether they have the same one.
+//! Names the store of the blobs, so that the processes of a queue on Redis can check whether they have the same one.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};

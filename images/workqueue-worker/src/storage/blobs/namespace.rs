@@ -1,4 +1,4 @@
-//! Which directory of the store belongs to a queue. The queue draws its name once and keeps it among
+//! Which directory of the store belongs to a queue. The queue generates a random name once and keeps it among
 //! its records, so that a backup of the records has it too.
 
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -63,7 +63,7 @@ impl Namespace {
     }
 }
 
-/// Whether a key has the form that this program gives: `ITEM.EPOCH/NAME` for outputs,
+/// Whether a key has a form that the queue generates: `ITEM.EPOCH/NAME` for outputs,
 /// `logs/ITEM.EPOCH`, and `submitted/TIME/NAME`. Other keys were chosen by people or their
 /// programs.
 pub(super) fn is_named_by_queue(key: &str) -> bool {

@@ -9,7 +9,7 @@ use queue::Item;
 use super::{AttemptDir, DIRS, ITEM, ItemPaths, within};
 
 #[test]
-fn names_in_braces_are_replaced_and_others_stay() {
+fn placeholders_are_replaced_and_other_braces_stay() {
     let mut item = Item {
         id: "a>b".to_owned(),
         ..Item::default()

@@ -10,7 +10,7 @@ use rustix::net::{
     SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
 };
 
-/// Room for the three standard streams, and the pipe for the notices of a supervisor.
+/// Room for the three standard streams, and the pipe for the events of a supervisor.
 const SPACE_BYTES: usize = rustix::cmsg_space!(ScmRights(4));
 
 /// Sends bytes, and up to four descriptors with them. Returns how many bytes were sent.

@@ -36,7 +36,7 @@ static IDLE: Mutex<Vec<SupervisorProcess>> = Mutex::new(Vec::new());
 pub(super) struct Local {
     /// `None` after the end of the command.
     supervisor: Option<SupervisorProcess>,
-    notices: PipeReader,
+    events: PipeReader,
     /// Whether the command handles one item after the other.
     is_persistent: bool,
     /// Whether the supervisor stays for another command. Notifications and persistent commands start too rarely.
@@ -57,9 +57,9 @@ struct SupervisorProcess {
 impl Local {
     /// Starts a command. No step can fail after a supervisor has got it, so a command never runs unobserved.
     pub(super) fn start(spawn: &Spawn, stdio: [OwnedFd; 3]) -> io::Result<Self> {
-        let (notices, notice_writer) = io::pipe().map_err(start_error)?;
+        let (events, event_writer) = io::pipe().map_err(start_error)?;
         let [stdin, stdout, stderr] = stdio.each_ref().map(AsFd::as_fd);
-        let files = [stdin, stdout, stderr, notice_writer.as_fd()];
+        let files = [stdin, stdout, stderr, event_writer.as_fd()];
         let oom_kills = oom_kills().unwrap_or(0);
         let supervisor = SupervisorProcess::give(spawn, &files).map_err(start_error)?;
 
@@ -70,7 +70,7 @@ impl Local {
         }
         Ok(Self {
             supervisor: Some(supervisor),
-            notices,
+            events,
             is_persistent: spawn.is_persistent(),
             keeps_supervisor,
             oom_kills,
@@ -82,9 +82,9 @@ impl Local {
         Some(self.supervisor.as_ref()?.child.id())
     }
 
-    /// Becomes ready when the command has ended. Without flags, the notices before that wake no thread.
+    /// Becomes ready when the command has ended. Without flags, the events before that wake no thread.
     pub(super) fn end_event(&self) -> PollFd<'_> {
-        PollFd::new(&self.notices, PollFlags::empty())
+        PollFd::new(&self.events, PollFlags::empty())
     }
 
     /// Waits for the end of the command.
@@ -96,15 +96,15 @@ impl Local {
             return Ok(Ended::Stopped);
         };
         let mut text = Vec::with_capacity(256);
-        // After an error, the last notice is missing, as if the supervisor had been killed.
-        let _ = self.notices.read_to_end(&mut text);
+        // After an error, the last event is missing, as if the supervisor had been killed.
+        let _ = self.events.read_to_end(&mut text);
         memory::remove(supervisor.child.id());
 
-        let last_notice = SupervisorEvent::read_all(&text).pop();
+        let last_event = SupervisorEvent::read_all(&text).pop();
         if let Some(SupervisorEvent::Ended {
             code,
             is_reusable: true,
-        }) = last_notice
+        }) = last_event
             && self.keeps_supervisor
         {
             lock(&IDLE).push(supervisor);
@@ -115,14 +115,14 @@ impl Local {
         // beside the next attempt. A persistent command may have ended long ago, and another process may have its
         // id; it ends by itself when its input closes.
         if !self.is_persistent
-            && let Some(SupervisorEvent::Started(id)) = last_notice
+            && let Some(SupervisorEvent::Started(id)) = last_event
             && let Some(group) = Pid::from_raw(id.cast_signed())
         {
             let _ = kill_process_group(group, Signal::KILL);
         }
         let status = supervisor.end()?;
 
-        match last_notice {
+        match last_event {
             None => {
                 let reason =
                     format!("the worker's supervisor process exited immediately ({status})");
@@ -144,7 +144,7 @@ impl Local {
         }
     }
 
-    /// Waits for a supervisor that was told to kill its command, and kills the supervisor if that takes too long.
+    /// Waits for a supervisor that is killing its command, and kills the supervisor if that takes too long.
     pub(super) fn abandon(&mut self) {
         let time_limit = timespec(CLEAN_UP_MAX);
         let has_ended = retry_on_intr(|| poll(&mut [self.end_event()], Some(&time_limit))) == Ok(1);
@@ -176,7 +176,7 @@ impl SupervisorProcess {
         }
     }
 
-    /// Starts a supervisor, which gets none of the variables that configure this program.
+    /// Starts a supervisor, which gets none of the variables that configure this binary.
     fn start() -> io::Result<Self> {
         let (socket, supervisor_socket) = UnixStream::pair()?;
         let mut command = own_program::command(IMAGE.name);
@@ -216,12 +216,12 @@ impl SupervisorProcess {
 pub(crate) fn end_idle_supervisors() {
     let idle = std::mem::take(&mut *lock(&IDLE));
     for supervisor in idle {
-        // The supervisor ends in any case, because its socket is closed.
+        // The supervisor exits in any case, because its socket is closed.
         let _ = supervisor.end();
     }
 }
 
-/// Blames the machine for a command that did not reach a supervisor.
+/// Reports a command that did not reach a supervisor as an error of the worker, not of the item.
 fn start_error(error: io::Error) -> io::Error {
     let reason = format!("the worker's supervisor process cannot be started: {error}");
     NotStarted(reason).into()

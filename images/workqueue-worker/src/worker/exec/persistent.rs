@@ -1,4 +1,4 @@
-//! Runs commands that handle one item after the other. They read a line of JSON for each item, and answer
+//! Runs commands that are persistent. They read a line of JSON for each item, and respond
 //! with a line of JSON.
 
 use std::ffi::OsString;
@@ -29,13 +29,13 @@ pub(crate) struct Persistent {
     /// The beginning of a response whose line has not ended yet.
     received: Vec<u8>,
     buffer: Box<[u8]>,
-    /// The command has answered for each of its items, so it can get the next one.
+    /// The command has responded to each of its items, so it can get the next one.
     pub(crate) ready: bool,
     /// The result in its last response.
     pub(crate) text: Option<String>,
 }
 
-/// Answer of a command. `{}` says that the item is done.
+/// Response of a command. `{}` means that the item is done.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct ItemResponse {
@@ -83,7 +83,7 @@ impl Persistent {
         command: &[OsString],
         env: &[(String, OsString)],
     ) -> io::Result<Self> {
-        let [(told, items), (responses, says), (log, logs)] =
+        let [(input, items), (responses, output), (log, errors)] =
             [io::pipe()?, io::pipe()?, io::pipe()?];
         let stdin = PathBuf::from(supervisor::FORWARDED);
         let (words, env) = (command.to_vec(), env.to_vec());
@@ -93,7 +93,7 @@ impl Persistent {
             words,
             env,
         };
-        let process = place.start(&spawn, [told.into(), says.into(), logs.into()])?;
+        let process = place.start(&spawn, [input.into(), output.into(), errors.into()])?;
         let (received, buffer) = (Vec::new(), vec![0; READ_BYTES].into_boxed_slice());
         Ok(Self {
             process,
@@ -108,7 +108,7 @@ impl Persistent {
     }
 
     /// Sends an item, and waits for the response.
-    pub(crate) fn ask(
+    pub(crate) fn run_item(
         &mut self,
         item: &serde_json::Value,
         timeout: Option<Duration>,
@@ -157,31 +157,31 @@ impl Persistent {
             ready.extend((!unsent.is_empty()).then(|| PollFd::new(&self.items, PollFlags::OUT)));
             poll_until(&mut ready, deadline)?;
             let is_ready = |at: usize| ready.get(at).is_some_and(|it| !it.revents().is_empty());
-            let [answered, logged, has_event, reads] = [0, 1, 3, 4].map(is_ready);
-            if logged {
+            let [has_response, has_log, has_event, is_writable] = [0, 1, 3, 4].map(is_ready);
+            if has_log {
                 let length = self.log.read(&mut self.buffer)?;
                 log.push(&self.buffer[..length]);
             }
-            if reads {
-                // The pipe breaks when the command ends. Its answers end then as well, and say so below.
+            if is_writable {
+                // The pipe breaks when the command exits. The response pipe then closes too, which is handled below.
                 let part = unsent.len().min(PIPE_BYTES);
                 unsent = self
                     .items
                     .write(&unsent[..part])
                     .map_or(&[], |length| &unsent[length..]);
             }
-            if answered {
+            if has_response {
                 match self.responses.read(&mut self.buffer)? {
                     0 => return self.ended(log),
                     length => self.received.extend(&self.buffer[..length]),
                 }
             } else if has_ended {
-                // A daemon that has escaped the supervisor keeps the pipe of answers open.
+                // A daemon that has escaped the supervisor keeps the response pipe open.
                 return self.ended(log);
             } else if has_event {
                 // The last response may have come just now, so the pipe is polled once more.
                 has_ended = true;
-            } else if stop.is_asked() {
+            } else if stop.is_requested() {
                 return Ok(Ended::Stopped);
             } else if deadline.is_some_and(|at| at <= Instant::now()) {
                 return Ok(Ended::TimedOut);

@@ -13,8 +13,8 @@ use super::persistent::ItemResponse;
 use super::{Ended, Stop, Task};
 use crate::storage::blobs::chunks;
 
-/// Longest answer, except for answers that are an output.
-const ANSWER_BYTES_MAX: usize = 64 * 1024;
+/// Maximum size of a response, unless its body is the output file.
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
 /// Sends an item and waits for the response.
 ///
@@ -66,7 +66,7 @@ pub(crate) async fn push(
     };
     tokio::select! {
         ended = exchange => ended,
-        () = stop.asked() => Ok(Ended::Stopped),
+        () = stop.requested() => Ok(Ended::Stopped),
         () = tokio::time::sleep(task.timeout.unwrap_or(Duration::MAX)) => Ok(Ended::TimedOut),
     }
 }
@@ -81,7 +81,7 @@ async fn judge(response: Response, output: Option<&Path>, retry_after: &Path) ->
     if let Some(after) = http_client::retry_after(response.headers()) {
         std::fs::write(retry_after, format!("{}s", after.as_secs()))?;
     }
-    let body = match http_client::body(response, ANSWER_BYTES_MAX).await {
+    let body = match http_client::body(response, RESPONSE_BYTES_MAX).await {
         Ok(body) => body,
         Err(error) => return Ok(Ended::Refused(error.to_string(), true)),
     };

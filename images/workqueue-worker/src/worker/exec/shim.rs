@@ -24,8 +24,8 @@ use rustix::io::Errno;
 use super::{Ended, Local, NotStarted, Spawn, end_idle_supervisors, spawn_request};
 
 const LOG_TARGET: &str = "workqueue_worker::exec::shim";
-/// Answer for commands that end because their container was asked to stop. If a text follows, the command was not
-/// started, and the text says why. Workers of all versions return the item without the loss of an attempt.
+/// Response for commands that are stopped because their container is shutting down. If a text follows, the command was
+/// not started, and the text is the reason. Workers of all versions return the item without the loss of an attempt.
 const ENDING: [u8; 2] = [0, 2];
 /// Longest text after [`ENDING`].
 const REASON_BYTES_MAX: u64 = 4096;
@@ -45,7 +45,7 @@ pub(crate) struct Shim {
 
 // === A worker's side ===
 
-/// Asks the shim at a socket to start a command.
+/// Starts a command through the shim at a socket.
 pub(super) fn start(socket: &Path, spawn: &Spawn, stdio: &[OwnedFd; 3]) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(socket).map_err(|error| match error.kind() {
         // The container has not started yet, or is about to end.
@@ -165,7 +165,7 @@ impl Shim {
         self.running.fetch_sub(1, Relaxed);
     }
 
-    /// Tells the workers that their commands are stopped, so that no item loses an attempt. Removes the
+    /// Notifies the workers that their commands are stopped, so that no item loses an attempt. Removes the
     /// socket.
     pub(crate) fn end(&self) {
         for stream in std::mem::take(&mut *lock(&self.waiting)).into_values() {
@@ -223,7 +223,7 @@ fn identity(path: &Path) -> io::Result<(u64, u64)> {
     fs::symlink_metadata(path).map(|file| (file.dev(), file.ino()))
 }
 
-/// Tells a worker that its command was not started.
+/// Notifies a worker that its command was not started.
 fn refuse(mut stream: &UnixStream, reason: &str) {
     tracing::warn!(
         target: LOG_TARGET,
@@ -237,11 +237,11 @@ fn refuse(mut stream: &UnixStream, reason: &str) {
     let _ = stream.write_all(&[&ENDING, reason.as_bytes()].concat());
 }
 
-/// Runs a command as a worker asks, and tells how it ended.
+/// Runs the command that a worker sends, and responds with its exit status.
 fn run_command(mut stream: &UnixStream) -> io::Result<()> {
-    let order = spawn_request::receive(stream)
+    let request = spawn_request::receive(stream)
         .map_err(|error| NotStarted(format!("the shim did not get the command: {error}")))?;
-    let Some((spawn, stdio)) = order else {
+    let Some((spawn, stdio)) = request else {
         // Another shim has checked whether this socket is in use.
         return Ok(());
     };

@@ -1,6 +1,7 @@
 //! Sends a command with its open files through a Unix socket, to a supervisor or to a shim.
 //!
-//! A message is the length of an [`SpawnRequest`] in four bytes, and the order as JSON. Shims of all versions read this format.
+//! A message is the length of a [`SpawnRequest`] in four bytes, and the request as JSON. Shims of all versions read
+//! this format.
 
 use std::ffi::OsString;
 use std::io::{self, ErrorKind, Read, Write};
@@ -14,8 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Spawn, descriptors};
 
-/// Longest order. Linux does not accept as many arguments and variables.
-const ORDER_BYTES_MAX: u32 = 64 * 1024 * 1024;
+/// Maximum size of a request. Linux does not accept as many arguments and variables.
+const REQUEST_BYTES_MAX: u32 = 64 * 1024 * 1024;
 
 /// A [`Spawn`] as text.
 #[derive(Deserialize, Serialize)]
@@ -83,7 +84,7 @@ pub(super) fn receive<const FILES: usize>(
     }
     socket.read_exact(&mut length[received..])?;
     let length = u32::from_be_bytes(length);
-    if length > ORDER_BYTES_MAX {
+    if length > REQUEST_BYTES_MAX {
         return Err(ErrorKind::InvalidData.into());
     }
 

@@ -1,15 +1,15 @@
 //! Runs between a worker and its commands, one command after the other, and ends all processes of a command together
 //! with it.
 //!
-//! The worker starts `workqueue-worker supervise`, whose standard input is a socket. The supervisor ends when this
+//! The worker starts `workqueue-worker supervise`, whose standard input is a socket. The supervisor exits when this
 //! socket closes. Each command arrives there as a [`spawn_request`] with four open files:
 //!
-//! - A stream with orders such as [`TERMINATE`]. When it closes, the worker has exited or abandons the command. If the
-//!   input of the command is [`FORWARDED`], this stream is the standard input of the command instead.
+//! - A stream of control messages such as [`TERMINATE`]. When it closes, the worker has exited or abandons the command.
+//!   If the input of the command is [`FORWARDED`], this stream is its standard input instead.
 //! - The standard output and the standard error of the command.
 //! - A pipe for the [`SupervisorEvent`]s, which closes when all processes of the command have ended.
 //!
-//! The supervisor is a child subreaper: the kernel makes it the parent of every process whose parent ends.
+//! The supervisor is a child subreaper: the kernel makes it the parent of every process whose parent exits.
 //! Thus it also finds daemons. Where the kernel refuses this, only the process group of the command is ended.
 
 use std::fs::File;
@@ -43,9 +43,9 @@ const LOG_TARGET: &str = "workqueue_worker::exec::supervisor";
 pub(crate) const NAME: &str = "supervise";
 /// Stands for the input file of a command that reads the stream from its worker.
 pub(super) const FORWARDED: &str = "-";
-/// Order to send `SIGTERM` to the command.
+/// Control message to send `SIGTERM` to the command.
 pub(super) const TERMINATE: &[u8] = b"t";
-/// Order to send `SIGKILL` to the command.
+/// Control message to send `SIGKILL` to the command.
 pub(super) const KILL: &[u8] = b"k";
 /// Exit code of a command that `SIGKILL` has ended.
 pub(super) const KILLED: u8 = 128 + 9;
@@ -66,13 +66,13 @@ const SHORTAGES: [Errno; 6] = [
     Errno::DQUOT,
 ];
 
-/// Longest time between two looks at a command. It matters only if the worker was started with `SIGCHLD` blocked.
+/// Maximum interval between checks of a command. It matters only if the worker was started with `SIGCHLD` blocked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A message from a supervisor to its parent.
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) enum SupervisorEvent {
-    /// The supervisor is about to start the command. Without this notice, the command has certainly not run.
+    /// The supervisor is about to start the command. Without this event, the command has certainly not run.
     Starting,
     /// The command runs with this process id, which is also the id of its process group.
     Started(u32),
@@ -99,15 +99,15 @@ struct Supervisor {
 impl SupervisorEvent {
     fn send(&self, mut pipe: &File) {
         if let Ok(text) = serde_json::to_vec(self) {
-            // If the parent has ended, the stream of orders closes too, which ends the command.
+            // If the parent has ended, the control stream closes too, which ends the command.
             let _ = pipe.write_all(&text);
         }
     }
 
-    /// Reads all notices that a supervisor has sent.
+    /// Reads all events that a supervisor has sent.
     pub(super) fn read_all(text: &[u8]) -> Vec<Self> {
-        let notices = serde_json::Deserializer::from_slice(text).into_iter();
-        notices.map_while(Result::ok).collect()
+        let events = serde_json::Deserializer::from_slice(text).into_iter();
+        events.map_while(Result::ok).collect()
     }
 }
 
@@ -115,7 +115,7 @@ impl SupervisorEvent {
 pub(crate) fn main() -> u8 {
     match serve() {
         Ok(()) => 0,
-        // The parent gets no notice, and thus knows that its command has not run.
+        // The parent gets no event, and thus knows that its command has not run.
         Err(_) => TRY_AGAIN,
     }
 }
@@ -139,22 +139,22 @@ fn serve() -> io::Result<()> {
 
     while let Some((spawn, files)) = spawn_request::receive(&socket)? {
         // The outputs stay open to the end, because the worker takes their end for the end of the command.
-        let [orders, stdout, stderr, notices] = files.map(|file: OwnedFd| File::from(file));
-        SupervisorEvent::Starting.send(&notices);
-        let last_notice = match start(&spawn, &orders, &stdout, &stderr) {
+        let [control, stdout, stderr, events] = files.map(|file: OwnedFd| File::from(file));
+        SupervisorEvent::Starting.send(&events);
+        let last_event = match start(&spawn, &control, &stdout, &stderr) {
             Ok(child) => {
-                SupervisorEvent::Started(child.id()).send(&notices);
-                supervisor.observe(child, &orders, spawn.is_persistent())
+                SupervisorEvent::Started(child.id()).send(&events);
+                supervisor.observe(child, &control, spawn.is_persistent())
             }
             Err(error) => start_failed(&error, &stderr),
         };
-        last_notice.send(&notices);
+        last_event.send(&events);
     }
     Ok(())
 }
 
 /// Starts a command in a process group of its own.
-fn start(spawn: &Spawn, orders: &File, stdout: &File, stderr: &File) -> Result<Child> {
+fn start(spawn: &Spawn, control: &File, stdout: &File, stderr: &File) -> Result<Child> {
     let mut words = spawn.words.iter();
     let program = words.next().cloned().unwrap_or_default();
     let mut command = Command::new(&program);
@@ -162,7 +162,7 @@ fn start(spawn: &Spawn, orders: &File, stdout: &File, stderr: &File) -> Result<C
     command.envs(spawn.env.iter().map(|(name, value)| (name, value)));
 
     let input: Stdio = if spawn.is_persistent() {
-        orders.try_clone()?.into()
+        control.try_clone()?.into()
     } else if spawn.stdin == Path::new("") {
         Stdio::null()
     } else {
@@ -185,11 +185,11 @@ fn start(spawn: &Spawn, orders: &File, stdout: &File, stderr: &File) -> Result<C
         .with_context(|| format!("the program {} cannot be started", program.display()))
 }
 
-/// Returns the notice for an error of [`start`].
+/// Returns the event for an error of [`start`].
 fn start_failed(error: &anyhow::Error, mut stderr: &File) -> SupervisorEvent {
     let cause = error.downcast_ref::<io::Error>();
     let number = cause.and_then(Errno::from_io_error);
-    // The parent reads the notices at the end, so they must fit into the pipe.
+    // The parent reads the events at the end, so they must fit into the pipe.
     let reason = format!("{:.500}", format!("{error:#}"));
     if number.is_some_and(|number| SHORTAGES.contains(&number)) {
         return SupervisorEvent::NotStarted(reason);
@@ -213,9 +213,14 @@ fn start_failed(error: &anyhow::Error, mut stderr: &File) -> SupervisorEvent {
 
 impl Supervisor {
     /// Waits for the end of a command, ends its other processes, and reports to the worker.
-    fn observe(&mut self, child: Child, mut orders: &File, is_persistent: bool) -> SupervisorEvent {
+    fn observe(
+        &mut self,
+        child: Child,
+        mut control: &File,
+        is_persistent: bool,
+    ) -> SupervisorEvent {
         let command = Pid::from_child(&child);
-        self.follow_orders(command, orders, is_persistent);
+        self.handle_control(command, control, is_persistent);
         // Until the command is waited for, no other process can get the number of its group.
         let _ = kill_process_group(command, Signal::KILL);
         let ended = child.wait4();
@@ -229,7 +234,7 @@ impl Supervisor {
         };
         if !is_persistent && let Ok(text) = serde_json::to_vec(&self.exit_report(&ended)) {
             // A worker of an earlier version cannot read it.
-            let _ = orders.write_all(&text);
+            let _ = control.write_all(&text);
         }
         SupervisorEvent::Ended {
             code: code(ended.status),
@@ -237,8 +242,8 @@ impl Supervisor {
         }
     }
 
-    /// Follows the orders of the worker. Returns when the command has ended, or must be killed.
-    fn follow_orders(&self, command: Pid, mut orders: &File, is_persistent: bool) {
+    /// Handles the worker's control messages. Returns when the command has ended, or must be killed.
+    fn handle_control(&self, command: Pid, mut control: &File, is_persistent: bool) {
         // The data on the stream of a persistent command is for the command, so only its end is of interest.
         let interest = if is_persistent {
             PollFlags::empty()
@@ -248,23 +253,23 @@ impl Supervisor {
         loop {
             let mut watched = [
                 PollFd::new(&self.child_signals, PollFlags::IN),
-                PollFd::new(orders, interest),
+                PollFd::new(control, interest),
             ];
             // After an error, such as an interruption by the signal, nothing is ready.
             let _ = poll(&mut watched, Some(&timespec(POLL_INTERVAL)));
-            let [has_signal, has_order] = watched.map(|it| !it.revents().is_empty());
+            let [has_signal, has_message] = watched.map(|it| !it.revents().is_empty());
             if self.has_ended(command, has_signal) {
                 return;
             }
-            if !has_order {
+            if !has_message {
                 continue;
             }
             if is_persistent {
-                return self.wait_for_last_words(command);
+                return self.wait_for_exit(command);
             }
 
-            let mut word = [0];
-            if orders.read_exact(&mut word).is_err() || word != *TERMINATE {
+            let mut message = [0];
+            if control.read_exact(&mut message).is_err() || message != *TERMINATE {
                 return;
             }
             // The command may have ended just now.
@@ -272,8 +277,8 @@ impl Supervisor {
         }
     }
 
-    /// Gives a persistent command some time to end by itself, after the worker has closed its standard input.
-    fn wait_for_last_words(&self, command: Pid) {
+    /// Gives a persistent command some time to exit by itself, after the worker has closed its standard input.
+    fn wait_for_exit(&self, command: Pid) {
         let deadline = Instant::now() + EXIT_GRACE;
         while let Some(left) = deadline.checked_duration_since(Instant::now()) {
             let mut watched = [PollFd::new(&self.child_signals, PollFlags::IN)];

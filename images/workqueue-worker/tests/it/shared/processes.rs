@@ -13,7 +13,7 @@ use super::{
 use crate::harness::{Served, summary};
 
 #[test]
-fn each_process_answers_for_the_whole_queue() {
+fn each_process_serves_the_whole_queue() {
     let redis = Redis::start(&[]);
     let mut served = Served::new(COPY);
     let store = ["--store", &redis.url()];
@@ -139,7 +139,7 @@ fn a_process_that_was_paused_changes_nothing_and_joins_the_new_owner() {
     let (first, first_address) = add_process(&mut served, "serve", "first", &store);
     let (second, second_address) = add_process(&mut served, "serve", "second", &store);
     first.freeze();
-    // This request goes to the first process, and is answered when the second one has taken over.
+    // This request goes to the first process, and completes when the second one has taken over.
     assert_eq!(count(second_address, "ready"), Some(0));
     second.logged(SERVES);
     assert_eq!(submit(second_address, 0).status, 200);

@@ -102,7 +102,7 @@ fn a_process_with_a_blob_directory_of_its_own_takes_only_small_files() {
     assert_eq!(refusal.status, 503);
     assert!(refusal.text().contains("set `blobs`"), "{}", refusal.text());
 
-    // A worker would give up its item if it were told that the blob does not exist.
+    // A worker would fail its item if the response were that the blob does not exist.
     let stored = http::call(first_address, "PUT", path, &[], "content").unwrap();
     assert_eq!(stored.status, 201);
     assert_eq!(http::get(address, path).unwrap().status, 503);

@@ -25,7 +25,7 @@ fn claim(queue: SocketAddr) -> Option<Value> {
 /// Reports the result of an item until the queue responds.
 fn complete(queue: SocketAddr, item: &Value, files: &Value) {
     let report = json!([{"id": item["id"], "epoch": item["epoch"], "outputs": files}]).to_string();
-    wait::until("the report is answered", || {
+    wait::until("the report gets a response", || {
         http::post(queue, "/v1/complete", &report).is_ok_and(|response| response.status == 200)
     });
 }
@@ -80,7 +80,7 @@ fn a_join_may_be_larger_than_a_value_of_the_server() {
 }
 
 #[test]
-fn a_result_that_can_never_be_stored_gives_only_its_own_item_up() {
+fn a_result_that_can_never_be_stored_dead_letters_only_its_own_item() {
     let redis = Redis::start(&SMALL_VALUES);
     let served = Served::new(JOIN);
     let _queue = served.start("serve", "queue", &["--store", &redis.url()]);
@@ -110,7 +110,7 @@ fn a_submission_that_can_never_be_stored_is_refused_and_others_are_accepted() {
     let final_response = |id: &str, run: &str| {
         let items = json!([{"id": id, "files": [{"name": "a", "text": ""}]}]);
         let submission = json!({"run": run, "items": items}).to_string();
-        wait::until_some("the submission gets a final answer", || {
+        wait::until_some("the submission gets a final response", || {
             let response = http::post(served.at, "/v1/items", &submission).ok();
             response.filter(|response| response.status != 503)
         })

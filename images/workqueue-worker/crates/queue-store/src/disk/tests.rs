@@ -1,4 +1,4 @@
-//! What can go wrong with a disk: it loses power, it is full, somebody else uses it.
+//! Disk failures: power loss, a full disk, and a second process on the same files.
 
 use std::fs;
 use std::io;
@@ -31,7 +31,7 @@ struct State {
 }
 
 impl FaultyDisk {
-    /// What is there after the power was lost.
+    /// The content after a power failure.
     fn after_crash(&self, rng: &mut Rng) -> Self {
         let state = lock(&self.0);
         let mut bytes = state.synced.clone();

@@ -15,12 +15,12 @@ if version ~= ARGV[2] and version ~= ARGV[3] then
   return {'behind', version}
 end
 
--- If the answer to the first call was lost, the server has these changes already, and writing them again is harmless.
+-- If the reply to the first call was lost, the server has these changes already, and writing them again is harmless.
 -- Lua cannot pass more than about 8000 arguments to a function. This number must be even.
 local ARGUMENTS_MAX = 4000
 local next = 5
 
--- Calls a command with the next group of arguments, and returns the sum of its answers.
+-- Calls a command with the next group of arguments, and returns the sum of its replies.
 local function call_with_next(command, key)
   local sum = 0
   local last = next + tonumber(ARGV[next])

@@ -1,6 +1,6 @@
 //! Reads the hash that describes a queue on Redis: its owner, its history and its settings.
 //!
-//! Earlier versions of this program know only some of the fields, and leave the others alone when they take over.
+//! Earlier versions know only some of the fields, and leave the others alone when they take over.
 //! So the field `described_by` names the last owner that has kept all of them up to date.
 
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use super::{LEASE, RedisRecords, keys};
 pub(super) const FORMAT: &str = "1";
 /// The format while the queue has records in pieces. Versions that only know [`FORMAT`] refuse such a queue.
 pub(super) const FORMAT_WITH_PIECES: &str = "2";
-/// Time limit for each call of an attempt to take over. Requests are not answered meanwhile, and the next attempt
+/// Time limit for each call of an attempt to take over. No request is served meanwhile, and the next attempt
 /// follows soon.
 pub(super) const ATTEMPT_WITHIN: Duration = Duration::from_millis(300);
 /// The fields from which a [`Description`] is made. The field `pipeline` can be long, and is read only when needed.

@@ -1,6 +1,6 @@
-//! Tells which of two states of a queue is the later one: that on the server, or the copy of a process.
+//! Decides which of two states of a queue is the later one: that on the server, or the copy of a process.
 //!
-//! The number of transactions cannot tell this. After the server has gone back to an older state, another owner may
+//! The number of transactions cannot decide this. After the server has gone back to an older state, another owner may
 //! have counted up from there. So each state has a list of the owners that have made it, as in a version vector.
 
 use serde::{Deserialize, Serialize};

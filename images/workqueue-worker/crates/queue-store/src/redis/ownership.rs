@@ -146,7 +146,7 @@ impl RedisRecords {
         may_replace_others && !self.has_other_owner(stored)
     }
 
-    /// Leaves the queue to its owner, and returns the way to that process.
+    /// Leaves the queue to its owner, and returns how to reach that process.
     ///
     /// # Errors
     /// The owner is alive, and has the same URL as this process.
@@ -235,7 +235,7 @@ impl RedisRecords {
             ("described_by", owner.clone()),
             ("url", self.contact_url()),
             ("version", version.to_string()),
-            // Earlier versions tell from these two fields whether the server has lost their transactions.
+            // Earlier versions use these two fields to detect whether the server has lost their transactions.
             ("first_version", version.to_string()),
             ("epoch", (stored.epoch + 1).to_string()),
         ]);

@@ -18,9 +18,9 @@ use super::{Durability, RedisConfig, TemporaryError, keys};
 
 /// Pause before a call is repeated.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Time between two questions to Sentinel whether the server still is the primary.
+/// Interval at which Sentinel is queried to confirm the primary.
 const CONFIRM_EVERY: Duration = Duration::from_secs(1);
-/// Pause after Sentinel has not responded. Each such question may hold up the queue for seconds.
+/// Pause after Sentinel has not responded. Each such query may block the queue for seconds.
 const CONFIRM_AFTER_ERROR: Duration = Duration::from_secs(5);
 /// Time between two checks of the server's settings, which `CONFIG SET` can change at any time.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -41,17 +41,17 @@ pub(super) struct Server {
     checked: Option<Instant>,
     /// The node to which the cluster has referred.
     node: Option<(String, u16)>,
-    /// Whether this node only answers the next call, because it is just taking over the queue's part of the keys.
-    is_asked_once: bool,
-    /// Position of the host in the URL that is asked first.
+    /// Whether this node accepts only the next call, because it is just taking over the queue's part of the keys.
+    needs_asking: bool,
+    /// Position of the host in the URL that is tried first.
     next_host: usize,
     /// When a call has last failed, or has led to another server.
     last_interruption: Option<Instant>,
     /// The primary server that Sentinel has named last.
     primary: Option<(String, u16)>,
-    /// When Sentinel is asked again whether this server still is the primary.
+    /// When Sentinel is next queried to confirm the primary.
     confirm_at: Instant,
-    /// Set by another thread when the process ends. Calls are not repeated then.
+    /// Set by another thread when the process exits. Calls are not repeated then.
     pub(super) is_ending: Arc<AtomicBool>,
 }
 
@@ -77,7 +77,7 @@ impl Server {
             connection: None,
             checked: None,
             node: None,
-            is_asked_once: false,
+            needs_asking: false,
             next_host: 0,
             last_interruption: None,
             primary: None,
@@ -105,7 +105,7 @@ impl Server {
         call: impl Fn(&mut Connection) -> RedisResult<T>,
     ) -> Result<T> {
         let until = Instant::now() + within;
-        if self.is_asked_once {
+        if self.needs_asking {
             self.disconnect();
         }
         self.confirm_primary();
@@ -182,13 +182,13 @@ impl Server {
         use ServerErrorKind::{
             Ask, BusyLoading, ClusterDown, MasterDown, Moved, ReadOnly, TryAgain,
         };
-        let (asked_host, _) = self.node.as_ref().unwrap_or(self.host());
-        let node = referred_node(error, asked_host);
+        let (current_host, _) = self.node.as_ref().unwrap_or(self.host());
+        let node = referred_node(error, current_host);
         self.disconnect();
         match error.kind() {
             ErrorKind::Server(Moved | Ask) => {
                 self.node = node;
-                self.is_asked_once = error.kind() == ErrorKind::Server(Ask);
+                self.needs_asking = error.kind() == ErrorKind::Server(Ask);
                 true
             }
             ErrorKind::Server(BusyLoading | ClusterDown | MasterDown | ReadOnly | TryAgain)
@@ -218,7 +218,7 @@ impl Server {
         if self.connection.is_none() || Instant::now() < self.confirm_at {
             return;
         }
-        let Ok(primary) = self.ask_for_primary(&group.clone()) else {
+        let Ok(primary) = self.query_primary(&group.clone()) else {
             self.next_host += 1;
             self.confirm_at = Instant::now() + CONFIRM_AFTER_ERROR;
             return;
@@ -230,7 +230,7 @@ impl Server {
         }
     }
 
-    /// The host of the URL that is asked for the queue.
+    /// The host of the URL that is contacted for the queue.
     fn host(&self) -> &(String, u16) {
         &self.config.url.hosts[self.next_host % self.config.url.hosts.len()]
     }
@@ -239,7 +239,7 @@ impl Server {
         self.connection = None;
         self.checked = None;
         self.node = None;
-        self.is_asked_once = false;
+        self.needs_asking = false;
     }
 
     /// The open connection, or a new one.
@@ -252,9 +252,9 @@ impl Server {
 
     /// The connection, prepared for one command with a key of the queue.
     fn connection_for_key(&mut self) -> RedisResult<&mut Connection> {
-        let is_asked_once = self.is_asked_once;
+        let needs_asking = self.needs_asking;
         let connection = self.connection()?;
-        if is_asked_once {
+        if needs_asking {
             cmd("ASKING").exec(connection)?;
         }
         Ok(connection)
@@ -265,7 +265,7 @@ impl Server {
             (Some(node), _) => node,
             (None, Kind::Single | Kind::Cluster) => self.host().clone(),
             (None, Kind::Sentinel { group }) => {
-                let primary = self.ask_for_primary(&group)?;
+                let primary = self.query_primary(&group)?;
                 self.primary = Some(primary.clone());
                 primary
             }
@@ -284,8 +284,8 @@ impl Server {
         Ok(connection)
     }
 
-    /// Asks Sentinel for the address of the primary server.
-    fn ask_for_primary(&mut self, group: &str) -> RedisResult<(String, u16)> {
+    /// Queries Sentinel for the address of the primary server.
+    fn query_primary(&mut self, group: &str) -> RedisResult<(String, u16)> {
         let mut command = cmd("SENTINEL");
         command.arg("get-master-addr-by-name").arg(group);
         let mut sentinel = self.connect_to(&self.host().clone())?;
@@ -340,7 +340,7 @@ impl Server {
         }
     }
 
-    /// Waits until the last call is stored as `--redis-durability` says.
+    /// Waits until the last call is stored as `--redis-durability` requires.
     ///
     /// # Errors
     /// The call was not stored before the deadline.
@@ -398,9 +398,9 @@ fn read_password(path: &Path) -> RedisResult<String> {
 
 /// Reads the node in a response such as `MOVED 3999 10.0.0.1:6379`. If the host is empty, it is that of the node which
 /// has responded.
-fn referred_node(error: &RedisError, asked_host: &str) -> Option<(String, u16)> {
+fn referred_node(error: &RedisError, current_host: &str) -> Option<(String, u16)> {
     let (address, _) = error.redirect_node()?;
     let (host, port) = address.rsplit_once(':')?;
-    let host = if host.is_empty() { asked_host } else { host };
+    let host = if host.is_empty() { current_host } else { host };
     Some((host.to_owned(), port.parse().ok()?))
 }

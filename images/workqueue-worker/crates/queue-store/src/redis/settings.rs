@@ -17,7 +17,7 @@ pub(super) struct Settings {
     durability: String,
 }
 
-/// Tells a pipeline from others.
+/// Identifies a pipeline.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub(super) struct LoadedPipeline {
     name: String,
@@ -43,7 +43,7 @@ pub struct BlobLocation {
 /// How the settings of this process differ from those with which the queue is served.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Differences {
-    /// Set if the pipeline of this process is not the one in use. Says why, as the other fields do.
+    /// Set if the pipeline of this process is not the one in use. Like the other fields, it holds the explanation.
     pub pipeline: Option<String>,
     /// Set if the owner could not read the blobs that this process would store.
     pub blobs: Option<String>,

@@ -11,7 +11,7 @@ local owner = ARGV[4]
 local lease_ms = ARGV[5]
 
 local stored = redis.call('HMGET', KEYS[1], 'owner', 'version', 'until_ms')
--- The answer to the first call was lost.
+-- The reply to the first call was lost.
 if stored[1] == owner then
   return 1
 end

@@ -106,7 +106,7 @@ impl RedisUrl {
         })
     }
 
-    /// The address with which this machine reaches the servers. `None` if their names cannot be looked up.
+    /// The address with which this machine reaches the servers. `None` if their names cannot be resolved.
     pub(super) fn local_ip(&self, only_ipv4: bool) -> Option<IpAddr> {
         let server = self
             .hosts

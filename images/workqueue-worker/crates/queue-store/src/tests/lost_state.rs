@@ -1,5 +1,5 @@
 //! A Redis server that comes back older or empty, between takeovers, restarts and other processes that start beside it.
-//! The queue must give the same answers as one in memory, and end with the same records.
+//! The queue must return the same replies as one in memory, and end with the same records.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -71,7 +71,7 @@ impl Simulation {
     /// Sends a request to both queues. After an error, the owner recovers and the client asks again.
     fn ask(&mut self, request: &Request) {
         let now = self.model.now;
-        let replies = wait::until_some("the request is answered", || {
+        let replies = wait::until_some("the request gets a response", || {
             let owner = self.owner.as_mut().unwrap();
             let requests = vec![request.clone()];
             let done = owner.write(|records| self.queue.transact(records, requests, [], now));

@@ -65,7 +65,7 @@ impl Model {
         }
     }
 
-    /// Checks that the queue in memory answers a request as another queue has.
+    /// Checks that the queue in memory replies to a request as another queue did.
     pub(super) fn expect(&mut self, request: Request, replies: &[Reply]) {
         let done = self
             .queue

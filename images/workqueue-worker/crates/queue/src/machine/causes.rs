@@ -1,6 +1,6 @@
 //! Groups the dead-lettered items of each stage by their causes.
 //!
-//! The groups are kept in memory. They are made when a user first asks for them, some items with each
+//! The groups are kept in memory. They are made when a user first requests them, some items with each
 //! request, so that workers need not wait. Later requests only read the items that have failed since.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,13 +12,13 @@ use crate::records::Record;
 
 /// Failed items that one request reads to find their causes.
 const ITEMS_READ_MAX: usize = 100;
-/// Causes that are told apart in a stage. Items with further causes are one group.
+/// Maximum number of distinct causes in a stage. Items with further causes are one group.
 const CAUSES_MAX: usize = 1_000;
 /// Causes in one response.
 const CAUSES_LISTED_MAX: usize = 100;
 /// Longest text of a cause, in characters.
 const CAUSE_CHARS_MAX: usize = 240;
-/// The cause of items that were not told apart.
+/// The cause of all items beyond that limit.
 const OTHER_CAUSES: &str = "(other causes)";
 /// Digits in a row from which on a number is taken for a part that differs from item to item, such as a
 /// time or a process id. Exit codes and HTTP statuses are shorter.

@@ -6,8 +6,8 @@ use super::{Events, Item, Queue, Reply, Run, Transaction, key, read, write};
 use crate::notify::{Event, EventKind};
 use crate::records::Records;
 
-/// Most events that wait for their delivery. Further ones are not stored, so that a webhook that never
-/// answers cannot fill the disk.
+/// Most events that wait for their delivery. Further ones are not stored, so that a webhook that never responds cannot
+/// fill the disk.
 const WAITING_MAX: u64 = 10_000;
 /// Number of events in one response.
 const EVENTS_MAX: usize = 100;

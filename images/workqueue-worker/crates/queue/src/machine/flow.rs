@@ -1,4 +1,4 @@
-//! The way of files through the stages, from their submission on. Stages without a command pass them on
+//! Routes submitted files through the stages. Stages without a command pass them on
 //! at once.
 
 use anyhow::Result;
@@ -112,7 +112,7 @@ impl Transaction<'_> {
         Ok(Reply::Submitted(receipt))
     }
 
-    /// Says why the submission `run` cannot take an item. A closed one accepts repeated requests, whose responses
+    /// Returns why the submission `run` cannot take an item. A closed one accepts repeated requests, whose responses
     /// may have been lost.
     fn why_refused(
         &self,
@@ -287,7 +287,7 @@ impl Transaction<'_> {
     }
 }
 
-/// Stands for a whole submission among those who may send more to a group.
+/// A placeholder item for a whole submission, which groups wait for while it is open.
 pub(super) fn whole(run: &str) -> Item {
     Item {
         run: run.to_owned(),

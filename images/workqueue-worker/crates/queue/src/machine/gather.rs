@@ -54,7 +54,7 @@ impl Transaction<'_> {
         write(self.records, &key, &group)
     }
 
-    /// Says that no more comes from an item that [`Transaction::enter_groups`] has announced.
+    /// Records that no more parts come from an item that [`Transaction::enter_groups`] has announced.
     pub(super) fn leave_entered(&mut self, stage: Option<usize>, item: &Item) -> Result<()> {
         for (at, scope, _) in self.groups(stage, item) {
             self.leave_group(at, &scope, item, false)?;
@@ -62,7 +62,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Says that no more comes from an item, to those groups for which `leaves` is true.
+    /// Records that no more parts come from an item, in those groups for which `leaves` is true.
     pub(super) fn leave_groups(
         &mut self,
         stage: usize,
@@ -135,7 +135,7 @@ impl Transaction<'_> {
         write(self.records, &key, &group)
     }
 
-    /// Starts an intermediate step whenever as many parts are there as the `fan` of the stage says.
+    /// Starts an intermediate step whenever the number of waiting parts reaches the stage's `fan`.
     fn start_rounds(
         &mut self,
         at: usize,

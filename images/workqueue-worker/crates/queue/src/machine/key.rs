@@ -146,7 +146,7 @@ fn part_of(stage: u16, scope: &str, [id, place, root]: [&String; 3]) -> Vec<u8> 
     )
 }
 
-/// Says where the files of a part came from, from the key of the part.
+/// Parses the origin of a part's files from its key.
 pub(super) fn read_part(key: &[u8], scope: &str, files: usize) -> Part {
     // The key begins with its kind, the stage, the scope and a separator.
     let start = 1 + 2 + scope.len() + 1;

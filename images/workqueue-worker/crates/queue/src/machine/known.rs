@@ -7,7 +7,7 @@ use anyhow::Result;
 use super::report::below;
 use super::{Item, Known, KnownItem, Reply, State, Transaction, key};
 
-/// Most ids in one request. Workers wait while it is answered.
+/// Most ids in one request. Workers wait while it is handled.
 pub const IDS_MAX: usize = 1000;
 
 impl Transaction<'_> {

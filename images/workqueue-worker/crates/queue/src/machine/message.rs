@@ -16,7 +16,7 @@ use crate::name::is_inside;
 use crate::notify::{Event, Notify};
 use crate::pipeline::{Pipeline, Resources};
 
-/// Asks how many workers are needed.
+/// A query for the number of workers that are needed.
 #[derive(Clone, Debug)]
 pub struct ScaleQuery {
     /// Name of the stage. Without it, all stages.
@@ -35,8 +35,8 @@ pub struct Pause {
     pub reason: Option<String>,
 }
 
-/// Any response of the queue, as threads and servers pass it on. In JSON, the variants are told apart by their fields.
-/// The code that has asked gets the type of its own request, [`Ask::Reply`](super::ask::Ask::Reply).
+/// Any response of the queue, as threads and servers pass it on. In JSON, the variants are distinguished by their
+/// fields. The caller gets the type of its own request, [`Ask::Reply`](super::ask::Ask::Reply).
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[serde(untagged)]
 pub enum Reply {
@@ -44,7 +44,7 @@ pub enum Reply {
     Submitted(Receipt),
     /// A list of items, or the items that a worker got.
     Items(Page),
-    /// Says of which items the worker still had the lease.
+    /// The items whose leases the worker still held.
     Held(Held),
     /// Number of removed items and blobs.
     Collected(Collected),

@@ -1,6 +1,6 @@
 //! Ids of submitted files whose items were removed: `submit --watch` must not process them twice.
 //!
-//! The command asks for the files that it sees. An id that was not asked for in a long time belongs to a
+//! The command queries the files that it sees. An id that was not queried in a long time belongs to a
 //! file that is gone, and is removed.
 
 use anyhow::Result;
@@ -8,7 +8,7 @@ use anyhow::Result;
 use super::{Item, KnownItem, Transaction, key};
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
-/// Ids are removed when no command has asked for them for this time.
+/// Ids are removed when no command has queried them for this time.
 const UNUSED_MAX_MS: u64 = 90 * DAY_MS;
 
 impl Transaction<'_> {
@@ -21,7 +21,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Whether the queue has had this item. Asking keeps the id for a longer time.
+    /// Whether the queue has had this item. A query extends the retention of the id.
     pub(super) fn is_remembered(&mut self, id: &str) -> Result<bool> {
         let key = key::remembered(id);
         let Some(last_used) = self.records.get(&key)? else {

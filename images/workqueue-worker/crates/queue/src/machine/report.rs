@@ -213,7 +213,7 @@ impl Transaction<'_> {
         self.enqueue(at, item)
     }
 
-    /// Puts an item into a final state, and tells its submission and its groups.
+    /// Puts an item into a final state, and updates its submission and its groups.
     pub(super) fn finish(&mut self, stage: usize, mut item: Item, state: State) -> Result<()> {
         self.release_key(stage, &mut item)?;
         item.due_ms = 0;

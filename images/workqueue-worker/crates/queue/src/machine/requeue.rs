@@ -245,7 +245,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Says why the results of an item cannot be made again, if they cannot.
+    /// Returns why the results of an item cannot be made again, if they cannot.
     pub(super) fn why_not_renewable(&self, item: &Item) -> Result<Option<String>> {
         let Some(stage) = self.stage_of(item).filter(|_| item.state != State::Dead) else {
             return Ok(None);

@@ -139,7 +139,7 @@ fn only_the_worker_with_the_latest_lease_finishes_an_item() {
     let mut bench = Bench::new(&[stage("a", &[])]);
     bench.submit(&["x"]);
     let first = bench.claim(1).remove(0);
-    // Its worker stands still for longer than its lease.
+    // Its worker stalls for longer than its lease.
     bench.now += 31_000;
     assert_eq!(bench.claim(1), []);
     bench.now += 2_000;
@@ -147,7 +147,7 @@ fn only_the_worker_with_the_latest_lease_finishes_an_item() {
     assert_eq!((second.crashes, second.epoch), (1, first.epoch + 2));
     assert!(!bench.done(&first, &["late"]));
     assert!(bench.done(&second, &["x.jpg"]));
-    // Its answer was lost, so it is told again.
+    // The response was lost, so the worker repeats its report.
     assert!(bench.done(&second, &["x.jpg"]));
     assert!(!bench.done(&first, &["late"]));
     assert_eq!(bench.queue.counters.fenced, 2);

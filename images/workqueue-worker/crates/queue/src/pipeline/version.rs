@@ -1,4 +1,4 @@
-//! Versions of stages: they tell which results were made before the pipeline was changed.
+//! Versions of stages: they identify which results were made before the pipeline was changed.
 
 use serde_json::{Value, json};
 

@@ -18,7 +18,7 @@ const REFRESH_COUNTING_MS = 200;
 
 /** Whether the queue has not read all causes yet. */
 let isCounting = false;
-/** When the queue stopped answering. */
+/** When the queue stopped responding. */
 let unreachableSince;
 /** Whether this is the queue of `run --each`, which ends when all files were processed. */
 let ends = false;
@@ -61,7 +61,7 @@ function wait(ms) {
 
 async function refresh() {
   isCounting = false;
-  if (!byId('connection').dataset.rights) await showRights();
+  if (!byId('connection').dataset.rights) await showPermissions();
   if (ends && outcome === undefined) waitForOutcome();
 
   const { pipeline, stages } = await read('v1/status');
@@ -98,7 +98,7 @@ function showEnd() {
   for (const control of document.querySelectorAll('main button, main input, main select')) control.disabled = true;
 }
 
-/** Waits for the end of `run --each`, which tells its result with its last answer. */
+/** Waits for the end of `run --each`, whose last response has its result. */
 async function waitForOutcome() {
   if (isWaitingForOutcome) return;
   isWaitingForOutcome = true;
@@ -134,9 +134,9 @@ async function showProblem(error) {
   say(error.message, true);
 }
 
-// === Rights ===
+// === Permissions ===
 
-async function showRights() {
+async function showPermissions() {
   const { rights, ends: queueEnds } = await readAccess();
   byId('connection').dataset.rights = rights;
   byId('rights').hidden = rights === 'admin';

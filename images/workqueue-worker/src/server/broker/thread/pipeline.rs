@@ -1,4 +1,4 @@
-//! Chooses the pipeline with which the queue is opened, and tells the other processes of a queue on Redis about it.
+//! Chooses the pipeline with which the queue is opened, and announces it to the other processes of a queue on Redis.
 
 use anyhow::Result;
 use queue::pipeline::Pipeline;
@@ -31,7 +31,7 @@ pub(super) fn open_queue(
 }
 
 impl QueueThread {
-    /// Tells the other processes about a reloaded pipeline, unless the queue has refused it.
+    /// Announces a reloaded pipeline to the other processes, unless the queue has refused it.
     pub(super) fn publish_reload(&mut self, reloaded: Option<&Pipeline>) -> Result<()> {
         let Some(pipeline) = reloaded.filter(|pipeline| *pipeline == self.queue.pipeline()) else {
             return Ok(());

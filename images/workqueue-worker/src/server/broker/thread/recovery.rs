@@ -19,7 +19,7 @@ const LOG_TARGET: &str = "workqueue_worker::broker::thread::recovery";
 const RETRY_FILES: Duration = Duration::from_secs(1);
 /// Time between two attempts to take over a queue on Redis.
 const RETRY_REDIS: Duration = Duration::from_millis(250);
-/// Why requests are refused while a queue on Redis has no owner that could answer them.
+/// Why requests are refused while a queue on Redis has no owner that could serve them.
 const NO_OWNER: &str = "no process serves it at the moment; this one takes over when the lease of the \
                         last one has ended, or when a running `export` or `import` has finished";
 
@@ -32,7 +32,7 @@ pub(super) struct Closed {
 }
 
 impl QueueThread {
-    /// Answers the requests of a failed transaction, and opens the queue again. Returns when the thread must go on.
+    /// Rejects the requests of a failed transaction, and opens the queue again. Returns when the thread must go on.
     pub(super) fn fail(&mut self, error: &anyhow::Error, responses: Vec<ReplySender>) -> u64 {
         // The first error has the cause. Later ones may only be its consequences.
         let reason = self.latest.error().unwrap_or_else(|| format!("{error:#}"));
@@ -59,7 +59,7 @@ impl QueueThread {
         self.next_retry_ms()
     }
 
-    /// If the records are closed, tries to open them when the time has come. While they stay closed, answers and
+    /// If the records are closed, tries to open them when the time has come. While they stay closed, responds to and
     /// removes the requests, and returns the time of the next attempt.
     pub(super) fn refuse_while_closed(&mut self, batch: &mut Vec<PendingRequest>) -> Option<u64> {
         if self.closed.as_ref()?.retry_ms <= self.clock.now_ms() {

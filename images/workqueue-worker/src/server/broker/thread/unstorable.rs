@@ -73,8 +73,8 @@ impl QueueThread {
         }
     }
 
-    /// Stores each suspected result in a transaction of its own. The transaction of the batch then answers its report
-    /// as a repeated one. If a transaction fails, refuses the batch and returns when the thread must go on.
+    /// Stores each suspected result in a transaction of its own. The transaction of the batch then treats its report as
+    /// a duplicate. If a transaction fails, refuses the batch and returns when the thread must go on.
     pub(super) fn store_suspected_results(
         &mut self,
         batch: &mut Vec<PendingRequest>,
@@ -102,7 +102,7 @@ impl QueueThread {
         None
     }
 
-    /// Stores a result, or gives its item up if this has failed too often.
+    /// Stores a result, or dead-letters its item if this has failed too often.
     fn store_result(&mut self, mut report: Report) -> Result<()> {
         let suspect = self.suspects.results.get(&lease_id(&report));
         if let Some(suspect) = suspect.filter(|suspect| suspect.failures >= FAILURES_MAX) {
@@ -124,8 +124,8 @@ impl QueueThread {
         Ok(())
     }
 
-    /// Takes each suspected submission out of the batch, and answers it after a transaction of its own. If a transaction
-    /// fails, refuses the batch and returns when the thread must go on.
+    /// Takes each suspected submission out of the batch, and replies to it after a transaction of its own. If a
+    /// transaction fails, refuses the batch and returns when the thread must go on.
     pub(super) fn store_suspected_submissions(
         &mut self,
         batch: &mut Vec<PendingRequest>,

@@ -108,7 +108,7 @@ impl Status {
     /// Counts the workers that a stage needs, or all stages.
     ///
     /// # Errors
-    /// There is no such stage. The text says so to the user.
+    /// There is no such stage. The error is a message for the user.
     pub fn scale(&self, query: &ScaleQuery) -> Result<Scale, String> {
         let name = query.stage.as_deref();
         if let Some(name) = name

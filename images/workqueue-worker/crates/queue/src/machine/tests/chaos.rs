@@ -1,4 +1,4 @@
-//! Workers that die, stand still, tell twice and too late, beside a queue that is killed between any two
+//! Workers that crash, stall, and report twice or too late, beside a queue that is killed between any two
 //! requests: every submitted item is joined once with all of its parts. Seeds replay.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,7 +40,7 @@ enum Bug {
     HalfATransaction,
 }
 
-/// What came out of a run.
+/// The results of a run.
 struct World {
     rng: Rng,
     bench: Bench,
@@ -142,7 +142,7 @@ impl World {
         }
     }
 
-    /// What is durable is all there is.
+    /// Only durable records survive.
     fn kill_queue(&mut self) {
         let pipeline = Pipeline::clone(&self.bench.queue.pipeline);
         let now = self.bench.now;
@@ -165,7 +165,7 @@ impl World {
     fn tell(&mut self, restless: bool) {
         let at = self.rng.below(self.had.len());
         let (lease, mut item) = self.had[at].clone();
-        // Some are told twice, some never.
+        // Some reports are sent twice, and some never.
         if !restless || !self.rng.one_in(4) {
             self.had.swap_remove(at);
         }
@@ -181,7 +181,7 @@ impl World {
             let report = Report::new(&item, outcome);
             let mut torn = TornRecords(&mut self.bench.records, 1 + self.rng.below(8));
             let request = Request::Report(vec![report]);
-            // What is torn may be noticed at once.
+            // A torn write may be detected at once.
             let _ = self.bench.queue.apply(&mut torn, request, self.bench.now);
             return self.kill_queue();
         }
@@ -245,7 +245,7 @@ impl World {
         self.judge(&ids);
     }
 
-    /// What went in must have come out, once.
+    /// Each input must have produced its output exactly once.
     fn judge(&self, ids: &[String]) {
         for id in ids {
             let parts = id.len() % 3 + 3;

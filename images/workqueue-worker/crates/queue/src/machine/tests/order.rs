@@ -1,4 +1,4 @@
-//! Who comes first.
+//! The order in which items start.
 
 use super::*;
 use crate::pipeline::Property;

@@ -1,4 +1,4 @@
-//! The queue answers each request with the type that the table of requests names.
+//! The queue replies to each request with the type that the table of requests names.
 
 use std::num::NonZeroU64;
 
