@@ -11,10 +11,9 @@ mod results;
 mod rows;
 
 use std::collections::BTreeSet;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 use std::fs;
 use std::io;
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf, absolute};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +21,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use management::lock;
-use queue::name::{decoded, encoded, hash};
+use queue::name::{decoded_path, encoded_path, hash};
 use queue::notify::{Event, Target};
 use queue::pipeline::{Pipeline, Retry, Run, Stage};
 use queue::{Content, Failure, File, Item, Outcome, Submitted, Verdict};
@@ -150,9 +149,9 @@ impl Each {
         let run = Run {
             command: self.command.clone(),
             grace_ms: 10_000,
-            publish: Some(encoded(self.output.as_os_str().as_bytes())),
+            publish: Some(encoded_path(&self.output)),
             replace: true,
-            inputs: Some(encoded(self.input.as_os_str().as_bytes())),
+            inputs: Some(encoded_path(&self.input)),
             ..Run::default()
         };
         let stage = Stage {
@@ -210,8 +209,7 @@ impl Each {
         self.display.message(&text);
     }
 
-    /// Calls `use_places` with the names in braces of a file, as if its outputs were made in their final
-    /// places.
+    /// Calls `use_paths` with the placeholder values of a file, as if its outputs were written to their final paths.
     fn with_paths<T>(
         &self,
         submitted: &Submitted,
@@ -224,21 +222,17 @@ impl Each {
             meta: submitted.meta.clone(),
             ..Item::default()
         };
-        let name = submitted
-            .files
-            .first()
-            .map(|file| decoded(&file.name))
-            .unwrap_or_default();
+
         use_paths(&ItemPaths {
             item: &item,
             input: path,
             input_dir: path.parent().unwrap_or(&self.input),
-            output: &self.output.join(OsStr::from_bytes(&name)),
+            output: &self.output.join(decoded_path(item.input_name())),
             output_dir: &self.output,
         })
     }
 
-    /// Sends the notification for which `--notify` asks.
+    /// Sends the notification that `--notify` requests.
     pub(crate) async fn notify(&self, outcome: &RunOutcome) {
         let Some(target) = &self.notify else { return };
         let RunOutcome {
@@ -289,9 +283,7 @@ impl Each {
 
     /// Passes on the output of a command that has ended, and reports its failure.
     pub(crate) fn ended(&self, item: &Item, finished: &Finished) {
-        let name = item.files.first().map(|file| decoded(&file.name));
-        let name = OsString::from_vec(name.unwrap_or_default());
-        let name = Path::new(&name);
+        let name = &decoded_path(item.input_name());
 
         let has_result = match &finished.outcome {
             Outcome::Done(_) => true,
@@ -341,7 +333,7 @@ impl Each {
         }
     }
 
-    /// Names the outputs that a command was told to write and has not written, although it has succeeded.
+    /// Names the outputs that a successful command names in its arguments but has not written.
     fn warn_of_missing_outputs(&self, item: &Item, name: &Path, files: &[File]) {
         let outputs = self.with_paths(&submitted(item), &self.input.join(name), |item_paths| {
             NamedOutputs::new(&self.command, item_paths)
@@ -382,10 +374,8 @@ impl Each {
 
     /// Where the outputs of an item are, also if the directory was moved since they were made.
     fn paths_of(&self, files: &[File]) -> Vec<PathBuf> {
-        let names = files.iter().map(|file| decoded(&file.name));
-        names
-            .map(|name| self.output.join(OsStr::from_bytes(&name)))
-            .collect()
+        let names = files.iter().map(|file| decoded_path(&file.name));
+        names.map(|name| self.output.join(name)).collect()
     }
 }
 

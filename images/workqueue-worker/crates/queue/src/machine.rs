@@ -426,7 +426,7 @@ impl Queue {
                 transaction.forget_old(keep_ms)
             }
             Request::Blobs => transaction.blobs().map(Reply::Blobs),
-            // The server answers these, because it has the blobs and knows the time of retention. They only come here
+            // The server handles these, because it has the blobs and knows the time of retention. They only come here
             // if a server that was passing them on has taken the queue over meanwhile.
             Request::Collect | Request::Leftovers => Ok(Reply::Refused(
                 "the queue has just moved to another process, and nothing was removed; repeat the request".to_owned(),
@@ -646,6 +646,11 @@ fn write(records: &mut dyn Records, key: &[u8], value: &impl Serialize) -> Resul
 impl Transaction<'_> {
     fn item(&self, id: &str) -> Result<Option<Item>> {
         read(self.records, &key::item(id))
+    }
+
+    /// The item that an entry of the index names.
+    fn indexed_item(&self, id: &[u8]) -> Result<Item> {
+        self.item(str::from_utf8(id)?)?.context(MISSING_ITEM)
     }
 
     /// The record of a submission, to change it.

@@ -1,7 +1,7 @@
-//! The thread that owns the queue. It answers requests in groups.
+//! The thread that owns the queue. It handles requests in batches.
 //!
-//! All requests of a group are handled in one transaction. While this transaction is being written to the disk,
-//! the requests of the next group arrive. A response is sent when its transaction is on the disk.
+//! All requests of a batch are handled in one transaction. While this transaction is being written to the disk,
+//! the requests of the next batch arrive. A response is sent when its transaction is on the disk.
 //!
 //! If there is no item for a worker, its request waits here. The worker gets the first item that another
 //! transaction makes ready.
@@ -171,19 +171,7 @@ impl QueueThread {
             let pause = self.pause_until(due_ms);
             let sleep_started = Instant::now();
             let first = match self.messages.recv_timeout(pause) {
-                Ok(Message::Ask(first)) => Some(first),
-                Ok(Message::Export(export)) => {
-                    self.exports.push(export);
-                    None
-                }
-                Ok(Message::WaitingWorkers(response)) => {
-                    self.tell_waiting_workers(response);
-                    None
-                }
-                Ok(Message::End(end)) => {
-                    self.end = Some(end);
-                    None
-                }
+                Ok(message) => self.receive(message),
                 Err(RecvTimeoutError::Timeout) => None,
                 Err(RecvTimeoutError::Disconnected) => return,
             };
@@ -217,6 +205,17 @@ impl QueueThread {
         }
     }
 
+    /// Returns the request in a message. Other messages are handled here, or noted for after the transaction.
+    fn receive(&mut self, message: Message) -> Option<PendingRequest> {
+        match message {
+            Message::Ask(request) => return Some(request),
+            Message::Export(export) => self.exports.push(export),
+            Message::WaitingWorkers(response) => self.list_waiting_workers(response),
+            Message::End(end) => self.end = Some(end),
+        }
+        None
+    }
+
     /// Writes all records for another thread.
     fn export(&mut self, pending: PendingExport) {
         self.is_saved_for_good |= pending.is_last;
@@ -233,7 +232,7 @@ impl QueueThread {
         }
     }
 
-    fn tell_waiting_workers(&self, response: oneshot::Sender<WaitingWorkers>) {
+    fn list_waiting_workers(&self, response: oneshot::Sender<WaitingWorkers>) {
         let connected = self
             .waiting_workers
             .iter()
@@ -264,12 +263,7 @@ impl QueueThread {
         while batch.len() < BATCH_MAX
             && let Ok(next) = self.messages.try_recv()
         {
-            match next {
-                Message::Ask(next) => batch.push(next),
-                Message::Export(export) => self.exports.push(export),
-                Message::WaitingWorkers(response) => self.tell_waiting_workers(response),
-                Message::End(end) => self.end = Some(end),
-            }
+            batch.extend(self.receive(next));
         }
         batch
     }
@@ -399,7 +393,7 @@ impl QueueThread {
         self.store.repair(&|| self.heartbeat.beat())
     }
 
-    /// Tells the readers and the notifier what a transaction has changed.
+    /// Publishes the changes of a transaction to readers and to the notifier.
     fn publish(&mut self, status: Status) {
         if self.latest.error().is_some() {
             self.latest.service.send_replace(Service::Here);
@@ -481,7 +475,7 @@ impl QueueThread {
     }
 }
 
-/// Answers requests with an error.
+/// Responds to requests with an error.
 fn refuse(responses: impl IntoIterator<Item = ReplySender>, reason: &str) {
     for response in responses {
         // The caller may have gone.

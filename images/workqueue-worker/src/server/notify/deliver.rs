@@ -14,7 +14,7 @@ use retry_policy::RetryPolicy;
 use tracing::{info, warn};
 
 use crate::protocol::reply::{Pending, ReplyReceiver, ReplyTo};
-use crate::worker::exec::{Ended, ExecTarget, Log, Stop, Task};
+use crate::worker::exec::{Ended, ExecTarget, Record, Stop, Task};
 
 const LOG_TARGET: &str = "workqueue_worker::notify::deliver";
 /// Longest time for a command or a webhook.
@@ -58,19 +58,19 @@ impl Notifier {
         }
     }
 
-    /// Delivers events until the queue ends. `news` says that there are events.
-    pub(crate) fn run(mut self, news: &Receiver<()>) {
+    /// Delivers events until the queue ends. A message on `wakeups` signals new events.
+    pub(crate) fn run(mut self, wakeups: &Receiver<()>) {
         loop {
             let retries = self.failing.values().map(|failing| failing.retry_at);
             let received = match retries.min() {
-                Some(at) => news.recv_timeout(at.saturating_duration_since(Instant::now())),
-                None => news.recv().map_err(|_| RecvTimeoutError::Disconnected),
+                Some(at) => wakeups.recv_timeout(at.saturating_duration_since(Instant::now())),
+                None => wakeups.recv().map_err(|_| RecvTimeoutError::Disconnected),
             };
             if received == Err(RecvTimeoutError::Disconnected) {
                 return;
             }
-            // One look at the events answers all news that have come.
-            while news.try_recv().is_ok() {}
+            // One read of the events covers all pending wake-ups.
+            while wakeups.try_recv().is_ok() {}
             while self.deliver_some() {}
         }
     }
@@ -135,7 +135,7 @@ impl Notifier {
     }
 }
 
-/// Sends a notification for a process that is about to end. After a failure, there are two more attempts.
+/// Sends a notification for a process that is about to exit. After a failure, there are two more attempts.
 ///
 /// # Errors
 /// All attempts have failed. This is the error of the last one.
@@ -188,14 +188,14 @@ fn run_command(command: &[String], event: &Event) -> Result<()> {
         timeout: Some(TIMEOUT),
         grace: GRACE,
     };
-    let mut log = Log::default();
+    let mut record = Record::default();
     let ended = task
-        .run(&ExecTarget::Here, &*Stop::new()?, &mut log)
+        .run_and_record(&ExecTarget::Here, &*Stop::new()?, &mut record)
         .with_context(|| format!("the worker could not run the notification command {program}; check its limits of processes and open files"))?;
     match ended {
         Ended::Exit(0) => Ok(()),
         Ended::Exit(code) => {
-            let output = log.end(LOG_BYTES);
+            let output = record.log.end(LOG_BYTES);
             bail!(
                 "the notification command {program} exited with code {code}: {}",
                 output.trim()

@@ -1,19 +1,18 @@
 //! Moves the outputs of a command to the directory `publish`, without replacing files that must stay.
 //!
 //! A stage with `replace: true` may replace the results of earlier submissions, but two files of one submission
-//! must not have the same result: the second one would replace the first without a word. So each published file
-//! has an attribute that says from which submission and file it came. File systems without attributes cannot
-//! tell this.
+//! must not have the same result: the second one would silently replace the first. So each published file
+//! has an attribute that says from which submission and file it came. File systems without attributes cannot detect
+//! this.
 
 use std::fs::{self, File as Open};
 use std::io::Read;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use queue::Item;
-use queue::name::encoded;
+use queue::name::encoded_path;
 use rustix::fs::{CWD, RenameFlags, XattrFlags, getxattr, link, rename, renameat_with, setxattr};
 use rustix::io::Errno;
 
@@ -98,7 +97,7 @@ pub(super) fn publish(
         moved?;
     }
     member.add(to);
-    Ok(encoded(to.as_os_str().as_bytes()))
+    Ok(encoded_path(to))
 }
 
 fn copy(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<()> {

@@ -1,22 +1,22 @@
 //! Sends a command with its open files through a Unix socket, to a supervisor or to a shim.
 //!
-//! A message is the length of an [`SpawnRequest`] in four bytes, and the order as JSON. Shims of all versions read this format.
+//! A message is the length of a [`SpawnRequest`] in four bytes, and the request as JSON. Shims of all versions read
+//! this format.
 
 use std::ffi::OsString;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::net::UnixStream;
-use std::path::Path;
 
-use queue::name::{decoded, encoded};
+use queue::name::{decoded, encoded, encoded_path};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
 use super::{Spawn, descriptors};
 
-/// Longest order. Linux does not accept as many arguments and variables.
-const ORDER_BYTES_MAX: u32 = 64 * 1024 * 1024;
+/// Maximum size of a request. Linux does not accept as many arguments and variables.
+const REQUEST_BYTES_MAX: u32 = 64 * 1024 * 1024;
 
 /// A [`Spawn`] as text.
 #[derive(Deserialize, Serialize)]
@@ -29,15 +29,14 @@ struct SpawnRequest {
 
 impl From<&Spawn> for SpawnRequest {
     fn from(spawn: &Spawn) -> Self {
-        let text = |path: &Path| encoded(path.as_os_str().as_bytes());
         let words = spawn.words.iter().map(|word| encoded(word.as_bytes()));
         let env = spawn
             .env
             .iter()
             .map(|(name, value)| (name.clone(), encoded(value.as_bytes())));
         Self {
-            stdin: text(&spawn.stdin),
-            stdout: text(&spawn.stdout),
+            stdin: encoded_path(&spawn.stdin),
+            stdout: encoded_path(&spawn.stdout),
             words: words.collect(),
             env: env.collect(),
         }
@@ -85,7 +84,7 @@ pub(super) fn receive<const FILES: usize>(
     }
     socket.read_exact(&mut length[received..])?;
     let length = u32::from_be_bytes(length);
-    if length > ORDER_BYTES_MAX {
+    if length > REQUEST_BYTES_MAX {
         return Err(ErrorKind::InvalidData.into());
     }
 

@@ -1,6 +1,6 @@
 //! Finds the Redis server that has the queue, and repeats calls that another server or a later attempt can serve.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -13,14 +13,14 @@ use settings::{ConfigError, Location, read_text};
 use super::certificates::{Connector, TlsSettings, explain};
 use super::connection::{Connection, RESPONSE_TIMEOUT};
 use super::requirements::{Info, UnsuitableServer};
-use super::url::{Kind, RedisUrl};
+use super::url::Kind;
 use super::{Durability, RedisConfig, TemporaryError, keys};
 
 /// Pause before a call is repeated.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Time between two questions to Sentinel whether the server still is the primary.
+/// Interval at which Sentinel is queried to confirm the primary.
 const CONFIRM_EVERY: Duration = Duration::from_secs(1);
-/// Pause after Sentinel has not responded. Each such question may hold up the queue for seconds.
+/// Pause after Sentinel has not responded. Each such query may block the queue for seconds.
 const CONFIRM_AFTER_ERROR: Duration = Duration::from_secs(5);
 /// Time between two checks of the server's settings, which `CONFIG SET` can change at any time.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -31,13 +31,9 @@ const PASSWORD_BYTES_MAX: u64 = 64 * 1024;
 
 /// The server that has the queue, and the connection to it.
 pub(super) struct Server {
-    url: RedisUrl,
-    password_file: Option<PathBuf>,
-    sentinel_user: Option<String>,
-    sentinel_password_file: Option<PathBuf>,
+    config: RedisConfig,
     /// `None` without TLS.
     connector: Option<Connector>,
-    durability: Durability,
     /// A key of the queue. In a cluster, a command with it leads to the node that has the queue.
     key: String,
     connection: Option<Connection>,
@@ -45,17 +41,17 @@ pub(super) struct Server {
     checked: Option<Instant>,
     /// The node to which the cluster has referred.
     node: Option<(String, u16)>,
-    /// Whether this node only answers the next call, because it is just taking over the queue's part of the keys.
-    is_asked_once: bool,
-    /// Position of the host in the URL that is asked first.
+    /// Whether this node accepts only the next call, because it is just taking over the queue's part of the keys.
+    needs_asking: bool,
+    /// Position of the host in the URL that is tried first.
     next_host: usize,
     /// When a call has last failed, or has led to another server.
     last_interruption: Option<Instant>,
     /// The primary server that Sentinel has named last.
     primary: Option<(String, u16)>,
-    /// When Sentinel is asked again whether this server still is the primary.
+    /// When Sentinel is next queried to confirm the primary.
     confirm_at: Instant,
-    /// Set by another thread when the process ends. Calls are not repeated then.
+    /// Set by another thread when the process exits. Calls are not repeated then.
     pub(super) is_ending: Arc<AtomicBool>,
 }
 
@@ -76,16 +72,12 @@ impl Server {
         let connector = config.url.has_tls.then(|| Connector::new(&config.tls));
         Ok(Self {
             connector: connector.transpose()?,
-            sentinel_user: config.sentinel_user.clone(),
-            sentinel_password_file: config.sentinel_password_file.clone(),
-            url: config.url.clone(),
-            password_file: config.password_file.clone(),
-            durability: config.durability,
+            config: config.clone(),
             key: keys::description(&config.prefix),
             connection: None,
             checked: None,
             node: None,
-            is_asked_once: false,
+            needs_asking: false,
             next_host: 0,
             last_interruption: None,
             primary: None,
@@ -113,7 +105,7 @@ impl Server {
         call: impl Fn(&mut Connection) -> RedisResult<T>,
     ) -> Result<T> {
         let until = Instant::now() + within;
-        if self.is_asked_once {
+        if self.needs_asking {
             self.disconnect();
         }
         self.confirm_primary();
@@ -126,7 +118,7 @@ impl Server {
                     self.disconnect();
                     return Err(UnsuitableServer(format!(
                         "the Redis server {} {objection}",
-                        self.url
+                        self.config.url
                     ))
                     .into());
                 }
@@ -143,7 +135,7 @@ impl Server {
                 let error = explain(error.to_string());
                 return Err(anyhow!(
                     "the Redis server {} returned an error: {error}",
-                    self.url
+                    self.config.url
                 ));
             }
             if self.node.is_some() && referrals < REFERRALS_MAX {
@@ -156,7 +148,10 @@ impl Server {
                 } else {
                     explain(error.to_string())
                 };
-                let message = format!("the Redis server {} cannot be used: {reason}", self.url);
+                let message = format!(
+                    "the Redis server {} cannot be used: {reason}",
+                    self.config.url
+                );
                 return Err(TemporaryError(message).into());
             }
             thread::park_timeout(PAUSE);
@@ -170,7 +165,7 @@ impl Server {
             return Ok(None);
         }
         let info = Info(cmd("INFO").query(self.connection()?)?);
-        let Some(objection) = info.objection(self.durability) else {
+        let Some(objection) = info.objection(self.config.durability) else {
             self.checked = Some(Instant::now());
             return Ok(None);
         };
@@ -187,13 +182,13 @@ impl Server {
         use ServerErrorKind::{
             Ask, BusyLoading, ClusterDown, MasterDown, Moved, ReadOnly, TryAgain,
         };
-        let (asked_host, _) = self.node.as_ref().unwrap_or(self.host());
-        let node = referred_node(error, asked_host);
+        let (current_host, _) = self.node.as_ref().unwrap_or(self.host());
+        let node = referred_node(error, current_host);
         self.disconnect();
         match error.kind() {
             ErrorKind::Server(Moved | Ask) => {
                 self.node = node;
-                self.is_asked_once = error.kind() == ErrorKind::Server(Ask);
+                self.needs_asking = error.kind() == ErrorKind::Server(Ask);
                 true
             }
             ErrorKind::Server(BusyLoading | ClusterDown | MasterDown | ReadOnly | TryAgain)
@@ -217,13 +212,13 @@ impl Server {
     /// Leaves a server that Sentinel does not name any more. After a planned failover, the old primary accepts changes
     /// for several seconds, and then drops them.
     fn confirm_primary(&mut self) {
-        let Kind::Sentinel { group } = &self.url.kind else {
+        let Kind::Sentinel { group } = &self.config.url.kind else {
             return;
         };
         if self.connection.is_none() || Instant::now() < self.confirm_at {
             return;
         }
-        let Ok(primary) = self.ask_for_primary(&group.clone()) else {
+        let Ok(primary) = self.query_primary(&group.clone()) else {
             self.next_host += 1;
             self.confirm_at = Instant::now() + CONFIRM_AFTER_ERROR;
             return;
@@ -235,16 +230,16 @@ impl Server {
         }
     }
 
-    /// The host of the URL that is asked for the queue.
+    /// The host of the URL that is contacted for the queue.
     fn host(&self) -> &(String, u16) {
-        &self.url.hosts[self.next_host % self.url.hosts.len()]
+        &self.config.url.hosts[self.next_host % self.config.url.hosts.len()]
     }
 
     fn disconnect(&mut self) {
         self.connection = None;
         self.checked = None;
         self.node = None;
-        self.is_asked_once = false;
+        self.needs_asking = false;
     }
 
     /// The open connection, or a new one.
@@ -257,20 +252,20 @@ impl Server {
 
     /// The connection, prepared for one command with a key of the queue.
     fn connection_for_key(&mut self) -> RedisResult<&mut Connection> {
-        let is_asked_once = self.is_asked_once;
+        let needs_asking = self.needs_asking;
         let connection = self.connection()?;
-        if is_asked_once {
+        if needs_asking {
             cmd("ASKING").exec(connection)?;
         }
         Ok(connection)
     }
 
     fn connect(&mut self) -> RedisResult<Connection> {
-        let address = match (self.node.clone(), self.url.kind.clone()) {
+        let address = match (self.node.clone(), self.config.url.kind.clone()) {
             (Some(node), _) => node,
             (None, Kind::Single | Kind::Cluster) => self.host().clone(),
             (None, Kind::Sentinel { group }) => {
-                let primary = self.ask_for_primary(&group)?;
+                let primary = self.query_primary(&group)?;
                 self.primary = Some(primary.clone());
                 primary
             }
@@ -278,17 +273,19 @@ impl Server {
         let mut connection = self.connect_to(&address)?;
         if let Some(password) = self.password()? {
             let mut login = cmd("AUTH");
-            login.arg(&self.url.user).arg(password);
+            login.arg(&self.config.url.user).arg(password);
             login.exec(&mut connection)?;
         }
-        if self.url.database != 0 {
-            cmd("SELECT").arg(self.url.database).exec(&mut connection)?;
+        if self.config.url.database != 0 {
+            cmd("SELECT")
+                .arg(self.config.url.database)
+                .exec(&mut connection)?;
         }
         Ok(connection)
     }
 
-    /// Asks Sentinel for the address of the primary server.
-    fn ask_for_primary(&mut self, group: &str) -> RedisResult<(String, u16)> {
+    /// Queries Sentinel for the address of the primary server.
+    fn query_primary(&mut self, group: &str) -> RedisResult<(String, u16)> {
         let mut command = cmd("SENTINEL");
         command.arg("get-master-addr-by-name").arg(group);
         let mut sentinel = self.connect_to(&self.host().clone())?;
@@ -308,12 +305,12 @@ impl Server {
 
     /// Logs in with the user and the password for Sentinel, or else with those of the servers.
     fn log_in_to_sentinel(&mut self, sentinel: &mut Connection) -> RedisResult<()> {
-        let own_user = self.sentinel_user.as_ref();
+        let own_user = self.config.sentinel_user.as_ref();
         let mut login = cmd("AUTH");
-        match &self.sentinel_password_file {
+        match &self.config.sentinel_password_file {
             Some(path) => login.arg(own_user).arg(read_password(path)?),
             None => login
-                .arg(own_user.or(self.url.user.as_ref()))
+                .arg(own_user.or(self.config.url.user.as_ref()))
                 .arg(self.password()?.unwrap_or_default()),
         };
         match login.exec(sentinel) {
@@ -330,20 +327,20 @@ impl Server {
 
     fn connect_to(&mut self, address: &(String, u16)) -> RedisResult<Connection> {
         Ok(match &mut self.connector {
-            Some(connector) => connector.connect(address, &self.url.hosts)?,
+            Some(connector) => connector.connect(address, &self.config.url.hosts)?,
             None => Connection::plain(address)?,
         })
     }
 
     /// The current password. Its file may have changed since the last connection.
     fn password(&self) -> RedisResult<Option<String>> {
-        match &self.password_file {
+        match &self.config.password_file {
             Some(path) => read_password(path).map(Some),
-            None => Ok(self.url.password.clone()),
+            None => Ok(self.config.url.password.clone()),
         }
     }
 
-    /// Waits until the last call is stored as `--redis-durability` says.
+    /// Waits until the last call is stored as `--redis-durability` requires.
     ///
     /// # Errors
     /// The call was not stored before the deadline.
@@ -360,7 +357,7 @@ impl Server {
             };
             let message = format!(
                 "the Redis server {} has not stored the last change as --redis-durability demands: {reason}",
-                self.url
+                self.config.url
             );
             return Err(TemporaryError(message).into());
         }
@@ -373,7 +370,7 @@ impl Server {
             return Err((ErrorKind::Io, "the connection was closed").into());
         };
         let limit_ms = (RESPONSE_TIMEOUT / 4).as_millis() as u64;
-        match self.durability {
+        match self.config.durability {
             Durability::Async => Ok(None),
             Durability::Replicas(expected) => {
                 let replicas: u32 = cmd("WAIT").arg(expected).arg(limit_ms).query(connection)?;
@@ -401,9 +398,9 @@ fn read_password(path: &Path) -> RedisResult<String> {
 
 /// Reads the node in a response such as `MOVED 3999 10.0.0.1:6379`. If the host is empty, it is that of the node which
 /// has responded.
-fn referred_node(error: &RedisError, asked_host: &str) -> Option<(String, u16)> {
+fn referred_node(error: &RedisError, current_host: &str) -> Option<(String, u16)> {
     let (address, _) = error.redirect_node()?;
     let (host, port) = address.rsplit_once(':')?;
-    let host = if host.is_empty() { asked_host } else { host };
+    let host = if host.is_empty() { current_host } else { host };
     Some((host.to_owned(), port.parse().ok()?))
 }

@@ -1,4 +1,4 @@
-//! The way of files through the stages, from their submission on. Stages without a command pass them on
+//! Routes submitted files through the stages. Stages without a command pass them on
 //! at once.
 
 use anyhow::Result;
@@ -112,7 +112,7 @@ impl Transaction<'_> {
         Ok(Reply::Submitted(receipt))
     }
 
-    /// Says why the submission `run` cannot take an item. A closed one accepts repeated requests, whose responses
+    /// Returns why the submission `run` cannot take an item. A closed one accepts repeated requests, whose responses
     /// may have been lost.
     fn why_refused(
         &self,
@@ -265,7 +265,7 @@ impl Transaction<'_> {
             return Ok(());
         };
         if let Some(run) = self.run(&item.run)? {
-            *run.ended(state) += 1;
+            *run.count(state) += 1;
         }
         let now = self.now;
         self.set_state(stage, &mut item, state, now)
@@ -278,8 +278,7 @@ impl Transaction<'_> {
         }
         let pipeline = self.queue.pipeline.clone();
         let at = &pipeline.stages[stage];
-        self.queue.summary.next += 1;
-        item.number = self.queue.summary.next;
+        item.number = self.next_sequence();
         item.stage.clone_from(&at.name);
         item.created_ms = self.now;
         item.epoch = self.queue.summary.epoch_min;
@@ -288,7 +287,7 @@ impl Transaction<'_> {
     }
 }
 
-/// Stands for a whole submission among those who may send more to a group.
+/// A placeholder item for a whole submission, which groups wait for while it is open.
 pub(super) fn whole(run: &str) -> Item {
     Item {
         run: run.to_owned(),

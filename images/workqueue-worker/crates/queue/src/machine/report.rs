@@ -213,7 +213,7 @@ impl Transaction<'_> {
         self.enqueue(at, item)
     }
 
-    /// Puts an item into a final state, and tells its submission and its groups.
+    /// Puts an item into a final state, and updates its submission and its groups.
     pub(super) fn finish(&mut self, stage: usize, mut item: Item, state: State) -> Result<()> {
         self.release_key(stage, &mut item)?;
         item.due_ms = 0;
@@ -222,7 +222,7 @@ impl Transaction<'_> {
         if let Some(run) = self.run(&item.run)? {
             run.left = run.left.saturating_sub(1);
             run.changed_ms = now;
-            *run.ended(state) += 1;
+            *run.count(state) += 1;
         }
         match state {
             State::Dead => self.leave_groups(stage, &item, |on_dead| on_dead != OnDead::Wait),
