@@ -361,9 +361,16 @@ impl Queue {
     fn apply(&mut self, records: &mut dyn Records, request: Request, now: u64) -> Result<Reply> {
         let mut transaction = self.transaction(records, now);
         if let Request::Requeue(choice) | Request::Cancel(choice) | Request::List(choice) = &request
-            && let Some(reason) = transaction.why_invalid(choice)?
+            && let Some(id) = transaction.unknown_item(&choice.ids)?
         {
-            return Ok(Reply::Refused(reason));
+            return Ok(Reply::Refused(format!("there is no item {id}")));
+        }
+        // A change that matches nothing would look like a success. A list of an unknown stage is simply empty.
+        if let Request::Requeue(choice) | Request::Cancel(choice) = &request
+            && let Some(stage) = &choice.stage
+            && !transaction.knows_stage(stage)
+        {
+            return Ok(Reply::Refused(transaction.unknown_stage(stage)));
         }
         if let Request::Report(reports) = &request
             && let Some(report) = reports.iter().find(|report| !report.is_valid())

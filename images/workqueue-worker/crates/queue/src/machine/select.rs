@@ -49,27 +49,25 @@ fn has_name(item: &Item, text: &str) -> bool {
 }
 
 impl Transaction<'_> {
-    /// Returns the error message for a choice that names an unknown item or stage.
-    pub(super) fn why_invalid(&self, choice: &Choice) -> Result<Option<String>> {
-        for id in &choice.ids {
+    /// Returns the first id for which the queue has no item.
+    pub(super) fn unknown_item<'a>(&self, ids: &'a [String]) -> Result<Option<&'a String>> {
+        for id in ids {
             if self.records.get(&key::item(id))?.is_none() {
-                return Ok(Some(format!("there is no item {id}")));
+                return Ok(Some(id));
             }
         }
-        match &choice.stage {
-            Some(name) if !self.knows_stage(name) => Ok(Some(self.unknown_stage(name))),
-            _ => Ok(None),
-        }
+        Ok(None)
     }
 
     /// Whether a stage is in the pipeline, or was removed from it and still has stored items.
-    fn knows_stage(&self, name: &str) -> bool {
+    pub(super) fn knows_stage(&self, name: &str) -> bool {
         let mut records = self.queue.summary.stages.iter();
         self.queue.pipeline.index(name).is_some()
             || records.any(|record| record.name == name && record.counts.iter().sum::<u64>() > 0)
     }
 
-    fn unknown_stage(&self, name: &str) -> String {
+    /// The error message for an unknown stage.
+    pub(super) fn unknown_stage(&self, name: &str) -> String {
         let stages = self.queue.pipeline.stages.iter();
         unknown_stage_message(name, stages.map(|stage| stage.name.as_str()))
     }

@@ -619,7 +619,7 @@ fn a_removed_stage_is_known_only_if_it_has_stored_items() {
         stage: Some(stage.to_owned()),
         ..Choice::default()
     };
-    for request in [Request::Requeue, Request::Cancel, Request::List] {
+    for request in [Request::Requeue, Request::Cancel] {
         for name in ["new", "used"] {
             let reply = bench.ask(request(choice(name)));
             assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
