@@ -239,5 +239,13 @@ fn has_token(headers: &HeaderMap, file: &WatchedFile<Secret>) -> bool {
 /// Parses bytes as the body of every call, for fuzzing.
 #[cfg(feature = "fuzzing")]
 pub fn parse_any(bytes: &[u8]) {
-    handlers::parse_any(bytes);
+    use request::{AcquireBody, CheckBody, RenewBody, RenewalsBody, ResignBody, parse};
+
+    if let Ok(body) = parse::<AcquireBody>(bytes) {
+        let _ = body.candidacy("e".into(), Duration::from_secs(1));
+    }
+    let _ = parse::<RenewBody>(bytes);
+    let _ = parse::<RenewalsBody>(bytes).map(|body| body.check());
+    let _ = parse::<ResignBody>(bytes).map(|body| body.check());
+    let _ = parse::<CheckBody>(bytes);
 }

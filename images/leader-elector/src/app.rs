@@ -92,22 +92,19 @@ fn load(early_signal: &EarlySignal) -> Result<Invocation<Args>, LoadError> {
 }
 
 fn dispatch(loaded: &Loaded<Args>, early_signal: &EarlySignal) -> anyhow::Result<ExitCode> {
+    let args = &loaded.args;
+    let effective = &loaded.effective;
     if let Subcommand::Other(name, matches) = &loaded.subcommand {
         return match name.as_str() {
             "exec" => {
-                let config = ExecConfig::load(
-                    &loaded.args,
-                    &loaded.effective,
-                    matches,
-                    &ProcessEnvironment,
-                )?;
+                let config = ExecConfig::load(args, effective, matches, &ProcessEnvironment)?;
                 exec::main(&config, &loaded.shared, early_signal)
             }
             "install" => install(matches),
             _ => write_docs(matches),
         };
     }
-    let config = Config::load(&loaded.args, &loaded.effective, &ProcessEnvironment)?;
+    let config = Config::load(args, effective, &ProcessEnvironment)?;
     offline::check_files(&config)?;
     match loaded.subcommand {
         Subcommand::Check(_) => offline::summarize(loaded, &config),
@@ -230,6 +227,7 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
 }
 
 async fn bind_backend(config: &Config) -> anyhow::Result<(LeaseStore, Arc<dyn Backend>)> {
+    let id = Arc::clone(&config.agent.id);
     Ok(match &config.backend {
         BackendConfig::Raft(raft) => {
             let group = Group::bind(config, raft).await?;
@@ -238,20 +236,14 @@ async fn bind_backend(config: &Config) -> anyhow::Result<(LeaseStore, Arc<dyn Ba
         }
         BackendConfig::Single { token_floor } => {
             let base = raft_leases::token_base().max(*token_floor);
-            let single = Single::new(Arc::clone(&config.agent.id), base);
+            let single = Single::new(id, base);
             (LeaseStore::Single(Arc::clone(&single)), single)
         }
-        BackendConfig::Etcd(etcd) => (
-            LeaseStore::Remote,
-            Arc::new(Etcd::start(etcd, Arc::clone(&config.agent.id))?),
-        ),
+        BackendConfig::Etcd(etcd) => (LeaseStore::Remote, Arc::new(Etcd::start(etcd, id)?)),
         BackendConfig::Kubernetes(kubernetes) => {
-            let id = Arc::clone(&config.agent.id);
             let default = Arc::clone(&config.agent.elections[0]);
-            (
-                LeaseStore::Remote,
-                Arc::new(Kubernetes::start(kubernetes, id, default)?),
-            )
+            let backend = Kubernetes::start(kubernetes, id, default)?;
+            (LeaseStore::Remote, Arc::new(backend))
         }
     })
 }

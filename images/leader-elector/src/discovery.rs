@@ -8,7 +8,7 @@ mod list;
 mod tests;
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::config::{DiscoveryConfig, PEERS_MAX};
+use crate::names::join_host_port;
 pub(crate) use list::parse;
 
 /// Pause between two reads of the file. Kubernetes updates files in volumes about once a minute.
@@ -39,17 +40,7 @@ pub(crate) struct Target {
 #[derive(Debug)]
 pub(crate) struct Discovery {
     targets: watch::Sender<Vec<Target>>,
-    source: Source,
-}
-
-/// Kind of a source.
-#[derive(Debug)]
-enum Source {
-    /// A list that does not change.
-    Fixed,
-    /// A DNS name with the addresses of all members, as host:port.
-    Name(String),
-    File(PathBuf),
+    config: DiscoveryConfig,
 }
 
 // === impl Discovery ===
@@ -58,30 +49,20 @@ impl Discovery {
     /// Creates the source that the configuration names. A template gets `expect` members.
     #[must_use]
     pub(crate) fn new(config: &DiscoveryConfig, expect: u16) -> Self {
-        let (targets, source) = match config {
+        let targets = match config {
             DiscoveryConfig::Static(peers) => {
                 let target = |peer: &crate::config::PeerConfig| Target {
                     name: Some(Arc::clone(&peer.name)),
                     address: peer.address.clone(),
                 };
-                (peers.iter().map(target).collect(), Source::Fixed)
+                peers.iter().map(target).collect()
             }
-            DiscoveryConfig::Template(template) => {
-                (template_targets(template, expect), Source::Fixed)
-            }
-            DiscoveryConfig::Dns { host, port } => {
-                let host = if host.contains(':') {
-                    format!("[{host}]")
-                } else {
-                    host.clone()
-                };
-                (Vec::new(), Source::Name(format!("{host}:{port}")))
-            }
-            DiscoveryConfig::File(path) => (Vec::new(), Source::File(path.clone())),
+            DiscoveryConfig::Template(template) => template_targets(template, expect),
+            DiscoveryConfig::Dns { .. } | DiscoveryConfig::File(_) => Vec::new(),
         };
         Self {
             targets: watch::Sender::new(targets),
-            source,
+            config: config.clone(),
         }
     }
 
@@ -93,10 +74,12 @@ impl Discovery {
 
     /// Keeps the addresses up to date. Never returns.
     pub(crate) async fn run(self) {
-        let Self { targets, source } = self;
-        match source {
-            Source::Fixed => std::future::pending().await,
-            Source::Name(name) => {
+        let Self { targets, config } = self;
+        match config {
+            DiscoveryConfig::Static(_) | DiscoveryConfig::Template(_) => {
+                std::future::pending().await
+            }
+            DiscoveryConfig::Dns { host, port } => {
                 let target = |address: SocketAddr| Target {
                     name: None,
                     address: address.to_string(),
@@ -107,11 +90,11 @@ impl Discovery {
                     let addresses = addresses.into_iter().take(PEERS_MAX);
                     publish(&targets, addresses.map(target).collect());
                 };
-                resolver::Name::new(&name)
+                resolver::Name::new(&join_host_port(&host, port))
                     .follow(LOOKUP_PAUSE, publish_addresses)
                     .await;
             }
-            Source::File(path) => follow_file(&path, &targets).await,
+            DiscoveryConfig::File(path) => follow_file(&path, &targets).await,
         }
     }
 }

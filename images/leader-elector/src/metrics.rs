@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use management::{Families, Metric, Traffic, TrafficKind, TrafficSource};
+use raft_leases::Boottime;
 
 use crate::agent::{Agent, AgentConfig, HeldLease};
 use crate::api::{Api, ApiConfig};
@@ -79,38 +80,32 @@ fn parts_without_values() -> Parts {
 
 impl Parts {
     fn leases(&self, all: &mut Families) {
-        let now = raft_leases::Boottime::now();
         let elections = self.agent.config().elections.iter();
         let held_leases: Vec<_> = elections
             .map(|name| (&**name, self.agent.held_lease(name)))
             .collect();
+        // An election that this sidecar does not lead has the value 0.
+        let samples = |value: fn(&HeldLease) -> f64| {
+            let leases = held_leases.iter();
+            leases.map(move |(name, held)| ([*name], held.as_ref().map_or(0.0, value)))
+        };
         all.gauges(
             "leader_elector_is_leader",
             &["election"],
             "1 while this sidecar's application leads the election, otherwise 0",
-            held_leases
-                .iter()
-                .map(|(name, held)| ([*name], held.is_some())),
+            samples(|_| 1.0),
         );
         all.gauges(
             "leader_elector_token",
             &["election"],
             "Fencing token of this sidecar's lease; 0 while not leading",
-            held_leases
-                .iter()
-                .map(|(name, held)| ([*name], held.as_ref().map_or(0, |it| it.lease.token))),
+            samples(|held| held.lease.token as f64),
         );
-        let valid_seconds = |held: &Option<HeldLease>| {
-            held.as_ref()
-                .map_or(0.0, |held| held.valid_for(now).as_secs_f64())
-        };
         all.gauges(
             "leader_elector_valid_seconds",
             &["election"],
             "Time until this sidecar's lease expires; 0 while not leading",
-            held_leases
-                .iter()
-                .map(|(name, held)| ([*name], valid_seconds(held))),
+            samples(|held| held.valid_for(Boottime::now()).as_secs_f64()),
         );
         let agent = self.agent.counters();
         all.gauge(
@@ -156,16 +151,14 @@ impl Parts {
 
     fn requests(&self, all: &mut Families) {
         let api = self.api.counters();
-        let [succeeded, refused, failed] =
-            [&api.succeeded, &api.refused, &api.failed].map(|count| count.load(Ordering::Relaxed));
         all.counters(
             "leader_elector_api_requests_total",
             &["result"],
             "API requests, by result: `ok`, `refused` (4xx) or `failed` (5xx)",
             [
-                (["ok"], succeeded),
-                (["refused"], refused),
-                (["failed"], failed),
+                (["ok"], &api.succeeded),
+                (["refused"], &api.refused),
+                (["failed"], &api.failed),
             ],
         );
         all.counter(
@@ -199,7 +192,7 @@ impl GroupParts {
         all.gauge(
             "leader_elector_group_conflict",
             "1 if a second Raft group was seen in the last 2 minutes (split brain), otherwise 0",
-            self.shared.has_conflict(raft_leases::Boottime::now()),
+            self.shared.has_conflict(Boottime::now()),
         );
         all.gauge(
             "leader_elector_group_term",
@@ -283,13 +276,7 @@ impl TrafficSource for Parts {
             kind: TrafficKind::Listener,
             name: name.to_owned(),
             address: address.to_owned(),
-            open: 0,
-            connections: 0,
-            bytes_in: 0,
-            bytes_out: 0,
-            messages_in: 0,
-            messages_out: 0,
-            errors: 0,
+            ..Traffic::default()
         };
         let requests = value(&api.requests);
         let mut all = vec![Traffic {
@@ -301,15 +288,13 @@ impl TrafficSource for Parts {
         }];
         if let Some(group) = &self.group {
             let counters = &group.counters;
+            let refusals = Refused::ALL.map(|reason| counters.refused(reason));
             all.push(Traffic {
                 open: value(&counters.open_in),
                 connections: value(&counters.accepted),
                 bytes_in: value(&counters.bytes_in),
                 messages_in: value(&counters.frames_in),
-                errors: Refused::ALL
-                    .iter()
-                    .map(|reason| counters.refused(*reason))
-                    .sum(),
+                errors: refusals.iter().sum(),
                 ..listener("peers", &group.listen)
             });
             all.push(Traffic {

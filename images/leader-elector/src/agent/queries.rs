@@ -28,11 +28,8 @@ impl Agent {
         token: u64,
     ) -> Result<(View, Option<u64>), Failure> {
         let view = self.read(election, Consistency::Linearizable).await?;
-        if view
-            .lease
-            .as_ref()
-            .is_some_and(|lease| lease.token == token)
-        {
+        let current_token = view.lease.as_ref().map(|lease| lease.token);
+        if current_token == Some(token) {
             return Ok((view, None));
         }
         let highest = self.backend.token_highest(election).await?;

@@ -42,12 +42,9 @@ pub(super) struct Names {
 
 impl<'s> Name<'s> {
     pub(super) fn of(seen: &'s ObservedElection) -> Self {
-        Self { name: name(seen) }
+        let name = seen.leader().map_or("", |lease| &lease.holder);
+        Self { name }
     }
-}
-
-fn name(seen: &ObservedElection) -> &str {
-    seen.leader().map_or("", |lease| &lease.holder)
 }
 
 /// The text of the original, with the space after the colon.
@@ -80,7 +77,7 @@ impl Names {
                 self.seen.changed().await.ok()?;
             }
             let seen = self.seen.borrow_and_update().clone();
-            let name = name(&seen);
+            let Name { name } = Name::of(&seen);
             if self.last_name.as_deref() == Some(name) {
                 continue;
             }

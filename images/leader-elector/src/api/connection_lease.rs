@@ -81,16 +81,13 @@ impl ConnectionLease {
                     let held_lease = held_lease.clone();
                     return Some(self.begin(held_lease).await);
                 }
-                Phase::Leading(leads) => {
-                    let next = leads.next(&self.agent, &self.election).await;
-                    match next {
-                        Ok(held_lease) => return Some(self.lease_event("renewed", &held_lease)),
-                        Err(failure) => {
-                            self.state = Phase::Over;
-                            return Some(event(Some("lost"), None, &Problem::from(failure)));
-                        }
+                Phase::Leading(leads) => match leads.next(&self.agent, &self.election).await {
+                    Ok(held_lease) => return Some(self.lease_event("renewed", &held_lease)),
+                    Err(failure) => {
+                        self.state = Phase::Over;
+                        return Some(event(Some("lost"), None, &Problem::from(failure)));
                     }
-                }
+                },
                 Phase::Over => return None,
             }
         }
@@ -117,11 +114,8 @@ impl ConnectionLease {
     }
 
     fn lease_event(&self, name: &str, held_lease: &HeldLease) -> Bytes {
-        event(
-            Some(name),
-            None,
-            &Held::new(&self.election, held_lease, Boottime::now()),
-        )
+        let held = Held::new(&self.election, held_lease, Boottime::now());
+        event(Some(name), None, &held)
     }
 
     /// Releases the lease, if there is one.

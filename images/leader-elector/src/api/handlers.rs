@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::join_all;
 use management::Slot;
@@ -64,10 +64,8 @@ impl Api {
             Call::List => self.list().await,
             Call::Name => self.name().await,
             Call::IsLeaderCompat => {
-                let leads = self
-                    .agent
-                    .held_lease(&self.agent.default_election())
-                    .is_some();
+                let election = self.agent.default_election();
+                let leads = self.agent.held_lease(&election).is_some();
                 Ok(json(StatusCode::OK, compat::is_leader(leads)))
             }
             Call::Sse => self.sse(parts).await,
@@ -96,7 +94,7 @@ impl Api {
         };
         match result {
             Ok(held_lease) => Ok(lease_response(&election, &held_lease)),
-            Err(failure) => Err(not_renewed(&self.agent, claim, failure)),
+            Err(failure) => Err(not_renewed(&self.agent, claim, &failure)),
         }
     }
 
@@ -109,10 +107,14 @@ impl Api {
         let held_leases = join_all(claims.map(|claim| self.agent.renew(claim))).await;
 
         let now = Boottime::now();
-        let results = body.renewals.iter().zip(&held_leases);
-        let results = results
-            .map(|(renewal, held_lease)| renewal_result(&self.agent, renewal, held_lease, now))
-            .collect();
+        let mut results = Vec::with_capacity(held_leases.len());
+        for (renewal, held_lease) in body.renewals.iter().zip(&held_leases) {
+            let claim = renewal.claim();
+            results.push(match held_lease {
+                Ok(held_lease) => RenewalResult::Held(Held::new(claim.election, held_lease, now)),
+                Err(failure) => RenewalResult::Problem(not_renewed(&self.agent, claim, failure)),
+            });
+        }
         Ok(ok(&RenewalResults { results }))
     }
 
@@ -239,17 +241,13 @@ impl Api {
         // A reconnecting client names its last event in the header. The query has the version from which it
         // began.
         let header = parts.headers.get("last-event-id");
-        let last_event = match header.map(|value| value.to_str()) {
+        let since = match header.map(|value| value.to_str()) {
             Some(Ok(text)) => number(Some(text), "Last-Event-ID")?,
             Some(Err(_)) => {
                 return Err(Problem::bad_request(
                     "the header Last-Event-ID must be a whole number",
                 ));
             }
-            None => None,
-        };
-        let since = match last_event {
-            Some(version) => Some(version),
             None => number(parameter(query, "since"), "since")?,
         };
         let place = self.reserve_place()?;
@@ -309,14 +307,9 @@ impl Api {
 
     fn health(&self) -> ApiResult {
         let liveness = (self.config.live)().and_then(|()| self.agent.liveness());
-        match liveness {
-            Ok(()) => Ok(ok(&Alive { live: true })),
-            Err(reason) => Err(Problem::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "not_live",
-                reason,
-            )),
-        }
+        liveness
+            .map_err(|reason| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not_live", reason))?;
+        Ok(ok(&Alive { live: true }))
     }
 
     fn ready(&self) -> ApiResult {
@@ -362,30 +355,16 @@ impl Api {
     }
 }
 
-/// Describes the result of one of several renewals.
-fn renewal_result<'s>(
-    agent: &Agent,
-    renewal: &'s Renewal,
-    held_lease: &'s Result<HeldLease, Failure>,
-    now: Boottime,
-) -> RenewalResult<'s> {
-    let claim = renewal.claim();
-    match held_lease {
-        Ok(held_lease) => RenewalResult::Held(Held::new(&renewal.election, held_lease, now)),
-        Err(failure) => RenewalResult::Problem(not_renewed(agent, claim, failure.clone())),
-    }
-}
-
-fn not_renewed(agent: &Agent, claim: Claim<'_>, failure: Failure) -> Problem {
+fn not_renewed(agent: &Agent, claim: Claim<'_>, failure: &Failure) -> Problem {
     if !failure.is_store_failure() {
-        return failure.into();
+        return failure.clone().into();
     }
     let token = agent.with_held_token(claim).token;
     let held_lease = agent
         .held_lease(claim.election)
         .filter(|it| it.lease.token == token);
     let remaining = held_lease.map_or(Duration::ZERO, |it| it.valid_for(Boottime::now()));
-    Problem::not_renewed(&failure, remaining)
+    Problem::not_renewed(failure, remaining)
 }
 
 fn lease_response(election: &str, held_lease: &HeldLease) -> Response {
@@ -402,17 +381,11 @@ fn event_stream(source: Source, parts: &Parts) -> Response {
 }
 
 fn wants_events(headers: &HeaderMap) -> bool {
-    let accept = headers
-        .get(header::ACCEPT)
-        .and_then(|value| value.to_str().ok());
-    accept.is_some_and(|accept| {
-        let kinds = accept
-            .split(',')
-            .map(|kind| kind.split(';').next().unwrap_or_default());
-        kinds
-            .map(str::trim)
-            .any(|kind| kind.eq_ignore_ascii_case(EVENT_STREAM))
-    })
+    let Some(Ok(accept)) = headers.get(header::ACCEPT).map(HeaderValue::to_str) else {
+        return false;
+    };
+    let mut kinds = accept.split(',').filter_map(|kind| kind.split(';').next());
+    kinds.any(|kind| kind.trim().eq_ignore_ascii_case(EVENT_STREAM))
 }
 
 /// Parses a number that a client may have sent. `name` is its place in the request, for the error.
@@ -426,16 +399,4 @@ fn number(text: Option<&str>, name: &str) -> Result<Option<u64>, Problem> {
             "{name} must be a whole number"
         ))),
     }
-}
-
-/// Parses bytes as the body of every call, for fuzzing.
-#[cfg(feature = "fuzzing")]
-pub(super) fn parse_any(bytes: &[u8]) {
-    if let Ok(body) = parse::<AcquireBody>(bytes) {
-        let _ = body.candidacy("e".into(), Duration::from_secs(1));
-    }
-    let _ = parse::<RenewBody>(bytes);
-    let _ = parse::<RenewalsBody>(bytes).map(|body| body.check());
-    let _ = parse::<ResignBody>(bytes).map(|body| body.check());
-    let _ = parse::<CheckBody>(bytes);
 }

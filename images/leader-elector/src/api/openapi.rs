@@ -59,7 +59,7 @@ fn document() -> Value {
 
     let mut paths = json!({});
     for row in CALLS {
-        let place = &mut paths[row.call.path][row.call.method.to_lowercase()];
+        let place = &mut paths[row.path][row.method.to_lowercase()];
         if place.is_null() {
             *place = operation(row, &mut schemas);
         } else {
@@ -87,7 +87,7 @@ fn document() -> Value {
 }
 
 fn operation(row: &Row, schemas: &mut Schemas) -> Value {
-    let call = match row.call.handler {
+    let call = match row.handler {
         Handler::Named(make) => make("name".into()),
         Handler::Plain(make) => make(),
     };
@@ -108,7 +108,7 @@ fn operation(row: &Row, schemas: &mut Schemas) -> Value {
         "operationId": name(&call),
         "parameters": parameters(row, &call),
         "responses": {
-            "200": {"description": row.call.about, "content": success},
+            "200": {"description": row.success, "content": success},
             "default": {"description": failure, "content": {JSON: {"schema": problem}}},
         },
     });
@@ -121,7 +121,7 @@ fn operation(row: &Row, schemas: &mut Schemas) -> Value {
         let content = json!({JSON: {"schema": body(&mut schemas.bodies)}});
         operation["requestBody"] = json!({"required": !may_be_empty, "content": content});
     }
-    if row.call.scope == Access::Token {
+    if row.access == Access::Token {
         // The empty alternative is for a sidecar without a token.
         operation["security"] = json!([{"token": []}, {}]);
     }
@@ -129,7 +129,7 @@ fn operation(row: &Row, schemas: &mut Schemas) -> Value {
 }
 
 fn events(row: &Row) -> Value {
-    json!({"schema": {"type": "string", "description": row.call.about}})
+    json!({"schema": {"type": "string", "description": row.success}})
 }
 
 /// The name of the function in a generated client.
@@ -197,7 +197,7 @@ fn parameters(row: &Row, call: &Call) -> Vec<Value> {
     };
 
     let mut parameters = Vec::new();
-    if matches!(row.call.handler, Handler::Named(_)) {
+    if matches!(row.handler, Handler::Named(_)) {
         parameters.push(json!({
             "in": "path",
             "name": "e",

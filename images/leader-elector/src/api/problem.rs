@@ -80,24 +80,17 @@ impl Problem {
     }
 
     pub(super) fn no_such_path() -> Self {
-        Self::new(
-            StatusCode::NOT_FOUND,
-            "not_found",
-            "the API has no such path",
-        )
+        let message = "the API has no such path";
+        Self::new(StatusCode::NOT_FOUND, "not_found", message)
     }
 
     pub(super) fn method_not_allowed(allow: &'static str) -> Self {
         let message = "this path does not accept the method of the request; the header Allow lists \
                        those that it accepts";
-        let problem = Self::new(
-            StatusCode::METHOD_NOT_ALLOWED,
-            "method_not_allowed",
-            message,
-        );
+        let status = StatusCode::METHOD_NOT_ALLOWED;
         Self {
             allow: Some(allow),
-            ..problem
+            ..Self::new(status, "method_not_allowed", message)
         }
     }
 
@@ -108,12 +101,9 @@ impl Problem {
     }
 
     pub(super) fn unauthorized() -> Self {
-        Self::new(
-            StatusCode::UNAUTHORIZED,
-            "unauthorized",
-            "the request needs the header Authorization: Bearer TOKEN, with the token of \
-             --http-token-file",
-        )
+        let message = "the request needs the header Authorization: Bearer TOKEN, with the token of \
+                       --http-token-file";
+        Self::new(StatusCode::UNAUTHORIZED, "unauthorized", message)
     }
 
     pub(super) fn not_holder(leader: Option<&Lease>) -> Self {

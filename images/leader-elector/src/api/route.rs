@@ -12,7 +12,7 @@ use axum::routing::any;
 
 use super::call::Call;
 use super::problem::Problem;
-use super::table::{Access, CALLS, ELECTION, Entry, Handler};
+use super::table::{Access, CALLS, ELECTION, Handler, Row};
 use crate::names::is_name;
 
 /// The call that a request makes and the clients that may make it, or why there is no such call.
@@ -30,32 +30,32 @@ where
     let mut router = Router::new();
     // The table has two rows for a call with two kinds of response.
     let mut paths = BTreeSet::new();
-    for row in CALLS.iter().filter(|row| paths.insert(row.call.path)) {
+    for row in CALLS.iter().filter(|row| paths.insert(row.path)) {
         let respond = respond.clone();
         let handler = any(move |parameters: PathParameters, request: Request| {
-            respond(call_of(&row.call, request.method(), parameters), request)
+            respond(call_of(row, request.method(), parameters), request)
         });
         // An empty name is an invalid name, and not an unknown path.
-        if let Some(without_name) = row.call.path.strip_suffix(ELECTION) {
+        if let Some(without_name) = row.path.strip_suffix(ELECTION) {
             router = router.route(without_name, handler.clone());
         }
-        router = router.route(row.call.path, handler);
+        router = router.route(row.path, handler);
     }
     router.fallback(move |request: Request| respond(Err(Problem::no_such_path()), request))
 }
 
-/// Makes the call for a request whose path is that of `entry`.
-fn call_of(entry: &Entry, method: &Method, parameters: PathParameters) -> Routed {
-    let call = match entry.handler {
+/// Makes the call for a request whose path is that of `row`.
+fn call_of(row: &Row, method: &Method, parameters: PathParameters) -> Routed {
+    let call = match row.handler {
         Handler::Named(make) => make(election(parameters)?),
         Handler::Plain(make) => make(),
     };
 
-    let is_read = entry.method == Method::GET;
-    if method == entry.method || (is_read && method == Method::HEAD) {
-        return Ok((call, entry.scope));
+    let is_read = row.method == Method::GET;
+    if method == row.method || (is_read && method == Method::HEAD) {
+        return Ok((call, row.access));
     }
-    let allowed = if is_read { "GET, HEAD" } else { entry.method };
+    let allowed = if is_read { "GET, HEAD" } else { row.method };
     Err(Problem::method_not_allowed(allowed))
 }
 
@@ -152,8 +152,8 @@ mod tests {
 
     #[test]
     fn only_health_checks_need_no_token() {
-        let open = CALLS.iter().filter(|row| row.call.scope == Access::Open);
-        let paths: Vec<&str> = open.map(|row| row.call.path).collect();
+        let open = CALLS.iter().filter(|row| row.access == Access::Open);
+        let paths: Vec<&str> = open.map(|row| row.path).collect();
         assert_eq!(paths, ["/healthz", "/readyz"]);
     }
 

@@ -9,9 +9,7 @@ use super::response::to_json;
 pub(super) fn event(name: Option<&str>, id: Option<u64>, data: &impl Serialize) -> Bytes {
     let mut text = String::with_capacity(256);
     if let Some(name) = name {
-        text += "event: ";
-        text += name;
-        text += "\n";
+        text.extend(["event: ", name, "\n"]);
     }
     if let Some(id) = id {
         text += &format!("id: {id}\n");
@@ -21,12 +19,9 @@ pub(super) fn event(name: Option<&str>, id: Option<u64>, data: &impl Serialize) 
     // Only metadata can contain line breaks, and these have no meaning in JSON. A line break would end
     // the event.
     let json = to_json(data);
-    bytes.extend(json.into_iter().map(|byte| {
-        if byte == b'\n' || byte == b'\r' {
-            b' '
-        } else {
-            byte
-        }
+    bytes.extend(json.into_iter().map(|byte| match byte {
+        b'\n' | b'\r' => b' ',
+        other => other,
     }));
     bytes.extend_from_slice(b"\n\n");
     bytes.into()

@@ -1,6 +1,5 @@
 //! Sets up a member of the group of sidecars, with its store, its connections and its driver.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,7 +32,6 @@ pub(super) struct Group {
     discovery: Discovery,
     mailbox: Mailbox,
     shared: Arc<Shared>,
-    listen: SocketAddr,
     backend: Arc<Raft>,
     follows_pods: bool,
     lists_everyone: bool,
@@ -85,15 +83,8 @@ impl Group {
         }
         let options = options(config, raft, identity.id)?;
         let peers = Box::new(transport.outbox());
-        let driver = Driver::new(
-            inbox,
-            store,
-            peers,
-            identity,
-            options,
-            hello,
-            fencing_delay(config.agent.ttl),
-        );
+        let delay = fencing_delay(config.agent.ttl);
+        let driver = Driver::new(inbox, store, peers, identity, options, hello, delay);
         let lists_everyone = raft.discovery.lists_everyone();
         // The mailbox is empty, so it has room. A group of one can then serve its very first request.
         let _ = mailbox.send(Input::Peers(KnownPeers {
@@ -110,7 +101,6 @@ impl Group {
             discovery,
             mailbox,
             shared,
-            listen,
             backend,
             follows_pods: raft.follows_pods,
             lists_everyone,
@@ -132,7 +122,7 @@ impl Group {
         GroupParts {
             shared: Arc::clone(&self.shared),
             counters: self.transport.counters(),
-            listen: self.listen.to_string(),
+            listen: self.transport.addr().to_string(),
         }
     }
 

@@ -21,11 +21,10 @@ fn describe(agent: &Agent, facts: &mut Facts) {
     let readiness = backend.ready();
     match &readiness {
         Ok(()) => facts.add(Level::Ok, "backend", cluster.backend),
-        Err(reason) => facts.add(
-            Level::Trouble,
-            "backend",
-            &format!("{}: {reason}", cluster.backend),
-        ),
+        Err(reason) => {
+            let text = format!("{}: {reason}", cluster.backend);
+            facts.add(Level::Trouble, "backend", &text);
+        }
     }
     facts.add(Level::Ok, "leases held", &agent.held().to_string());
 
@@ -61,10 +60,8 @@ fn election_table(agent: &Agent, elections: &[(Arc<str>, View)], is_current: boo
             None if is_current => lease.holder.to_string(),
             None => format!("{} (may be outdated)", lease.holder),
         };
-        table.add(
-            Level::Warning.when(!is_current),
-            &[name, &leader, &lease.token, &confirmed],
-        );
+        let level = Level::Warning.when(!is_current);
+        table.add(level, &[name, &leader, &lease.token, &confirmed]);
     }
     table
 }
@@ -86,11 +83,8 @@ fn add_members(members: &[MemberStatus], facts: &mut Facts) {
     let all = members.len();
     let silent = table.count(Level::Trouble);
     if silent > 0 {
-        facts.add(
-            Level::Trouble,
-            "members",
-            &format!("{silent} of {all} unreachable"),
-        );
+        let text = format!("{silent} of {all} unreachable");
+        facts.add(Level::Trouble, "members", &text);
     } else if all > 0 {
         facts.add(Level::Ok, "members", &all.to_string());
     }

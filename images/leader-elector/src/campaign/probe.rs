@@ -44,29 +44,18 @@ impl Probe {
     async fn check(&self) -> Result<(), String> {
         match self {
             Self::Http { url, client } => {
-                match client
-                    .get(url)
-                    .send()
-                    .await
-                    .map(|response| response.status())
-                {
+                let response = client.get(url).send().await;
+                let response = response.map_err(http_client::Error::from);
+                match response.map(|response| response.status()) {
                     Ok(status) if status.is_success() => Ok(()),
                     Ok(status) => Err(format!("GET {url} returned {status}, expected 2xx")),
-                    Err(error) => Err(format!(
-                        "GET {url} failed: {}",
-                        http_client::Error::from(error)
-                    )),
+                    Err(error) => Err(format!("GET {url} failed: {error}")),
                 }
             }
             Self::Port(port) => check_port(*port).await,
-            Self::File(path) => {
-                // Looking for a local file takes less time than starting a thread for it.
-                if path.exists() {
-                    Ok(())
-                } else {
-                    Err(format!("the file {} does not exist", path.display()))
-                }
-            }
+            // Looking for a local file takes less time than starting a thread for it.
+            Self::File(path) if path.exists() => Ok(()),
+            Self::File(path) => Err(format!("the file {} does not exist", path.display())),
         }
     }
 }

@@ -12,7 +12,7 @@ use super::values::http_url;
 use super::{BackendKind, Flags, TTL_MIN, files};
 use crate::backend::etcd::EtcdConfig;
 use crate::backend::kubernetes::KubernetesConfig;
-use crate::names::is_dns_name;
+use crate::names::{is_dns_name, join_host_port};
 
 /// Directory in which Kubernetes gives a pod its credentials.
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -155,12 +155,8 @@ fn etcd(flags: &Flags<'_>) -> Result<EtcdConfig, ConfigError> {
             check_readable(flags, "etcd-password-file", file)?;
             Some((user.clone(), file.clone()))
         }
-        (Some(_), None) => {
-            return Err(flags.error("etcd-user", "needs --etcd-password-file"));
-        }
-        (None, Some(_)) => {
-            return Err(flags.error("etcd-password-file", "needs --etcd-user"));
-        }
+        (Some(_), None) => return Err(flags.error("etcd-user", "needs --etcd-password-file")),
+        (None, Some(_)) => return Err(flags.error("etcd-password-file", "needs --etcd-user")),
     };
     Ok(EtcdConfig {
         endpoints,
@@ -231,11 +227,8 @@ pub(super) fn api_server(
         .filter(|_| args.election_namespace.is_none())
         .unwrap_or_else(|| namespace_without_context.clone());
     if namespace.len() > 63 || namespace.contains('.') || !is_dns_name(&namespace) {
-        return Err(flags.invalid_value(
-            "election-namespace",
-            &namespace,
-            "the name of a Kubernetes namespace",
-        ));
+        let expected = "the name of a Kubernetes namespace";
+        return Err(flags.invalid_value("election-namespace", &namespace, expected));
     }
     let former_namespace = Some(namespace_without_context).filter(|former| *former != namespace);
     let token_file = match &args.kubernetes_token_file {
@@ -289,12 +282,7 @@ fn url_of_pod(env: &dyn Environment) -> Option<String> {
     let variable = |name| env.get(name).filter(|value| !value.is_empty());
     let host = variable("KUBERNETES_SERVICE_HOST")?;
     let port: u16 = variable("KUBERNETES_SERVICE_PORT")?.parse().ok()?;
-    let host = if host.contains(':') {
-        format!("[{host}]")
-    } else {
-        host
-    };
-    Some(format!("https://{host}:{port}"))
+    Some(format!("https://{}", join_host_port(&host, port)))
 }
 
 /// Checks that a file can be read.

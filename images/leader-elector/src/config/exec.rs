@@ -123,12 +123,8 @@ impl ExecConfig {
         {
             let location = Location::Flag("kill-after".to_owned());
             let expected = format!("at most {}, which is half of --ttl", in_units(ttl / 2));
-            return Err(ConfigError::new(
-                location,
-                None,
-                &in_units(kill_after),
-                expected,
-            ));
+            let found = in_units(kill_after);
+            return Err(ConfigError::new(location, None, &found, expected));
         }
 
         let command = matches.get_many::<OsString>("command");

@@ -38,10 +38,8 @@ pub(super) fn pem(flags: &Flags<'_>, flag: &str, path: &Path) -> Result<(), Conf
     if text.contains("-----BEGIN ") {
         return Ok(());
     }
-    Err(flags.error(
-        flag,
-        format!("{} has no certificate or key in PEM format", path.display()),
-    ))
+    let message = format!("{} has no certificate or key in PEM format", path.display());
+    Err(flags.error(flag, message))
 }
 
 fn read(path: &Path) -> Result<String, String> {

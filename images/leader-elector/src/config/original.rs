@@ -103,13 +103,11 @@ fn split_flags(arguments: &[OsString]) -> (BTreeMap<String, String>, Vec<OsStrin
     let mut others = Vec::new();
     let mut arguments = arguments.iter();
     while let Some(word) = arguments.next() {
-        let text = word
-            .to_str()
-            .and_then(|text| text.strip_prefix('-'))
-            .unwrap_or_default();
-        let (name, value) = match text.trim_start_matches('-').split_once('=') {
+        let flag = word.to_str().filter(|text| text.starts_with('-'));
+        let text = flag.unwrap_or_default().trim_start_matches('-');
+        let (name, value) = match text.split_once('=') {
             Some((name, value)) => (name, Some(value)),
-            None => (text.trim_start_matches('-'), None),
+            None => (text, None),
         };
         let name = name.replace('_', "-");
         let is_switch = SWITCHES.contains(&name.as_str());

@@ -210,7 +210,7 @@ pub(super) fn config(
     warnings: &mut Vec<String>,
 ) -> Result<RaftConfig, ConfigError> {
     let args = flags.args;
-    let ticks = ticks(flags)?;
+    let (election_ticks, heartbeat_ticks) = ticks(flags)?;
     if args.min_voters > args.max_voters {
         let expected = format!("at most --max-voters ({})", args.max_voters);
         return Err(flags.invalid_value("min-voters", &args.min_voters.to_string(), expected));
@@ -262,8 +262,8 @@ pub(super) fn config(
         witness: args.witness,
         data_dir: (args.storage == Storage::Disk).then(|| args.data_dir.clone()),
         tick: args.tick,
-        election_ticks: ticks.election,
-        heartbeat_ticks: ticks.heartbeat,
+        election_ticks,
+        heartbeat_ticks,
         token_floor: args.token_floor,
     };
     let dead_after_min = 2 * config.election_timeout();
@@ -275,17 +275,9 @@ pub(super) fn config(
     Ok(config)
 }
 
-/// Raft's times, in ticks.
-struct Ticks {
-    /// Silence after which a member starts an election.
-    election: u16,
-    /// Pause between two heartbeats.
-    heartbeat: u16,
-}
-
-/// Reads Raft's times. Half of `--ttl` must be enough for an election, and there are at least three
-/// heartbeats in that time. Flags that are not set get values for which this is true.
-fn ticks(flags: &Flags<'_>) -> Result<Ticks, ConfigError> {
+/// Returns the election timeout and the heartbeat interval, in ticks. Half of `--ttl` must be enough for an election,
+/// and there are at least three heartbeats in that time. Flags that are not set get values for which this is true.
+fn ticks(flags: &Flags<'_>) -> Result<(u16, u16), ConfigError> {
     let args = flags.args;
     if !(TICK_MIN..=TICK_MAX).contains(&args.tick) {
         let expected = format!("from {} to {}", in_units(TICK_MIN), in_units(TICK_MAX));
@@ -307,10 +299,7 @@ fn ticks(flags: &Flags<'_>) -> Result<Ticks, ConfigError> {
         let expected = format!("fewer than --election-ticks ({election})");
         return Err(flags.invalid_value("heartbeat-ticks", &heartbeat.to_string(), expected));
     }
-    Ok(Ticks {
-        election,
-        heartbeat,
-    })
+    Ok((election, heartbeat))
 }
 
 // === discovery ===
@@ -407,15 +396,12 @@ fn address(flags: &Flags<'_>, flag: &str, text: &str) -> Result<(String, u16), C
 
 fn auth(flags: &Flags<'_>, is_alone: bool) -> Result<PeerAuth, ConfigError> {
     let args = flags.args;
-    let tls = [
-        ("peer-cert", &args.peer_cert),
-        ("peer-key", &args.peer_key),
-        ("peer-ca", &args.peer_ca),
+    let tls_flags = [
+        args.peer_cert.as_ref().and(Some("peer-cert")),
+        args.peer_key.as_ref().and(Some("peer-key")),
+        args.peer_ca.as_ref().and(Some("peer-ca")),
     ];
-    let first_tls_flag = tls
-        .iter()
-        .find(|(_, file)| file.is_some())
-        .map(|(flag, _)| *flag);
+    let first_tls_flag = tls_flags.into_iter().flatten().next();
     let methods = [
         args.peer_secret_file.as_ref().and(Some("peer-secret-file")),
         first_tls_flag,

@@ -40,15 +40,9 @@ pub(super) fn id(flags: &Flags<'_>, env: &dyn Environment) -> Result<Arc<str>, C
 /// The name of the pod, or else of the host.
 pub(super) fn pod_name(env: &dyn Environment) -> String {
     let variable = |name| env.get(name).filter(|value| !value.is_empty());
-    let host_name = || {
-        rustix::system::uname()
-            .nodename()
-            .to_string_lossy()
-            .into_owned()
-    };
-    variable("POD_NAME")
-        .or_else(|| variable("HOSTNAME"))
-        .unwrap_or_else(host_name)
+    let system = rustix::system::uname();
+    let name = variable("POD_NAME").or_else(|| variable("HOSTNAME"));
+    name.unwrap_or_else(|| system.nodename().to_string_lossy().into_owned())
 }
 
 pub(super) fn elections(flags: &Flags<'_>) -> Result<Vec<Arc<str>>, ConfigError> {
@@ -132,16 +126,12 @@ pub(super) fn campaign(
 ) -> Result<Option<CampaignConfig>, ConfigError> {
     let args = flags.args;
     let probe_flags = [
-        ("app-health-url", args.app_health_url.is_some()),
-        ("app-port", args.app_port.is_some()),
-        ("app-health-file", args.app_health_file.is_some()),
+        args.app_health_url.as_ref().and(Some("app-health-url")),
+        args.app_port.and(Some("app-port")),
+        args.app_health_file.as_ref().and(Some("app-health-file")),
     ];
-    let first_probe_flag = probe_flags
-        .iter()
-        .find(|(_, is_set)| *is_set)
-        .map(|(flag, _)| *flag);
     if args.mode == Mode::Managed {
-        return match first_probe_flag {
+        return match probe_flags.into_iter().flatten().next() {
             Some(flag) => Err(flags.error(flag, "is used only with --mode auto")),
             None => Ok(None),
         };
@@ -231,8 +221,8 @@ pub(super) fn on_lost(
 fn signal(flags: &Flags<'_>, name: &str) -> Result<Action, ConfigError> {
     let short_name = name.strip_prefix("SIG").unwrap_or(name);
     let Some((_, signal)) = SIGNALS.iter().find(|(known, _)| *known == short_name) else {
-        let known_names: Vec<&str> = SIGNALS.iter().map(|(known, _)| *known).collect();
-        let expected = format!("one of the signals {}", known_names.join(", "));
+        let known_names = SIGNALS.map(|(known, _)| known).join(", ");
+        let expected = format!("one of the signals {known_names}");
         return Err(flags.invalid_value("on-lost", name, expected));
     };
     match &flags.args.signal_process {
