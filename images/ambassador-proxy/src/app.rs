@@ -133,10 +133,8 @@ fn run(loaded: Loaded<Args>, pools: Pools) -> anyhow::Result<ExitCode> {
     // The following tasks run on `runtime`, so that they never delay the requests of clients.
     let _entered = runtime.enter();
     reload_on_changes(&handle, &workers, &args);
-    handle.spawn(
-        "addresses",
-        addresses::run(Arc::clone(&workers), args.dns_interval),
-    );
+    let lookups = addresses::run(Arc::clone(&workers), args.dns_interval);
+    handle.spawn("addresses", lookups);
     handle.spawn("discovery", discovery::run(Arc::clone(&workers)));
     handle.spawn("health-check", health_check::run(Arc::clone(&workers)));
     if let Some(statistics) = statistics {
@@ -172,12 +170,8 @@ fn connect_management(handle: &Handle, workers: &Arc<Workers>) {
     let reload_counter = handle.clone();
     handle.set_metrics(move |families| {
         let [(_, successful_reloads), _] = reload_counter.reloads();
-        metrics::read(
-            &source.pools(),
-            source.handles(),
-            successful_reloads,
-            families,
-        );
+        let pools = source.pools();
+        metrics::read(&pools, source.handles(), successful_reloads, families);
     });
     handle.set_charts(&metrics::CHARTS);
     handle.set_trouble_charts(&metrics::TROUBLE_CHARTS);
@@ -229,29 +223,28 @@ fn pool_json(pool: &ServedPool) -> serde_json::Value {
 /// get requests must work and accept the login of their pool.
 fn check_servers(workers: &Workers) -> Result<(), String> {
     for pool in workers.pools() {
+        let name = &pool.conf.name;
         if let Some(error) = pool.source.discovery_error() {
             return Err(format!(
-                "failed to discover the primaries of pool {}: {error}",
-                pool.conf.name
+                "failed to discover the primaries of pool {name}: {error}"
             ));
         }
         if !pool.health.servers.iter().any(|server| server.is_live()) {
             return Err(format!(
-                "all servers of pool {} are ejected after failures, so its requests fail",
-                pool.conf.name
+                "all servers of pool {name} are ejected after failures, so its requests fail"
             ));
         }
         if let Some(server) = pool.health.servers.iter().find(|it| it.refuses_login()) {
             return Err(format!(
-                "server {} refuses the password, user or database of pool {}, so requests to it fail",
-                server.label, pool.conf.name
+                "server {} refuses the password, user or database of pool {name}, so requests to it fail",
+                server.label
             ));
         }
         for (server, link) in pool.servers().filter(|(server, _)| server.is_live()) {
             if let Some(reason) = link.failure_reason() {
+                let label = &server.label;
                 return Err(format!(
-                    "server {} of pool {} is failing: {reason}",
-                    server.label, pool.conf.name
+                    "server {label} of pool {name} is failing: {reason}"
                 ));
             }
         }
@@ -271,11 +264,8 @@ fn bind_statistics(
     let listen = SocketAddr::new(args.stats_addr, args.stats_port).to_string();
     let listener = Listener::bind("statistics", &listen, STATISTICS_CONNECTIONS_MAX)?;
     handle.add_listener(&listener);
-    Ok(Some(StatsPort::new(
-        Arc::clone(workers),
-        handle.image_metrics().clone(),
-        listener,
-    )))
+    let metrics = handle.image_metrics().clone();
+    Ok(Some(StatsPort::new(Arc::clone(workers), metrics, listener)))
 }
 
 fn log_pools(workers: &Workers) {

@@ -22,7 +22,7 @@ use crate::addresses;
 use crate::config::Pools;
 use crate::session::Target;
 use crate::source::PoolSource;
-use crate::topology::{Discovery, Topology};
+use crate::topology::Discovery;
 use crate::workers::{ServedPool, Workers};
 
 /// Longest time to connect to a Sentinel, a node or a primary, and to wait for each reply.
@@ -65,10 +65,8 @@ async fn initial_refresh(source: PoolSource, previous: Option<PoolSource>) {
     if discovery.topology().is_some() {
         return;
     }
-    if timeout(FIRST_RESULT_WITHIN, refresh(&source, discovery))
-        .await
-        .is_err()
-    {
+    let first_result = timeout(FIRST_RESULT_WITHIN, refresh(&source, discovery)).await;
+    if first_result.is_err() {
         note_error(&source, discovery, Failure::TimedOut.into());
     }
 
@@ -140,13 +138,13 @@ async fn follow(workers: Arc<Workers>, source: PoolSource, discovery: Arc<Discov
         }
 
         if refresh(&source, &discovery).await {
-            for server in serve(&workers, &source).await {
+            let _resolved_names = addresses::resolve_new_names(std::slice::from_ref(&source)).await;
+            for server in workers.apply_discovery() {
                 disconnects.spawn(disconnect_later(Arc::clone(&workers), server));
             }
         }
-        if discovery
-            .error()
-            .is_some_and(|it| it.failure == Failure::NotPrimary)
+        if let Some(error) = discovery.error()
+            && error.failure == Failure::NotPrimary
             && let Some(pool) = workers.pool(&source.configured.name)
         {
             // New connections check the role themselves.
@@ -177,10 +175,11 @@ async fn refresh(source: &PoolSource, discovery: &Discovery) -> bool {
     }
     let known = known.unwrap_or_default();
     if found.primaries != known.primaries {
+        let primaries: Vec<String> = found.primaries.iter().map(ToString::to_string).collect();
+        let primaries = primaries.join(", ");
         info!(
             pool,
-            primaries = list(&found),
-            "found the primaries of a pool; requests go to them"
+            primaries, "found the primaries of a pool; requests go to them"
         );
     }
     let has_changed = found.primaries != known.primaries || found.slots != known.slots;
@@ -218,17 +217,6 @@ fn note_error(source: &PoolSource, discovery: &Discovery, error: ServerError) {
     if !discovery.set_error(Some(error.clone())) {
         warn!(pool = source.configured.name, %error, "primary discovery failed on all Sentinels or cluster nodes; keeping the known primaries and retrying");
     }
-}
-
-fn list(topology: &Topology) -> String {
-    let primaries: Vec<String> = topology.primaries.iter().map(ToString::to_string).collect();
-    primaries.join(", ")
-}
-
-/// Gives the workers the primaries that were found. Returns the servers that have stopped being primaries.
-async fn serve(workers: &Workers, source: &PoolSource) -> Vec<Arc<Server>> {
-    let _resolved_names = addresses::resolve_new_names(std::slice::from_ref(source)).await;
-    workers.apply_discovery()
 }
 
 /// Closes the connections to a former primary. If it hangs, its clients would otherwise wait for ever.

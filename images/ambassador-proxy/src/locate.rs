@@ -60,13 +60,11 @@ pub(crate) struct Server {
 pub(crate) fn locate(pool: &PoolConfig, key: &[u8]) -> Explanation {
     let placement = pool.placement();
     let rules = placement.rules();
+    let ring = placement.ring();
     let hashed = rules.hashed_part(key);
     let hash_value = rules.hash(key);
     // `None` is not possible, because a pool has at least one server.
-    let found = placement
-        .ring()
-        .slot(hash_value)
-        .unwrap_or(Slot::OnlyServer);
+    let found = ring.slot(hash_value).unwrap_or(Slot::OnlyServer);
     let owner = placement
         .locate(key, || 0)
         .filter(|_| found != Slot::AnyServer);
@@ -77,7 +75,7 @@ pub(crate) fn locate(pool: &PoolConfig, key: &[u8]) -> Explanation {
             label: server.label.clone(),
             address: server.address.to_string(),
             weight: server.weight,
-            share: placement.ring().shares()[index as usize],
+            share: ring.shares()[index as usize],
             line: server.line,
         }
     });
@@ -88,7 +86,7 @@ pub(crate) fn locate(pool: &PoolConfig, key: &[u8]) -> Explanation {
         hashed: String::from_utf8_lossy(hashed).into_owned(),
         tag_used: hashed.len() != key.len(),
         hash: rules.hash.to_string(),
-        hash_value: (!placement.ring().ignores_hash()).then_some(hash_value),
+        hash_value: (!ring.ignores_hash()).then_some(hash_value),
         distribution: rules.distribution.to_string(),
         why: explain(found, hash_value, hashed, pool),
         found,
@@ -107,27 +105,15 @@ fn explain(found: Slot, hash_value: u32, hashed: &[u8], pool: &PoolConfig) -> St
     match found {
         Slot::OnlyServer => "the pool has only this server".into(),
         Slot::AnyServer => {
-            format!(
-                "each request goes to any of the {} servers, whatever its key",
-                pool.servers.len()
-            )
+            let count = pool.servers.len();
+            format!("each request goes to any of the {count} servers, whatever its key")
         }
-        Slot::Point {
-            point,
-            wrapped: false,
-            ..
-        } => {
+        Slot::Point { point, wrapped, .. } if wrapped => format!(
+            "{hashing}, which is after the last point on the ring, so the first one, {point}, \
+             counts; it belongs to this server"
+        ),
+        Slot::Point { point, .. } => {
             format!("{hashing}, and the next point on the ring, {point}, belongs to this server")
-        }
-        Slot::Point {
-            point,
-            wrapped: true,
-            ..
-        } => {
-            format!(
-                "{hashing}, which is after the last point on the ring, so the first one, {point}, \
-                 counts; it belongs to this server"
-            )
         }
         Slot::Remainder { remainder, weights } => {
             format!("{hashing}, and slot {remainder} of {weights} belongs to this server")
@@ -151,31 +137,21 @@ impl fmt::Display for Explanation {
                 position,
                 points,
                 ..
-            } => {
-                writeln!(
-                    f,
-                    "point    {point} (number {position} of {points} on the ring, counted from 0)"
-                )?;
-            }
-            Slot::Remainder { remainder, weights } => {
-                writeln!(
-                    f,
-                    "slot     {remainder} (the hash modulo {weights}, the sum of all weights)"
-                )?;
-            }
+            } => writeln!(
+                f,
+                "point    {point} (number {position} of {points} on the ring, counted from 0)"
+            )?,
+            Slot::Remainder { remainder, weights } => writeln!(
+                f,
+                "slot     {remainder} (the hash modulo {weights}, the sum of all weights)"
+            )?,
             Slot::OnlyServer | Slot::AnyServer => {}
         }
-        if let Some(Server {
-            label,
-            address,
-            weight,
-            line,
-            ..
-        }) = &self.server
-        {
+        if let Some(server) = &self.server {
             writeln!(
                 f,
-                "server   {label} at {address} (weight {weight}, line {line} of the file)"
+                "server   {} at {} (weight {}, line {} of the file)",
+                server.label, server.address, server.weight, server.line
             )?;
         }
         write!(f, "why      {}: {}", self.distribution, self.why)

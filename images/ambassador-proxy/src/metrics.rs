@@ -59,9 +59,9 @@ pub(crate) fn read(
     reloads: u64,
     families: &mut Families,
 ) {
-    let pool_rows: Vec<_> = pools
-        .iter()
-        .map(|pool| ([pool.conf.name.as_str()], pool_values(pool)))
+    let labelled_pools = || pools.iter().map(|pool| ([pool.conf.name.as_str()], pool));
+    let pool_rows: Vec<_> = labelled_pools()
+        .map(|(labels, pool)| (labels, pool_values(pool)))
         .collect();
     add_table(families, PoolStats::DESCRIPTIONS, &pool_rows);
     families.histograms(
@@ -69,9 +69,7 @@ pub(crate) fn read(
         &["pool"],
         "Latency from reading a request to sending its reply. Samples 1 in 31 forwarded requests, \
          excluding blocking commands",
-        pools
-            .iter()
-            .map(|pool| ([pool.conf.name.as_str()], &pool.latency)),
+        labelled_pools().map(|(labels, pool)| (labels, &pool.latency)),
     );
 
     let servers = || {
@@ -94,10 +92,8 @@ pub(crate) fn read(
             help: ALIAS_HELP,
             ..metric_of(description)
         };
-        families.put(
-            metric,
-            [([""; 0], sum.get(column).copied().unwrap_or_default())],
-        );
+        let value = sum.get(column).copied().unwrap_or_default();
+        families.put(metric, [([""; 0], value)]);
     }
     add_table(families, WorkerStats::DESCRIPTIONS, &[([], sum)]);
     families.gauges(
@@ -111,34 +107,25 @@ pub(crate) fn read(
         &["pool", "server"],
         "1 after a connection error, timeout or authentication failure, until the server recovers",
         servers().map(|(pool, index, server, labels)| {
-            (
-                labels,
-                pool.links[index].is_failing() || server.refuses_login(),
-            )
+            let is_failing = pool.links[index].is_failing() || server.refuses_login();
+            (labels, is_failing)
         }),
     );
     families.gauges(
         "ambassador_proxy_pool_own_connections",
         &["pool"],
         "Dedicated server connections in use",
-        pools.iter().map(|pool| {
-            (
-                [pool.conf.name.as_str()],
-                u64::from(pool.health.own_connections.load(Relaxed)),
-            )
+        labelled_pools().map(|(labels, pool)| {
+            let connections = pool.health.own_connections.load(Relaxed);
+            (labels, u64::from(connections))
         }),
     );
-    let discovering = pools.iter().filter(|pool| pool.conf.has_discovery());
+    let discovering = labelled_pools().filter(|(_, pool)| pool.conf.has_discovery());
     families.gauges(
         "ambassador_proxy_pool_discovery_failing",
         &["pool"],
         "1 while no Sentinel or cluster node reports the primaries, so a failover would be missed",
-        discovering.map(|pool| {
-            (
-                [pool.conf.name.as_str()],
-                pool.source.discovery_error().is_some(),
-            )
-        }),
+        discovering.map(|(labels, pool)| (labels, pool.source.discovery_error().is_some())),
     );
     families.gauge("ambassador_proxy_workers", "Worker threads", workers.len());
     families.gauge("ambassador_proxy_proxy_workers", ALIAS_HELP, workers.len());
@@ -190,10 +177,8 @@ impl TrafficSource for Workers {
     fn resolved_addresses(&self) -> HashMap<String, SocketAddr> {
         let mut addresses = HashMap::new();
         for pool in self.pools() {
-            addresses.extend(
-                pool.bound_address
-                    .map(|it| (pool.conf.listen.to_string(), it)),
-            );
+            let listen = &pool.conf.listen;
+            addresses.extend(pool.bound_address.map(|it| (listen.to_string(), it)));
             for (server, link) in pool.servers() {
                 addresses.extend(link.resolved().map(|it| (server.address.to_string(), it)));
             }
@@ -205,10 +190,8 @@ impl TrafficSource for Workers {
         let mut traffic = Vec::new();
         for pool in self.pools() {
             let clients = |of: fn(&PoolStats) -> u64| -> u64 {
-                pool.counters
-                    .iter()
-                    .map(|counters| of(&counters.pool))
-                    .sum()
+                let workers = pool.counters.iter();
+                workers.map(|counters| of(&counters.pool)).sum()
             };
             traffic.push(Traffic {
                 kind: TrafficKind::Listener,

@@ -35,11 +35,9 @@ impl PoolSource {
             Some(previous) => previous.discovery.clone(),
             None => conf.has_discovery().then(Arc::default),
         };
-        let servers = conf.servers.iter();
+        let addresses = conf.servers.iter().map(|server| &server.address);
         PoolSource {
-            _names: servers
-                .filter_map(|server| name_of(&server.address))
-                .collect(),
+            _names: addresses.filter_map(name_of).collect(),
             configured: Arc::new(conf),
             access,
             discovery,
@@ -65,10 +63,7 @@ impl PoolSource {
             return self.configured.moved_share(&new.configured);
         }
         if let Some(discovery) = &self.discovery {
-            let is_kept = new
-                .discovery
-                .as_ref()
-                .is_some_and(|it| Arc::ptr_eq(it, discovery));
+            let is_kept = matches!(&new.discovery, Some(it) if Arc::ptr_eq(it, discovery));
             if is_kept || discovery.topology().is_none() {
                 return 0.0;
             }

@@ -14,7 +14,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
 use management::{ImageMetrics, LargeResponses, Listener, Problem, Slot};
-use routing::counters::{Description, Descriptions, PoolStats, ServerStats};
+use routing::counters::{Descriptions, PoolStats, ServerStats};
 use serde_json::{Map, Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -51,10 +51,7 @@ impl StatsPort {
         metrics: ImageMetrics,
         listener: Listener,
     ) -> StatsPort {
-        let source = rustix::system::uname()
-            .nodename()
-            .to_string_lossy()
-            .into_owned();
+        let system = rustix::system::uname();
         StatsPort {
             workers,
             metrics,
@@ -62,16 +59,13 @@ impl StatsPort {
             lines: LargeResponses::default(),
             metrics_responses: LargeResponses::default(),
             started: Instant::now(),
-            source,
+            source: system.nodename().to_string_lossy().into_owned(),
         }
     }
 
     /// The line of statistics.
     pub(crate) fn line(&self) -> String {
-        let now = SystemTime::UNIX_EPOCH
-            .elapsed()
-            .unwrap_or_default()
-            .as_secs();
+        let unix_time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let pools = self.workers.pools();
         let connections: u64 = pools.iter().map(connections).sum();
         let mut line = json!({
@@ -79,14 +73,12 @@ impl StatsPort {
             "source": self.source,
             "version": NUTCRACKER_VERSION,
             "uptime": self.started.elapsed().as_secs(),
-            "timestamp": now,
+            "timestamp": unix_time.as_secs(),
             "total_connections": self.workers.accepted(),
             "curr_connections": connections,
         });
-        if let Value::Object(members) = &mut line {
-            for pool in &pools {
-                members.insert(pool.conf.name.clone(), pool_json(pool));
-            }
+        for pool in &pools {
+            line[&pool.conf.name] = pool_json(pool);
         }
         format!("{line}\n")
     }
@@ -140,10 +132,8 @@ async fn stats(
     Extension(slot): Extension<Slot>,
 ) -> Result<impl IntoResponse, Problem> {
     let this = Arc::clone(&statistics);
-    let line = statistics
-        .lines
-        .render(slot, move || this.line().into())
-        .await?;
+    let lines = &statistics.lines;
+    let line = lines.render(slot, move || this.line().into()).await?;
     Ok(([(CONTENT_TYPE, "application/json")], Body::from(line)))
 }
 
@@ -165,28 +155,23 @@ fn connections(pool: &ServedPool) -> u64 {
 
 /// The counters of a pool, added up over all workers. Their order is that of [`PoolStats::DESCRIPTIONS`].
 pub(crate) fn pool_values(pool: &ServedPool) -> Vec<u64> {
-    let mut sum = add_up(pool.counters.iter().map(|counters| counters.pool.values()));
-    let ejects = PoolStats::DESCRIPTIONS
-        .iter()
-        .position(|row| row.name == "server_ejects");
-    if let Some(ejects) = ejects {
-        sum[ejects] = pool.health.ejections.load(Relaxed);
-    }
-    sum
+    let sum = add_up(pool.counters.iter().map(|counters| counters.pool.values()));
+    let ejections = pool.health.ejections.load(Relaxed);
+    with_value(sum, PoolStats::DESCRIPTIONS, "server_ejects", ejections)
 }
 
 /// The counters of a server, added up over all workers. Their order is that of [`ServerStats::DESCRIPTIONS`].
 pub(crate) fn server_values(pool: &ServedPool, index: usize) -> Vec<u64> {
-    let mut sum = add_up(
-        pool.counters
-            .iter()
-            .map(|counters| counters.servers[index].values()),
-    );
-    let ejected = ServerStats::DESCRIPTIONS
-        .iter()
-        .position(|row| row.name == "server_ejected_at");
-    if let Some(ejected) = ejected {
-        sum[ejected] = pool.links[index].ejected_at_us();
+    let workers = pool.counters.iter();
+    let sum = add_up(workers.map(|counters| counters.servers[index].values()));
+    let time_us = pool.links[index].ejected_at_us();
+    with_value(sum, ServerStats::DESCRIPTIONS, "server_ejected_at", time_us)
+}
+
+/// Sets a value that all workers share, and that therefore cannot be added up.
+fn with_value(mut sum: Vec<u64>, table: Descriptions, name: &str, value: u64) -> Vec<u64> {
+    if let Some(column) = table.iter().position(|row| row.name == name) {
+        sum[column] = value;
     }
     sum
 }
@@ -230,11 +215,8 @@ pub(crate) fn describe() -> String {
     ];
     for (title, table) in tables {
         out += &format!("{title} stats:\n");
-        for Description {
-            name, kind, help, ..
-        } in table
-        {
-            out += &format!("  {name:<20}\"{help}\" ({kind})\n");
+        for row in table {
+            out += &format!("  {:<20}\"{}\" ({})\n", row.name, row.help, row.kind);
         }
     }
     out

@@ -120,15 +120,13 @@ impl Workers {
             threads.push(worker);
             handles.push(handle);
         }
+        let state = ServingState {
+            pools: Vec::new(),
+            accepts_clients: true,
+        };
         let workers = Workers {
             handles,
-            state: NamedMutex::new(
-                "pools",
-                ServingState {
-                    pools: Vec::new(),
-                    accepts_clients: true,
-                },
-            ),
+            state: NamedMutex::new("pools", state),
             clock,
             reloaded: watch::Sender::new(()),
         };
@@ -145,12 +143,8 @@ impl Workers {
 
     /// The pool with this name, if it is served.
     pub(crate) fn pool(&self, name: &str) -> Option<ServedPool> {
-        let state = self.state.lock();
-        state
-            .pools
-            .iter()
-            .find(|pool| pool.conf.name == name)
-            .cloned()
+        let pools = &self.state.lock().pools;
+        pools.iter().find(|pool| pool.conf.name == name).cloned()
     }
 
     /// For each worker the handle that sends commands to it.
@@ -183,9 +177,8 @@ impl Workers {
             };
             let share = old.source.moved_share(source);
             if share > moved_max {
-                let pool = pool.name.clone();
                 return Err(ReloadError::MovesTooMuch {
-                    pool,
+                    pool: pool.name.clone(),
                     share,
                     limit: moved_max,
                 });
@@ -193,11 +186,9 @@ impl Workers {
             report.moved_share.push((pool.name.clone(), share));
         }
         for old in &old_pools {
-            if pools
-                .iter()
-                .all(|pool| pool.configured.name != old.conf.name)
-            {
-                report.removed.push(old.conf.name.clone());
+            let name = &old.conf.name;
+            if pools.iter().all(|pool| pool.configured.name != *name) {
+                report.removed.push(name.clone());
             }
         }
 
@@ -302,6 +293,7 @@ impl Workers {
         let mut per_worker: Vec<Vec<(PoolPlan, Option<Listener>)>> =
             (0..workers).map(|_| Vec::new()).collect();
         for (pool, listeners) in new_pools.iter().zip(listeners) {
+            let connections = pool.conf.server_connections as usize;
             let mut listeners = listeners.filter(|_| state.accepts_clients);
             for (index, plans) in per_worker.iter_mut().enumerate() {
                 let plan = PoolPlan {
@@ -309,11 +301,7 @@ impl Workers {
                     health: Arc::clone(&pool.health),
                     counters: Arc::clone(&pool.counters[index]),
                     latency: Some(pool.latency.histogram().clone()),
-                    connections_per_server: connections_of_worker(
-                        pool.conf.server_connections as usize,
-                        workers,
-                        index,
-                    ),
+                    connections_per_server: connections_of_worker(connections, workers, index),
                 };
                 plans.push((plan, listeners.as_mut().and_then(Vec::pop)));
             }
@@ -366,10 +354,8 @@ impl Workers {
 
     /// Number of clients that were accepted since the start.
     pub(crate) fn accepted(&self) -> u64 {
-        self.handles
-            .iter()
-            .map(|worker| worker.stats.accepted.get())
-            .sum()
+        let workers = self.handles.iter();
+        workers.map(|worker| worker.stats.accepted.get()).sum()
     }
 
     /// Number of connected clients.

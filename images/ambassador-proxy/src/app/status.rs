@@ -24,24 +24,21 @@ pub(super) fn describe(pools: &[ServedPool], facts: &mut Facts) {
     let all = servers.rows.len();
     match servers.count(Level::Trouble) {
         0 => facts.add(Level::Ok, "servers", &all.to_string()),
-        failing => facts.add(
-            Level::Trouble,
-            "servers",
-            &format!("{failing} of {all} failing"),
-        ),
+        failing => {
+            let text = format!("{failing} of {all} failing");
+            facts.add(Level::Trouble, "servers", &text);
+        }
     }
     let names: Vec<String> = pools.iter().map(describe_pool).collect();
     facts.add(Level::Ok, "pools", &names.join(", "));
     for pool in pools {
+        let name = &pool.conf.name;
         if let Some(error) = pool.source.discovery_error() {
-            let text = format!(
-                "the primaries of pool {} cannot be found: {error}",
-                pool.conf.name
-            );
+            let text = format!("the primaries of pool {name} cannot be found: {error}");
             facts.add(Level::Trouble, "discovery", &text);
         }
         if let Some(warning) = pool.health.databases.warning() {
-            let text = format!("pool {}: {warning}", pool.conf.name);
+            let text = format!("pool {name}: {warning}");
             facts.add(Level::Warning, "databases", &text);
         }
     }

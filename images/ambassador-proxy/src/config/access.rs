@@ -32,15 +32,12 @@ pub(super) fn tls(value: &Field<'_>) -> Result<Option<TlsConfig>, ConfigError> {
         Some("true") => TlsConfig::default(),
         _ if value.is_mapping() => tls_mapping(value)?,
         _ => {
-            return Err(
-                value.invalid_value("true, false, or a mapping with ca, cert, key and server_name")
-            );
+            let expected = "true, false, or a mapping with ca, cert, key and server_name";
+            return Err(value.invalid_value(expected));
         }
     };
-    for path in [&settings.ca, &settings.cert, &settings.key]
-        .into_iter()
-        .flatten()
-    {
+    let files = [&settings.ca, &settings.cert, &settings.key];
+    for path in files.into_iter().flatten() {
         reload_on_change(path);
     }
     check_files(&settings).map_err(|error| {
@@ -68,14 +65,11 @@ fn tls_mapping(value: &Field<'_>) -> Result<TlsConfig, ConfigError> {
     if keys.cert.is_some() != keys.key.is_some() {
         return Err(value.unexpected("only one of \"cert\" and \"key\"", "both or neither"));
     }
-    if keys
-        .server_name
-        .as_deref()
-        .is_some_and(|name| server_name(name).is_none())
+    if let Some(name) = &keys.server_name
+        && server_name(name).is_none()
     {
-        return Err(value
-            .at("server_name")
-            .invalid_value("a host name or an IP address, without a port"));
+        let expected = "a host name or an IP address, without a port";
+        return Err(value.at("server_name").invalid_value(expected));
     }
     let path = |file: Option<FilePath>| -> Option<PathBuf> { Some(file?.0) };
     Ok(TlsConfig {

@@ -21,10 +21,9 @@ const ROUTING_KEYS: [&str; 6] = [
 pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
     let mut errors = Vec::new();
     let mut refuse = |key: &str, found: &str, expected: &str| {
-        errors.extend(
-            body.member(key)
-                .map(|value| value.unexpected(found, expected)),
-        );
+        if let Some(value) = body.member(key) {
+            errors.push(value.unexpected(found, expected));
+        }
     };
 
     let is_redis = pool.protocol == Protocol::Redis;
@@ -63,38 +62,26 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
     }
     if pool.sentinel.is_none() {
         let found = "a password for Sentinels in a pool without them";
-        refuse(
-            "sentinel_password_file",
-            found,
-            "\"sentinel: NAME\" as well",
-        );
+        let expected = "\"sentinel: NAME\" as well";
+        refuse("sentinel_password_file", found, expected);
     }
 
     if pool.cluster {
+        let found = "both \"sentinel\" and \"cluster: true\"";
         let expected = "only one of them, because a cluster does its failovers without Sentinels";
-        refuse(
-            "sentinel",
-            "both \"sentinel\" and \"cluster: true\"",
-            expected,
-        );
+        refuse("sentinel", found, expected);
     }
     if pool.cluster && pool.redis_db > 0 {
+        let found = "a database number with \"cluster: true\"";
         let expected = "0, because a Redis Cluster has only this database";
-        refuse(
-            "redis_db",
-            "a database number with \"cluster: true\"",
-            expected,
-        );
+        refuse("redis_db", found, expected);
     }
     if pool.has_discovery() {
         let key = if pool.cluster { "cluster" } else { "sentinel" };
         if pool.compat == Compat::Strict {
+            let found = format!("\"compat: strict\" with {key:?}");
             let expected = "\"compat: friendly\", because nutcracker has no such pools";
-            refuse(
-                "compat",
-                &format!("\"compat: strict\" with {key:?}"),
-                expected,
-            );
+            refuse("compat", &found, expected);
         }
         if pool.auto_eject_hosts {
             let found = format!("\"auto_eject_hosts: true\" with {key:?}");
@@ -109,24 +96,15 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
         refuse("passthrough", found, expected);
     }
     if pool.passthrough && pool.compat == Compat::Strict {
+        let found = "\"compat: strict\" with \"passthrough\"";
         let expected = "\"compat: friendly\", because nutcracker has no such pools";
-        refuse(
-            "compat",
-            "\"compat: strict\" with \"passthrough\"",
-            expected,
-        );
+        refuse("compat", found, expected);
     }
 
-    let has_unix_socket = pool
-        .servers
-        .iter()
-        .any(|it| matches!(it.address, Address::Unix(_)));
-    if has_unix_socket
-        && pool
-            .tls
-            .as_ref()
-            .is_some_and(|tls| tls.server_name.is_none())
-    {
+    let mut addresses = pool.servers.iter().map(|server| &server.address);
+    let has_unix_socket = addresses.any(|address| matches!(address, Address::Unix(_)));
+    let lacks_name = matches!(&pool.tls, Some(tls) if tls.server_name.is_none());
+    if has_unix_socket && lacks_name {
         let expected = "\"server_name\" under \"tls\", because a socket has no host name";
         refuse("tls", "TLS to a Unix socket", expected);
     }
@@ -140,26 +118,22 @@ pub(super) fn warnings(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> 
         for key in keys {
             let found = format!("{key:?}, which has no effect in this pool");
             let expected = format!("no such key, because {reason}");
-            warnings.extend(
-                body.member(key)
-                    .map(|value| value.unexpected(found, expected)),
-            );
+            if let Some(value) = body.member(key) {
+                warnings.push(value.unexpected(found, expected));
+            }
         }
     };
 
     if pool.cluster {
-        warn(
-            &PLACEMENT_KEYS,
-            "a cluster places keys by their slots, with the hash tag {}",
-        );
+        let reason = "a cluster places keys by their slots, with the hash tag {}";
+        warn(&PLACEMENT_KEYS, reason);
     } else if pool.sentinel.is_some() {
         warn(&PLACEMENT_KEYS, "the primary has all keys");
     }
     if pool.passthrough {
-        warn(
-            &ROUTING_KEYS,
-            "passthrough sends every command unchanged on the client's dedicated connection",
-        );
+        let reason =
+            "passthrough sends every command unchanged on the client's dedicated connection";
+        warn(&ROUTING_KEYS, reason);
     }
     if let Some(value) = body.member("redis_db")
         && pool.protocol != Protocol::Redis

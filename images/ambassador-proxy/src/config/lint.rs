@@ -7,12 +7,13 @@ mod sample;
 #[cfg(test)]
 mod tests;
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use cache_protocol::Protocol;
-use routing::config::{Address, EjectMode, Listen, PoolConfig};
+use routing::config::{Address, EjectMode, Listen, PoolConfig, ServerConfig};
 use routing::placement::{Distribution, Hash};
 use sample::{Load, SAMPLE_KEYS, sample};
 
@@ -47,24 +48,14 @@ pub(crate) struct Finding {
 
 // === impl Finding ===
 
-impl fmt::Display for Severity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Severity::Note => "note",
-            Severity::Warning => "warning",
-        })
-    }
-}
-
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Finding {
-            pool,
-            line,
-            severity,
-            message,
-        } = self;
-        write!(f, "{line}: {pool}: {severity}: {message}")
+        let severity = match self.severity {
+            Severity::Note => "note",
+            Severity::Warning => "warning",
+        };
+        let message = &self.message;
+        write!(f, "{}: {}: {severity}: {message}", self.line, self.pool)
     }
 }
 
@@ -82,10 +73,9 @@ pub(crate) fn lint(pool: &PoolConfig) -> Vec<Finding> {
     linter.check_failures();
     linter.check_connections();
     linter.check_servers();
-    linter
-        .findings
-        .sort_by(|a, b| b.severity.cmp(&a.severity).then(a.line.cmp(&b.line)));
-    linter.findings
+    let mut findings = linter.findings;
+    findings.sort_by_key(|finding| (Reverse(finding.severity), finding.line));
+    findings
 }
 
 struct Linter<'p> {
@@ -120,16 +110,13 @@ impl Linter<'_> {
             return;
         }
         let loads = sample(self.pool);
-        let worst = loads
-            .iter()
-            .copied()
-            .max_by(|a, b| a.ratio.total_cmp(&b.ratio));
+        let worst = loads.iter().max_by(|a, b| a.ratio.total_cmp(&b.ratio));
         let Some(worst) = worst.filter(|load| load.ratio > LOAD_RATIO_MAX) else {
             return self.check_neighbours(&loads);
         };
         let Load {
             form, ratio, idle, ..
-        } = worst;
+        } = *worst;
         let count = self.pool.servers.len();
         let hash = self.pool.rules.hash;
         let distribution = self.pool.rules.distribution;
@@ -145,16 +132,15 @@ impl Linter<'_> {
             _ => message.push_str(&format!("; {idle} servers get no keys")),
         }
         message.push_str(advice(hash));
-        self.report(self.pool.line, Severity::Warning, message);
+        self.warn(message);
         self.check_neighbours(&loads);
     }
 
     /// Measures how often a key is on the same server as the key with the next number.
     fn check_neighbours(&mut self, loads: &[Load]) {
         let weights = self.pool.total_weight() as f64;
-        let shares = self
-            .pool
-            .servers
+        let servers = &self.pool.servers;
+        let shares = servers
             .iter()
             .map(|server| f64::from(server.weight) / weights);
         let chance: f64 = shares.map(|share| share * share).sum();
@@ -162,29 +148,24 @@ impl Linter<'_> {
         let worst = loads
             .iter()
             .max_by(|a, b| a.neighbour_share.total_cmp(&b.neighbour_share));
-        let Some(Load {
-            form,
-            neighbour_share,
-            idle,
-            ..
-        }) = worst.filter(|load| load.neighbour_share > limit)
-        else {
+        let Some(worst) = worst.filter(|load| load.neighbour_share > limit) else {
             return;
         };
-        if idle + 1 == self.pool.servers.len() {
+        if worst.idle + 1 == servers.len() {
             // One server gets all keys. `check_hash` warns of that.
             return;
         }
         let hash = self.pool.rules.hash;
+        let form = worst.form;
         let message = format!(
             "the hash {hash} puts {:.0} % of the keys on the same server as the key with the next \
              number (by chance {:.0} %), measured with {SAMPLE_KEYS} keys such as {form:?}, so requests \
              for a range of numbers load one server{}",
-            neighbour_share * 100.0,
+            worst.neighbour_share * 100.0,
             chance * 100.0,
             advice(hash),
         );
-        self.report(self.pool.line, Severity::Note, message);
+        self.note(message);
     }
 
     fn check_distribution(&mut self) {
@@ -283,14 +264,10 @@ impl Linter<'_> {
         self.check_hosts();
 
         // The label of such a server has no port, see `ServerConfig::label`.
-        let without_port: Vec<_> = self
-            .pool
-            .servers
-            .iter()
-            .filter(|server| {
-                !server.name_given && matches!(server.address, Address::Tcp { port: 11211, .. })
-            })
-            .collect();
+        let lacks_port = |server: &&ServerConfig| {
+            !server.name_given && matches!(server.address, Address::Tcp { port: 11211, .. })
+        };
+        let without_port: Vec<_> = self.pool.servers.iter().filter(lacks_port).collect();
         let Some(first) = without_port.first() else {
             return;
         };

@@ -34,24 +34,21 @@ pub fn parse_pools(path: &Path, text: &str) -> Result<Config, ConfigError> {
     };
     let top = Field::top(path, &root);
     reader.file(&top);
-    let Reader {
-        mut pools,
-        settings,
-        mut problems,
-        mut warnings,
-    } = reader;
-    if problems.is_empty() && pools.is_empty() {
-        problems.push(top.unexpected("no pool", "at least one pool"));
+    if reader.problems.is_empty() && reader.pools.is_empty() {
+        let problem = top.unexpected("no pool", "at least one pool");
+        reader.problems.push(problem);
     }
-    if let Some(error) = ConfigError::all(problems) {
+    if let Some(error) = ConfigError::all(reader.problems) {
         return Err(error);
     }
+
+    let mut pools = reader.pools;
     pools.sort_by(|a, b| nutcracker_order(&a.name, &b.name));
-    warnings.sort_by_key(ConfigError::line);
+    reader.warnings.sort_by_key(ConfigError::line);
     Ok(Config {
         pools: Pools(pools),
-        settings,
-        warnings,
+        settings: reader.settings,
+        warnings: reader.warnings,
     })
 }
 
@@ -92,9 +89,8 @@ struct Reader {
 impl Reader {
     fn file(&mut self, top: &Field<'_>) {
         let Value::Map(_) = top.node().value else {
-            return self
-                .problems
-                .push(top.invalid_value("a mapping of pool names to pools"));
+            let expected = "a mapping of pool names to pools";
+            return self.problems.push(top.invalid_value(expected));
         };
         let is_pool_key = |name: &Key| key_names::<PoolKeys>().contains(&name.text.as_str());
         let mut has_unindented_keys = false;
@@ -220,9 +216,8 @@ impl Reader {
             return self.problems.push(value.invalid_value("a list of servers"));
         };
         if items.is_empty() {
-            return self
-                .problems
-                .push(value.unexpected("an empty list", "at least one server"));
+            let problem = value.unexpected("an empty list", "at least one server");
+            return self.problems.push(problem);
         }
         let parse = if pool.has_discovery() {
             seed_server

@@ -43,14 +43,12 @@ pub(super) fn hash_tag(text: &str) -> Result<[u8; 2], String> {
 
 /// Reads a duration with a unit. Without a unit it is in milliseconds, as for nutcracker.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    let milliseconds = digits(text).map(|count| Duration::from_millis(count.into()));
-    milliseconds
-        .or_else(|| management::duration::parse(text).ok())
-        .ok_or_else(|| {
-            format!(
-                "milliseconds as a whole number up to {NUMBER_MAX}, or with a unit: 400ms, 2s, 1m"
-            )
-        })
+    if let Some(milliseconds) = digits(text) {
+        return Ok(Duration::from_millis(milliseconds.into()));
+    }
+    management::duration::parse(text).map_err(|_| {
+        format!("milliseconds as a whole number up to {NUMBER_MAX}, or with a unit: 400ms, 2s, 1m")
+    })
 }
 
 pub(super) fn port(text: &str) -> Option<u16> {
@@ -157,11 +155,6 @@ pub(super) fn address(text: &str) -> Result<(Address, String), String> {
     } else {
         format!("{host}:{number}")
     };
-    Ok((
-        Address::Tcp {
-            host: host.into(),
-            port,
-        },
-        label,
-    ))
+    let host = host.to_owned();
+    Ok((Address::Tcp { host, port }, label))
 }

@@ -64,11 +64,8 @@ async fn query_and_log(
     address: Address,
     known: Option<Topology>,
 ) -> Result<View, ServerError> {
-    let is_configured = source
-        .configured
-        .servers
-        .iter()
-        .any(|it| it.address == address);
+    let seeds = &source.configured.servers;
+    let is_configured = seeds.iter().any(|it| it.address == address);
     let result = match query(target(&source, &address)).await {
         // In Kubernetes, the address of a terminated node may be given to any other pod.
         Ok(view) if !is_configured && view.is_of_another_cluster(known.as_ref()) => {

@@ -73,11 +73,8 @@ pub(super) async fn find(
     reports.sort_by_key(|report| Reverse(report.epoch));
     reports.dedup_by(|a, b| a.primary == b.primary);
 
-    let is_known = |report: &PrimaryReport| {
-        known
-            .as_ref()
-            .is_some_and(|it| it.primary == report.primary)
-    };
+    let known_primary = known.as_ref().map(|known| &known.primary);
+    let is_known = |report: &PrimaryReport| known_primary == Some(&report.primary);
     let mut unconfirmed = None;
     for report in &reports {
         let mut target = target(source, &report.primary);
@@ -107,11 +104,13 @@ pub(super) async fn find(
 async fn query_all(source: &PoolSource, name: &str) -> Result<Vec<PrimaryReport>, ServerError> {
     let mut tasks = JoinSet::new();
     for server in &source.configured.servers {
-        tasks.spawn(query_and_log(
-            source.clone(),
-            server.address.clone(),
-            name.to_owned(),
-        ));
+        let source = source.clone();
+        let address = server.address.clone();
+        let name = name.to_owned();
+        tasks.spawn(async move {
+            let result = query(&source, &address, &name).await;
+            log_result(&source, &address, result).await
+        });
     }
 
     let mut last_error = ServerError::unusable("the pool has no Sentinels");
@@ -129,15 +128,6 @@ async fn query_all(source: &PoolSource, name: &str) -> Result<Vec<PrimaryReport>
         }
     }
     Err(last_error)
-}
-
-async fn query_and_log(
-    source: PoolSource,
-    address: Address,
-    name: String,
-) -> Result<PrimaryReport, ServerError> {
-    let result = query(&source, &address, &name).await;
-    log_result(&source, &address, result).await
 }
 
 async fn query(
@@ -162,12 +152,8 @@ async fn query(
     // A user who may only query the address gets no epoch.
     let mut fields = state.items().chunks_exact(2);
     let epoch = fields.find(|field| field[0].text() == "config-epoch");
-    Ok(PrimaryReport {
-        primary,
-        epoch: epoch
-            .and_then(|field| field[1].text().parse().ok())
-            .unwrap_or(0),
-    })
+    let epoch = epoch.map_or(0, |field| field[1].text().parse().unwrap_or(0));
+    Ok(PrimaryReport { primary, epoch })
 }
 
 /// Connects to a Sentinel and sends the first commands.

@@ -126,10 +126,8 @@ impl Worker {
 
     fn add_socket(&mut self, index: u32, mut socket: Socket) -> Result<(), ServerError> {
         if !socket.is_spare() {
-            return Err(ServerError::new(
-                Failure::Refused,
-                "the proxy has too many open files",
-            ));
+            let detail = "the proxy has too many open files";
+            return Err(ServerError::new(Failure::Refused, detail));
         }
         let token = Token((index as usize) << 2 | KIND_UPSTREAM);
         let interest = Interest::READABLE | Interest::WRITABLE;

@@ -5,6 +5,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use mio::net::{TcpListener, UnixListener};
 use mio::{Interest, Registry, Token};
 use routing::config::{Listen, PoolConfig};
 use socket2::{Domain, SockRef, Type};
@@ -14,8 +15,8 @@ use super::socket::Socket;
 /// A socket on which one worker accepts clients.
 #[derive(Debug)]
 pub(crate) enum Listener {
-    Tcp(mio::net::TcpListener),
-    Unix(mio::net::UnixListener),
+    Tcp(TcpListener),
+    Unix(UnixListener),
 }
 
 /// Binds the address of a pool for `workers` workers.
@@ -58,9 +59,7 @@ fn bind_tcp(address: SocketAddr, backlog: u32, shared: bool) -> io::Result<Liste
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
     socket.listen(i32::try_from(backlog).unwrap_or(i32::MAX))?;
-    Ok(Listener::Tcp(mio::net::TcpListener::from_std(
-        socket.into(),
-    )))
+    Ok(Listener::Tcp(TcpListener::from_std(socket.into())))
 }
 
 fn bind_unix(
@@ -84,7 +83,7 @@ fn bind_unix(
     // All workers accept from the same queue of new clients.
     (0..workers)
         .map(|_| {
-            Ok(Listener::Unix(mio::net::UnixListener::from_std(
+            Ok(Listener::Unix(UnixListener::from_std(
                 listener.try_clone()?,
             )))
         })
