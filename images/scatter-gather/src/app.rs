@@ -220,11 +220,8 @@ fn add_reload(handle: &Handle, root: &Arc<Root>, certificate: Option<Arc<Certifi
     let root = Arc::clone(root);
     handle.on_reload(ReloadOn::default(), config::load, move |loaded, _| {
         let _entered = runtime.enter();
-        let result = reload(
-            &root,
-            certificate.as_deref(),
-            loaded.shared.config.as_deref(),
-        );
+        let config = loaded.shared.config.as_deref();
+        let result = reload(&root, certificate.as_deref(), config);
         std::future::ready(result.map_err(|error| format!("{error:#}")))
     });
 }

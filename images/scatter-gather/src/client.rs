@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, Request, Response, StatusCode, Uri, Version, header};
+use gathering::gather::Outcome;
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -88,19 +89,8 @@ pub(crate) struct Counters {
     pub(crate) errors: AtomicU64,
 }
 
-/// Why there is no response.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
-    /// This process cannot open more connections.
-    #[error("{0}")]
-    Overloaded(String),
-    /// The request was not sent.
-    #[error("{0}")]
-    NotSent(String),
-    /// The request was sent, so the leaf may have processed it.
-    #[error("{0}")]
-    Lost(String),
-}
+/// Why a call has no response that can be used: its outcome, and a message for the client.
+pub(crate) type Error = (Outcome, String);
 
 /// The connection of a response whose body is not read yet.
 pub(crate) struct Lease(Option<Leased>);
@@ -214,10 +204,7 @@ impl Peer {
         // The request is made as late as possible, because its body may be a stream that another leaf must get.
         // An unsent one is boxed, because it is large and seldom needed.
         let mut unsent: Option<Box<Request<Body>>> = None;
-        let idle_for = match idempotent {
-            true => IDLE_TIMEOUT,
-            false => FRESH_FOR,
-        };
+        let idle_for = if idempotent { IDLE_TIMEOUT } else { FRESH_FOR };
         while let Some(mut sender) = self.idle(idle_for) {
             let request = unsent.take().map_or_else(&make, |request| *request);
             match sender.try_send_request(request).await {
@@ -322,15 +309,14 @@ impl Peer {
     fn lost(&self, error: &hyper::Error) -> Error {
         let address = self.address;
         self.name.lose(address);
-        Error::Lost(format!("no response from {address}: {}", describe(error)))
+        let message = format!("no response from {address}: {}", describe(error));
+        (Outcome::Failed, message)
     }
 
     fn handshake_failed(&self, error: &hyper::Error) -> Error {
         let cause = describe(error);
-        Error::NotSent(format!(
-            "starting HTTP with {} failed: {cause}",
-            self.address
-        ))
+        let message = format!("starting HTTP with {} failed: {cause}", self.address);
+        (Outcome::NotSent, message)
     }
 
     /// Opens a TCP connection, if the address still belongs to the leaf's name.
@@ -352,26 +338,26 @@ impl Peer {
         let connection = self.open_connection(within).await.map_err(|error| {
             if error.kind() == io::ErrorKind::TimedOut {
                 let millis = within.connect.as_millis();
-                return Error::NotSent(format!(
-                    "connecting to {address} took longer than {millis} ms"
-                ));
+                let message = format!("connecting to {address} took longer than {millis} ms");
+                return (Outcome::NotSent, message);
             }
-            let is_exhausted = error
-                .raw_os_error()
-                .is_some_and(|code| RESOURCES_EXHAUSTED.contains(&code));
-            match is_exhausted {
-                true => Error::Overloaded(format!(
+            let code = error.raw_os_error();
+            if code.is_some_and(|code| RESOURCES_EXHAUSTED.contains(&code)) {
+                let message = format!(
                     "scatter-gather cannot open more connections ({error}); raise its limit with \
                      `ulimit -n`, or `--ulimit nofile=65536` with docker run"
-                )),
-                false => Error::NotSent(format!("connecting to {address} failed: {error}")),
+                );
+                return (Outcome::Overloaded, message);
             }
+            let message = format!("connecting to {address} failed: {error}");
+            (Outcome::NotSent, message)
         })?;
         self.counters.connections.fetch_add(1, Relaxed);
-        match self.target.tls {
-            true => self.encrypt(connection).await.map_err(Error::NotSent),
-            false => Ok(Box::new(connection)),
+        if !self.target.tls {
+            return Ok(Box::new(connection));
         }
+        let encrypted = self.encrypt(connection).await;
+        encrypted.map_err(|message| (Outcome::NotSent, message))
     }
 
     async fn encrypt(&self, stream: Connection) -> Result<Box<dyn Stream>, String> {
@@ -448,12 +434,11 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// Whether the body is delimited only by the closing of the connection, so that truncation cannot be detected.
 pub(crate) fn may_be_truncated(response: &Response<Incoming>) -> bool {
-    let framed = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING];
+    let headers = response.headers();
     response.version() < Version::HTTP_2
         && response.status() != StatusCode::NO_CONTENT
-        && !framed
-            .iter()
-            .any(|name| response.headers().contains_key(name))
+        && !headers.contains_key(header::CONTENT_LENGTH)
+        && !headers.contains_key(header::TRANSFER_ENCODING)
 }
 
 /// An error with its causes.

@@ -24,14 +24,6 @@ pub(crate) enum DecodeError {
     Other(String),
 }
 
-/// Undoes one coding, in steps.
-struct Decoder<'c> {
-    coding: &'c str,
-    reader: Box<dyn Read + Send>,
-    output: Vec<u8>,
-    bytes_max: u64,
-}
-
 /// The codings that were applied to a response, in lower case, the last one first.
 pub(crate) fn codings(headers: &HeaderMap) -> Vec<String> {
     let mut codings = Vec::new();
@@ -60,54 +52,44 @@ pub(crate) async fn decompress(
         let first_step = reservation.grow(DECODER_BYTES + STEP_BYTES);
         first_step.await.map_err(DecodeError::NoMemory)?;
 
-        let mut decoder = Decoder::new(body, coding, bytes_max)?;
-        while decoder.step()? {
+        let mut decoder = decoder(body, coding)?;
+        let mut output = Vec::new();
+        loop {
+            let mut step = decoder.by_ref().take(STEP_BYTES as u64);
+            let length = step.read_to_end(&mut output).map_err(|error| {
+                DecodeError::Other(format!(
+                    "decompressing the leaf's response ({coding}) failed: {error}"
+                ))
+            })?;
+            if output.len() as u64 > bytes_max {
+                return Err(DecodeError::TooLong);
+            }
+            if length < STEP_BYTES {
+                break;
+            }
+
             tokio::task::yield_now().await;
             let next_step = reservation.grow(STEP_BYTES);
             next_step.await.map_err(DecodeError::NoMemory)?;
         }
-        body = reservation.attach(decoder.output.into());
+        body = reservation.attach(output.into());
     }
     Ok(body)
 }
 
-impl<'c> Decoder<'c> {
-    fn new(body: Bytes, coding: &'c str, bytes_max: u64) -> Result<Self, DecodeError> {
-        let is_zlib = body.first().is_some_and(|byte| byte & 0x0f == 8);
-        let compressed = Cursor::new(body);
-        let reader: Box<dyn Read + Send> = match coding {
-            "gzip" | "x-gzip" => Box::new(MultiGzDecoder::new(compressed)),
-            // Some servers leave out the header of zlib.
-            "deflate" if is_zlib => Box::new(ZlibDecoder::new(compressed)),
-            "deflate" => Box::new(DeflateDecoder::new(compressed)),
-            _ => {
-                return Err(DecodeError::Other(format!(
-                    "the leaf's response is compressed with `{coding}`, which is not supported; let the \
-                     leaf use gzip or no compression"
-                )));
-            }
-        };
-        Ok(Self {
-            coding,
-            reader,
-            output: Vec::new(),
-            bytes_max,
-        })
-    }
-
-    /// Decompresses up to [`STEP_BYTES`]. Returns whether more may follow.
-    fn step(&mut self) -> Result<bool, DecodeError> {
-        let mut step = self.reader.by_ref().take(STEP_BYTES as u64);
-        let length = step.read_to_end(&mut self.output).map_err(|error| {
-            let coding = self.coding;
-            DecodeError::Other(format!(
-                "decompressing the leaf's response ({coding}) failed: {error}"
-            ))
-        })?;
-        if self.output.len() as u64 > self.bytes_max {
-            return Err(DecodeError::TooLong);
-        }
-        Ok(length == STEP_BYTES)
+/// A reader that undoes one coding.
+fn decoder(body: Bytes, coding: &str) -> Result<Box<dyn Read + Send>, DecodeError> {
+    let is_zlib = body.first().is_some_and(|byte| byte & 0x0f == 8);
+    let compressed = Cursor::new(body);
+    match coding {
+        "gzip" | "x-gzip" => Ok(Box::new(MultiGzDecoder::new(compressed))),
+        // Some servers leave out the header of zlib.
+        "deflate" if is_zlib => Ok(Box::new(ZlibDecoder::new(compressed))),
+        "deflate" => Ok(Box::new(DeflateDecoder::new(compressed))),
+        _ => Err(DecodeError::Other(format!(
+            "the leaf's response is compressed with `{coding}`, which is not supported; let the \
+             leaf use gzip or no compression"
+        ))),
     }
 }
 

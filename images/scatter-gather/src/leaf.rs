@@ -10,7 +10,7 @@ use gathering::gather::Outcome;
 use gathering::json::without_bom;
 use gathering::media::{essence, is_json_lines};
 use gathering::merge::differing;
-use gathering::record::check_json;
+use gathering::record::{Record, check_json};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::sync::Semaphore;
@@ -32,14 +32,8 @@ static DEGRADED: HeaderName = HeaderName::from_static("scatter-degraded");
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) outcome: Outcome,
-    pub(crate) http: Option<u16>,
-    pub(crate) kind: String,
-    pub(crate) body: Bytes,
-    pub(crate) json: bool,
-    pub(crate) error: Option<String>,
-    /// See [`gathering::record::Record`].
-    pub(crate) no_store: bool,
-    pub(crate) headers: HeaderMap,
+    /// The response or the error. The caller adds the fields that describe the shard and its calls.
+    pub(crate) record: Record,
 }
 
 /// How long responses may be, in bytes.
@@ -48,10 +42,10 @@ pub(crate) struct Limits<'a> {
     pub(crate) gather_bytes_max: u64,
     pub(crate) memory: &'a Arc<RequestMemory>,
     /// Bytes of all responses to this request.
-    pub(crate) gathered: &'a AtomicU64,
+    pub(crate) gathered: AtomicU64,
     /// Limits the bodies that are read at the same time. A body takes one permit per [`PERMIT_BYTES`]. `None` if all
     /// bodies may be read at once.
-    pub(crate) read_permits: Option<&'a Semaphore>,
+    pub(crate) read_permits: Option<Semaphore>,
     pub(crate) read_permits_max: u32,
 }
 
@@ -64,14 +58,11 @@ pub(crate) fn classify(status: StatusCode, headers: &HeaderMap) -> Outcome {
             .is_some_and(|value| is_true(value.as_bytes()))
     };
     match status {
-        status if status.is_success() => {
-            // A leaf that is itself a root marks a partial response in the same way as this process.
-            Outcome::Ok {
-                partial: status == StatusCode::PARTIAL_CONTENT
-                    || is_set(&PARTIAL)
-                    || is_set(&DEGRADED),
-            }
-        }
+        StatusCode::PARTIAL_CONTENT => Outcome::Ok { partial: true },
+        // A leaf that is itself a root marks a partial response in the same way as this process.
+        status if status.is_success() => Outcome::Ok {
+            partial: is_set(&PARTIAL) || is_set(&DEGRADED),
+        },
         StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => Outcome::Busy,
         StatusCode::REQUEST_TIMEOUT => Outcome::Failed,
         // Another replica would run into the same loop.
@@ -84,7 +75,7 @@ pub(crate) fn classify(status: StatusCode, headers: &HeaderMap) -> Outcome {
 // === impl Limits ===
 
 impl Limits<'_> {
-    fn check_leaf_bytes(&self, bytes: u64) -> Result<(), (Outcome, String)> {
+    fn check_leaf_bytes(&self, bytes: u64) -> Result<(), Error> {
         let max = self.leaf_bytes_max;
         if bytes <= max {
             return Ok(());
@@ -98,17 +89,9 @@ impl Limits<'_> {
 // === impl Reply ===
 
 impl Reply {
-    fn failed(outcome: Outcome, error: String) -> Self {
-        Self {
-            outcome,
-            http: None,
-            kind: String::new(),
-            body: Bytes::new(),
-            json: false,
-            error: Some(error),
-            no_store: false,
-            headers: HeaderMap::new(),
-        }
+    fn failed((outcome, error): Error, mut record: Record) -> Self {
+        record.error = Some(error);
+        Self { outcome, record }
     }
 
     /// The leaf was not called, because its URL combined with the client's is too long. If that holds for all shards,
@@ -116,11 +99,12 @@ impl Reply {
     pub(crate) fn uncallable(error: String) -> Self {
         let status = StatusCode::URI_TOO_LONG;
         let problem = problem::document(status, "url_too_long", &error);
-        Self {
+        let record = Record {
             kind: problem::CONTENT_TYPE.to_owned(),
             body: problem.to_string().into(),
-            ..Self::failed(Outcome::NonRetryable(status.as_u16()), error)
-        }
+            ..Record::default()
+        };
+        Self::failed((Outcome::NonRetryable(status.as_u16()), error), record)
     }
 }
 
@@ -134,30 +118,25 @@ pub(crate) async fn call(
 ) -> Reply {
     let (response, lease) = match peer.send(make, idempotent, connect_within).await {
         Ok(responded) => responded,
-        Err(Error::Overloaded(error)) => return Reply::failed(Outcome::Overloaded, error),
-        Err(Error::NotSent(error)) => return Reply::failed(Outcome::NotSent, error),
-        Err(Error::Lost(error)) => return Reply::failed(Outcome::Failed, error),
+        Err(error) => return Reply::failed(error, Record::default()),
     };
     let status = response.status();
+    let mut outcome = classify(status, response.headers());
     let kind = response.headers().get(header::CONTENT_TYPE);
     let kind = kind.and_then(|value| value.to_str().ok());
-    let mut reply = Reply {
-        outcome: classify(status, response.headers()),
+    let mut record = Record {
         http: Some(status.as_u16()),
         kind: kind.unwrap_or_default().to_owned(),
-        body: Bytes::new(),
-        json: false,
-        error: None,
         no_store: forbids_caching(response.headers()),
-        headers: HeaderMap::new(),
+        ..Record::default()
     };
     if let Some(fields) = response.headers().get(&differing::HEADER) {
-        reply.headers.insert(&differing::HEADER, fields.clone());
+        record.headers.insert(&differing::HEADER, fields.clone());
     }
-    if let Outcome::NonRetryable(_) = reply.outcome {
+    if let Outcome::NonRetryable(_) = outcome {
         for name in [header::ALLOW, header::LOCATION, header::WWW_AUTHENTICATE] {
             if let Some(value) = response.headers().get(&name) {
-                reply.headers.insert(name, value.clone());
+                record.headers.insert(name, value.clone());
             }
         }
     }
@@ -166,69 +145,57 @@ pub(crate) async fn call(
 
     let declared = declared(&response);
     let body = match read(response.into_body(), declared, limits).await {
-        Ok(body) => {
-            peer.keep(lease);
-            body
-        }
-        Err((outcome, error)) => {
-            return Reply {
-                http: reply.http,
-                kind: reply.kind,
-                ..Reply::failed(outcome, error)
-            };
+        Ok(body) => body,
+        Err(error) => {
+            // The headers of a response that has not arrived completely do not reach the client.
+            record.no_store = false;
+            record.headers.clear();
+            return Reply::failed(error, record);
         }
     };
+    peer.keep(lease);
     peer.counters.bytes_in.fetch_add(body.len() as u64, Relaxed);
 
     match decompressed(body, codings, limits).await {
-        Ok(body) => reply.body = body,
-        Err((outcome, error)) => {
-            reply.outcome = outcome;
-            reply.error = Some(error);
-            return reply;
-        }
+        Ok(body) => record.body = body,
+        Err(error) => return Reply::failed(error, record),
     }
-    if !matches!(reply.outcome, Outcome::Ok { .. }) {
-        reply.error = Some(format!("the leaf responded with status {status}"));
-        return reply;
+    if !matches!(outcome, Outcome::Ok { .. }) {
+        let error = format!("the leaf responded with status {status}");
+        return Reply::failed((outcome, error), record);
     }
 
-    let is_json = is_json(&reply.kind, &reply.body);
+    let is_json = is_json(&record.kind, &record.body);
     if is_json && status != StatusCode::NO_CONTENT {
-        reply.body = without_bom(&reply.body);
-        match check_json(&reply.body) {
-            Ok(()) => reply.json = true,
+        record.body = without_bom(&record.body);
+        match check_json(&record.body) {
+            Ok(_) => record.json = true,
             // `application/stream+json` may have several values, and is then a text for the mergers.
-            Err(_) if is_json_lines(&reply.kind) => {}
+            Err(_) if is_json_lines(&record.kind) => {}
             Err(error) => {
-                reply.outcome = Outcome::Failed;
-                reply.error = Some(format!("the leaf's response cannot be used: {error}"));
-                return reply;
+                let error = format!("the leaf's response cannot be used: {error}");
+                return Reply::failed((Outcome::Failed, error), record);
             }
         }
     }
 
     // A number is the only JSON value that is still valid when it is truncated.
-    let last = reply.body.trim_ascii_end().last();
+    let last = record.body.trim_ascii_end().last();
     let shows_its_end = is_json && !last.is_some_and(u8::is_ascii_digit);
-    if may_be_truncated && (!shows_its_end || is_json_lines(&reply.kind)) {
-        reply.outcome = Outcome::Ok { partial: true };
+    if may_be_truncated && (!shows_its_end || is_json_lines(&record.kind)) {
+        outcome = Outcome::Ok { partial: true };
         let error = "the leaf's response has neither Content-Length nor chunked encoding, so it may be truncated";
-        reply.error = Some(error.to_owned());
+        record.error = Some(error.to_owned());
     }
-    reply
+    Reply { outcome, record }
 }
 
 /// Whether a leaf forbids caches to store its response.
 fn forbids_caching(headers: &HeaderMap) -> bool {
+    const WORDS: [&str; 3] = ["no-store", "no-cache", "private"];
     let rules = headers.get_all(header::CACHE_CONTROL).iter();
-    let mut rules = rules.filter_map(|rule| rule.to_str().ok());
-    rules.any(|rule| {
-        let rule = rule.to_ascii_lowercase();
-        ["no-store", "no-cache", "private"]
-            .iter()
-            .any(|word| rule.contains(word))
-    })
+    let mut rules = rules.map(|rule| rule.to_str().unwrap_or_default().to_ascii_lowercase());
+    rules.any(|rule| WORDS.iter().any(|word| rule.contains(word)))
 }
 
 /// Whether a response is JSON by its media type. Some small servers send none, and then the body decides.
@@ -245,7 +212,7 @@ async fn decompressed(
     body: Bytes,
     codings: Vec<String>,
     limits: &Limits<'_>,
-) -> Result<Bytes, (Outcome, String)> {
+) -> Result<Bytes, Error> {
     if codings.is_empty() || body.is_empty() {
         return Ok(body);
     }
@@ -274,15 +241,11 @@ fn declared(response: &Response<Incoming>) -> u64 {
         .unwrap_or(0)
 }
 
-async fn read(
-    mut body: Incoming,
-    declared: u64,
-    limits: &Limits<'_>,
-) -> Result<Bytes, (Outcome, String)> {
+async fn read(mut body: Incoming, declared: u64, limits: &Limits<'_>) -> Result<Bytes, Error> {
     let permits = declared
         .div_ceil(PERMIT_BYTES)
         .clamp(1, limits.read_permits_max.into());
-    let _permit = match limits.read_permits {
+    let _permit = match &limits.read_permits {
         // This semaphore is never closed.
         Some(read_permits) => read_permits.acquire_many(permits as u32).await.ok(),
         None => None,

@@ -105,6 +105,15 @@ impl Leaves {
         self.state.lock().peers.clone()
     }
 
+    /// The replicas of each shard, with a copy of their statistics. Requests wait while the original is in use.
+    pub(crate) fn replicas(&self) -> Vec<Vec<(SocketAddr, Endpoint)>> {
+        let state = self.state.lock();
+        let endpoints = &state.balancer.endpoints;
+        let replica = |&index: &usize| (state.peers[index].address, endpoints[index].clone());
+        let replicas = |indices: &Vec<usize>| indices.iter().map(replica).collect();
+        state.balancer.shards.iter().map(replicas).collect()
+    }
+
     /// Names of the parameters that select the shard at a leaf, such as `part` in `?part={shard}`.
     pub(crate) fn reserved_parameters(&self) -> Vec<String> {
         let state = self.state.lock();
@@ -153,17 +162,13 @@ impl Leaves {
 
     /// Waits for the first addresses of shards that have none yet, as after a start or a reload.
     pub(crate) async fn first_lookups(&self, shards: &[usize], time_left: Duration) {
+        let may_have_address = |name: &&Arc<Name>| name.is_new() || !name.addresses().is_empty();
         let mut names = Vec::new();
         {
             let state = self.state.lock();
             for &shard in shards {
                 if state.balancer.shards[shard].is_empty() {
-                    names.extend(
-                        state
-                            .names_of(shard)
-                            .filter(|it| it.is_new() || !it.addresses().is_empty())
-                            .cloned(),
-                    );
+                    names.extend(state.names_of(shard).filter(may_have_address).cloned());
                 }
             }
         }
@@ -350,7 +355,7 @@ mod tests {
         State {
             protocol: Protocol::Http1,
             tls: None,
-            balancer: Balancer::new(1, Hedging::default(), 1),
+            balancer: Balancer::new(1, Hedging::new(HedgeConfig::default()), 1),
             peers: Vec::new(),
             indices: HashMap::new(),
             targets,

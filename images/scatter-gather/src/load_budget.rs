@@ -19,10 +19,8 @@ pub(crate) struct LoadBudget {
     waiting: AtomicUsize,
 }
 
-/// The share of one request in the limit of calls.
-pub(crate) struct CallPermits(
-    #[expect(dead_code, reason = "it is returned when dropped")] OwnedSemaphorePermit,
-);
+/// The share of one request in the limit of calls. It is returned when dropped.
+pub(crate) type CallPermits = OwnedSemaphorePermit;
 
 /// Counts a request that waits.
 struct Waiting<'r>(&'r AtomicUsize);
@@ -56,10 +54,10 @@ impl LoadBudget {
     pub(crate) async fn take(&self, calls: usize, end: Instant) -> Result<CallPermits, String> {
         let calls = u32::try_from(calls).unwrap_or(u32::MAX).min(self.calls_max);
         let permits = self.take_calls(calls, end).await;
-        permits.map(CallPermits).ok_or_else(|| self.refusal())
+        permits.ok_or_else(|| self.refusal())
     }
 
-    async fn take_calls(&self, calls: u32, end: Instant) -> Option<OwnedSemaphorePermit> {
+    async fn take_calls(&self, calls: u32, end: Instant) -> Option<CallPermits> {
         if let Ok(permits) = Arc::clone(&self.calls).try_acquire_many_owned(calls) {
             return Some(permits);
         }

@@ -10,6 +10,7 @@ use axum::http::response::Parts;
 use axum::http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use futures_util::stream;
 use gathering::balance::CallResult;
+use gathering::gather::Outcome;
 use gathering::policy::{Coverage, Status};
 use gathering::record::{ClientRequest, Record, check_json, envelope, envelope_bytes};
 use http_body_util::{BodyExt, Limited};
@@ -17,7 +18,7 @@ use hyper::body::Incoming;
 use management::lock;
 use tokio::sync::mpsc;
 
-use crate::client::{CONNECT_TIMEOUT, ConnectLimits, Error, Lease, Peer, may_be_truncated};
+use crate::client::{CONNECT_TIMEOUT, ConnectLimits, Lease, Peer, may_be_truncated};
 use crate::leaves::{Leaves, short_timeout};
 use crate::memory_budget::{RequestMemory, Reservation};
 
@@ -34,6 +35,8 @@ const CALLS_MAX: usize = 2;
 
 /// The merge container has not processed a request if it responds with one of these statuses.
 const RETRIED: [StatusCode; 2] = [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE];
+
+const JSON: &str = "application/json";
 
 /// Streams the responses of the leaves to the merge container, as one line of JSON each (`format: ndjson`).
 pub(crate) struct NdjsonStream {
@@ -173,7 +176,7 @@ impl Document {
     /// Writes the request and all responses as a JSON document.
     pub(crate) fn json(request: &ClientRequest, coverage: &Coverage, records: &[Record]) -> Self {
         Self {
-            kind: "application/json".to_owned(),
+            kind: JSON.to_owned(),
             body: envelope(request, coverage, records, true).into(),
         }
     }
@@ -186,13 +189,7 @@ impl Document {
         let mut body = Vec::with_capacity(meta.len() + envelope_bytes(records));
 
         let disposition = "name=\"meta\"";
-        add_part(
-            &mut body,
-            &boundary,
-            disposition,
-            "application/json",
-            meta.as_bytes(),
-        );
+        add_part(&mut body, &boundary, disposition, JSON, meta.as_bytes());
         for record in records.iter().filter(|record| record.status == Status::Ok) {
             let name = format!("shard-{}", record.shard);
             let disposition = format!("name=\"{name}\"; filename=\"{name}\"");
@@ -270,38 +267,35 @@ pub(crate) async fn merge(
         };
         let limits = ConnectLimits::new(connect_within, time_left());
         let sent = peer.send(make_request, false, || limits).await;
-        calls += usize::from(!matches!(sent, Err(Error::NotSent(_))));
+        calls += usize::from(!matches!(sent, Err((Outcome::NotSent, _))));
         let is_processed = |(response, _): &(Response<_>, _)| !RETRIED.contains(&response.status());
         if !sent.as_ref().is_ok_and(is_processed) {
             let looking_up = container.look_up_after_failure(0, &tried, time_left());
             looking_up.await;
         }
 
-        let result = match sent {
-            Ok((response, lease)) => {
+        let is_failure = |status: StatusCode| {
+            let is_retried = RETRIED.contains(&status) && container.has_other(0, &tried);
+            is_retried || status.is_informational()
+        };
+        last_error = Some(match sent {
+            Err((_, error)) => error,
+            Ok((response, _)) if is_failure(response.status()) => {
                 let status = response.status();
-                let is_retried = RETRIED.contains(&status) && container.has_other(0, &tried);
-                if is_retried || status.is_informational() {
-                    Err(format!(
-                        "the merge container responded with status {status}"
-                    ))
-                } else {
-                    Ok((response, lease))
-                }
+                format!("the merge container responded with status {status}")
             }
-            Err(error) => Err(error.to_string()),
-        };
-        call.result = match &result {
-            Ok((response, _)) if response.status().is_success() => CallResult::Responded,
-            Ok(_) => CallResult::Incomplete,
-            Err(_) => CallResult::Failed,
-        };
+            Ok((response, lease)) => {
+                call.result = match response.status().is_success() {
+                    true => CallResult::Responded,
+                    false => CallResult::Incomplete,
+                };
+                drop(call);
+                return forward(response, peer, lease, end, memory).await;
+            }
+        });
+        call.result = CallResult::Failed;
         drop(call);
 
-        match result {
-            Ok((response, lease)) => return forward(response, peer, lease, end, memory).await,
-            Err(error) => last_error = Some(error),
-        }
         let mut next_body = lock(&unsent_body);
         *next_body = next_body.take().or_else(&body);
         if calls == CALLS_MAX || next_body.is_none() {
@@ -361,7 +355,7 @@ async fn read_whole(
     let body = reservation.attach(whole.into());
 
     let kind = head.headers.get(header::CONTENT_TYPE);
-    let is_json = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+    let is_json = kind.is_some_and(|kind| kind.as_bytes().starts_with(JSON.as_bytes()));
     if is_json {
         check_json(&body)
             .map_err(|error| format!("the merge container's response is truncated: {error}"))?;

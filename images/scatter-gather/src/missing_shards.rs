@@ -20,13 +20,6 @@ pub(crate) const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Highest number of shards that are checked and named in the error.
 const SHARDS_MAX: usize = 16;
 
-/// A shard whose leaves have all failed.
-struct SuspectShard {
-    /// Names the shard and its route in the error.
-    name: String,
-    leaves: Vec<Arc<Peer>>,
-}
-
 /// Checks the shards of all routes.
 ///
 /// # Errors
@@ -42,36 +35,26 @@ pub(crate) async fn check(served_routes: &[Arc<ServedRoute>]) -> Result<(), Stri
         }
     }
 
-    let mut suspects = Vec::new();
+    let mut checks = Vec::new();
     for served in served_routes {
         for (shard, leaves) in served.leaves.failing_shards() {
             let name = format!("shard {shard} of the route {}", served.route.path);
-            suspects.push(SuspectShard { name, leaves });
+            checks.push(async move { is_missing(&leaves).await.then_some(name) });
         }
     }
-    suspects.truncate(SHARDS_MAX);
-    let are_missing = join_all(suspects.iter().map(is_missing)).await;
-    let mut missing = Vec::new();
-    for (suspect, is_missing) in suspects.iter().zip(are_missing) {
-        if is_missing {
-            missing.push(suspect.name.as_str());
-        }
-    }
+    checks.truncate(SHARDS_MAX);
+
+    let missing: Vec<String> = join_all(checks).await.into_iter().flatten().collect();
     if missing.is_empty() {
         return Ok(());
     }
-    Err(format!(
-        "no leaf accepts connections for {}",
-        missing.join(", ")
-    ))
+    let missing = missing.join(", ");
+    Err(format!("no leaf accepts connections for {missing}"))
 }
 
-/// Whether no leaf of the shard accepts a connection.
-async fn is_missing(suspect: &SuspectShard) -> bool {
+/// Whether none of the leaves of a shard accepts a connection.
+async fn is_missing(leaves: &[Arc<Peer>]) -> bool {
     let limits = ConnectLimits::new(CONNECT_TIMEOUT, CHECK_TIMEOUT - CONNECT_TIMEOUT);
-    let connections = suspect
-        .leaves
-        .iter()
-        .map(|leaf| leaf.open_connection(limits));
+    let connections = leaves.iter().map(|leaf| leaf.open_connection(limits));
     join_all(connections).await.iter().all(Result::is_err)
 }

@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
 use axum::body::{Body, Bytes};
-use axum::http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use axum::http::{HeaderValue, Request, Response, StatusCode, header};
 use axum::response::IntoResponse;
 use http_body_util::BodyExt;
 use hyper::body::Frame;
@@ -37,8 +37,6 @@ use cors::Cors;
 pub(crate) use counters::ShardCounters;
 pub(crate) use error_response::connection_limit_response;
 use error_response::{ErrorCode, ErrorResponse};
-use leaf_request::Plan;
-use merging::TimeLimit;
 pub(crate) use served_route::ServedRoute;
 
 /// All routes, and the limits that they share.
@@ -60,13 +58,11 @@ pub(crate) struct Root {
 }
 
 /// Counts a request as in progress until its response was sent.
-struct InFlightGuard {
-    in_flight: Arc<AtomicU64>,
-}
+struct InFlightGuard(Arc<AtomicU64>);
 
 impl Drop for InFlightGuard {
     fn drop(&mut self) {
-        self.in_flight.fetch_sub(1, Relaxed);
+        self.0.fetch_sub(1, Relaxed);
     }
 }
 
@@ -167,9 +163,7 @@ impl Root {
             );
             return self.refuse(detail).into_response();
         }
-        let admitted = InFlightGuard {
-            in_flight: Arc::clone(&self.in_flight),
-        };
+        let admitted = InFlightGuard(Arc::clone(&self.in_flight));
 
         let _timer = served.counters.request_latency.start_timer();
         let begun = Instant::now();
@@ -178,13 +172,8 @@ impl Root {
         let handling = Box::pin(self.handle_route(served, request, begun, &trace));
         let response = handling.await.unwrap_or_else(IntoResponse::into_response);
         if trace.is_sampled() {
-            self.export(|| {
-                trace.root(
-                    &served.route.path,
-                    begun.elapsed(),
-                    response.status().as_u16(),
-                )
-            });
+            let status = response.status().as_u16();
+            self.export(|| trace.root(&served.route.path, begun.elapsed(), status));
         }
 
         let bytes_out = Arc::clone(&self.bytes_out);
@@ -223,44 +212,19 @@ impl Root {
         begun: Instant,
         trace: &Context,
     ) -> Result<Response<Body>, ErrorResponse> {
-        let checked = match request::check(served, request, trace, &self.load_budget, begun).await {
+        let mut plan = match request::check(served, request, trace, &self.load_budget, begun).await
+        {
             Err(error) if error.code == ErrorCode::Busy => return Err(self.refuse(error.detail)),
-            checked => checked?,
+            plan => plan?,
         };
-        self.bytes_in.fetch_add(checked.body_bytes, Relaxed);
-        let time = TimeLimit {
-            begun,
-            timeout: checked.timeout,
-        };
+        self.bytes_in.fetch_add(plan.body_bytes, Relaxed);
 
-        let reserving = self
-            .load_budget
-            .take(checked.shards.len(), time.end().into());
+        let reserving = self.load_budget.take(plan.shards.len(), plan.end().into());
         let calls = reserving.await.map_err(|detail| self.refuse(detail))?;
-        let memory = checked.memory;
 
-        let has_own_scope =
-            checked.shards.len() < served.route.shards || checked.policy != served.route.policy;
-        let plan = Plan {
-            served,
-            request: &checked.request,
-            // The headers of the merged response depend on the bodies of the leaves, so HEAD needs them too.
-            method: match checked.request.method {
-                Method::HEAD => Method::GET,
-                _ => checked.request.method.clone(),
-            },
-            query: checked.query,
-            page_names: checked.page_names,
-            shards: checked.shards,
-            policy: checked.policy,
-            bodies: checked.bodies,
-            path: checked.path,
-            trace,
-            memory: &memory,
-            time,
-        };
-        let merging = self.gather_and_merge(plan, checked.page_merger);
-        let result = Box::pin(merging).await;
+        let page_merger = plan.page_merger.take();
+        let result = Box::pin(self.gather_and_merge(&plan, page_merger)).await;
+        let memory = &plan.memory;
         memory.complete();
         let mut response = match result {
             Err(error) if error.code == ErrorCode::LeavesBusy && memory.lost_to_contention() => {
@@ -270,7 +234,7 @@ impl Root {
         };
         drop(calls);
 
-        if has_own_scope {
+        if plan.shards.len() < served.route.shards || plan.policy != served.route.policy {
             // A cache must not give this response to clients that want all shards.
             response
                 .headers_mut()

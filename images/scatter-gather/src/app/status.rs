@@ -64,35 +64,24 @@ pub(super) fn describe(root: &Root, facts: &mut Facts) {
 }
 
 fn add_shards(served: &ServedRoute, now_us: u64, table: &mut Table) {
-    // The balancer is copied, because requests wait while it is in use here.
-    let (endpoints, shards) = served
-        .leaves
-        .with(|balancer| (balancer.endpoints.clone(), balancer.shards.clone()));
-    let peers = served.leaves.peers();
-
-    for (number, (indices, counters)) in shards.iter().zip(&served.counters.shards).enumerate() {
+    let shards = served.leaves.replicas();
+    for (number, (replicas, counters)) in shards.iter().zip(&served.counters.shards).enumerate() {
         let mut addresses = Vec::new();
         let mut unavailable = 0;
-        for &index in indices {
-            addresses.push(peers[index].address.to_string());
-            unavailable += usize::from(!endpoints[index].is_available(now_us));
+        for (address, endpoint) in replicas {
+            addresses.push(address.to_string());
+            unavailable += usize::from(!endpoint.is_available(now_us));
         }
 
         let responses = counters.responses.load(Relaxed);
-        let (level, state) = if indices.is_empty() {
+        let (level, state) = if replicas.is_empty() {
             (Level::Trouble, "has no known address".to_owned())
         } else if let Some(miss) = counters.recent_miss() {
-            let state = format!(
-                "{} {} ago",
-                miss.kind.as_str(),
-                rough_duration(miss.at.elapsed())
-            );
-            (Level::Trouble, state)
+            let age = rough_duration(miss.at.elapsed());
+            (Level::Trouble, format!("{} {age} ago", miss.kind.as_str()))
         } else if unavailable > 0 {
-            (
-                Level::Warning,
-                format!("{unavailable} of {} replicas failing", indices.len()),
-            )
+            let state = format!("{unavailable} of {} replicas failing", replicas.len());
+            (Level::Warning, state)
         } else if responses == 0 {
             (Level::Warning, "no response yet".to_owned())
         } else if !counters.is_confirmed.load(Relaxed) {
@@ -147,6 +136,5 @@ fn route_json(route: &Route) -> Value {
 
 /// The URL without its query, which may have a key.
 fn url(target: &Target) -> String {
-    let scheme = if target.tls { "https" } else { "http" };
-    format!("{scheme}://{}{}", target.authority, target.path)
+    format!("{}://{}{}", target.scheme(), target.authority, target.path)
 }

@@ -72,15 +72,6 @@ pub(crate) struct Leaf {
 // === impl Leaf ===
 
 impl Leaf {
-    /// Settings for calls to a merge container, which is called like a route with a single leaf.
-    pub(crate) fn of(target: Target, ca: Option<Arc<[CertificateDer<'static>]>>) -> Self {
-        Self {
-            targets: vec![vec![target]],
-            ca,
-            ..Self::default()
-        }
-    }
-
     /// Whether a leaf may have an `https:` URL. The URLs in a file are not known yet.
     pub(crate) fn is_tls(&self) -> bool {
         self.file.is_some() || self.targets.iter().flatten().any(|target| target.tls)

@@ -7,7 +7,7 @@
 use std::net::SocketAddrV6;
 
 use axum::http::Uri;
-use axum::http::uri::{PathAndQuery, Scheme};
+use axum::http::uri::PathAndQuery;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio_rustls::rustls::pki_types::{InvalidDnsNameError, ServerName};
@@ -179,16 +179,15 @@ impl Target {
         if protocol == Protocol::Http1 {
             return Ok(path_and_query.into());
         }
-        let scheme = if self.tls {
-            Scheme::HTTPS
-        } else {
-            Scheme::HTTP
-        };
         Uri::builder()
-            .scheme(scheme)
+            .scheme(self.scheme())
             .authority(self.host())
             .path_and_query(path_and_query)
             .build()
+    }
+
+    pub(crate) fn scheme(&self) -> &'static str {
+        if self.tls { "https" } else { "http" }
     }
 
     /// Host and port for the request header `Host`. The zone of an IPv6 address, as in `[fe80::1%eth0]`, is left out,

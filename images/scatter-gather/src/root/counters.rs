@@ -8,8 +8,6 @@ use gathering::policy::Status;
 use gathering::record::Record;
 use management::{Latency, lock};
 
-use crate::config::micros;
-
 /// A shard counts as failing for this time after it has missed a request.
 const MISS_RECENT: Duration = Duration::from_mins(1);
 
@@ -120,29 +118,15 @@ impl Counters {
         }
     }
 
-    pub(super) fn add_merging(&self, took: Duration) {
-        self.merge_us.fetch_add(micros(took), Relaxed);
-    }
-
-    /// Counts a request for which enough shards have responded.
-    pub(super) fn count_served(&self, is_degraded: bool) {
-        let outcome = match is_degraded {
-            true => &self.degraded,
-            false => &self.succeeded,
-        };
-        outcome.fetch_add(1, Relaxed);
-    }
-
     /// Counts the results of the shards of a request.
     pub(super) fn count_shards(&self, records: &[Record]) {
         let mut latencies = Vec::with_capacity(records.len());
         let has_miss = records.iter().any(|record| MissKind::of(record).is_some());
         for record in records {
+            let shard = &self.shards[record.shard];
             let has_responded = record.status == Status::Ok;
             if has_responded || has_miss {
-                self.shards[record.shard]
-                    .is_confirmed
-                    .store(has_responded, Relaxed);
+                shard.is_confirmed.store(has_responded, Relaxed);
             }
             self.statuses[record.status as usize].fetch_add(1, Relaxed);
             if record.attempts > 0 && record.status != Status::Skipped {
@@ -150,13 +134,12 @@ impl Counters {
                     .observe(Duration::from_micros(record.took_us));
             }
             if has_responded {
-                let shard = &self.shards[record.shard];
                 shard.responses.fetch_add(1, Relaxed);
                 shard.took_us.fetch_add(record.took_us, Relaxed);
                 self.bytes.fetch_add(record.body.len() as u64, Relaxed);
                 latencies.push((record.took_us, record.shard));
             } else if let Some(kind) = MissKind::of(record) {
-                self.shards[record.shard].count_miss(kind);
+                shard.count_miss(kind);
             }
         }
         self.count_slowest(latencies);

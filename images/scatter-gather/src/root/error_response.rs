@@ -181,36 +181,27 @@ pub(super) async fn within<T>(
 // === impl Gathered ===
 
 impl Gathered {
-    /// The records, if they are enough for a response.
-    pub(super) fn check(self) -> Result<Vec<Record>, ErrorResponse> {
-        if self.enough {
-            return Ok(self.records);
-        }
+    /// The error for a request whose responses are not enough for the policy.
+    pub(super) fn error(&self) -> ErrorResponse {
+        // A redirect is passed on only if all leaves send the client to the same address.
         if let Some(status) = self.declined
             && let Some(first) = self.records.first()
-            && self.has_one_location()
+            && self
+                .records
+                .iter()
+                .all(|it| location(it) == location(first))
         {
             let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_REQUEST);
             let mut response = typed(&first.kind, first.body.clone());
             response.headers_mut().extend(first.headers.clone());
             let detail = "all leaves refused the request";
             let error = ErrorResponse::new(status, ErrorCode::Declined, detail);
-            return Err(ErrorResponse {
+            return ErrorResponse {
                 leaf_response: Some(Box::new(response)),
                 ..error.with(self.coverage)
-            });
+            };
         }
-        Err(self.not_enough())
-    }
-
-    /// Whether the leaves send the client to the same address, or nowhere.
-    fn has_one_location(&self) -> bool {
-        let mut locations = self
-            .records
-            .iter()
-            .map(|record| record.headers.get(header::LOCATION));
-        let first = locations.next().flatten();
-        locations.all(|location| location == first)
+        self.not_enough()
     }
 
     /// The first shard for each way in which shards have failed, such as a timeout, status 404 and status 500.
@@ -229,38 +220,26 @@ impl Gathered {
     }
 
     /// The error that too few shards have responded.
-    fn not_enough(self) -> ErrorResponse {
+    fn not_enough(&self) -> ErrorResponse {
         let count = |status| self.coverage.count(status);
         // A shard is rejected without any call only if it has no address.
         let is_unknown =
             |record: &&Record| record.status == Status::Rejected && record.attempts == 0;
         let unknown = self.records.iter().filter(is_unknown).count();
-        let rejection = if 2 * unknown > count(Status::Rejected) {
-            ErrorCode::LeavesUnknown
+        let failed = count(Status::Failed) + count(Status::TooLarge);
+        let late = count(Status::Timeout);
+        let rejected = count(Status::Rejected);
+
+        // The most frequent cause counts, and of equal ones the first.
+        let (status, mut code) = if failed >= late.max(rejected) {
+            (StatusCode::BAD_GATEWAY, ErrorCode::LeavesFailed)
+        } else if late >= rejected {
+            (StatusCode::GATEWAY_TIMEOUT, ErrorCode::LeavesLate)
+        } else if 2 * unknown > rejected {
+            (StatusCode::SERVICE_UNAVAILABLE, ErrorCode::LeavesUnknown)
         } else {
-            ErrorCode::LeavesBusy
+            (StatusCode::SERVICE_UNAVAILABLE, ErrorCode::LeavesBusy)
         };
-        let causes = [
-            (
-                count(Status::Failed) + count(Status::TooLarge),
-                StatusCode::BAD_GATEWAY,
-                ErrorCode::LeavesFailed,
-            ),
-            (
-                count(Status::Timeout),
-                StatusCode::GATEWAY_TIMEOUT,
-                ErrorCode::LeavesLate,
-            ),
-            (
-                count(Status::Rejected),
-                StatusCode::SERVICE_UNAVAILABLE,
-                rejection,
-            ),
-        ];
-        // The most frequent one, and of equal ones the first.
-        let cause = causes.into_iter().rev().max_by_key(|(count, ..)| *count);
-        let (_, status, mut code) =
-            cause.unwrap_or((0, StatusCode::BAD_GATEWAY, ErrorCode::LeavesFailed));
         let mut what = "too few shards responded for the policy of this route";
         if self.canary {
             code = ErrorCode::CanaryFailed;
@@ -271,11 +250,7 @@ impl Gathered {
         for record in self.examples_of_failures() {
             let error = record.error.as_deref().unwrap_or_default();
             detail.push_str(&format!("; shard {}: {error}", record.shard));
-            if let Some(Ok(location)) = record
-                .headers
-                .get(header::LOCATION)
-                .map(HeaderValue::to_str)
-            {
+            if let Some(Ok(location)) = location(record).map(HeaderValue::to_str) {
                 detail.push_str(&format!(
                     ", which redirects to {location}; use that address in `leaf`"
                 ));
@@ -283,6 +258,11 @@ impl Gathered {
         }
         ErrorResponse::new(status, code, detail).with(self.coverage)
     }
+}
+
+/// The address to which a leaf redirects.
+fn location(record: &Record) -> Option<&HeaderValue> {
+    record.headers.get(header::LOCATION)
 }
 
 #[cfg(test)]

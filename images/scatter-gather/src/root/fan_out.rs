@@ -18,10 +18,10 @@ use gathering::record::Record;
 use tokio::sync::Semaphore;
 
 use super::Root;
-use super::leaf_call::{Caller, FinishedCall};
+use super::leaf_call::Caller;
 use super::leaf_request::{CallId, Plan};
 use crate::config::{MergeConfig, micros};
-use crate::leaf::{Limits, PERMIT_BYTES};
+use crate::leaf::{Limits, PERMIT_BYTES, Reply};
 use crate::merge_container::NdjsonStream;
 
 /// Maximum number of permits for reading responses. One permit covers [`PERMIT_BYTES`].
@@ -48,8 +48,6 @@ struct OpenRequest<'a> {
     root: &'a Root,
     plan: &'a Plan<'a>,
     gather: Gather,
-    /// Decisions of `gather` that were not carried out yet.
-    steps: Vec<Step>,
     records: Vec<Record>,
     /// For each shard, the handles that abort its calls.
     aborts: Vec<Vec<AbortHandle>>,
@@ -59,9 +57,8 @@ struct OpenRequest<'a> {
 
 /// The state of a request after something has happened.
 enum Progress {
-    Finished {
-        enough: bool,
-    },
+    /// The request has ended. The value is true if the responses are enough for the policy.
+    Finished(bool),
     /// [`Gather::wake`] must be called at this time, in microseconds since the start of the process.
     WaitUntil(u64),
 }
@@ -71,53 +68,44 @@ impl Root {
     /// container gets each response as soon as it arrives.
     pub(super) async fn gather(
         &self,
-        plan: Plan<'_>,
+        plan: &Plan<'_>,
         end: Instant,
         stream: Option<NdjsonStream>,
     ) -> Gathered {
         let time_left = end.saturating_duration_since(Instant::now());
         let end_us = self.now_us() + micros(time_left);
-        plan.served
-            .leaves
-            .first_lookups(&plan.shards, time_left)
-            .await;
+        let leaves = &plan.served.leaves;
+        leaves.first_lookups(&plan.shards, time_left).await;
 
         // Streamed responses stay in memory only for a short time. So their total size has no limit, but only a part of
         // them is read at the same time.
         let bytes_max = plan.served.route.gather_bytes_max;
-        let gather_bytes_max = if stream.is_some() {
-            u64::MAX
-        } else {
-            bytes_max
-        };
+        let is_streamed = stream.is_some();
         let memory_bytes = bytes_max.min(plan.memory.bytes_max());
         let read_permits_max = (memory_bytes / 16 / PERMIT_BYTES).clamp(1, READ_PERMITS_MAX);
-        let gathered_bytes = AtomicU64::new(0);
-        let read_permits = Semaphore::new(read_permits_max as usize);
         let caller = Caller {
             root: self,
-            plan: &plan,
+            plan,
             shared_headers: plan.shared_headers(),
             limits: Limits {
                 leaf_bytes_max: plan.served.route.leaf_bytes_max,
-                gather_bytes_max,
-                memory: plan.memory,
-                gathered: &gathered_bytes,
-                read_permits: stream.is_some().then_some(&read_permits),
+                gather_bytes_max: if is_streamed { u64::MAX } else { bytes_max },
+                memory: &plan.memory,
+                gathered: AtomicU64::new(0),
+                read_permits: is_streamed.then(|| Semaphore::new(read_permits_max as usize)),
                 read_permits_max: read_permits_max as u32,
             },
-            is_idempotent: plan.is_idempotent(),
             end_us,
         };
 
-        let mut request = OpenRequest::new(self, &plan, end_us, stream);
+        let mut request = OpenRequest::new(self, plan, end_us, stream);
         let mut calls = FuturesUnordered::new();
         let mut timer = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
         let mut timer_us = 0;
         request.begin();
         let enough = loop {
             let progress = request.progress();
-            for step in std::mem::take(&mut request.steps) {
+            for step in request.gather.take_steps() {
                 match step {
                     Step::Call(index, attempt) => {
                         let (abort, registration) = AbortHandle::new_pair();
@@ -133,7 +121,7 @@ impl Root {
             }
 
             let due_us = match progress {
-                Progress::Finished { enough } => break enough,
+                Progress::Finished(enough) => break enough,
                 Progress::WaitUntil(due_us) => due_us,
             };
             if due_us != timer_us {
@@ -144,15 +132,13 @@ impl Root {
 
             // While the merge container reads slowly, no responses are read. The timer waits too, because the leaves
             // are not to blame for that delay.
-            let may_read = request
-                .stream
-                .as_ref()
-                .is_none_or(NdjsonStream::has_capacity);
+            let stream = request.stream.as_ref();
+            let may_read = stream.is_none_or(NdjsonStream::has_capacity);
             tokio::select! {
                 Some(finished) = calls.next(), if may_read && !calls.is_empty() => {
                     // An aborted call needs no further work, because `gather` has requested the abort.
-                    if let Ok(finished) = finished {
-                        request.add_reply(finished);
+                    if let Ok((id, reply)) = finished {
+                        request.add_reply(id, reply);
                     }
                 }
                 () = &mut timer, if may_read => {
@@ -186,10 +172,8 @@ impl<'a> OpenRequest<'a> {
             end_us,
         );
         // The merger `first` returns a single response, so an empty one must not end the request.
-        gather.set_lacks_content(matches!(
-            plan.served.route.merge,
-            MergeConfig::Builtin(Builtin::First)
-        ));
+        let merge = &plan.served.route.merge;
+        gather.set_lacks_content(matches!(merge, MergeConfig::Builtin(Builtin::First)));
 
         let record = |&shard: &usize| Record {
             shard,
@@ -199,7 +183,6 @@ impl<'a> OpenRequest<'a> {
             root,
             plan,
             gather,
-            steps: Vec::new(),
             records: plan.shards.iter().map(record).collect(),
             aborts: vec![Vec::new(); plan.shards.len()],
             stream,
@@ -207,71 +190,60 @@ impl<'a> OpenRequest<'a> {
     }
 
     /// Runs a function of [`Gather`] with the leaves of the route and the current time.
-    fn with<T>(
-        &mut self,
-        work: impl FnOnce(&mut Gather, &mut Balancer, u64, &mut Vec<Step>) -> T,
-    ) -> T {
+    fn with<T>(&mut self, work: impl FnOnce(&mut Gather, &mut Balancer, u64) -> T) -> T {
         let now_us = self.root.now_us();
         let leaves = &self.plan.served.leaves;
-        leaves.with(|balancer| work(&mut self.gather, balancer, now_us, &mut self.steps))
+        leaves.with(|balancer| work(&mut self.gather, balancer, now_us))
     }
 
     /// Decides on the first calls.
     fn begin(&mut self) {
         let in_flight = self.root.in_flight.load(Relaxed) as f64;
         let load = in_flight / self.root.in_flight_max as f64;
-        self.with(|gather, balancer, now_us, steps| {
+        self.with(|gather, balancer, now_us| {
             balancer.hedging.observe_request(load, now_us);
-            gather.begin(balancer, now_us, steps);
+            gather.begin(balancer, now_us);
         });
     }
 
     fn progress(&mut self) -> Progress {
         self.with(
-            |gather, balancer, now_us, steps| match gather.finish(balancer, now_us, steps) {
-                Some(enough) => Progress::Finished { enough },
+            |gather, balancer, now_us| match gather.finish(balancer, now_us) {
+                Some(enough) => Progress::Finished(enough),
                 None => Progress::WaitUntil(gather.due_us(balancer)),
             },
         )
     }
 
     /// Reports the end of a call to [`Gather`], and records the response.
-    fn add_reply(&mut self, finished: FinishedCall) {
-        let FinishedCall { id, peer, reply } = finished;
-        let outcome = reply.outcome;
+    fn add_reply(&mut self, id: CallId, reply: Reply) {
+        let Reply { outcome, record } = reply;
         let was_pending = self.gather.shards()[id.index].status == Status::Pending;
         let is_success = was_pending && matches!(outcome, Outcome::Ok { .. });
-        self.with(|gather, balancer, now_us, steps| {
+        self.with(|gather, balancer, now_us| {
             // Kinds serve only to compare replicas.
             let shard = &gather.shards()[id.index];
             if is_success && balancer.shards[shard.number].len() > 1 {
-                let kind = Kind::of(&reply.kind, &reply.body, reply.json);
+                let kind = Kind::of(&record.kind, &record.body, record.json);
                 balancer.add_kind(shard.calls[id.attempt].endpoint, kind);
             }
-            gather.call_ended(id.index, id.attempt, outcome, balancer, now_us, steps);
+            gather.call_ended(id.index, id.attempt, outcome, balancer, now_us);
         });
         if !was_pending {
             return;
         }
 
         let shard = &self.gather.shards()[id.index];
-        let record = &mut self.records[id.index];
-        *record = Record {
+        self.records[id.index] = Record {
             shard: shard.number,
             status: shard.status,
-            http: reply.http,
-            kind: reply.kind,
-            body: reply.body,
-            json: reply.json,
             partial: outcome == Outcome::Ok { partial: true },
             took_us: self.root.now_us() - shard.calls[0].begun_us,
             attempts: shard.calls.len(),
             hedged: shard.calls[id.attempt].hedged,
-            endpoint: Some(peer.address),
-            error: reply.error,
-            no_store: reply.no_store,
-            headers: reply.headers,
+            ..record
         };
+        let record = &mut self.records[id.index];
         if record.has_content() {
             self.gather.set_lacks_content(false);
         }
@@ -379,8 +351,8 @@ impl<'a> OpenRequest<'a> {
 
 impl Drop for OpenRequest<'_> {
     fn drop(&mut self) {
-        self.with(|gather, balancer, now_us, steps| {
-            gather.settle_pending(Status::Skipped, balancer, now_us, steps);
+        self.with(|gather, balancer, now_us| {
+            gather.settle_pending(Status::Skipped, balancer, now_us);
         });
     }
 }

@@ -1,7 +1,7 @@
 //! Calls one leaf for one shard: sends the request, follows redirects on the same server, and checks whether the
 //! response can be merged.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use axum::http::{HeaderMap, Method, Uri, header};
@@ -13,7 +13,7 @@ use reqwest::Url;
 use serde_json::value::RawValue;
 
 use super::Root;
-use super::leaf_request::{CallId, Plan};
+use super::leaf_request::{Attempt, CallId, Plan};
 use crate::client::{CONNECT_TIMEOUT, ConnectLimits, Peer};
 use crate::config::{MergeConfig, micros};
 use crate::leaf::{self, Limits, Reply};
@@ -29,19 +29,8 @@ pub(super) struct Caller<'a> {
     /// The headers that are the same in all calls.
     pub(super) shared_headers: HeaderMap,
     pub(super) limits: Limits<'a>,
-    pub(super) is_idempotent: bool,
     /// No leaf is waited for after this time, in microseconds since the start of the process.
     pub(super) end_us: u64,
-}
-
-/// A call that is being made.
-struct Attempt<'a> {
-    peer: &'a Peer,
-    id: CallId,
-    is_hedge: bool,
-    span: u64,
-    /// The endpoints of this call and of the earlier calls for its shard.
-    tried: &'a [usize],
 }
 
 /// How long a call waits for a new connection.
@@ -52,50 +41,39 @@ struct ConnectTimeout {
     is_short: bool,
 }
 
-/// A call that has ended, with a response or with an error.
-pub(super) struct FinishedCall {
-    pub(super) id: CallId,
-    pub(super) peer: Arc<Peer>,
-    pub(super) reply: Reply,
-}
-
 // === impl Caller ===
 
 impl Caller<'_> {
     /// Calls a leaf and records the call as a trace span. `tried` are the endpoints of all calls for the shard so far.
-    pub(super) async fn call(&self, id: CallId, call: Call, tried: Vec<usize>) -> FinishedCall {
-        let peer = self.plan.served.leaves.peer(call.endpoint);
-        let span = self.root.ids.draw();
+    pub(super) async fn call(&self, id: CallId, call: Call, tried: Vec<usize>) -> (CallId, Reply) {
+        let attempt = Attempt {
+            peer: self.plan.served.leaves.peer(call.endpoint),
+            id,
+            is_hedge: call.hedged,
+            span: self.root.ids.draw(),
+            tried,
+        };
         let traced_since = self.plan.trace.is_sampled().then(Instant::now);
 
-        let reply = match self.plan.uri(&peer) {
-            Ok(uri) => {
-                let attempt = Attempt {
-                    peer: &peer,
-                    id,
-                    is_hedge: call.hedged,
-                    span,
-                    tried: &tried,
-                };
-                self.call_uri(&attempt, uri).await
-            }
+        let mut reply = match self.plan.uri(&attempt.peer) {
+            Ok(uri) => self.call_uri(&attempt, uri).await,
             Err(error) => Reply::uncallable(error),
         };
+        reply.record.endpoint = Some(attempt.peer.address);
 
         if let Some(begun) = traced_since {
             let took = begun.elapsed();
-            self.root
-                .export(|| self.plan.span(span, id, took, &peer, &reply));
+            self.root.export(|| self.plan.span(&attempt, took, &reply));
         }
-        FinishedCall { id, peer, reply }
+        (id, reply)
     }
 
     /// Calls a leaf, follows its redirects, and checks its response.
-    async fn call_uri(&self, attempt: &Attempt<'_>, mut uri: Uri) -> Reply {
+    async fn call_uri(&self, attempt: &Attempt, mut uri: Uri) -> Reply {
         let mut redirects = 0;
         let mut reply = loop {
             let reply = self.send_or_look_up(attempt, &uri).await;
-            match redirect_target(&reply, attempt.peer, &uri, &self.plan.method) {
+            match redirect_target(&reply, &attempt.peer, &uri, &self.plan.method()) {
                 Some(next) if redirects < REDIRECTS_MAX => uri = next,
                 _ => break reply,
             }
@@ -107,7 +85,7 @@ impl Caller<'_> {
 
     /// Sends a request. After a failure, gives the shard the chance to get new addresses before the failure is
     /// reported.
-    async fn send_or_look_up(&self, attempt: &Attempt<'_>, uri: &Uri) -> Reply {
+    async fn send_or_look_up(&self, attempt: &Attempt, uri: &Uri) -> Reply {
         let leaves = &self.plan.served.leaves;
         let shard = self.plan.shards[attempt.id.index];
         let mut is_first_try = true;
@@ -126,11 +104,11 @@ impl Caller<'_> {
             let has_timed_out =
                 reply.outcome == Outcome::NotSent && timeout.get().is_some_and(was_too_short);
 
-            let looking_up = leaves.look_up_after_failure(shard, attempt.tried, self.time_left());
+            let looking_up = leaves.look_up_after_failure(shard, &attempt.tried, self.time_left());
             // Boxed, because it is large and seldom needed.
             Box::pin(looking_up).await;
             // Without another address, the same leaf gets a second attempt with the full timeout.
-            let is_repeated = has_timed_out && !leaves.has_other(shard, attempt.tried);
+            let is_repeated = has_timed_out && !leaves.has_other(shard, &attempt.tried);
             if !is_repeated {
                 return reply;
             }
@@ -138,11 +116,11 @@ impl Caller<'_> {
         }
     }
 
-    fn connect_timeout(&self, attempt: &Attempt<'_>, is_first_try: bool) -> ConnectTimeout {
+    fn connect_timeout(&self, attempt: &Attempt, is_first_try: bool) -> ConnectTimeout {
         let leaves = &self.plan.served.leaves;
         let shard = self.plan.shards[attempt.id.index];
         // The address of a pod that was removed often does not even refuse connections.
-        let is_short = is_first_try && leaves.may_have_other(shard, attempt.tried);
+        let is_short = is_first_try && leaves.may_have_other(shard, &attempt.tried);
         let length = if is_short {
             short_timeout(self.time_left())
         } else if leaves.has_replicas(shard) {
@@ -160,29 +138,16 @@ impl Caller<'_> {
     /// Sends the request once. This is not an `async fn`, which would store its arguments once more in each open call.
     fn send(
         &self,
-        attempt: &Attempt<'_>,
+        attempt: &Attempt,
         uri: &Uri,
         connect_within: impl FnOnce() -> ConnectLimits,
     ) -> impl Future<Output = Reply> {
-        let &Attempt {
-            peer,
-            id,
-            is_hedge,
-            span,
-            ..
-        } = attempt;
         let plan = self.plan;
         let time_left_us = micros(self.time_left());
-        let make_request = move || {
-            let mut request = plan.leaf_request(&self.shared_headers, id.index);
-            peer.set_destination(&mut request, uri);
-            plan.add_call_headers(&mut request, id, is_hedge, time_left_us, span);
-            request
-        };
         leaf::call(
-            peer,
-            make_request,
-            self.is_idempotent,
+            &attempt.peer,
+            move || plan.leaf_request(&self.shared_headers, attempt, uri, time_left_us),
+            plan.is_idempotent(),
             connect_within,
             &self.limits,
         )
@@ -196,23 +161,24 @@ impl Caller<'_> {
     /// whose JSON marks them as partial.
     fn check_mergeable(&self, reply: &mut Reply) {
         let route = &self.plan.served.route;
+        let record = &mut reply.record;
         let Outcome::Ok { partial } = &mut reply.outcome else {
             return;
         };
-        if reply.json && is_marked_partial(&route.leaf.partial, &reply.body) {
+        if record.json && is_marked_partial(&route.leaf.partial, &record.body) {
             *partial = true;
         }
         if matches!(route.merge, MergeConfig::Builtin(Builtin::Concat))
-            && is_json_lines(&reply.kind)
+            && is_json_lines(&record.kind)
         {
             // A stream with a single line is valid JSON, but has to be joined with longer streams as text.
-            reply.json = false;
+            record.json = false;
         }
         if let MergeConfig::Builtin(builtin) = &route.merge
-            && let Err(error) = builtin.check(&reply.body, reply.json)
+            && let Err(error) = builtin.check(&record.body, record.json)
         {
             reply.outcome = Outcome::Failed;
-            reply.error = Some(error);
+            record.error = Some(error);
         }
     }
 }
@@ -245,8 +211,8 @@ fn redirect_target(reply: &Reply, peer: &Peer, uri: &Uri, method: &Method) -> Op
         return None;
     }
 
-    let location = reply.headers.get(header::LOCATION)?.to_str().ok()?;
-    let scheme = if peer.target.tls { "https" } else { "http" };
+    let location = reply.record.headers.get(header::LOCATION)?.to_str().ok()?;
+    let scheme = peer.target.scheme();
     let path = uri.path_and_query()?;
     let called = Url::parse(&format!("{scheme}://{}{path}", peer.target.host())).ok()?;
     let target = called.join(location).ok()?;

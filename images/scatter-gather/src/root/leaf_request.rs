@@ -2,22 +2,22 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
 use gathering::gather::Outcome;
+use gathering::merge::builtin::Builtin;
 use gathering::policy::Policy;
 use gathering::query;
 use gathering::record::ClientRequest;
 
 use super::ServedRoute;
-use super::merging::TimeLimit;
 use super::shard_headers::path_header;
 use crate::client::Peer;
 use crate::config::Target;
 use crate::leaf::Reply;
-use crate::memory_budget::RequestMemory;
+use crate::memory_budget::{RequestMemory, Reservation};
 use crate::trace::{Attribute, Context, STATUS_CODE, Span};
 
 // These headers are the same in all calls for a request.
@@ -31,12 +31,15 @@ const PATH: HeaderName = HeaderName::from_static("scatter-path");
 const TRACE_PARENT: HeaderName = HeaderName::from_static("traceparent");
 const HEDGED: HeaderName = HeaderName::from_static("scatter-hedged");
 
-/// Everything that is needed to call the leaves for a client's request.
+/// A valid request, with the client's overrides applied to the settings of the route. It has everything that is needed
+/// to call the leaves.
 pub(super) struct Plan<'a> {
     pub(super) served: &'a ServedRoute,
-    pub(super) request: &'a ClientRequest,
-    /// The method of the requests to the leaves.
-    pub(super) method: Method,
+    pub(super) request: ClientRequest,
+    /// Length of the body as the client has sent it.
+    pub(super) body_bytes: u64,
+    /// Replaces the merger of the route if the client requests a page of the result.
+    pub(super) page_merger: Option<Builtin>,
     /// The client's query for the leaves. The query of a leaf's own URL comes before it.
     pub(super) query: String,
     /// Names of the parameters with which clients choose a page. Empty if the route has no `page`.
@@ -49,9 +52,12 @@ pub(super) struct Plan<'a> {
     /// The header `Scatter-Path` of the client's request, which lists the roots that the request came through.
     pub(super) path: Option<String>,
     pub(super) trace: &'a Context,
-    /// Counts the memory that the responses of the leaves take.
-    pub(super) memory: &'a Arc<RequestMemory>,
-    pub(super) time: TimeLimit,
+    /// Counts the memory of this request.
+    pub(super) memory: Arc<RequestMemory>,
+    /// The memory of those `bodies` that differ from the client's body.
+    pub(super) _copies: Reservation,
+    pub(super) begun: Instant,
+    pub(super) timeout: Duration,
 }
 
 /// One of the calls for a request.
@@ -63,9 +69,33 @@ pub(super) struct CallId {
     pub(super) attempt: usize,
 }
 
+/// A call that is being made.
+pub(super) struct Attempt {
+    pub(super) peer: Arc<Peer>,
+    pub(super) id: CallId,
+    pub(super) is_hedge: bool,
+    pub(super) span: u64,
+    /// The endpoints of this call and of the earlier calls for its shard.
+    pub(super) tried: Vec<usize>,
+}
+
 // === impl Plan ===
 
 impl Plan<'_> {
+    /// The time at which the request's timeout is over.
+    pub(super) fn end(&self) -> Instant {
+        self.begun + self.timeout
+    }
+
+    /// The method of the requests to the leaves. The headers of the merged response depend on the bodies of the leaves,
+    /// so HEAD needs them too.
+    pub(super) fn method(&self) -> Method {
+        match self.request.method {
+            Method::HEAD => Method::GET,
+            _ => self.request.method.clone(),
+        }
+    }
+
     /// Whether a call may be repeated although a leaf may have carried it out already.
     pub(super) fn is_idempotent(&self) -> bool {
         const METHODS: [Method; 5] = [
@@ -133,25 +163,23 @@ impl Plan<'_> {
         Cow::Owned(query::joined(target.query.split('&').filter(is_kept)))
     }
 
-    /// A request for a shard, still without URI and without the headers of [`Plan::add_call_headers`].
-    pub(super) fn leaf_request(&self, shared_headers: &HeaderMap, index: usize) -> Request<Body> {
-        let body = self.bodies.get(index).or_else(|| self.bodies.first());
+    /// The request for a call. It has the headers that differ between calls, such as the shard and the remaining
+    /// timeout, in addition to `shared_headers`.
+    pub(super) fn leaf_request(
+        &self,
+        shared_headers: &HeaderMap,
+        attempt: &Attempt,
+        uri: &Uri,
+        time_left_us: u64,
+    ) -> Request<Body> {
+        let call = attempt.id;
+        let body = self.bodies.get(call.index).or_else(|| self.bodies.first());
         let body = body.filter(|body| !body.is_empty()).cloned();
         let mut request = Request::new(body.map_or_else(Body::empty, Body::from));
-        request.method_mut().clone_from(&self.method);
+        *request.method_mut() = self.method();
         request.headers_mut().clone_from(shared_headers);
-        request
-    }
+        attempt.peer.set_destination(&mut request, uri);
 
-    /// Adds the headers that differ between calls, such as the shard and the remaining timeout.
-    pub(super) fn add_call_headers(
-        &self,
-        request: &mut Request<Body>,
-        call: CallId,
-        is_hedge: bool,
-        time_left_us: u64,
-        span: u64,
-    ) {
         let shard = self.shards[call.index];
         let headers = request.headers_mut();
         let shard_headers = &self.served.shard_headers[shard];
@@ -160,10 +188,10 @@ impl Plan<'_> {
             headers.insert(ATTEMPT, call.attempt.into());
         }
         headers.insert(TIMEOUT, (time_left_us / 1000).into());
-        if let Some(parent) = self.trace.header(span) {
+        if let Some(parent) = self.trace.header(attempt.span) {
             headers.insert(TRACE_PARENT, parent);
         }
-        if is_hedge {
+        if attempt.is_hedge {
             headers.insert(HEDGED, HeaderValue::from_static("?1"));
         }
         let path = match self.path.as_deref() {
@@ -171,28 +199,23 @@ impl Plan<'_> {
             received => path_header(received, shard, self.served.route.shards),
         };
         headers.insert(PATH, path);
+        request
     }
 
     /// The trace span of a call that has just ended.
-    pub(super) fn span(
-        &self,
-        id: u64,
-        call: CallId,
-        took: Duration,
-        peer: &Peer,
-        reply: &Reply,
-    ) -> Span {
-        let shard = self.shards[call.index];
+    pub(super) fn span(&self, attempt: &Attempt, took: Duration, reply: &Reply) -> Span {
+        let Attempt { id, peer, span, .. } = attempt;
+        let shard = self.shards[id.index];
         let mut attributes = vec![
             ("scatter.shard", Attribute::Number(shard as u64)),
-            ("scatter.attempt", Attribute::Number(call.attempt as u64)),
+            ("scatter.attempt", Attribute::Number(id.attempt as u64)),
             ("server.address", Attribute::Text(peer.address.to_string())),
         ];
-        if let Some(status) = reply.http {
+        if let Some(status) = reply.record.http {
             attributes.push((STATUS_CODE, Attribute::Number(status.into())));
         }
         let has_failed = !matches!(reply.outcome, Outcome::Ok { .. });
         let name = format!("shard {shard}");
-        self.trace.call(id, &name, took, attributes, has_failed)
+        self.trace.call(*span, &name, took, attributes, has_failed)
     }
 }

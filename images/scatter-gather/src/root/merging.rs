@@ -20,7 +20,7 @@ use super::error_response::{ErrorResponse, add_coverage_headers, mark_degraded, 
 use super::fan_out::Gathered;
 use super::leaf_request::Plan;
 use super::{Root, ServedRoute, typed};
-use crate::config::{Format, MergeConfig};
+use crate::config::{Format, MergeConfig, micros};
 use crate::leaves::Leaves;
 use crate::memory_budget::{RequestMemory, Reservation};
 use crate::merge_container::{self, Document, NdjsonStream};
@@ -35,42 +35,16 @@ const BUILTIN_TIME_MAX: Duration = Duration::from_millis(500);
 /// The merged response, or the error that the client gets instead.
 type MergeResult = Result<Response<Body>, ErrorResponse>;
 
-/// The time that a request may take.
-#[derive(Clone, Copy)]
-pub(super) struct TimeLimit {
-    pub(super) begun: Instant,
-    pub(super) timeout: Duration,
-}
-
 /// Describes a response while it is being merged, for the headers that the client gets with it.
 struct Summary<'s> {
     served: &'s ServedRoute,
     coverage: Coverage,
-    /// Whether the responses of the leaves are enough for the policy.
-    is_enough: bool,
     /// Whether a leaf may have left out entries that belong into the result.
     may_lack_entries: bool,
     /// The fields that `group` has copied from one shard, although other shards have other values.
     differing_fields: Vec<Pointer>,
     gathering_took: Duration,
     merging_begun: Instant,
-}
-
-// === impl TimeLimit ===
-
-impl TimeLimit {
-    pub(super) fn end(self) -> Instant {
-        self.begun + self.timeout
-    }
-
-    pub(super) fn left(self) -> Duration {
-        self.end().saturating_duration_since(Instant::now())
-    }
-
-    /// The time until which leaves are waited for, if the merge container merges the responses.
-    fn end_for_leaves(self) -> Instant {
-        self.begun + self.timeout.mul_f64(1.0 - CONTAINER_SHARE)
-    }
 }
 
 // === impl Root ===
@@ -80,11 +54,10 @@ impl Root {
     /// requests a page of the result.
     pub(super) async fn gather_and_merge(
         &self,
-        plan: Plan<'_>,
+        plan: &Plan<'_>,
         page_merger: Option<Builtin>,
     ) -> MergeResult {
         let served = plan.served;
-        let time = plan.time;
         let Some(container) = &served.merge else {
             return self.merge_here(plan, page_merger).await;
         };
@@ -92,35 +65,30 @@ impl Root {
             return self.merge_in_container(plan, container).await;
         }
         let streaming = self.stream_to_container(plan, container);
-        match tokio::time::timeout_at(time.end().into(), streaming).await {
-            Ok(response) => response,
-            Err(_) => Err(ErrorResponse::merge_timeout()),
-        }
+        let response = tokio::time::timeout_at(plan.end().into(), streaming).await;
+        response.map_err(|_| ErrorResponse::merge_timeout())?
     }
 
     /// Merges with a built-in merger, or returns all responses side by side for `merge: raw`.
-    async fn merge_here(&self, plan: Plan<'_>, page_merger: Option<Builtin>) -> MergeResult {
-        let served = plan.served;
-        let time = plan.time;
-        let request = plan.request;
-        let memory = plan.memory;
-        let merge_time = time.timeout.mul_f64(BUILTIN_SHARE).min(BUILTIN_TIME_MAX);
-        let gathered = self.gather(plan, time.end() - merge_time, None).await;
+    async fn merge_here(&self, plan: &Plan<'_>, page_merger: Option<Builtin>) -> MergeResult {
+        let memory = &plan.memory;
+        let merge_time = plan.timeout.mul_f64(BUILTIN_SHARE).min(BUILTIN_TIME_MAX);
+        let gathered = self.gather(plan, plan.end() - merge_time, None).await;
 
-        let mut summary = Summary::new(served, &gathered, time);
-        let records = gathered.check()?;
-        let MergeConfig::Builtin(route_merger) = &served.route.merge else {
+        let mut summary = Summary::new(plan, &gathered)?;
+        let records = gathered.records;
+        let MergeConfig::Builtin(route_merger) = &plan.served.route.merge else {
             let reservation = self.reserve(memory, envelope_bytes(&records)).await?;
-            let document = envelope(request, &summary.coverage, &records, true);
+            let document = envelope(&plan.request, &summary.coverage, &records, true);
             let response = typed("application/json", reservation.attach(document.into()));
             return Ok(summary.finish(response, &records));
         };
 
         let merger = page_merger.unwrap_or_else(|| route_merger.clone());
         let merge = BuiltinMerge::new(merger, records);
-        let bytes = within(time.end(), summary.coverage, merge.memory_needed()).await?;
+        let bytes = within(plan.end(), summary.coverage, merge.memory_needed()).await?;
         let reservation = self.reserve(memory, bytes).await?;
-        let merged = within(time.end(), summary.coverage, merge.merge(reservation)).await?;
+        let merged = within(plan.end(), summary.coverage, merge.merge(reservation)).await?;
         summary.add_warnings(&merged.warnings);
         Ok(summary.finish(typed(&merged.kind, merged.body), &merge.records))
     }
@@ -140,52 +108,47 @@ impl Root {
     }
 
     /// Waits for the responses of the leaves, and sends all of them to the merge container in one document.
-    async fn merge_in_container(&self, plan: Plan<'_>, container: &Leaves) -> MergeResult {
-        let served = plan.served;
-        let time = plan.time;
-        let request = plan.request;
-        let memory = plan.memory;
-        let mut headers = container_headers(&plan);
-        let gathered = self.gather(plan, time.end_for_leaves(), None).await;
+    async fn merge_in_container(&self, plan: &Plan<'_>, container: &Leaves) -> MergeResult {
+        let memory = &plan.memory;
+        let mut headers = container_headers(plan);
+        let gathered = self.gather(plan, end_for_leaves(plan), None).await;
 
-        let summary = Summary::new(served, &gathered, time);
-        let records = gathered.check()?;
+        let summary = Summary::new(plan, &gathered)?;
+        let records = gathered.records;
         let reservation = self.reserve(memory, envelope_bytes(&records)).await?;
-        let mut document = match served.route.merge {
+        let mut document = match plan.served.route.merge {
             MergeConfig::Remote(_, Format::Form) => {
-                Document::form(request, &summary.coverage, &records)
+                Document::form(&plan.request, &summary.coverage, &records)
             }
-            _ => Document::json(request, &summary.coverage, &records),
+            _ => Document::json(&plan.request, &summary.coverage, &records),
         };
         document.body = reservation.attach(document.body);
-        describe_request(&mut headers, &document.kind, time);
+        describe_request(&mut headers, &document.kind, plan.end());
         add_coverage_headers(&mut headers, &summary.coverage);
 
         let body = || Some(Body::from(document.body.clone()));
         let now_us = || self.now_us();
-        let merging = merge_container::merge(container, &headers, body, now_us, time.end(), memory);
-        let response = within(time.end(), summary.coverage, merging).await?;
+        let merging = merge_container::merge(container, &headers, body, now_us, plan.end(), memory);
+        let response = within(plan.end(), summary.coverage, merging).await?;
         Ok(summary.finish(response, &records))
     }
 
     /// Streams each response to the merge container as soon as it arrives. The client gets the container's response
     /// only after all shards are finished, because until then the leaves may still turn out to be too few.
-    async fn stream_to_container(&self, plan: Plan<'_>, container: &Leaves) -> MergeResult {
-        let served = plan.served;
-        let time = plan.time;
-        let mut headers = container_headers(&plan);
-        describe_request(&mut headers, "application/x-ndjson", time);
-        let memory = plan.memory;
-        let (stream, body) = NdjsonStream::new(plan.request, plan.shards.len(), memory);
+    async fn stream_to_container(&self, plan: &Plan<'_>, container: &Leaves) -> MergeResult {
+        let mut headers = container_headers(plan);
+        describe_request(&mut headers, "application/x-ndjson", plan.end());
+        let memory = &plan.memory;
+        let (stream, body) = NdjsonStream::new(&plan.request, plan.shards.len(), memory);
 
         // The body can be sent only once, because it is a stream.
         let body = Mutex::new(Some(body));
         let take_body = || lock(&body).take();
         let now_us = || self.now_us();
         let merging =
-            merge_container::merge(container, &headers, take_body, now_us, time.end(), memory);
+            merge_container::merge(container, &headers, take_body, now_us, plan.end(), memory);
         let mut merging = std::pin::pin!(merging);
-        let gathering = self.gather(plan, time.end_for_leaves(), Some(stream));
+        let gathering = self.gather(plan, end_for_leaves(plan), Some(stream));
         let mut gathering = std::pin::pin!(gathering);
         let (gathered, early_response) = tokio::select! {
             gathered = &mut gathering => (gathered, None),
@@ -193,10 +156,9 @@ impl Root {
         };
 
         memory.complete();
-        let has_read_all = gathered.has_container_read_all;
         let is_early = early_response.is_some();
-        let summary = Summary::new(served, &gathered, time);
-        let records = gathered.check()?;
+        let summary = Summary::new(plan, &gathered)?;
+        let records = gathered.records;
         let response = match early_response {
             Some(response) => response,
             None => merging.await,
@@ -208,13 +170,18 @@ impl Root {
         // length is complete, so it cannot depend on the responses that came later.
         let was_complete_early =
             is_early && response.headers().contains_key(header::CONTENT_LENGTH);
-        if !has_read_all || was_complete_early {
+        if !gathered.has_container_read_all || was_complete_early {
             let reason =
                 "the merge container responded before it had read the responses of all shards";
             return Err(ErrorResponse::merge_failed(reason, summary.coverage));
         }
         Ok(summary.finish(response, &records))
     }
+}
+
+/// The time until which leaves are waited for, if the merge container merges the responses.
+fn end_for_leaves(plan: &Plan<'_>) -> Instant {
+    plan.begun + plan.timeout.mul_f64(1.0 - CONTAINER_SHARE)
 }
 
 /// The headers of the client's request that the merge container gets, with the trace of this request.
@@ -230,11 +197,11 @@ fn container_headers(plan: &Plan<'_>) -> HeaderMap {
 
 /// Sets the content type and the remaining milliseconds for the merge container. An absolute deadline would not work,
 /// because the clocks of two machines differ.
-fn describe_request(headers: &mut HeaderMap, kind: &str, time: TimeLimit) {
+fn describe_request(headers: &mut HeaderMap, kind: &str, end: Instant) {
     if let Ok(kind) = HeaderValue::try_from(kind) {
         headers.insert(header::CONTENT_TYPE, kind);
     }
-    let millis = time.left().as_millis() as u64;
+    let millis = end.saturating_duration_since(Instant::now()).as_millis() as u64;
     headers.insert("scatter-timeout-ms", HeaderValue::from(millis));
 }
 
@@ -242,16 +209,21 @@ fn describe_request(headers: &mut HeaderMap, kind: &str, time: TimeLimit) {
 
 impl<'s> Summary<'s> {
     /// The leaves have responded, and merging begins.
-    fn new(served: &'s ServedRoute, gathered: &Gathered, time: TimeLimit) -> Self {
-        Self {
-            served,
+    ///
+    /// # Errors
+    /// The responses are not enough for the policy.
+    fn new(plan: &Plan<'s>, gathered: &Gathered) -> Result<Self, ErrorResponse> {
+        if !gathered.enough {
+            return Err(gathered.error());
+        }
+        Ok(Self {
+            served: plan.served,
             coverage: gathered.coverage,
-            is_enough: gathered.enough,
             may_lack_entries: false,
             differing_fields: Vec::new(),
-            gathering_took: time.begun.elapsed(),
+            gathering_took: plan.begun.elapsed(),
             merging_begun: Instant::now(),
-        }
+        })
     }
 
     fn add_warnings(&mut self, warnings: &[MergeWarning]) {
@@ -267,7 +239,8 @@ impl<'s> Summary<'s> {
     /// Adds the headers that report which shards are missing and how long each step took.
     fn finish(self, mut response: Response<Body>, records: &[Record]) -> Response<Body> {
         let merging_took = self.merging_begun.elapsed();
-        self.served.counters.add_merging(merging_took);
+        let counters = &self.served.counters;
+        counters.merge_us.fetch_add(micros(merging_took), Relaxed);
 
         let headers = response.headers_mut();
         add_coverage_headers(headers, &self.coverage);
@@ -279,7 +252,7 @@ impl<'s> Summary<'s> {
             .filter_map(|record| record.headers.get(&differing::HEADER));
         if let Some(fields) = differing::header_value(&self.differing_fields, from_leaves) {
             headers.insert(&differing::HEADER, fields);
-            self.served.counters.differing.fetch_add(1, Relaxed);
+            counters.differing.fetch_add(1, Relaxed);
         }
         if records.iter().any(|record| record.no_store) {
             headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
@@ -295,10 +268,11 @@ impl<'s> Summary<'s> {
 impl Drop for Summary<'_> {
     /// Counts the request, also if merging has failed or the client has disconnected.
     fn drop(&mut self) {
-        if self.is_enough {
-            let is_degraded = self.may_lack_entries || self.coverage.is_degraded();
-            self.served.counters.count_served(is_degraded);
-        }
+        let outcome = match self.may_lack_entries || self.coverage.is_degraded() {
+            true => &self.served.counters.degraded,
+            false => &self.served.counters.succeeded,
+        };
+        outcome.fetch_add(1, Relaxed);
     }
 }
 

@@ -11,6 +11,7 @@ use gathering::policy::{Policy, Quorum};
 use gathering::record::ClientRequest;
 
 use super::error_response::{ErrorCode, ErrorResponse};
+use super::leaf_request::Plan;
 use super::upload::{Upload, reserve};
 use super::{ServedRoute, request_body, split};
 use crate::config::{MergeConfig, Route};
@@ -34,43 +35,18 @@ const PASSED_HEADERS: [HeaderName; 12] = [
     HeaderName::from_static("x-real-ip"),
 ];
 
-/// A valid request, with the client's overrides applied to the settings of the route.
-pub(super) struct CheckedRequest {
-    pub(super) request: ClientRequest,
-    pub(super) timeout: Duration,
-    /// Numbers of the shards that the client wants.
-    pub(super) shards: Vec<usize>,
-    pub(super) policy: Policy,
-    /// Length of the body as the client has sent it.
-    pub(super) body_bytes: u64,
-    /// One body for each shard, or a single body for all shards.
-    pub(super) bodies: Vec<Bytes>,
-    /// The header `Scatter-Path`, which lists the roots that the request came through.
-    pub(super) path: Option<String>,
-    /// Replaces the merger of the route if the client requests a page of the result.
-    pub(super) page_merger: Option<Builtin>,
-    /// The query for the leaves.
-    pub(super) query: String,
-    /// Names of the parameters with which clients choose a page.
-    pub(super) page_names: Vec<String>,
-    /// Counts the memory of this request.
-    pub(super) memory: Arc<RequestMemory>,
-    /// The memory of those `bodies` that differ from the client's body.
-    _copies: Reservation,
-}
-
 /// Checks a request and reads its body.
 ///
 /// # Errors
 /// The request is not valid, its route does not allow it, or its body does not fit into the memory
 /// budget.
-pub(super) async fn check(
-    served: &ServedRoute,
+pub(super) async fn check<'a>(
+    served: &'a ServedRoute,
     request: Request<Body>,
-    trace: &Context,
+    trace: &'a Context,
     budget: &LoadBudget,
     begun: Instant,
-) -> Result<CheckedRequest, ErrorResponse> {
+) -> Result<Plan<'a>, ErrorResponse> {
     let route = &served.route;
     let (head, body) = request.into_parts();
     let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
@@ -133,7 +109,10 @@ pub(super) async fn check(
         None => (None, request.query.clone(), Vec::new()),
     };
     request_body::check_parameters(served, &request, &memory, &page_names).await?;
-    Ok(CheckedRequest {
+    Ok(Plan {
+        served,
+        trace,
+        begun,
         timeout,
         shards,
         policy,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::mem::{Discriminant, discriminant};
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -47,7 +48,12 @@ impl ServedRoute {
     pub(super) fn start(route: Route) -> anyhow::Result<Self> {
         let merge = match &route.merge {
             MergeConfig::Remote(target, _) => {
-                let container = Leaf::of(target.clone(), route.leaf.ca.clone());
+                // The merge container is called like a route with a single leaf.
+                let container = Leaf {
+                    targets: vec![vec![target.clone()]],
+                    ca: route.leaf.ca.clone(),
+                    ..Leaf::default()
+                };
                 let tls = tls::client_config(&container)?;
                 Some(Leaves::start(&container, 1, HedgeConfig::default(), tls))
             }
@@ -109,26 +115,17 @@ impl ServedRoute {
 
     /// Describes the route with its shards and their replicas, for `/mgmt/v1/shards`.
     pub(crate) fn to_json(&self, now_us: u64) -> Value {
-        // The balancer is copied, because requests wait while it is in use here.
-        let (endpoints, shards, hedges, latencies) = self.leaves.with(|balancer| {
+        let (hedges, latencies) = self.leaves.with(|balancer| {
             let hedging = &balancer.hedging;
             let latencies = [0.5, 0.95, 0.99].map(|quantile| hedging.rough_latency_us(quantile));
-            (
-                balancer.endpoints.clone(),
-                balancer.shards.clone(),
-                hedging.counters,
-                latencies,
-            )
+            (hedging.counters, latencies)
         });
         let [p50, p95, p99] = latencies.map(|us| us.map(|us| us as f64 / 1e3));
 
-        let peers = self.leaves.peers();
+        let shards = self.leaves.replicas();
         let mut shards_json = Vec::with_capacity(shards.len());
         for (number, (replicas, counters)) in shards.iter().zip(&self.counters.shards).enumerate() {
-            let replicas = replicas.iter().map(|&index| {
-                let address = peers[index].address.to_string();
-                replica_json(address, &endpoints[index], now_us)
-            });
+            let replicas = replicas.iter().map(|replica| replica_json(replica, now_us));
             shards_json.push(json!({
                 "shard": number,
                 "answers": counters.responses.load(Relaxed),
@@ -155,9 +152,9 @@ impl ServedRoute {
     }
 }
 
-fn replica_json(address: String, endpoint: &Endpoint, now_us: u64) -> Value {
+fn replica_json((address, endpoint): &(SocketAddr, Endpoint), now_us: u64) -> Value {
     json!({
-        "address": address,
+        "address": address.to_string(),
         "in_flight": endpoint.in_flight,
         "ms": endpoint.latency_us / 1e3,
         "answers": endpoint.responses,

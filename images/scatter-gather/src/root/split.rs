@@ -3,7 +3,6 @@
 use axum::body::Bytes;
 use gathering::json::{Pointer, joined, list, without_bom};
 use gathering::record::check_json;
-use serde_json::value::RawValue;
 
 use super::error_response::ErrorResponse;
 use super::upload::reserve;
@@ -27,9 +26,7 @@ pub(super) async fn bodies(
     let refuse_invalid = |error: String| refuse(&format!("this body cannot be read: {error}"));
 
     let body = without_bom(body);
-    check_json(&body).map_err(refuse_invalid)?;
-    let document: &RawValue =
-        serde_json::from_slice(&body).map_err(|error| refuse_invalid(error.to_string()))?;
+    let document = check_json(&body).map_err(refuse_invalid)?;
     let no_list = || refuse("this body has no list there");
     let (before, value, after) = pointer.cut(document).ok_or_else(no_list)?;
 

@@ -322,9 +322,10 @@ mod tests {
     use std::collections::VecDeque;
 
     use super::*;
+    use crate::hedge::HedgeConfig;
 
     fn balancer(replicas: usize) -> Balancer {
-        let mut balancer = Balancer::new(1, Hedging::default(), 7);
+        let mut balancer = Balancer::new(1, Hedging::new(HedgeConfig::default()), 7);
         balancer.endpoints = vec![Endpoint::default(); replicas];
         balancer.shards = vec![(0..replicas).collect()];
         balancer

@@ -1,8 +1,9 @@
 //! Decides for one request which leaves are called, when a call is repeated, and when there are enough responses.
 //!
 //! This module opens no connection and reads no clock, so that tests can replay every situation. The caller reports
-//! what has happened and at which time, and carries out the [`Step`]s that it gets back. All times are in
-//! microseconds and never go backwards. Each shard has at most one response, even if two of its replicas were called.
+//! what has happened and at which time, and carries out the [`Step`]s of [`Gather::take_steps`]. All times
+//! are in microseconds and never go backwards. Each shard has at most one response, even if two of its replicas were
+//! called.
 
 use crate::balance::{Balancer, CallResult};
 use crate::policy::{Coverage, Policy, Quorum, Status, Verdict};
@@ -34,6 +35,8 @@ pub struct Gather {
     canary: bool,
     /// See [`Gather::set_lacks_content`].
     lacks_content: bool,
+    /// Decisions that the caller has not taken yet.
+    steps: Vec<Step>,
 }
 
 /// The state of one shard.
@@ -47,8 +50,6 @@ pub struct Shard {
     pub calls: Vec<Call>,
     /// Index in [`Balancer::endpoints`] of the leaf whose response counts for this shard.
     pub responded_by: Option<usize>,
-    /// Whether a replica has refused a call because it was busy. No hedge is sent then.
-    refused: bool,
     /// How many calls did not reach their leaf.
     unreached: usize,
     /// The status with which the leaf refuses such a request, such as 404.
@@ -129,6 +130,7 @@ impl Gather {
             enough_until_us: None,
             canary: canary && shards.len() > 1,
             lacks_content: false,
+            steps: Vec::new(),
             shards,
         }
     }
@@ -137,6 +139,11 @@ impl Gather {
     /// waited for until the deadline, even if the empty responses are enough for the policy.
     pub fn set_lacks_content(&mut self, lacks_content: bool) {
         self.lacks_content = lacks_content;
+    }
+
+    /// Removes and returns the steps that the caller has to carry out.
+    pub fn take_steps(&mut self) -> Vec<Step> {
+        std::mem::take(&mut self.steps)
     }
 
     /// All shards of the request.
@@ -158,43 +165,30 @@ impl Gather {
     }
 
     /// Makes the first call for each shard, or for the first shard alone if it is a canary.
-    pub fn begin(&mut self, balancer: &mut Balancer, now_us: u64, steps: &mut Vec<Step>) {
+    pub fn begin(&mut self, balancer: &mut Balancer, now_us: u64) {
         let count = if self.canary { 1 } else { self.shards.len() };
         for index in 0..count {
-            self.call_first(index, balancer, now_us, steps);
+            self.call_first(index, balancer, now_us);
         }
     }
 
     /// Makes the first call for a shard.
-    fn call_first(
-        &mut self,
-        index: usize,
-        balancer: &mut Balancer,
-        now_us: u64,
-        steps: &mut Vec<Step>,
-    ) {
+    fn call_first(&mut self, index: usize, balancer: &mut Balancer, now_us: u64) {
         balancer.hedging.earn(1);
-        let has_leaf = self.call(index, false, balancer, now_us, steps);
+        let has_leaf = self.call(index, false, balancer, now_us);
         if !has_leaf {
-            self.settle(index, Status::Rejected, balancer, now_us, steps);
+            self.settle(index, Status::Rejected, balancer, now_us);
         }
     }
 
     /// Calls a replica that was not called for this shard before. Returns false if all were called.
-    fn call(
-        &mut self,
-        index: usize,
-        hedged: bool,
-        balancer: &mut Balancer,
-        now_us: u64,
-        steps: &mut Vec<Step>,
-    ) -> bool {
+    fn call(&mut self, index: usize, hedged: bool, balancer: &mut Balancer, now_us: u64) -> bool {
         let shard = &mut self.shards[index];
         let tried: Vec<usize> = shard.calls.iter().map(|call| call.endpoint).collect();
         let Some(endpoint) = balancer.choose(shard.number, &tried, now_us) else {
             return false;
         };
-        steps.push(Step::Call(index, shard.calls.len()));
+        self.steps.push(Step::Call(index, shard.calls.len()));
         shard.calls.push(Call {
             endpoint,
             hedged,
@@ -213,7 +207,6 @@ impl Gather {
         outcome: Outcome,
         balancer: &mut Balancer,
         now_us: u64,
-        steps: &mut Vec<Step>,
     ) {
         let shard = &mut self.shards[index];
         let Some(call) = shard.calls.get_mut(attempt).filter(|call| call.open) else {
@@ -255,20 +248,20 @@ impl Gather {
             Outcome::TooLarge => Status::TooLarge,
             Outcome::Overloaded => Status::Rejected,
             Outcome::Busy | Outcome::NotSent | Outcome::Failed => {
-                match self.retry(index, outcome, balancer, now_us, steps) {
+                match self.retry(index, outcome, balancer, now_us) {
                     Some(status) => status,
                     None => return,
                 }
             }
         };
-        self.settle(index, status, balancer, now_us, steps);
+        self.settle(index, status, balancer, now_us);
 
         // The canary protects the other leaves from requests that crash a leaf. A leaf that responds, even with a
         // refusal, shows that the request is harmless.
         if self.canary && !matches!(outcome, Outcome::Failed | Outcome::NotSent) {
             self.canary = false;
             for index in 1..self.shards.len() {
-                self.call_first(index, balancer, now_us, steps);
+                self.call_first(index, balancer, now_us);
             }
         }
     }
@@ -281,10 +274,8 @@ impl Gather {
         outcome: Outcome,
         balancer: &mut Balancer,
         now_us: u64,
-        steps: &mut Vec<Step>,
     ) -> Option<Status> {
         let shard = &mut self.shards[index];
-        shard.refused |= outcome == Outcome::Busy;
         shard.unreached += usize::from(outcome == Outcome::NotSent);
         if shard.calls.iter().any(|call| call.open) {
             return None;
@@ -299,7 +290,7 @@ impl Gather {
             && now_us < self.deadline_us
             && shard.has_uncalled_replica(balancer)
             && (is_free || balancer.hedging.spend());
-        if may_retry && self.call(index, false, balancer, now_us, steps) {
+        if may_retry && self.call(index, false, balancer, now_us) {
             balancer.hedging.counters.retries += 1;
             return None;
         }
@@ -310,14 +301,7 @@ impl Gather {
     }
 
     /// Sets the final status of a shard, and cancels its open calls.
-    fn settle(
-        &mut self,
-        index: usize,
-        status: Status,
-        balancer: &mut Balancer,
-        now_us: u64,
-        steps: &mut Vec<Step>,
-    ) {
+    fn settle(&mut self, index: usize, status: Status, balancer: &mut Balancer, now_us: u64) {
         let shard = &mut self.shards[index];
         shard.status = status;
         self.coverage.settle(status);
@@ -339,14 +323,14 @@ impl Gather {
             if !call.hedged && !is_frozen {
                 balancer.hedging.record(took_us, now_us);
             }
-            steps.push(Step::Cancel(index, attempt));
+            self.steps.push(Step::Cancel(index, attempt));
         }
     }
 
     /// Sends the hedges that are due. At the deadline, abandons all shards that have not responded.
-    pub fn wake(&mut self, balancer: &mut Balancer, now_us: u64, steps: &mut Vec<Step>) {
+    pub fn wake(&mut self, balancer: &mut Balancer, now_us: u64) {
         if now_us >= self.deadline_us {
-            self.settle_pending(Status::Timeout, balancer, now_us, steps);
+            self.settle_pending(Status::Timeout, balancer, now_us);
             return;
         }
         let Some(delay_us) = self.hedge_delay_us(balancer) else {
@@ -354,10 +338,8 @@ impl Gather {
         };
         for index in 0..self.shards.len() {
             let shard = &mut self.shards[index];
-            let is_due = shard
-                .hedge_due_us(delay_us)
-                .is_some_and(|due_us| due_us <= now_us);
-            if !is_due {
+            let due_us = shard.hedge_due_us(delay_us);
+            if due_us.is_none_or(|due_us| now_us < due_us) {
                 continue;
             }
             let call = &mut shard.calls[0];
@@ -370,7 +352,7 @@ impl Gather {
             if balancer.has_lighter(shard.number, call.endpoint, load_share)
                 && balancer.hedging.may_hedge()
             {
-                self.call(index, true, balancer, now_us, steps);
+                self.call(index, true, balancer, now_us);
             }
         }
     }
@@ -378,18 +360,14 @@ impl Gather {
     /// When [`Gather::wake`] must be called, unless a call ends earlier.
     #[must_use]
     pub fn due_us(&self, balancer: &Balancer) -> u64 {
-        let end_us = match self.enough_until_us {
-            Some(enough_until_us) => enough_until_us.min(self.deadline_us),
-            None => self.deadline_us,
-        };
+        let enough_until_us = self.enough_until_us.unwrap_or(u64::MAX);
+        let end_us = enough_until_us.min(self.deadline_us);
         let Some(delay_us) = self.hedge_delay_us(balancer) else {
             return end_us;
         };
-        let hedges_due_us = self
-            .shards
-            .iter()
-            .filter_map(|shard| shard.hedge_due_us(delay_us));
-        hedges_due_us.min().unwrap_or(end_us).min(end_us)
+        let shards = self.shards.iter();
+        let hedges_due_us = shards.filter_map(|shard| shard.hedge_due_us(delay_us));
+        hedges_due_us.fold(end_us, u64::min)
     }
 
     /// How long after a call its hedge is sent. `None` if this request gets no hedges.
@@ -399,12 +377,7 @@ impl Gather {
 
     /// Ends the request if there are enough responses, or if there cannot be enough. Then returns whether there are
     /// enough, and cancels all open calls. Returns `None` as long as the request has to wait.
-    pub fn finish(
-        &mut self,
-        balancer: &mut Balancer,
-        now_us: u64,
-        steps: &mut Vec<Step>,
-    ) -> Option<bool> {
+    pub fn finish(&mut self, balancer: &mut Balancer, now_us: u64) -> Option<bool> {
         let is_enough = match self.verdict() {
             Verdict::Wait => return None,
             Verdict::Enough | Verdict::Done if self.lacks_content && self.has_pending_calls() => {
@@ -419,7 +392,7 @@ impl Gather {
             }
             Verdict::Unsatisfiable => false,
         };
-        self.settle_pending(Status::Skipped, balancer, now_us, steps);
+        self.settle_pending(Status::Skipped, balancer, now_us);
         Some(is_enough)
     }
 
@@ -460,16 +433,10 @@ impl Gather {
     }
 
     /// Abandons all shards that have not responded.
-    pub fn settle_pending(
-        &mut self,
-        status: Status,
-        balancer: &mut Balancer,
-        now_us: u64,
-        steps: &mut Vec<Step>,
-    ) {
+    pub fn settle_pending(&mut self, status: Status, balancer: &mut Balancer, now_us: u64) {
         for index in 0..self.shards.len() {
             if self.shards[index].status == Status::Pending {
-                self.settle(index, status, balancer, now_us, steps);
+                self.settle(index, status, balancer, now_us);
             }
         }
     }
@@ -493,12 +460,10 @@ impl Shard {
     }
 
     /// When a hedge for this shard is considered. `None` if the shard gets no hedge: only a single open call is
-    /// hedged, and only if no replica was busy.
+    /// hedged, so there is no hedge after a replica has failed or was busy.
     fn hedge_due_us(&self, delay_us: u64) -> Option<u64> {
         match self.calls[..] {
-            [call] if call.open && !self.refused => {
-                Some(call.begun_us + delay_us + call.hedge_postponed_us)
-            }
+            [call] if call.open => Some(call.begun_us + delay_us + call.hedge_postponed_us),
             _ => None,
         }
     }

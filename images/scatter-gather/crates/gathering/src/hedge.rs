@@ -179,12 +179,6 @@ fn empty_window() -> Histogram<u32> {
         .unwrap_or_else(|_| unreachable!("the bounds are constants"))
 }
 
-impl Default for Hedging {
-    fn default() -> Self {
-        Self::new(HedgeConfig::default())
-    }
-}
-
 impl Default for HedgeConfig {
     fn default() -> Self {
         Self {
@@ -270,7 +264,7 @@ mod tests {
 
     #[test]
     fn load_and_budget_recover_in_a_pause_but_not_in_steady_traffic() {
-        let mut hedging = Hedging::default();
+        let mut hedging = Hedging::new(HedgeConfig::default());
         while hedging.spend() {}
         for request in 0..1000 {
             hedging.observe_request(1.0, request * SECOND_US / 100);

@@ -134,11 +134,10 @@ impl Pointer {
 
 impl fmt::Display for Pointer {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(if self.0.is_empty() {
-            "the top level"
-        } else {
-            &self.0
-        })
+        match self.as_str() {
+            "" => out.write_str("the top level"),
+            pointer => out.write_str(pointer),
+        }
     }
 }
 

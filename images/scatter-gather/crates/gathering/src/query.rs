@@ -10,11 +10,8 @@ pub fn value(query: &str, name: &str) -> Option<String> {
 
 /// A query without the parameters of these names.
 pub fn without(query: &str, names: &[String]) -> String {
-    joined(
-        query
-            .split('&')
-            .filter(|pair| !is_among(&name(pair), names)),
-    )
+    let is_kept = |pair: &&str| !is_among(&name(pair), names);
+    joined(query.split('&').filter(is_kept))
 }
 
 /// Whether a parameter has one of these names. `name[]` and `name[0]` belong to `name`, as in PHP.

@@ -179,37 +179,27 @@ impl Record {
 
 /// Writes a body as JSON if it is JSON, else as text, and as base64 if it is not even UTF-8.
 fn content(body: &[u8], is_json: bool) -> Content<'_> {
-    if is_json && let Ok(value) = serde_json::from_slice(body) {
-        return Content {
-            body: Body::Json(value),
-            enc: None,
-        };
-    }
-    match std::str::from_utf8(body) {
-        Ok(text) => Content {
-            body: Body::Text(text),
-            enc: Some("text"),
-        },
-        Err(_) => Content {
-            body: Body::Encoded(STANDARD.encode(body)),
-            enc: Some("base64"),
-        },
-    }
+    let (body, enc) = if is_json && let Ok(value) = serde_json::from_slice(body) {
+        (Body::Json(value), None)
+    } else if let Ok(text) = std::str::from_utf8(body) {
+        (Body::Text(text), Some("text"))
+    } else {
+        (Body::Encoded(STANDARD.encode(body)), Some("base64"))
+    };
+    Content { body, enc }
 }
 
-/// Checks that a body is valid JSON and not nested deeper than usual JSON parsers accept.
+/// Checks that a body is valid JSON and not nested deeper than usual JSON parsers accept. Returns its value.
 ///
 /// # Errors
 /// The body is invalid. The error describes the problem.
-pub fn check_json(body: &[u8]) -> Result<(), String> {
+pub fn check_json(body: &[u8]) -> Result<&RawValue, String> {
     if nesting_depth(body) > DEPTH_MAX {
         return Err(format!(
             "the JSON is nested more than {DEPTH_MAX} levels deep"
         ));
     }
-    serde_json::from_slice::<&RawValue>(body)
-        .map(drop)
-        .map_err(|error| format!("invalid JSON: {error}"))
+    serde_json::from_slice(body).map_err(|error| format!("invalid JSON: {error}"))
 }
 
 /// How many lists and objects of a JSON document are open at its deepest place. Brackets within strings do not

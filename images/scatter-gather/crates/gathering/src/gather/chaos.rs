@@ -46,19 +46,13 @@ fn random_outcome(rng: &mut Rng) -> Outcome {
 // === impl Request ===
 
 impl Request {
-    fn begin(
-        balancer: &mut Balancer,
-        shards: usize,
-        now_us: u64,
-        rng: &mut Rng,
-        steps: &mut Vec<Step>,
-    ) -> Self {
+    fn begin(balancer: &mut Balancer, shards: usize, now_us: u64, rng: &mut Rng) -> Self {
         let policy = random_policy(shards, rng);
         let is_idempotent = rng.one_in(2);
         let has_canary = rng.one_in(4);
         let deadline_us = now_us + TIMEOUT_US;
         let mut gather = Gather::new(0..shards, policy, is_idempotent, has_canary, deadline_us);
-        gather.begin(balancer, now_us, steps);
+        gather.begin(balancer, now_us);
         Self {
             gather,
             calls: BTreeSet::new(),
@@ -67,9 +61,9 @@ impl Request {
     }
 
     /// Carries out the steps, and checks them. Returns whether the request is finished.
-    fn proceed(&mut self, balancer: &mut Balancer, now_us: u64, mut steps: Vec<Step>) -> bool {
-        let result = self.gather.finish(balancer, now_us, &mut steps);
-        for step in steps {
+    fn proceed(&mut self, balancer: &mut Balancer, now_us: u64) -> bool {
+        let result = self.gather.finish(balancer, now_us);
+        for step in self.gather.take_steps() {
             match step {
                 Step::Call(index, attempt) => {
                     self.check_call(index, attempt);
@@ -140,13 +134,11 @@ fn run(seed: u64) {
     let mut requests_left = REQUESTS;
     let mut open: Vec<Request> = Vec::new();
     while requests_left > 0 || !open.is_empty() {
-        let mut steps = Vec::new();
-
         // A new request comes.
         if requests_left > 0 && (open.is_empty() || rng.one_in(4)) {
             requests_left -= 1;
-            let mut request = Request::begin(&mut balancer, shards, now_us, &mut rng, &mut steps);
-            if !request.proceed(&mut balancer, now_us, steps) {
+            let mut request = Request::begin(&mut balancer, shards, now_us, &mut rng);
+            if !request.proceed(&mut balancer, now_us) {
                 open.push(request);
             }
             continue;
@@ -159,8 +151,8 @@ fn run(seed: u64) {
         let next_due_us = due_us(&open[next]).max(now_us);
         if rng.one_in(3) {
             now_us = next_due_us;
-            open[next].gather.wake(&mut balancer, now_us, &mut steps);
-            if open[next].proceed(&mut balancer, now_us, steps) {
+            open[next].gather.wake(&mut balancer, now_us);
+            if open[next].proceed(&mut balancer, now_us) {
                 open.remove(next);
             }
             continue;
@@ -172,7 +164,7 @@ fn run(seed: u64) {
         let request = &mut open[at];
         if rng.one_in(20) {
             let gather = &mut request.gather;
-            gather.settle_pending(Status::Skipped, &mut balancer, now_us, &mut steps);
+            gather.settle_pending(Status::Skipped, &mut balancer, now_us);
             open.remove(at);
             continue;
         }
@@ -183,8 +175,8 @@ fn run(seed: u64) {
         request.calls.remove(&(index, attempt));
         let outcome = random_outcome(&mut rng);
         let gather = &mut request.gather;
-        gather.call_ended(index, attempt, outcome, &mut balancer, now_us, &mut steps);
-        if request.proceed(&mut balancer, now_us, steps) {
+        gather.call_ended(index, attempt, outcome, &mut balancer, now_us);
+        if request.proceed(&mut balancer, now_us) {
             open.remove(at);
         }
     }

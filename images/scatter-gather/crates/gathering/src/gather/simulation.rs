@@ -136,9 +136,8 @@ fn run(world: World, hedge: HedgeConfig, seed: u64) -> Result<Figures, String> {
     }
     while let Some(Reverse((now_us, event))) = simulation.events.pop() {
         simulation.now_us = now_us;
-        let mut steps = Vec::new();
-        if let Some(request) = simulation.handle(event, &mut steps) {
-            simulation.proceed(request, steps)?;
+        if let Some(request) = simulation.handle(event) {
+            simulation.proceed(request)?;
         }
     }
 
@@ -167,11 +166,11 @@ impl Simulation {
     }
 
     /// Handles an event. Returns the request that has to proceed because of it.
-    fn handle(&mut self, event: Event, steps: &mut Vec<Step>) -> Option<usize> {
+    fn handle(&mut self, event: Event) -> Option<usize> {
         let now_us = self.now_us;
         let has_more_requests = self.requests.len() < self.world.requests;
         match event {
-            Event::Arrival if has_more_requests => Some(self.begin_request(steps)),
+            Event::Arrival if has_more_requests => Some(self.begin_request()),
             Event::Stall(leaf) if has_more_requests => {
                 self.leaves[leaf].stalled_until_us = now_us + STALL_US;
                 self.schedule(STALL_EVERY_US, event, leaf);
@@ -188,12 +187,12 @@ impl Simulation {
                 self.work(leaf);
                 let gather = self.requests[request].1.as_mut()?;
                 let outcome = Outcome::Ok { partial: false };
-                gather.call_ended(index, attempt, outcome, &mut self.balancer, now_us, steps);
+                gather.call_ended(index, attempt, outcome, &mut self.balancer, now_us);
                 Some(request)
             }
             Event::Wake(request) => {
                 let gather = self.requests[request].1.as_mut()?;
-                gather.wake(&mut self.balancer, now_us, steps);
+                gather.wake(&mut self.balancer, now_us);
                 Some(request)
             }
             _ => None,
@@ -201,7 +200,7 @@ impl Simulation {
     }
 
     /// Begins a request, and schedules the next one. Returns its number.
-    fn begin_request(&mut self, steps: &mut Vec<Step>) -> usize {
+    fn begin_request(&mut self) -> usize {
         let calls_at_once = REPLICAS * self.world.parallel;
         let pause_us = SERVICE_US / self.world.load / calls_at_once as f64;
         self.schedule(pause_us, Event::Arrival, usize::MAX);
@@ -215,19 +214,19 @@ impl Simulation {
         };
         let deadline_us = self.now_us + timeout_us;
         let mut gather = Gather::new(0..SHARDS, Policy::default(), true, false, deadline_us);
-        gather.begin(&mut self.balancer, self.now_us, steps);
+        gather.begin(&mut self.balancer, self.now_us);
         self.requests.push((self.now_us, Some(gather)));
         self.requests.len() - 1
     }
 
     /// Carries out the steps of a request, and checks them.
-    fn proceed(&mut self, request: usize, mut steps: Vec<Step>) -> Result<(), String> {
+    fn proceed(&mut self, request: usize) -> Result<(), String> {
         let begun_us = self.requests[request].0;
         let Some(mut gather) = self.requests[request].1.take() else {
             return Ok(());
         };
-        let result = gather.finish(&mut self.balancer, self.now_us, &mut steps);
-        for step in steps {
+        let result = gather.finish(&mut self.balancer, self.now_us);
+        for step in gather.take_steps() {
             self.carry_out(step, request, &gather)?;
         }
         if result.is_none() {

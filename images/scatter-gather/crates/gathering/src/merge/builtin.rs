@@ -24,6 +24,8 @@ use crate::json::{Pointer, canonical, describe, entries, is_null, members, objec
 use crate::policy::Status;
 use crate::record::Record;
 
+const RESPONSE: &str = "the leaf's response";
+
 /// A way to merge responses. Pointers locate the values in a response.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Builtin {
@@ -98,11 +100,11 @@ impl Builtin {
                 list_at(document, at).map(drop)
             }
             Self::Min(at) | Self::Max(at) => {
-                number_at("the leaf's response", document, at, Decimal::of).map(drop)
+                number_at(RESPONSE, document, at, Decimal::of).map(drop)
             }
-            Self::Sum(at) => addend_at("the leaf's response", document, at, Decimal::of).map(drop),
+            Self::Sum(at) => addend_at(RESPONSE, document, at, Decimal::of).map(drop),
             Self::Average { sum, count } => {
-                check_average("the leaf's response", document, sum, count, Decimal::of)
+                check_average(RESPONSE, document, sum, count, Decimal::of)
             }
             Self::Group(group) => {
                 let list = list_at(document, &group.at)?;
@@ -151,8 +153,7 @@ impl Builtin {
         }
 
         if *self == Self::Concat && !responses(records).all(|record| record.json) {
-            let responses: Vec<&Record> = responses(records).collect();
-            return Ok(concat::joined_bodies(&responses));
+            return Ok(concat::joined_bodies(responses(records)));
         }
         let documents = documents(records)?;
         let mut warnings = Vec::new();
@@ -219,10 +220,8 @@ fn check_histogram(document: &RawValue, at: &Pointer) -> Result<(), String> {
     let found = at.of(document);
     let counts = found.filter(|value| value.get().starts_with('{') || is_null(value));
     let counts = counts.ok_or_else(|| {
-        format!(
-            "the leaf's response has no object of numbers at {at}: found {}",
-            describe(found)
-        )
+        let found = describe(found);
+        format!("the leaf's response has no object of numbers at {at}: found {found}")
     })?;
     for (name, count) in members(counts) {
         if !is_null(count) && !Decimal::of(count).is_some_and(|count| count.can_be_added()) {
@@ -311,11 +310,7 @@ fn several(
         let result = RawValue::from_string(merger.combine(documents, warnings)?);
         results.push(result.map_err(|error| error.to_string())?);
     }
-    let results: Vec<Document<'_>> = results
-        .iter()
-        .enumerate()
-        .map(|(index, result)| (index, result.as_ref()))
-        .collect();
+    let results: Vec<Document<'_>> = results.iter().map(Box::as_ref).enumerate().collect();
     nest(&results, EqualLists::Once, warnings)
         .map_err(|_| "two mergers of this route have results at the same place".to_owned())
 }

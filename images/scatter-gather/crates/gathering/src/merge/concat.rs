@@ -154,9 +154,8 @@ fn charset(record: &Record) -> Option<String> {
 
 /// Joins responses that are not JSON, after [`incompatible`] were removed. JSON responses among them are empty lists,
 /// and are left out.
-pub(super) fn joined_bodies(responses: &[&Record]) -> Merged {
-    let mut responses = responses.to_vec();
-    responses.retain(|record| !record.json);
+pub(super) fn joined_bodies<'r>(responses: impl Iterator<Item = &'r Record>) -> Merged {
+    let responses: Vec<&Record> = responses.filter(|record| !record.json).collect();
     let body = match responses.iter().all(|record| is_text(record)) {
         true => joined_texts(&responses),
         false => {

@@ -19,6 +19,9 @@ const POINTER_BYTES_MAX: usize = 128;
 /// ASCII characters that are percent-encoded in the header. So the list can be split at every comma.
 const ENCODED: &AsciiSet = &CONTROLS.add(b'"').add(b'\\').add(b'%').add(b',');
 
+/// The values of a field in the first entry of a group and in another one. An entry may lack the field.
+type Values<'v> = [Option<&'v RawValue>; 2];
+
 /// Collects the differing fields of all groups of a result.
 pub(super) struct DifferingFields {
     /// The fields that the route aggregates, which may differ.
@@ -78,12 +81,8 @@ impl DifferingFields {
         let other = object(other).unwrap_or_default();
         let only_in_other = other.keys().filter(|name| !first.contains_key(*name));
         for name in first.keys().chain(only_in_other) {
-            self.compare_child(
-                pointer,
-                name,
-                first.get(name).copied(),
-                other.get(name).copied(),
-            );
+            let values = [&first, &other].map(|members| members.get(name).copied());
+            self.compare_child(pointer, name, values);
         }
     }
 
@@ -91,23 +90,12 @@ impl DifferingFields {
         let first = list(first).unwrap_or_default();
         let other = list(other).unwrap_or_default();
         for index in 0..first.len().max(other.len()) {
-            let name = index.to_string();
-            self.compare_child(
-                pointer,
-                &name,
-                first.get(index).copied(),
-                other.get(index).copied(),
-            );
+            let values = [&first, &other].map(|columns| columns.get(index).copied());
+            self.compare_child(pointer, &index.to_string(), values);
         }
     }
 
-    fn compare_child(
-        &mut self,
-        parent: &Pointer,
-        name: &str,
-        first: Option<&RawValue>,
-        other: Option<&RawValue>,
-    ) {
+    fn compare_child(&mut self, parent: &Pointer, name: &str, [first, other]: Values<'_>) {
         // Most fields are spelled alike, and need no pointer.
         if first.map(RawValue::get) != other.map(RawValue::get) {
             self.compare_at(parent.child(name), first, other);
@@ -123,9 +111,8 @@ pub fn header_value<'h>(
 ) -> Option<HeaderValue> {
     let mut items = BTreeSet::new();
     for field in fields {
-        items.insert(quoted(
-            &utf8_percent_encode(field.as_str(), ENCODED).to_string(),
-        ));
+        let encoded = utf8_percent_encode(field.as_str(), ENCODED).to_string();
+        items.insert(quoted(&encoded));
     }
     for value in from_leaves.filter_map(|value| value.to_str().ok()) {
         let pointers = value.split(',').map(|item| item.trim().trim_matches('"'));

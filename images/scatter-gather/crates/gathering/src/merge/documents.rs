@@ -33,10 +33,8 @@ pub(super) fn list_at<'v>(document: &'v RawValue, at: &Pointer) -> Result<&'v Ra
     let found = at.of(document);
     let list = found.filter(|value| value.get().starts_with('[') || is_null(value));
     list.ok_or_else(|| {
-        format!(
-            "the leaf's response has no list at {at}: found {}",
-            describe(found)
-        )
+        let found = describe(found);
+        format!("the leaf's response has no list at {at}: found {found}")
     })
 }
 
@@ -50,10 +48,8 @@ pub(super) fn number_at<'v>(
     let found = at.of(value);
     let number = found.and_then(read);
     if number.is_none() && !found.is_some_and(is_null) {
-        return Err(format!(
-            "{whose} has no number at {at}: found {}",
-            describe(found)
-        ));
+        let found = describe(found);
+        return Err(format!("{whose} has no number at {at}: found {found}"));
     }
     Ok(number)
 }

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fmt::{self, Write};
+use std::fmt::Write;
 
 use serde_json::value::RawValue;
 
@@ -58,8 +58,7 @@ pub(super) fn nest(
 
     let bytes = documents.iter().map(|(_, document)| document.get().len());
     let mut text = String::with_capacity(bytes.sum());
-    // Writing to memory does not fail.
-    let _ = all.write(&mut text);
+    all.write(&mut text);
     Ok(text)
 }
 
@@ -126,26 +125,21 @@ impl<'v> Node<'v> {
         Ok(())
     }
 
-    fn write(&self, out: &mut String) -> fmt::Result {
+    fn write(&self, out: &mut String) {
         match self {
-            Self::Raw(value) => out.write_str(value.get()),
-            Self::Lists(lists) => match lists[..] {
-                // A list that stands alone keeps its text.
-                [only] => out.write_str(only.get()),
-                _ => {
-                    write_list(out, lists.iter().flat_map(|list| entries(list)));
-                    Ok(())
-                }
-            },
+            Self::Raw(value) => out.push_str(value.get()),
+            // A list that stands alone keeps its text.
+            Self::Lists(lists) if lists.len() == 1 => out.push_str(lists[0].get()),
+            Self::Lists(lists) => write_list(out, lists.iter().flat_map(|list| entries(list))),
             Self::Object(members) => {
                 out.push('{');
                 for (nth, (name, value)) in members.iter().enumerate() {
                     let comma = if nth == 0 { "" } else { "," };
-                    write!(out, "{comma}{}:", serde_json::Value::from(name.as_ref()))?;
-                    value.write(out)?;
+                    // Writing to memory does not fail.
+                    let _ = write!(out, "{comma}{}:", serde_json::Value::from(name.as_ref()));
+                    value.write(out);
                 }
                 out.push('}');
-                Ok(())
             }
         }
     }

@@ -51,12 +51,10 @@ impl Builtin {
             return Ok(None);
         }
         let body = without_bom(body);
+        let document = self.has_page_in_body().then(|| json_body(&body));
         let mut request = Request {
             query: query.to_owned(),
-            body: self
-                .has_page_in_body()
-                .then(|| json_body(&body))
-                .transpose()?,
+            body: document.transpose()?,
         };
 
         let mut merger = self.clone();
@@ -219,12 +217,9 @@ impl Request<'_> {
 }
 
 fn json_body(body: &[u8]) -> Result<Cow<'_, RawValue>, String> {
-    let refuse = |reason: String| {
+    check_json(body).map(Cow::Borrowed).map_err(|reason| {
         format!(
             "this route reads the page from a JSON body, and the body of the request cannot be read: {reason}"
         )
-    };
-    check_json(body).map_err(refuse)?;
-    let document = serde_json::from_slice(body).map_err(|error| refuse(error.to_string()))?;
-    Ok(Cow::Borrowed(document))
+    })
 }

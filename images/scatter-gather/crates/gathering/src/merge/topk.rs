@@ -120,14 +120,11 @@ impl TopK {
 
         for (&(shard, document), shard_list) in documents.iter().zip(shard_lists) {
             let sent = shard_list.length;
-            let reaches_end = shard_list
-                .last
-                .as_ref()
-                .zip(end)
-                .is_some_and(|(last, end)| {
-                    let ordering = ranking.compare(&last.entry, &end.entry);
-                    ordering.then(last.index.cmp(&end.index)).is_ge()
-                });
+            let last = shard_list.last.as_ref();
+            let reaches_end = last.zip(end).is_some_and(|(last, end)| {
+                let ordering = ranking.compare(&last.entry, &end.entry);
+                ordering.then(last.index.cmp(&end.index)).is_ge()
+            });
             let is_sorted = ranking.is_sorted(entries(shard_list.list));
             if reaches_end && is_sorted {
                 continue;
