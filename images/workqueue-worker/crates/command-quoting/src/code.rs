@@ -53,17 +53,25 @@ enum Literal {
     Open(u8),
 }
 
+/// The properties that most languages have. Each language names its own programs.
+const DEFAULTS: Language = Language {
+    programs: &[],
+    program: ProgramArgument::AfterOption(&[]),
+    quotes: "'\"",
+    sigils: "",
+    patterns: &[],
+    has_slash_patterns: false,
+    comment: "#",
+    allows_any_bytes: false,
+    variable: "",
+};
+
 pub(crate) const LANGUAGES: &[Language] = &[
     Language {
         programs: &["python", "pypy", "ipython"],
         program: ProgramArgument::AfterOption(&["c"]),
-        quotes: "'\"",
-        sigils: "",
-        patterns: &[],
-        has_slash_patterns: false,
-        comment: "#",
-        allows_any_bytes: false,
         variable: "os.environ[\"VAR\"]",
+        ..DEFAULTS
     },
     Language {
         programs: &["perl"],
@@ -90,55 +98,42 @@ pub(crate) const LANGUAGES: &[Language] = &[
         program: ProgramArgument::AfterOption(&["e"]),
         quotes: "'\"`",
         sigils: "#",
-        patterns: &[],
         has_slash_patterns: true,
-        comment: "#",
-        allows_any_bytes: false,
         variable: "ENV[\"VAR\"]",
+        ..DEFAULTS
     },
     Language {
         programs: &["node", "nodejs", "deno", "bun"],
         program: ProgramArgument::AfterOption(&["e", "p", "eval", "print"]),
         quotes: "'\"`",
         sigils: "$",
-        patterns: &[],
         has_slash_patterns: true,
         comment: "//",
-        allows_any_bytes: false,
         variable: "process.env.VAR",
+        ..DEFAULTS
     },
     Language {
         programs: &["php"],
         program: ProgramArgument::AfterOption(&["r", "R", "B", "E"]),
         quotes: "'\"`",
         sigils: "$",
-        patterns: &[],
-        has_slash_patterns: false,
         comment: "//",
-        allows_any_bytes: false,
         variable: "getenv(\"VAR\")",
+        ..DEFAULTS
     },
     Language {
         programs: &["lua", "luajit", "Rscript", "R", "julia", "groovy", "elixir"],
         program: ProgramArgument::AfterOption(&["e", "E", "eval"]),
-        quotes: "'\"",
         sigils: "$",
-        patterns: &[],
-        has_slash_patterns: false,
-        comment: "#",
-        allows_any_bytes: false,
         variable: "the environment variable VAR",
+        ..DEFAULTS
     },
     Language {
         programs: &["fish", "csh", "tcsh", "pwsh", "nu", "elvish", "xonsh"],
         program: ProgramArgument::AfterOption(&["c", "Command"]),
-        quotes: "'\"",
         sigils: "$!(",
-        patterns: &[],
-        has_slash_patterns: false,
-        comment: "#",
-        allows_any_bytes: false,
         variable: "\"$VAR\"",
+        ..DEFAULTS
     },
     SQL,
     Language {
@@ -151,12 +146,8 @@ pub(crate) const LANGUAGES: &[Language] = &[
         programs: &["jq", "gojq", "jaq"],
         program: ProgramArgument::FirstOperand(&["--indent", "-L"]),
         quotes: "\"",
-        sigils: "",
-        patterns: &[],
-        has_slash_patterns: false,
-        comment: "#",
-        allows_any_bytes: false,
         variable: "env.VAR",
+        ..DEFAULTS
     },
 ];
 
@@ -164,12 +155,8 @@ const SQL: Language = Language {
     programs: &["psql", "mysql", "mariadb"],
     program: ProgramArgument::AfterOption(&["c", "e", "command", "execute"]),
     quotes: "'\"`",
-    sigils: "",
-    patterns: &[],
-    has_slash_patterns: false,
     comment: "--",
-    allows_any_bytes: false,
-    variable: "",
+    ..DEFAULTS
 };
 
 const SQLITE: Language = Language {
@@ -182,12 +169,10 @@ pub(crate) const AWK: Language = Language {
     programs: &["awk", "gawk", "mawk", "nawk", "original-awk"],
     program: ProgramArgument::FirstOperand(&["-F", "-v", "--assign", "--field-separator"]),
     quotes: "\"",
-    sigils: "",
-    patterns: &[],
     has_slash_patterns: true,
-    comment: "#",
     allows_any_bytes: true,
     variable: "ENVIRON[\"VAR\"]",
+    ..DEFAULTS
 };
 
 pub(crate) const SED: Language = Language {
@@ -197,9 +182,8 @@ pub(crate) const SED: Language = Language {
     sigils: "&",
     patterns: &[("s", 2), ("y", 2)],
     has_slash_patterns: true,
-    comment: "#",
     allows_any_bytes: true,
-    variable: "",
+    ..DEFAULTS
 };
 
 // === impl Language ===

@@ -80,10 +80,9 @@ pub(crate) enum Reader {
     /// The program itself, which takes the argument as it is.
     Program,
     /// A shell, for which the argument is the whole program.
-    Shell {
-        /// Whether the shell gets the exported variables of the process that starts it.
-        has_variables: bool,
-    },
+    Shell,
+    /// A shell that gets the whole program, but not the exported variables of the process that starts it.
+    ShellWithoutVariables,
     /// A shell, for which the argument is one of several parts of its program.
     ShellPart,
     /// A shell that evaluates the argument as arithmetic, or several interpreters, one after the other.
@@ -107,9 +106,12 @@ struct ShellOperand {
 pub(crate) fn readers(words: &[&str]) -> Vec<Reader> {
     let mut readers = vec![Reader::Program; words.len()];
     for position in 0..words.len() {
-        let read_by_word = programs_of(words, position)
-            .into_iter()
-            .chain(split_arguments(words, position));
+        let mut read_by_word = Vec::new();
+        if let Some((programs, reader)) = programs_of(words, position) {
+            read_by_word.extend(programs.iter().map(|at| (position + 1 + at, reader)));
+        }
+        read_by_word.extend(split_arguments(words, position));
+
         for (argument, reader) in read_by_word {
             // The interpreter that comes first also reads the arguments of the next one.
             if let Some(known @ Reader::Program) = readers.get_mut(argument) {
@@ -120,40 +122,25 @@ pub(crate) fn readers(words: &[&str]) -> Vec<Reader> {
     readers
 }
 
-/// If a word is the name of an interpreter: the positions of the arguments that are its programs.
-fn programs_of(words: &[&str], position: usize) -> Vec<(usize, Reader)> {
-    let first = position + 1;
-    let arguments = &words[first..];
+/// If a word is the name of an interpreter: the positions of its programs among the words after it, and their reader.
+fn programs_of(words: &[&str], position: usize) -> Option<(Vec<usize>, Reader)> {
+    let arguments = &words[position + 1..];
     let name = program_name(words[position]);
     let is_command = is_command(words, position);
-    let shell_with_variables = Reader::Shell {
-        has_variables: true,
-    };
 
     if SHELLS.contains(&name) {
-        let reader = Reader::Shell {
-            has_variables: keeps_variables(words),
-        };
-        let text = shell_operand(arguments).filter(|operand| operand.is_text);
-        return text
-            .map(|text| (first + text.position, reader))
-            .into_iter()
-            .collect();
-    }
-    if SHELL_STARTERS.contains(&name) {
-        let reader = Reader::Shell {
-            has_variables: false,
-        };
-        let is_option =
-            |word: &&str| *word == "--command" || is_short_options(word) && word.ends_with('c');
-        let option = arguments.iter().position(is_option);
-        return option
-            .map(|option| (first + option + 1, reader))
-            .into_iter()
-            .collect();
+        let text = shell_operand(arguments).filter(|operand| operand.is_text)?;
+        return Some((vec![text.position], shell_reader(words)));
     }
 
-    let all_arguments = first..words.len();
+    if SHELL_STARTERS.contains(&name) {
+        let is_option =
+            |word: &&str| *word == "--command" || is_short_options(word) && word.ends_with('c');
+        let option = arguments.iter().position(is_option)?;
+        return Some((vec![option + 1], Reader::ShellWithoutVariables));
+    }
+
+    let all_arguments = 0..arguments.len();
     if JOINERS.contains(&name) && is_command {
         let reader = if starts_interpreter(arguments) {
             Reader::Unclear
@@ -162,42 +149,33 @@ fn programs_of(words: &[&str], position: usize) -> Vec<(usize, Reader)> {
         };
         // GNU parallel quotes the arguments after `:::` itself.
         let end = arguments.iter().position(|word| word.starts_with(":::"));
-        let joined = first..end.map_or(words.len(), |end| first + end);
-        return joined.map(|argument| (argument, reader)).collect();
+        let joined = 0..end.unwrap_or(arguments.len());
+        return Some((joined.collect(), reader));
     }
     if name == "eval" && is_command {
         let reader = if starts_interpreter(arguments) {
             Reader::Unclear
         } else {
-            shell_with_variables
+            Reader::Shell
         };
-        return all_arguments.map(|argument| (argument, reader)).collect();
+        return Some((all_arguments.collect(), reader));
     }
     if name == "trap" && is_command {
-        let text = arguments.iter().position(|word| *word != "--");
-        return text
-            .map(|text| (first + text, shell_with_variables))
-            .into_iter()
-            .collect();
+        let text = arguments.iter().position(|word| *word != "--")?;
+        return Some((vec![text], Reader::Shell));
     }
     let compares_numbers = || name == "[[" && words.iter().any(|word| COMPARISONS.contains(word));
     if is_command && (name == "let" || compares_numbers()) {
-        return all_arguments
-            .map(|argument| (argument, Reader::Unclear))
-            .collect();
+        return Some((all_arguments.collect(), Reader::Unclear));
     }
 
-    let Some(language) = language(name) else {
-        return Vec::new();
-    };
+    let language = language(name)?;
     // `awk`, `sed` and `jq` need no option before the program, so `grep awk FILE` looks the same.
     if language.has_program_operand(arguments) && !is_command {
-        return Vec::new();
+        return None;
     }
-    let programs = language.program_arguments(arguments).into_iter();
-    programs
-        .map(|program| (first + program, Reader::Code(language)))
-        .collect()
+    let programs = language.program_arguments(arguments);
+    Some((programs, Reader::Code(language)))
 }
 
 /// If a word is a program such as `env -S`: the positions of the arguments that it splits as a shell does it.
@@ -237,35 +215,33 @@ fn input_reader_at(words: &[&str], position: usize) -> Option<Reader> {
 
     if SHELLS.contains(&name) {
         let reads_input = shell_operand(arguments).is_none_or(|operand| operand.reads_input);
-        return reads_input.then(|| Reader::Shell {
-            has_variables: keeps_variables(words),
-        });
+        return reads_input.then(|| shell_reader(words));
     }
     if name == "ssh" {
         // The only operand is the name of the machine, so there is no command.
-        return (operand_count == 1).then_some(Reader::Shell {
-            has_variables: false,
-        });
+        return (operand_count == 1).then_some(Reader::ShellWithoutVariables);
     }
     language(name)
         .filter(|language| language.reads_program(arguments))
         .map(Reader::Code)
 }
 
-/// Whether the interpreters of a command get the exported variables of the process that starts them.
-fn keeps_variables(words: &[&str]) -> bool {
+/// The reader for a shell in this command. Programs such as `sudo` do not pass the exported variables on.
+fn shell_reader(words: &[&str]) -> Reader {
     let cleans = |word: &&str| ENVIRONMENT_CLEANERS.contains(&program_name(word));
-    !words.iter().any(cleans)
+    if words.iter().any(cleans) {
+        Reader::ShellWithoutVariables
+    } else {
+        Reader::Shell
+    }
 }
 
 /// Whether a shell is told to start another interpreter, as in `ssh HOST 'bash -s'`. That interpreter may read
 /// the standard input.
 fn starts_reader_of_input(words: &[&str], position: usize) -> bool {
     let name = program_name(words[position]);
-    if ![&SHELLS[..], &SHELL_STARTERS, &JOINERS]
-        .concat()
-        .contains(&name)
-    {
+    let shells = [&SHELLS[..], &SHELL_STARTERS, &JOINERS].concat();
+    if !shells.contains(&name) {
         return false;
     }
     let separators = [' ', '\n', ';', '|', '&', '(', '\'', '"'];

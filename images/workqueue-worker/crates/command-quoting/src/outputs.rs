@@ -28,7 +28,9 @@ pub fn outputs(command: &[String], values: Values<'_>) -> Option<Vec<PathBuf>> {
                     found.push(output(&word[at..], values)?);
                 }
             }
-            Reader::Shell { .. } | Reader::ShellPart => in_shell_text(word, values, &mut found)?,
+            Reader::Shell | Reader::ShellWithoutVariables | Reader::ShellPart => {
+                in_shell_text(word, values, &mut found)?
+            }
             _ if word.contains("{out") || word.contains("WQ_OUT") => return None,
             _ => {}
         }
@@ -50,7 +52,7 @@ pub fn named_outputs(command: &[String], values: Values<'_>) -> Vec<PathBuf> {
                 let name = name.filter(|name| !name.contains(['%', ':', ',', '=', '|', '*']));
                 found.extend(name.map(|name| PathBuf::from(fill_argument(name, values))));
             }
-            Reader::Shell { .. } | Reader::ShellPart => {
+            Reader::Shell | Reader::ShellWithoutVariables | Reader::ShellPart => {
                 let mut inside = Vec::new();
                 if in_shell_text(word, values, &mut inside).is_some() {
                     found.extend(inside);
@@ -72,10 +74,8 @@ pub fn has_program(command: &[String]) -> bool {
 
 fn in_shell_text(text: &str, values: Values<'_>, found: &mut Vec<PathBuf>) -> Option<()> {
     // In directories, files get their names in other ways.
-    if ["WQ_OUT_DIR", "mkdir", "cd "]
-        .iter()
-        .any(|sign| text.contains(sign))
-    {
+    let directory_signs = ["WQ_OUT_DIR", "mkdir", "cd "];
+    if directory_signs.iter().any(|sign| text.contains(sign)) {
         return None;
     }
     let mut text = text.to_owned();

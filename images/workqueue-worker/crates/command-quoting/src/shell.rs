@@ -251,7 +251,10 @@ impl Scanner<'_> {
                 b'\n' => {
                     self.end_command(&mut command, byte);
                     self.next += 1;
-                    self.read_documents();
+                    // The here-documents of this line follow.
+                    for document in std::mem::take(&mut self.documents) {
+                        self.read_document(&document);
+                    }
                 }
                 b';' | b'&' | b'|' => {
                     self.end_command(&mut command, byte);
@@ -354,11 +357,10 @@ impl Scanner<'_> {
 
         let is_too_deep = self.depth >= DEPTH_MAX;
         let mut found = match reader {
-            Reader::Shell { has_variables } if !is_too_deep => {
-                let has_variables = has_variables && self.has_variables;
-                placeholders(&word.bytes, self.is_known, has_variables, self.depth)
+            Reader::Shell if !is_too_deep => {
+                placeholders(&word.bytes, self.is_known, self.has_variables, self.depth)
             }
-            Reader::ShellPart if !is_too_deep => {
+            Reader::ShellWithoutVariables | Reader::ShellPart if !is_too_deep => {
                 placeholders(&word.bytes, self.is_known, false, self.depth)
             }
             Reader::Code(language) => placeholders_in_code(&word.bytes, self.is_known, language),
@@ -442,13 +444,6 @@ impl Scanner<'_> {
             quote,
             reader: None,
         });
-    }
-
-    /// Reads the here-documents that belong to the line before.
-    fn read_documents(&mut self) {
-        for document in std::mem::take(&mut self.documents) {
-            self.read_document(&document);
-        }
     }
 
     fn read_document(&mut self, document: &Document) {

@@ -66,10 +66,8 @@ impl Place {
             let is_dot_command = is_line_start && first == b'.';
             let mut length = 1;
             if let Some(&(start, end)) = literal {
-                let Some(at) = code[start.len()..]
-                    .windows(end.len())
-                    .position(|it| it == end)
-                else {
+                let mut windows = code[start.len()..].windows(end.len());
+                let Some(at) = windows.position(|it| it == end) else {
                     return Place::Literal(end[0]);
                 };
                 length = start.len() + at + end.len();
@@ -95,10 +93,8 @@ impl Place {
             }
         }
         // These commands evaluate their arguments after they have removed the quotes.
-        let evaluates = line.contains(&b'|')
-            || [b".sh", b".sy", b".pa"]
-                .iter()
-                .any(|it| line.starts_with(*it));
+        let commands = [b".sh", b".sy", b".pa"];
+        let evaluates = line.contains(&b'|') || commands.iter().any(|it| line.starts_with(*it));
         quote
             .filter(|_| !evaluates)
             .map_or(Place::DotCommand, Place::QuotedArgument)

@@ -133,12 +133,8 @@ impl Disk {
         let database = open_file(&state.path.join(DATABASE_FILE))?;
         discard_unfinished(&database)?;
         let log = open_file(&state.path.join(LOG_FILE))?;
-        let opened = Self::over(
-            FileBackend::new(database)?,
-            FileBackend::new(log)?,
-            LOG_BYTES_MAX,
-        )?;
-        self.open = opened.open;
+        let database = FileBackend::new(database)?;
+        self.open = Self::over(database, FileBackend::new(log)?, LOG_BYTES_MAX)?.open;
         Ok(())
     }
 
@@ -282,32 +278,21 @@ impl OpenFiles {
     }
 
     /// Commits all changes to the database, and starts an empty log.
-    fn commit(self) -> Result<Self> {
-        let Self {
-            transaction,
-            recent,
-            database,
-            mut log,
-        } = self;
-
-        let mut table = transaction.open_table(RECORDS)?;
-        for (key, value) in recent {
+    fn commit(mut self) -> Result<Self> {
+        let mut table = self.transaction.open_table(RECORDS)?;
+        for (key, value) in std::mem::take(&mut self.recent) {
             table.insert(key.as_slice(), value.as_slice())?;
         }
         drop(table);
 
-        log.advance()?;
-        let mut meta = transaction.open_table(META)?;
-        meta.insert("generation", log.generation.to_be_bytes().as_slice())?;
+        self.log.advance()?;
+        let mut meta = self.transaction.open_table(META)?;
+        meta.insert("generation", self.log.generation.to_be_bytes().as_slice())?;
         drop(meta);
-        transaction.commit()?;
 
-        Ok(Self {
-            transaction: begin(&database)?,
-            recent: Recent::new(),
-            database,
-            log,
-        })
+        self.transaction.commit()?;
+        self.transaction = begin(&self.database)?;
+        Ok(self)
     }
 }
 
@@ -357,13 +342,8 @@ fn sync_dir(dir: &Path) -> io::Result<()> {
 /// Opens a file that only its owner may read. Creates the file if it is missing.
 fn open_file(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
-    options
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .mode(0o600)
-        .open(path)
+    options.read(true).write(true).create(true).truncate(false);
+    options.mode(0o600).open(path)
 }
 
 // === impl Writing ===

@@ -170,9 +170,7 @@ impl RedisRecords {
             cmd("INFO").query(connection)
         });
         let info = Info(info.map_err(|error| match error.downcast() {
-            Ok(UnsuitableServer(reason)) => {
-                ConfigError::message(Location::Flag("store".to_owned()), reason).into()
-            }
+            Ok(UnsuitableServer(reason)) => store_flag_error(reason).into(),
             Err(error) => error,
         })?);
         let uptime = info.uptime().unwrap_or(UPTIME_MIN);
@@ -334,11 +332,8 @@ impl RedisRecords {
         if self.renewed.is_some_and(|at| at.elapsed() < RENEW_EVERY) {
             return Ok(());
         }
-        self.write(
-            &Transaction::default(),
-            LEASE,
-            Instant::now() + COMMIT_WITHIN,
-        )
+        let deadline = Instant::now() + COMMIT_WITHIN;
+        self.write(&Transaction::default(), LEASE, deadline)
     }
 
     /// Ends the lease, so that another process can take over at once. Returns whether the server has confirmed this,
@@ -536,4 +531,9 @@ impl Drop for RedisRecords {
     fn drop(&mut self) {
         self.release();
     }
+}
+
+/// An error in the configuration that names the flag `--store`.
+fn store_flag_error(message: impl Into<String>) -> ConfigError {
+    ConfigError::message(Location::Flag("store".to_owned()), message)
 }

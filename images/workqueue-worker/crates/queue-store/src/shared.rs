@@ -4,14 +4,13 @@
 //! them. If the server has an older state, the copy is written to it. If each has changes that the other lacks, the
 //! copy is saved in a file.
 
-use std::cell::RefCell;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result, bail};
-use queue::has_had_items;
-use queue::records::{Record, Records};
+use queue::records::{MemoryRecords, Record, Records};
+use queue::{SUMMARY_KEY, has_had_items};
 use telemetry::lock;
 use tracing::{error, warn};
 
@@ -55,9 +54,6 @@ pub(crate) struct Constant {
 /// Gets the new value of a [`Constant`].
 type OnChange = dyn Fn(&[u8]) -> Result<()> + Send;
 
-/// Reads single records from the server, whichever process owns them.
-struct OnServer<'a>(RefCell<&'a mut RedisRecords>);
-
 // === impl Shared ===
 
 impl Shared {
@@ -91,10 +87,8 @@ impl Shared {
     pub(crate) fn write_process_file(&self) -> Result<()> {
         let path = self.state.join(PROCESS_FILE);
         fs::write(&path, &self.records.process).with_context(|| {
-            format!(
-                "writing the id of this process to {} failed",
-                path.display()
-            )
+            let path = path.display();
+            format!("writing the id of this process to {path} failed")
         })
     }
 
@@ -167,10 +161,8 @@ impl Shared {
                 return Ok(Owner::This);
             }
         }
-        Err(TemporaryError(
-            "another process changes the queue while this one takes it over".to_owned(),
-        )
-        .into())
+        let reason = "another process changes the queue while this one takes it over";
+        Err(TemporaryError(reason.to_owned()).into())
     }
 
     /// Returns `None` if this process has no copy.
@@ -193,7 +185,11 @@ impl Shared {
         if !copy.write(|records| has_had_items(records))? {
             return Ok(Some(CopyState::Outdated));
         }
-        if !has_had_items(&OnServer(RefCell::new(&mut self.records)))? {
+        let mut on_server = MemoryRecords::default();
+        if let Some(summary) = self.records.get(SUMMARY_KEY)? {
+            on_server.put(SUMMARY_KEY, &summary)?;
+        }
+        if !has_had_items(&on_server)? {
             return Ok(Some(CopyState::Complete));
         }
         Ok(Some(CopyState::Diverged))
@@ -276,10 +272,9 @@ impl Shared {
 
     /// Moves the copy into a file for `import`. After an error, the copy stays.
     fn keep_copy_in_file(&mut self, still_alive: &dyn Fn()) -> Result<()> {
-        let copy = self
-            .copy
-            .as_mut()
-            .context("this process has no copy of the queue")?;
+        let Some(copy) = &mut self.copy else {
+            bail!("this process has no copy of the queue");
+        };
         let (file, items) = kept_copies::write(copy, &self.state, still_alive)?;
         error!(target: LOG_TARGET, items, "{}", kept_copies::advice(&file));
         self.discard_copy()
@@ -319,25 +314,5 @@ impl Shared {
                 );
             }
         }
-    }
-}
-
-// === impl OnServer ===
-
-impl Records for OnServer<'_> {
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        self.0.borrow_mut().get(key)
-    }
-
-    fn put(&mut self, _key: &[u8], _value: &[u8]) -> Result<()> {
-        bail!("internal error: only the owner of a queue on Redis can write records")
-    }
-
-    fn remove(&mut self, _key: &[u8]) -> Result<()> {
-        bail!("internal error: only the owner of a queue on Redis can remove records")
-    }
-
-    fn scan(&self, _from: &[u8], _to: &[u8], _limit: usize) -> Result<Vec<Record>> {
-        bail!("internal error: the records of a queue on Redis cannot be read in order")
     }
 }

@@ -99,10 +99,8 @@ impl Wal {
             self.end = bytes.len() - rest.len();
         }
         let number = self.generation.to_be_bytes();
-        let places = bytes
-            .windows(number.len())
-            .enumerate()
-            .filter(|(_, it)| *it == number);
+        let windows = bytes.windows(number.len()).enumerate();
+        let places = windows.filter(|(_, window)| *window == number);
         let mut is_known = false;
         for (at, _) in places {
             is_known = true;
@@ -156,14 +154,11 @@ fn next_entry<'b>(rest: &mut &'b [u8], generation: u64) -> Option<&'b [u8]> {
 fn next_change<'b>(rest: &mut &'b [u8]) -> Option<(&'b [u8], Option<&'b [u8]>)> {
     let [key, value] = [number(rest)?, number(rest)?];
     let key = rest.split_off(..key as usize)?;
-    Some((
-        key,
-        if value == REMOVED {
-            None
-        } else {
-            Some(rest.split_off(..value as usize)?)
-        },
-    ))
+    if value == REMOVED {
+        return Some((key, None));
+    }
+    let value = rest.split_off(..value as usize)?;
+    Some((key, Some(value)))
 }
 
 fn number(rest: &mut &[u8]) -> Option<u32> {

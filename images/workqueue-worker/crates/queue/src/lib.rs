@@ -22,7 +22,7 @@ pub use item::{Content, Failure, File, Item, Meta, Origin, Part, Run, State, Usa
 pub use machine::{
     Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected, Counters,
     Events, Held, IDS_MAX, IMPORT_UNFINISHED, Known, KnownItem, Leftover, Leftovers, NamedRun,
-    Outcome, Page, Pause, PlannedOutput, Queue, Receipt, Reply, Report, Request, RunList, Scale,
-    ScaleQuery, StageStatus, Status, Submission, Submitted, Timing, TransactionResult, Version,
-    ask, has_had_items, is_item,
+    Outcome, Page, Pause, PlannedOutput, Queue, Receipt, Reply, Report, Request, RunList,
+    SUMMARY_KEY, Scale, ScaleQuery, StageStatus, Status, Submission, Submitted, Timing,
+    TransactionResult, Version, ask, has_had_items, is_item,
 };

@@ -41,7 +41,7 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
 
 pub use ask::Request;
-pub use key::is_item;
+pub use key::{SUMMARY_KEY, is_item};
 pub use known::IDS_MAX;
 pub use message::{
     Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected, Events,
@@ -219,31 +219,28 @@ impl Queue {
     /// The records cannot be read, or the pipeline lacks a stage that has unfinished items.
     pub fn open(records: &mut dyn Records, pipeline: Pipeline, now: u64) -> Result<Self> {
         ensure!(records.get(INCOMPLETE)?.is_none(), IMPORT_UNFINISHED);
-        let mut summary: Summary = read(records, key::SUMMARY)?.unwrap_or_default();
+        let mut summary: Summary = read(records, SUMMARY_KEY)?.unwrap_or_default();
         summary.now_ms = summary.now_ms.max(now);
         let mut numbers = Vec::new();
         for stage in &pipeline.stages {
             numbers.push(summary.number_of(&stage.name)?);
         }
-        let gathers = pipeline.gathers_after();
-        let versions = pipeline.stage_versions();
         let mut queue = Self {
-            versions,
+            versions: pipeline.stage_versions(),
+            gathers: pipeline.gathers_after(),
             pipeline: Arc::new(pipeline),
-            gathers,
             numbers,
+            // This process must deliver the events that an earlier one has left.
+            last_event: summary.events,
             summary,
             saved: Summary::default(),
             runs: BTreeMap::new(),
             leases: Leases::default(),
             unrouted: Vec::new(),
-            last_event: 0,
             causes: causes::CauseIndex::default(),
             counters: Counters::default(),
             timings: Vec::new(),
         };
-        // This process must deliver the events that an earlier one has left.
-        queue.last_event = queue.summary.events;
 
         let now = queue.summary.now_ms;
         queue.restart_leases(records, now)?;
@@ -394,10 +391,8 @@ impl Queue {
                 held: transaction.beat(beats)?,
             })),
             Request::Report(reports) => {
-                let mut held = Vec::with_capacity(reports.len());
-                for report in reports {
-                    held.push(transaction.report(report)?);
-                }
+                let results = reports.into_iter().map(|report| transaction.report(report));
+                let held = results.collect::<Result<_>>()?;
                 Ok(Reply::Held(Held { held }))
             }
             Request::Requeue(choice) => transaction.requeue(&choice),
@@ -428,10 +423,7 @@ impl Queue {
                 transaction.delivered(&numbers)?;
                 Ok(Reply::Changed(Changed::default()))
             }
-            Request::Forget(keep_ms) => {
-                transaction.forget_unused()?;
-                transaction.forget_old(keep_ms)
-            }
+            Request::Forget(keep_ms) => transaction.forget_old(keep_ms),
             Request::Blobs => transaction.blobs().map(Reply::Blobs),
             // The server handles these, because it has the blobs and knows the time of retention. They only come here
             // if a server that was passing them on has taken the queue over meanwhile.
@@ -449,18 +441,15 @@ impl Queue {
     /// Replaces the pipeline. Running commands finish as they began.
     fn adopt(&mut self, records: &mut dyn Records, pipeline: Pipeline, now: u64) -> Result<Reply> {
         self.save(records)?;
-        let counters = self.counters;
-        match Self::open(records, pipeline, now) {
-            Ok(queue) => {
-                let timings = std::mem::take(&mut self.timings);
-                *self = Self {
-                    counters,
-                    timings,
-                    ..queue
-                };
-            }
+        let queue = match Self::open(records, pipeline, now) {
+            Ok(queue) => queue,
             Err(error) => return Ok(Reply::Refused(format!("{error:#}"))),
-        }
+        };
+        *self = Self {
+            counters: self.counters,
+            timings: std::mem::take(&mut self.timings),
+            ..queue
+        };
         Ok(Reply::Changed(Changed::default()))
     }
 
@@ -474,7 +463,7 @@ impl Queue {
         // A change of the time alone is not written.
         if self.saved != self.summary {
             self.saved = self.summary.clone();
-            write(records, key::SUMMARY, &self.summary)?;
+            write(records, SUMMARY_KEY, &self.summary)?;
         }
         Ok(())
     }
@@ -593,13 +582,8 @@ impl StageRecord {
 
     /// Number of done items that an earlier version of the stage has made.
     fn outdated(&self, version: &str) -> u64 {
-        let mut outdated = 0;
-        for (made_by, count) in &self.made_by {
-            if made_by != version {
-                outdated += count;
-            }
-        }
-        outdated
+        let others = self.made_by.iter().filter(|(other, _)| *other != version);
+        others.map(|(_, count)| count).sum()
     }
 }
 
@@ -629,7 +613,7 @@ impl Leases {
 /// # Errors
 /// The records cannot be read.
 pub fn has_had_items(records: &dyn Records) -> Result<bool> {
-    let summary: Option<Summary> = read(records, key::SUMMARY)?;
+    let summary: Option<Summary> = read(records, SUMMARY_KEY)?;
     Ok(summary.is_some_and(|summary| summary.next > 0))
 }
 

@@ -50,10 +50,8 @@ pub fn decoded_path(text: &str) -> PathBuf {
 /// Whether an encoded name stays below the directory in which it is used.
 pub fn is_inside(name: &str) -> bool {
     let name = decoded_path(name);
-    let inside = name
-        .components()
-        .all(|part| matches!(part, Component::Normal(_)));
-    inside && !name.as_os_str().is_empty()
+    let is_normal = |part| matches!(part, Component::Normal(_));
+    name.components().all(is_normal) && !name.as_os_str().is_empty()
 }
 
 /// The encoded name of one of several files that stand in one directory: a number, which keeps their order,
@@ -69,10 +67,8 @@ pub fn numbered(name: &str, number: usize, count: usize) -> String {
         return prefix + &encoded(last);
     }
     // Programs choose the format of a file by its extension.
-    let extension = last
-        .iter()
-        .rposition(|byte| *byte == b'.')
-        .unwrap_or(last.len());
+    let dot = last.iter().rposition(|byte| *byte == b'.');
+    let extension = dot.unwrap_or(last.len());
     let extension = &last[extension.max(last.len() - EXTENSION_BYTES_MAX)..];
     let mut end = bytes_max - extension.len();
     while end > 0 && is_inside_character(last[end]) {

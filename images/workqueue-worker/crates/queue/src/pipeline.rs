@@ -3,7 +3,7 @@
 //! Stages are in the order in which files flow: a stage comes after all stages whose files it needs. The
 //! configuration guarantees this, and checks everything else.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -291,13 +291,9 @@ impl Pipeline {
         port: Option<&'a str>,
     ) -> impl Iterator<Item = usize> + 'a {
         let name = self.stages.get(stage).map(|stage| stage.name.as_str());
-        let takes = move |taker: &Stage| {
-            taker
-                .needs
-                .iter()
-                .any(|need| Some(need.stage.as_str()) == name && need.port.as_deref() == port)
-        };
-        (0..self.stages.len()).filter(move |&at| takes(&self.stages[at]))
+        let takes =
+            move |need: &Need| Some(need.stage.as_str()) == name && need.port.as_deref() == port;
+        (0..self.stages.len()).filter(move |&at| self.stages[at].needs.iter().any(takes))
     }
 
     /// The stages that get submitted files.
@@ -308,27 +304,21 @@ impl Pipeline {
     /// For each stage: the `join` and `reduce` stages after it, in their order.
     #[must_use]
     pub fn gathers_after(&self) -> Vec<Vec<usize>> {
-        let mut after = vec![vec![false; self.stages.len()]; self.stages.len()];
-        for from in (0..self.stages.len()).rev() {
-            for to in from + 1..self.stages.len() {
-                let name = &self.stages[from].name;
-                if self.stages[to].needs.iter().any(|need| need.stage == *name) {
-                    after[from][to] = true;
-                    let further = after[to].clone();
-                    after[from]
-                        .iter_mut()
-                        .zip(further)
-                        .for_each(|(it, more)| *it |= more);
+        let mut after = vec![BTreeSet::new(); self.stages.len()];
+        // The last stages come first, so that the set of each later stage is complete.
+        for (from, stage) in self.stages.iter().enumerate().rev() {
+            for (to, later) in self.stages.iter().enumerate().skip(from + 1) {
+                if later.needs.iter().any(|need| need.stage == stage.name) {
+                    let mut gathers = after[to].clone();
+                    if let Kind::Gather { .. } = later.kind {
+                        gathers.insert(to);
+                    }
+                    after[from].extend(gathers);
                 }
             }
         }
-        let is_gather = |at: usize| matches!(self.stages[at].kind, Kind::Gather { .. });
-        let gathers = |row: Vec<bool>| {
-            (0..row.len())
-                .filter(|&at| row[at] && is_gather(at))
-                .collect()
-        };
-        after.into_iter().map(gathers).collect()
+
+        after.into_iter().map(Vec::from_iter).collect()
     }
 
     /// Whether this stage, or one of the stages `gathers` after it, collects files in the order of bytes.
@@ -351,13 +341,7 @@ impl Stage {
     /// Whether the stage is a `reduce`, which collects the files of a whole submission.
     #[must_use]
     pub fn collects_runs(&self) -> bool {
-        matches!(
-            self.kind,
-            Kind::Gather {
-                per: Scope::Run,
-                ..
-            }
-        )
+        matches!(self.kind, Kind::Gather { per, .. } if per == Scope::Run)
     }
 }
 

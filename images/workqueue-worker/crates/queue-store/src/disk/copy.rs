@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use redb::backends::FileBackend;
-use redb::{Builder, DatabaseError, ReadableTable, StorageBackend};
+use redb::{Builder, ReadableTable, StorageBackend};
 
 use super::{
     CACHE_BYTES, Disk, LOG_BYTES_MAX, META, OpenFiles, Recent, begin, check_format, open_file,
@@ -41,8 +41,8 @@ impl Disk {
         // The last copy may still be open, so its file is not written again.
         ignore_missing(fs::remove_file(&path)).with_context(open_failed)?;
         let file = open_file(&path).with_context(open_failed)?;
-        let records = Unsynced::new(file).with_context(open_failed)?;
-        Self::over(records, Discarded, LOG_BYTES_MAX).with_context(open_failed)
+        let records = FileBackend::new(file).with_context(open_failed)?;
+        Self::over(Unsynced(records), Discarded, LOG_BYTES_MAX).with_context(open_failed)
     }
 
     /// Writes this copy to the disk with a label, for [`Disk::saved_copy`]. The records must not change until
@@ -81,10 +81,8 @@ impl Disk {
         ignore_missing(fs::rename(&path, dir.join(COPY_FILE)))
             .and_then(|()| sync_dir(dir))
             .with_context(|| {
-                format!(
-                    "renaming the saved copy of the queue {} failed",
-                    path.display()
-                )
+                let path = path.display();
+                format!("renaming the saved copy of the queue {path} failed")
             })
     }
 }
@@ -92,7 +90,8 @@ impl Disk {
 fn open_saved(path: &Path) -> Result<(Disk, Vec<u8>)> {
     let mut builder = Builder::new();
     builder.set_cache_size(CACHE_BYTES);
-    let database = builder.create_with_backend(Unsynced::new(open_file(path)?)?)?;
+    let records = FileBackend::new(open_file(path)?)?;
+    let database = builder.create_with_backend(Unsynced(records))?;
     let transaction = begin(&database)?;
     check_format(&transaction)?;
 
@@ -109,12 +108,10 @@ fn open_saved(path: &Path) -> Result<(Disk, Vec<u8>)> {
         open: Some(files),
         state: None,
     };
-    Ok((
-        copy,
-        label.context(
-            "the local copy of the Redis queue is damaged: the record that identifies the queue is missing",
-        )?,
-    ))
+    let label = label.context(
+        "the local copy of the Redis queue is damaged: the record that identifies the queue is missing",
+    )?;
+    Ok((copy, label))
 }
 
 fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
@@ -125,12 +122,6 @@ fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
 }
 
 // === impl Unsynced ===
-
-impl Unsynced {
-    fn new(file: File) -> Result<Self, DatabaseError> {
-        FileBackend::new(file).map(Self)
-    }
-}
 
 impl StorageBackend for Unsynced {
     fn len(&self) -> Result<u64, io::Error> {

@@ -112,12 +112,9 @@ impl RedisRecords {
              {FORMAT_WITH_PIECES}; use the version that wrote it",
             self.config.url
         );
-        Description::new(now_ms, &values).with_context(|| {
-            format!(
-                "the queue's Redis key {key} on {} is damaged",
-                self.config.url
-            )
-        })
+        let url = &self.config.url;
+        Description::new(now_ms, &values)
+            .with_context(|| format!("the queue's Redis key {key} on {url} is damaged"))
     }
 }
 
@@ -127,7 +124,10 @@ impl Description {
     fn new(now_ms: u64, values: &Values) -> Result<Self> {
         let owner = values.text("owner").to_owned();
         let version = values.json("version")?.unwrap_or(0);
-        let mut history = History::new(values.json("history")?, values.json("latest")?);
+        let mut history: History = values.json("history")?.unwrap_or_default();
+        if let Some(latest) = values.json("latest")? {
+            history.advance(latest);
+        }
         let mut settings = values.json("settings")?;
         let mut records = values.json("records")?;
         if values.text("described_by") != owner {

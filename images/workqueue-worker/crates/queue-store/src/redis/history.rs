@@ -41,15 +41,6 @@ impl Position {
 // === impl History ===
 
 impl History {
-    /// Reads the fields `history` and `latest` of the description.
-    pub(super) fn new(earlier: Option<Self>, latest: Option<Position>) -> Self {
-        let mut history = earlier.unwrap_or_default();
-        if let Some(latest) = latest {
-            history.advance(latest);
-        }
-        history
-    }
-
     pub(super) fn latest(&self) -> Option<&Position> {
         self.positions.last()
     }
@@ -96,11 +87,8 @@ impl History {
 
     /// The version up to which this state has the transactions of the owner of `position`, or 0.
     fn last_version_of(&self, position: &Position) -> u64 {
-        let known = self
-            .positions
-            .iter()
-            .find(|known| known.owner == position.owner);
-        match known {
+        let is_same_owner = |known: &&Position| known.owner == position.owner;
+        match self.positions.iter().find(is_same_owner) {
             Some(known) if !known.is_damaged || position.is_damaged => known.version,
             _ => 0,
         }

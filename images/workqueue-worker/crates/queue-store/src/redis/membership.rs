@@ -6,12 +6,11 @@
 use anyhow::{Context, Result, bail};
 use queue::pipeline::Pipeline;
 use redis::cmd;
-use settings::{ConfigError, Location};
 use tracing::{error, warn};
 
 use super::description::{Description, Fields};
 use super::settings::{BlobLocation, Differences, LoadedPipeline, Settings};
-use super::{READ_WITHIN, RedisRecords, Transaction, keys};
+use super::{READ_WITHIN, RedisRecords, Transaction, keys, store_flag_error};
 
 const LOG_TARGET: &str = "workqueue_worker::store::redis::membership";
 
@@ -30,7 +29,7 @@ impl RedisRecords {
     /// Sets the settings of this process.
     ///
     /// # Errors
-    /// The server cannot be used, or the settings do not fit the queue ([`ConfigError`]).
+    /// The server cannot be used, or the settings do not fit the queue ([`settings::ConfigError`]).
     pub(crate) fn join(
         &mut self,
         pipeline: &Pipeline,
@@ -47,7 +46,7 @@ impl RedisRecords {
             objection = owner_settings.and_then(|owner| settings.objection_to_joining(owner));
         }
         if let Some(objection) = objection {
-            return Err(ConfigError::message(Location::Flag("store".to_owned()), objection).into());
+            return Err(store_flag_error(objection).into());
         }
 
         self.member = Some(Member {

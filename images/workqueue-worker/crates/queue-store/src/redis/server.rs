@@ -6,15 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, bail};
 use redis::{ErrorKind, FromRedisValue, RedisError, RedisResult, ServerErrorKind, cmd};
-use settings::{ConfigError, Location, read_text};
+use settings::{ConfigError, read_text};
 
 use super::certificates::{Connector, TlsSettings, explain};
 use super::connection::{Connection, RESPONSE_TIMEOUT};
 use super::requirements::{Info, UnsuitableServer};
 use super::url::Kind;
-use super::{Durability, RedisConfig, TemporaryError, keys};
+use super::{Durability, RedisConfig, TemporaryError, keys, store_flag_error};
 
 /// Pause before a call is repeated.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -62,12 +62,8 @@ impl Server {
     /// The flags for TLS or their files cannot be used.
     pub(super) fn new(config: &RedisConfig) -> Result<Self, ConfigError> {
         if !config.url.has_tls && config.tls != TlsSettings::default() {
-            let message = "the flags for certificates of Redis need TLS; begin the URL with rediss"
-                .to_owned();
-            return Err(ConfigError::message(
-                Location::Flag("store".to_owned()),
-                message,
-            ));
+            let message = "the flags for certificates of Redis need TLS; begin the URL with rediss";
+            return Err(store_flag_error(message));
         }
         let connector = config.url.has_tls.then(|| Connector::new(&config.tls));
         Ok(Self {
@@ -116,11 +112,8 @@ impl Server {
                 Ok(Some(objection)) => {
                     self.last_interruption = Some(Instant::now());
                     self.disconnect();
-                    return Err(UnsuitableServer(format!(
-                        "the Redis server {} {objection}",
-                        self.config.url
-                    ))
-                    .into());
+                    let message = format!("the Redis server {} {objection}", self.config.url);
+                    return Err(UnsuitableServer(message).into());
                 }
                 Err(error) => Err(error),
             };
@@ -133,10 +126,8 @@ impl Server {
             let can_repeat = self.redirect(&error);
             if !can_repeat {
                 let error = explain(error.to_string());
-                return Err(anyhow!(
-                    "the Redis server {} returned an error: {error}",
-                    self.config.url
-                ));
+                let url = &self.config.url;
+                bail!("the Redis server {url} returned an error: {error}");
             }
             if self.node.is_some() && referrals < REFERRALS_MAX {
                 referrals += 1;
@@ -148,10 +139,8 @@ impl Server {
                 } else {
                     explain(error.to_string())
                 };
-                let message = format!(
-                    "the Redis server {} cannot be used: {reason}",
-                    self.config.url
-                );
+                let url = &self.config.url;
+                let message = format!("the Redis server {url} cannot be used: {reason}");
                 return Err(TemporaryError(message).into());
             }
             thread::park_timeout(PAUSE);

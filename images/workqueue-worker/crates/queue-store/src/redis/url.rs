@@ -67,10 +67,9 @@ impl RedisUrl {
         let kind = match kind {
             "" if hosts.len() == 1 => Kind::Single,
             "" => {
-                return Err(
-                    "expected one server; several need redis+cluster:// or redis+sentinel://"
-                        .to_owned(),
-                );
+                let message =
+                    "expected one server; several need redis+cluster:// or redis+sentinel://";
+                return Err(message.to_owned());
             }
             "cluster" => Kind::Cluster,
             "sentinel" => Kind::Sentinel {
@@ -162,11 +161,8 @@ impl fmt::Display for RedisUrl {
             Kind::Cluster => "+cluster",
             Kind::Sentinel { .. } => "+sentinel",
         };
-        let hosts: Vec<String> = self
-            .hosts
-            .iter()
-            .map(|(host, port)| format!("{host}:{port}"))
-            .collect();
+        let address = |(host, port): &(String, u16)| format!("{host}:{port}");
+        let hosts: Vec<String> = self.hosts.iter().map(address).collect();
         write!(f, "{protocol}{kind}://{}", hosts.join(","))
     }
 }

@@ -8,9 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
+use super::flow::whole;
+use super::gather::GroupId;
 use super::report::{below, following};
 use super::requeue::Passed;
-use super::{File, Item, Part, State, Transaction, key, read};
+use super::{File, Item, Part, State, Transaction, read};
 use crate::item::Group;
 use crate::pipeline::{OnDead, Stage};
 
@@ -86,24 +88,24 @@ impl Transaction<'_> {
         if !has_ended || pipeline.stages.iter().any(Stage::replaces) {
             self.supersede_run(&old.run)?;
         }
-        self.update(&Item {
-            run: run.to_owned(),
-            ..old.clone()
-        })?;
+        let mut moved = old.clone();
+        run.clone_into(&mut moved.run);
+        self.update(&moved)?;
         self.move_counts(&old, run)?;
 
         let Some(stage) = self.stage_of(&old).filter(|_| !has_ended) else {
             return Ok(());
         };
-        for (at, scope, on_dead) in self.groups(Some(stage), &old) {
-            if !pipeline.stages[at].collects_runs() {
+        let old_groups = self.groups(Some(stage), &old);
+        for (from, to) in old_groups.into_iter().zip(self.groups(Some(stage), &moved)) {
+            if !pipeline.stages[from.stage].collects_runs() {
                 continue;
             }
-            if old.state == State::Dead && on_dead != OnDead::Wait {
-                self.change_group(at, run, |group| group.dead += 1)?;
+            if old.state == State::Dead && from.on_dead != OnDead::Wait {
+                self.change_group(&to, |group| group.dead += 1)?;
             } else {
-                self.enter_group(at, run)?;
-                self.leave_group(at, &scope, &old, false)?;
+                self.enter_group(&to)?;
+                self.leave_group(&from, &old, false)?;
             }
         }
         Ok(())
@@ -127,51 +129,44 @@ impl Transaction<'_> {
             return Ok(None);
         }
         let mut by_root = PartsByRoot::new();
-        let stages = self.queue.pipeline.stages.iter().enumerate();
-        for (stage, _) in stages.filter(|(_, stage)| stage.collects_runs()) {
-            let Some(contributions) = self.parts_of_group(stage, run)? else {
+        for group_id in self.groups(None, &whole(run)) {
+            let Some(contributions) = self.parts_of_group(&group_id)? else {
                 return Ok(None);
             };
             for contribution in contributions {
-                by_root
-                    .entry(contribution.part.root.clone())
-                    .or_default()
-                    .push(contribution);
+                let root = contribution.part.root.clone();
+                by_root.entry(root).or_default().push(contribution);
             }
         }
         Ok(Some(by_root))
     }
 
     /// All parts that a `reduce` has received: those that wait, those of its rounds, and those of its result.
-    fn parts_of_group(&self, stage: usize, run: &str) -> Result<Option<Vec<Contribution>>> {
-        let number = self.number(stage);
-        let group: Group = read(self.records, &key::group(number, run))?.unwrap_or_default();
+    fn parts_of_group(&self, id: &GroupId) -> Result<Option<Vec<Contribution>>> {
+        let stage = id.stage;
+        let group: Group = read(self.records, &id.key)?.unwrap_or_default();
         let mut lists = Vec::new();
         if group.fired {
-            let Some(passed) = self.passed(stage, run, &group)? else {
+            let Some(passed) = self.passed(id, &group)? else {
                 return Ok(None);
             };
             lists.push(passed);
         }
         let mut rounds = BTreeSet::new();
         for round in 1..=group.rounds {
-            let step = self.item(&self.round_id(stage, run, round))?;
-            if let Some(Item {
-                id, parts, files, ..
-            }) = step.filter(|it| !it.parts.is_empty())
-            {
-                rounds.insert(id);
-                lists.push(Passed { parts, files });
+            let step = self.item(&self.round_id(id, round))?;
+            if let Some(step) = step.filter(|step| !step.parts.is_empty()) {
+                rounds.insert(step.id.clone());
+                lists.push(Passed::from(step));
             }
         }
-        let [from, to] = key::parts(number, run);
-        for (key, files) in self.records.scan(&from, &to, usize::MAX)? {
-            let files: Vec<File> = serde_json::from_slice(&files)?;
-            let parts = vec![key::read_part(&key, run, files.len())];
+        for (part, files, _) in self.waiting_parts(id)? {
+            let parts = vec![part];
             lists.push(Passed { parts, files });
         }
 
-        let round_prefix = below(run, &format!("{}:", self.queue.pipeline.stages[stage].name));
+        let stage_name = &self.queue.pipeline.stages[stage].name;
+        let round_prefix = below(&id.scope, &format!("{stage_name}:"));
         let mut contributions = Vec::new();
         for list in lists {
             let mut files = list.files.into_iter();

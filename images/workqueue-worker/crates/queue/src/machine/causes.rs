@@ -72,10 +72,8 @@ impl StageCauses {
         if !self.groups.contains_key(&cause) && self.groups.len() >= CAUSES_MAX {
             OTHER_CAUSES.clone_into(&mut cause);
         }
-        self.groups
-            .entry(cause)
-            .or_default()
-            .insert(position_of(item));
+        let group = self.groups.entry(cause).or_default();
+        group.insert(position_of(item));
     }
 }
 
@@ -190,11 +188,7 @@ pub(super) fn cause_of(item: &Item) -> String {
     };
     let mut text = failure.cause.clone();
     // The exit code alone says little. Other causes are sentences already.
-    let last_line = failure
-        .log
-        .lines()
-        .rev()
-        .find(|line| !line.trim().is_empty());
+    let last_line = failure.log.lines().rfind(|line| !line.trim().is_empty());
     if let Some(line) = last_line.filter(|_| text.starts_with("exit ")) {
         text.push_str(": ");
         text.push_str(line.trim());

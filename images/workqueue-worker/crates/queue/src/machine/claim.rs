@@ -4,7 +4,7 @@ use std::cmp::min;
 
 use anyhow::Result;
 
-use super::{Beat, Claim, Content, Failure, Item, Lease, State, Timing, Transaction, Verdict, key};
+use super::{Beat, Claim, Content, Failure, Item, State, Timing, Transaction, Verdict, key};
 use crate::pipeline::Stage;
 use crate::records::key_after;
 
@@ -21,18 +21,14 @@ impl Transaction<'_> {
     /// Handles leases that have expired, and items whose time to start has come.
     pub(super) fn handle_due_items(&mut self) -> Result<()> {
         for _ in 0..DUE_MAX {
-            let Some((until, id)) = self.queue.leases.by_time.first().cloned() else {
+            let next = self.queue.leases.by_time.first();
+            let Some((_, id)) = next.filter(|(until, _)| *until <= self.now).cloned() else {
                 break;
             };
-            if until > self.now {
-                break;
-            }
-            let Some(Lease {
-                stage, mut item, ..
-            }) = self.queue.leases.remove(&id)
-            else {
+            let Some(lease) = self.queue.leases.remove(&id) else {
                 continue;
             };
+            let mut item = lease.item;
             self.queue.counters.lost += 1;
             // The worker may still be running the command, and must not finish the item.
             item.epoch += 1;
@@ -42,7 +38,7 @@ impl Transaction<'_> {
                 verdict: Verdict::Crash,
                 ..Failure::default()
             };
-            self.failed(stage, item, failure)?;
+            self.failed(lease.stage, item, failure)?;
         }
         for stage in 0..self.queue.pipeline.stages.len() {
             if self.stage_record(stage).counts[State::Delayed as usize] == 0 {
@@ -97,18 +93,17 @@ impl Transaction<'_> {
             let due = item.due_ms;
             return self.set_state(stage, &mut item, State::Delayed, due);
         }
-        let pipeline = self.queue.pipeline.clone();
-        if let Some(most) = pipeline.stages[stage].concurrency.filter(|_| !item.counted) {
+        let turn = item.turn;
+        let concurrency = self.queue.pipeline.stages[stage].concurrency;
+        if let Some(most) = concurrency.filter(|_| !item.counted) {
             let busy = key::busy(self.number(stage), &item.key);
             let count = self.count(&busy)?;
             if count >= most {
-                let turn = item.turn;
                 return self.set_state(stage, &mut item, State::Held, turn);
             }
             self.records.put(&busy, &(count + 1).to_be_bytes())?;
             item.counted = true;
         }
-        let turn = item.turn;
         self.set_state(stage, &mut item, State::Ready, turn)
     }
 
@@ -131,11 +126,8 @@ impl Transaction<'_> {
     }
 
     fn count(&self, key: &[u8]) -> Result<u64> {
-        let bytes = self
-            .records
-            .get(key)?
-            .and_then(|bytes| bytes.try_into().ok());
-        Ok(bytes.map_or(0, u64::from_be_bytes))
+        let bytes = self.records.get(key)?.unwrap_or_default();
+        Ok(key::read_number(&bytes))
     }
 
     /// The turn of a new item: after the last item with the same key and priority, and not before the item
@@ -237,15 +229,12 @@ impl Transaction<'_> {
 
     /// Takes an item away from its worker without counting an attempt. The item starts again after `delay_ms`.
     pub(super) fn revoke(&mut self, id: &str, delay_ms: u64) -> Result<()> {
-        let Some(Lease {
-            stage, mut item, ..
-        }) = self.queue.leases.remove(id)
-        else {
+        let Some(mut lease) = self.queue.leases.remove(id) else {
             return Ok(());
         };
-        item.epoch += 1;
-        item.due_ms = self.now + delay_ms;
-        self.enqueue(stage, item)
+        lease.item.epoch += 1;
+        lease.item.due_ms = self.now + delay_ms;
+        self.enqueue(lease.stage, lease.item)
     }
 }
 

@@ -15,6 +15,8 @@ impl Transaction<'_> {
     /// Removes items and submissions that ended longer than `keep_ms` ago. Items that were dead-lettered stay
     /// until a user retries or cancels them.
     pub(super) fn forget_old(&mut self, keep_ms: u64) -> Result<Reply> {
+        self.forget_unused()?;
+
         let before = self.now.saturating_sub(keep_ms);
         let mut changed = 0;
         for stage in 0..self.queue.pipeline.stages.len() {
@@ -70,21 +72,17 @@ impl Transaction<'_> {
     /// Removes the joins of a submitted item, or of a whole submission. Returns false, and removes
     /// nothing, if more items may come to one of them.
     fn forget_groups(&mut self, stage: Option<usize>, item: &Item) -> Result<bool> {
-        let mut keys = Vec::new();
-        for (at, scope, _) in self.groups(stage, item) {
-            let is_own = stage.is_none() || scope == item.id;
-            if is_own {
-                keys.push(key::group(self.number(at), &scope));
-            }
-        }
-        for key in &keys {
-            let group: Option<Group> = read(self.records, key)?;
+        let mut own_groups = self.groups(stage, item);
+        own_groups.retain(|id| stage.is_none() || id.scope == item.id);
+
+        for id in &own_groups {
+            let group: Option<Group> = read(self.records, &id.key)?;
             if group.is_some_and(|group| group.pending > 0) {
                 return Ok(false);
             }
         }
-        for key in &keys {
-            self.records.remove(key)?;
+        for id in &own_groups {
+            self.records.remove(&id.key)?;
         }
         Ok(true)
     }

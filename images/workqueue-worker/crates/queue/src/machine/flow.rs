@@ -21,22 +21,16 @@ fn is_valid(item: &Submitted) -> bool {
 }
 
 fn fresh(submitted: Submitted, run: &str, now: u64) -> Item {
-    let in_ms = |wait: u64| {
-        if wait > 0 {
-            now.saturating_add(wait)
-        } else {
-            0
-        }
+    let in_ms = |wait: u64| match wait {
+        0 => 0,
+        _ => now.saturating_add(wait),
     };
+    let name = submitted.files.first().map(|file| file.name.clone());
     Item {
         id: submitted.id.clone(),
         run: run.to_owned(),
         root: submitted.id,
-        name: submitted
-            .files
-            .first()
-            .map(|it| it.name.clone())
-            .unwrap_or_default(),
+        name: name.unwrap_or_default(),
         files: submitted.files,
         meta: submitted.meta,
         priority: submitted.priority,
@@ -154,16 +148,24 @@ impl Transaction<'_> {
         self.enter_groups(None, &whole(name))
     }
 
+    /// The stages without `needs`, each with the id that the submitted item `root` has there.
+    pub(super) fn entry_ids(&self, root: &str) -> Vec<(usize, String)> {
+        let pipeline = &self.queue.pipeline;
+        let entries = pipeline.entries().enumerate();
+        let ids = entries.map(|(position, stage)| match position {
+            0 => (stage, root.to_owned()),
+            _ => (stage, below(root, &pipeline.stages[stage].name)),
+        });
+        ids.collect()
+    }
+
     /// Gives a submitted item to all stages without `needs`.
     pub(super) fn enter_all(&mut self, item: &Item) -> Result<()> {
-        let pipeline = self.queue.pipeline.clone();
-        let entries: Vec<usize> = pipeline.entries().collect();
-        for (position, &stage) in entries.iter().enumerate() {
-            let mut item = item.clone();
-            if position > 0 {
-                item.id = below(&item.id, &pipeline.stages[stage].name);
-            }
-            if entries.len() > 1 {
+        let entries = self.entry_ids(&item.id);
+        let has_several = entries.len() > 1;
+        for (position, (stage, id)) in entries.into_iter().enumerate() {
+            let mut item = Item { id, ..item.clone() };
+            if has_several {
                 item.place = place_below("", position);
             }
             self.enter(stage, item)?;
@@ -267,8 +269,7 @@ impl Transaction<'_> {
         if let Some(run) = self.run(&item.run)? {
             *run.count(state) += 1;
         }
-        let now = self.now;
-        self.set_state(stage, &mut item, state, now)
+        self.set_state(stage, &mut item, state, self.now)
     }
 
     /// Gives a new item its number and its stage. Returns nothing if the queue has the item already.
@@ -276,9 +277,8 @@ impl Transaction<'_> {
         if self.records.get(&key::item(&item.id))?.is_some() {
             return Ok(None);
         }
-        let pipeline = self.queue.pipeline.clone();
-        let at = &pipeline.stages[stage];
         item.number = self.next_sequence();
+        let at = &self.queue.pipeline.stages[stage];
         item.stage.clone_from(&at.name);
         item.created_ms = self.now;
         item.epoch = self.queue.summary.epoch_min;

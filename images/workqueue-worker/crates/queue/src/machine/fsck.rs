@@ -89,10 +89,10 @@ impl Fsck {
 
         let is_unfinished = !item.state.is_final();
         *self.unfinished.entry(item.run.clone()).or_default() += u64::from(is_unfinished);
-        for (at, scope, on_dead) in transaction.groups(Some(stage), &item) {
-            let is_awaited = is_unfinished || item.state == State::Dead && on_dead == OnDead::Wait;
-            let join = key::group(transaction.number(at), &scope);
-            *self.awaited.entry(join).or_default() += u64::from(is_awaited);
+        for join in transaction.groups(Some(stage), &item) {
+            let is_awaited =
+                is_unfinished || item.state == State::Dead && join.on_dead == OnDead::Wait;
+            *self.awaited.entry(join.key).or_default() += u64::from(is_awaited);
         }
         Ok(())
     }
@@ -141,9 +141,8 @@ impl Fsck {
             }
             if run.open {
                 // More files may come, so the joins of whole submissions wait for one more.
-                for (at, scope, _) in transaction.groups(None, &whole(&name)) {
-                    let join = key::group(transaction.number(at), &scope);
-                    *self.awaited.entry(join).or_default() += 1;
+                for join in transaction.groups(None, &whole(&name)) {
+                    *self.awaited.entry(join.key).or_default() += 1;
                 }
             }
             Ok(())

@@ -12,52 +12,73 @@ use super::{Failure, File, Item, Part, State, Transaction, Verdict, key, read, w
 use crate::item::Group;
 use crate::pipeline::{Kind, OnDead, Order, Scope};
 
+/// Identifies the group of one stage for one submitted item or submission.
+pub(super) struct GroupId {
+    /// Position of the `join` or `reduce` stage.
+    pub(super) stage: usize,
+    /// Id of the submitted item, or name of the submission.
+    pub(super) scope: String,
+    /// Key of the group's record.
+    pub(super) key: Vec<u8>,
+    pub(super) on_dead: OnDead,
+}
+
+/// A part that waits in a group, with its files and the key of its record.
+type WaitingPart = (Part, Vec<File>, Vec<u8>);
+
 impl Transaction<'_> {
+    /// The group in which a stage collects an item. Returns `None` if the stage is not a `join` or `reduce`.
+    fn group_of(&self, stage: usize, item: &Item) -> Option<GroupId> {
+        let Kind::Gather { per, on_dead, .. } = self.queue.pipeline.stages[stage].kind else {
+            return None;
+        };
+        let scope = match per {
+            Scope::Run => &item.run,
+            Scope::Root => &item.root,
+        };
+
+        Some(GroupId {
+            stage,
+            scope: scope.clone(),
+            key: key::group(self.number(stage), scope),
+            on_dead,
+        })
+    }
+
     /// The groups to which more may come from an item: those of later stages, and that of its own stage
     /// if the item is an intermediate step or not collected yet. Without a stage, the item stands for a
     /// whole submission.
-    pub(super) fn groups(&self, stage: Option<usize>, item: &Item) -> Vec<(usize, String, OnDead)> {
-        let stages = &self.queue.pipeline.stages;
-        let is_new = item.changed_ms == 0 && item.number == 0;
-        let own = stage.filter(|_| item.partial || is_new);
-        let after = match stage {
-            Some(stage) => self.queue.gathers[stage].clone(),
-            None => (0..stages.len()).collect(),
+    pub(super) fn groups(&self, stage: Option<usize>, item: &Item) -> Vec<GroupId> {
+        let Some(stage) = stage else {
+            let stages = &self.queue.pipeline.stages;
+            let reduces = (0..stages.len()).filter(|&at| stages[at].collects_runs());
+            return reduces.filter_map(|at| self.group_of(at, item)).collect();
         };
 
-        let mut groups = Vec::new();
-        for at in own.into_iter().chain(after) {
-            let Kind::Gather { per, on_dead, .. } = stages[at].kind else {
-                continue;
-            };
-            match per {
-                Scope::Run => groups.push((at, item.run.clone(), on_dead)),
-                Scope::Root if stage.is_some() => groups.push((at, item.root.clone(), on_dead)),
-                Scope::Root => {}
-            }
-        }
-        groups
+        let is_new = item.changed_ms == 0 && item.number == 0;
+        let own = (item.partial || is_new).then_some(&stage);
+        let stages = own.into_iter().chain(&self.queue.gathers[stage]);
+        stages.filter_map(|&at| self.group_of(at, item)).collect()
     }
 
     /// Makes the groups wait for an item.
     pub(super) fn enter_groups(&mut self, stage: Option<usize>, item: &Item) -> Result<()> {
-        for (at, scope, _) in self.groups(stage, item) {
-            self.enter_group(at, &scope)?;
+        for id in self.groups(stage, item) {
+            self.enter_group(&id)?;
         }
         Ok(())
     }
 
-    pub(super) fn enter_group(&mut self, at: usize, scope: &str) -> Result<()> {
-        let key = key::group(self.number(at), scope);
-        let mut group: Group = read(self.records, &key)?.unwrap_or_default();
+    pub(super) fn enter_group(&mut self, id: &GroupId) -> Result<()> {
+        let mut group: Group = read(self.records, &id.key)?.unwrap_or_default();
         group.pending += 1;
-        write(self.records, &key, &group)
+        write(self.records, &id.key, &group)
     }
 
     /// Records that no more parts come from an item that [`Transaction::enter_groups`] has announced.
     pub(super) fn leave_entered(&mut self, stage: Option<usize>, item: &Item) -> Result<()> {
-        for (at, scope, _) in self.groups(stage, item) {
-            self.leave_group(at, &scope, item, false)?;
+        for id in self.groups(stage, item) {
+            self.leave_group(&id, item, false)?;
         }
         Ok(())
     }
@@ -70,102 +91,75 @@ impl Transaction<'_> {
         leaves: impl Fn(OnDead) -> bool,
     ) -> Result<()> {
         let dead = item.state == State::Dead;
-        for (at, scope, on_dead) in self.groups(Some(stage), item) {
-            if leaves(on_dead) {
-                self.leave_group(at, &scope, item, dead)?;
+        for id in self.groups(Some(stage), item) {
+            if leaves(id.on_dead) {
+                self.leave_group(&id, item, dead)?;
             }
         }
         Ok(())
     }
 
-    pub(super) fn leave_group(
-        &mut self,
-        at: usize,
-        scope: &str,
-        item: &Item,
-        dead: bool,
-    ) -> Result<()> {
-        let key = key::group(self.number(at), scope);
-        let mut group: Group = read(self.records, &key)?.unwrap_or_default();
+    pub(super) fn leave_group(&mut self, id: &GroupId, item: &Item, dead: bool) -> Result<()> {
+        let mut group: Group = read(self.records, &id.key)?.unwrap_or_default();
         group.pending = group.pending.saturating_sub(1);
         group.dead += u64::from(dead);
-        write(self.records, &key, &group)?;
+        write(self.records, &id.key, &group)?;
 
         if group.pending > 0 {
             return Ok(());
         }
-        self.fire(at, scope, item, group)
+        self.fire(id, item, group)
     }
 
     /// For the record of a file that was submitted straight to a `join` or `reduce`: the id of the item that runs
     /// the command. The record itself has no results.
     pub(super) fn collector_of(&self, item: &Item) -> Option<String> {
-        let stage = &self.queue.pipeline.stages[self.stage_of(item)?];
-        let scope = match stage.kind {
-            Kind::Gather {
-                per: Scope::Run, ..
-            } => &item.run,
-            Kind::Gather { .. } => &item.root,
-            _ => return None,
-        };
-        let id = below(scope, &stage.name);
+        let group_id = self.group_of(self.stage_of(item)?, item)?;
+        let stage = &self.queue.pipeline.stages[group_id.stage];
+        let id = below(&group_id.scope, &stage.name);
         (stage.run.is_some() && !item.partial && item.id != id).then_some(id)
     }
 
     /// Adds the files of an item to its group.
     pub(super) fn gather(&mut self, at: usize, item: Item) -> Result<()> {
-        let Kind::Gather { per, .. } = self.queue.pipeline.stages[at].kind else {
+        let Some(id) = self.group_of(at, &item) else {
             return Ok(());
         };
-        let scope = match per {
-            Scope::Run => &item.run,
-            Scope::Root => &item.root,
-        };
-        let key = key::group(self.number(at), scope);
-        let mut group: Group = read(self.records, &key)?.unwrap_or_default();
+        let mut group: Group = read(self.records, &id.key)?.unwrap_or_default();
         if group.fired {
             // An earlier version has requeued an item for which the group had not waited.
             return Ok(());
         }
 
-        let part = key::part(self.number(at), scope, &item);
+        let part = key::part(self.number(at), &id.scope, &item);
         group.parts += u64::from(self.records.get(&part)?.is_none());
         write(self.records, &part, &item.files)?;
-        self.start_rounds(at, scope, &mut group, &item)?;
-        write(self.records, &key, &group)
+        self.start_rounds(&id, &mut group, &item)?;
+        write(self.records, &id.key, &group)
     }
 
     /// Starts an intermediate step whenever the number of waiting parts reaches the stage's `fan`.
-    fn start_rounds(
-        &mut self,
-        at: usize,
-        scope: &str,
-        group: &mut Group,
-        last: &Item,
-    ) -> Result<()> {
-        let pipeline = self.queue.pipeline.clone();
-        let stage = &pipeline.stages[at];
-        let Kind::Gather { fan: Some(fan), .. } = stage.kind else {
+    fn start_rounds(&mut self, id: &GroupId, group: &mut Group, last: &Item) -> Result<()> {
+        let Kind::Gather { fan: Some(fan), .. } = self.queue.pipeline.stages[id.stage].kind else {
             return Ok(());
         };
         while group.parts >= fan {
             group.rounds += 1;
-            let taken = self.take_parts(at, scope, Some(fan))?;
+            let taken = self.take_parts(id, Some(fan))?;
             group.parts -= taken.parts.len() as u64;
             // The new item enters this group, so the record must be up to date.
-            let key = key::group(self.number(at), scope);
-            write(self.records, &key, group)?;
+            write(self.records, &id.key, group)?;
 
             let item = Item {
-                id: below(scope, &format!("{}:{}", stage.name, group.rounds)),
+                id: self.round_id(id, group.rounds),
                 place: place_of(&taken.parts),
                 files: taken.files,
                 parts: taken.parts,
                 partial: true,
                 ..following(last)
             };
-            self.insert(at, item)?;
-            if let Some(stored) = read(self.records, &key)? {
+            self.insert(id.stage, item)?;
+            if let Some(stored) = read(self.records, &id.key)? {
                 *group = stored;
             }
         }
@@ -173,27 +167,23 @@ impl Transaction<'_> {
     }
 
     /// Passes a group on, because nothing more can come.
-    fn fire(&mut self, at: usize, scope: &str, last: &Item, mut group: Group) -> Result<()> {
+    fn fire(&mut self, id: &GroupId, last: &Item, mut group: Group) -> Result<()> {
         if group.fired {
             return Ok(());
         }
         let pipeline = self.queue.pipeline.clone();
-        let stage = &pipeline.stages[at];
-        let Kind::Gather { per, on_dead, .. } = stage.kind else {
-            return Ok(());
-        };
-        let key = key::group(self.number(at), scope);
+        let stage = &pipeline.stages[id.stage];
         if group.parts == 0 && group.dead == 0 {
-            return self.records.remove(&key);
+            return self.records.remove(&id.key);
         }
-        self.start_rounds(at, scope, &mut group, last)?;
+        self.start_rounds(id, &mut group, last)?;
         if group.pending > 0 {
-            return write(self.records, &key, &group);
+            return write(self.records, &id.key, &group);
         }
 
-        let taken = self.take_parts(at, scope, None)?;
+        let taken = self.take_parts(id, None)?;
         let is_result_of_rounds = group.parts == 1 && group.rounds > 0;
-        let fails = on_dead == OnDead::Fail && group.dead > 0;
+        let fails = id.on_dead == OnDead::Fail && group.dead > 0;
         // Rounds publish nothing, so their result needs a last command that does.
         let run = stage.run.as_ref();
         let has_command = run.is_some_and(|run| !is_result_of_rounds || run.publish.is_some());
@@ -202,23 +192,23 @@ impl Transaction<'_> {
             group.passed.clone_from(&taken.parts);
             group.passed_files.clone_from(&taken.files);
         }
-        write(self.records, &key, &group)?;
+        write(self.records, &id.key, &group)?;
 
         let mut item = Item {
-            id: below(scope, &stage.name),
+            id: below(&id.scope, &stage.name),
             place: place_of(&taken.parts),
             files: taken.files,
             ..following(last)
         };
-        if per == Scope::Run {
+        if stage.collects_runs() {
             item.place.clear();
             item.root = item.id.clone();
             item.name.clone_from(&stage.name);
         }
-        if per == Scope::Run && self.run(scope)?.is_some_and(|run| run.superseded) {
+        if stage.collects_runs() && self.run(&id.scope)?.is_some_and(|run| run.superseded) {
             // The result would lack inputs, or overwrite a newer one.
             item.parts = taken.parts;
-            return self.insert_ended(at, item, State::Cancelled);
+            return self.insert_ended(id.stage, item, State::Cancelled);
         }
         if fails {
             let cause = format!(
@@ -233,29 +223,35 @@ impl Transaction<'_> {
             };
             item.attempts = vec![failure];
             item.parts = taken.parts;
-            return self.insert_ended(at, item, State::Dead);
+            return self.insert_ended(id.stage, item, State::Dead);
         }
         if has_command {
             item.parts = taken.parts;
-            return self.insert(at, item);
+            return self.insert(id.stage, item);
         }
-        self.pass_on(at, None, item)
+        self.pass_on(id.stage, None, item)
+    }
+
+    /// The parts that wait in a group, in the order of their keys.
+    pub(super) fn waiting_parts(&self, id: &GroupId) -> Result<Vec<WaitingPart>> {
+        let [from, to] = key::parts(self.number(id.stage), &id.scope);
+        let mut found = Vec::new();
+        for (key, files) in self.records.scan(&from, &to, usize::MAX)? {
+            let files: Vec<File> = serde_json::from_slice(&files)?;
+            let part = key::read_part(&key, &id.scope, files.len());
+            found.push((part, files, key));
+        }
+        Ok(found)
     }
 
     /// Takes parts out of a group in their order, at most `limit` of them.
-    fn take_parts(&mut self, at: usize, scope: &str, limit: Option<u64>) -> Result<Passed> {
-        let range = key::parts(self.number(at), scope);
-        let mut found = Vec::new();
-        for (key, files) in self.records.scan(&range[0], &range[1], usize::MAX)? {
-            let files: Vec<File> = serde_json::from_slice(&files)?;
-            let part = key::read_part(&key, scope, files.len());
-            found.push((part, files, key));
-        }
+    fn take_parts(&mut self, id: &GroupId, limit: Option<u64>) -> Result<Passed> {
+        let mut found = self.waiting_parts(id)?;
         // Parts with the same root are sorted by their place, and the roots by their names.
         found.sort_by(|(one, ..), (other, ..)| {
             (&one.root, &one.place, &one.id).cmp(&(&other.root, &other.place, &other.id))
         });
-        match self.queue.pipeline.stages[at].order {
+        match self.queue.pipeline.stages[id.stage].order {
             Order::Natural => sort_by_name(&mut found, |(part, ..)| name_of_root(&part.root)),
             Order::Bytes => found.sort_by_cached_key(|(part, ..)| {
                 let name = name_of_root(&part.root).to_owned();
@@ -285,8 +281,5 @@ pub(super) fn name_of_root(root: &str) -> &str {
 
 /// The place of an item that was collected from these parts: that of the first one.
 fn place_of(parts: &[Part]) -> String {
-    parts
-        .first()
-        .map(|part| part.place.clone())
-        .unwrap_or_default()
+    parts.first().map_or("", |part| &part.place).to_owned()
 }

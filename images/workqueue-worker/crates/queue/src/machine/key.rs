@@ -3,7 +3,7 @@
 use crate::item::{Item, Part, State};
 
 /// The summary: what the queue knows besides its items.
-pub(super) const SUMMARY: &[u8] = b"s";
+pub const SUMMARY_KEY: &[u8] = b"s";
 
 /// An item.
 pub(super) fn item(id: &str) -> Vec<u8> {
@@ -28,10 +28,8 @@ pub(super) const PUBLICATION: u8 = b'w';
 
 /// The last publication at a path.
 pub(super) fn publication(directory: &str, name: &str) -> Vec<u8> {
-    text(
-        PUBLICATION,
-        &format!("{}/{name}", directory.trim_end_matches('/')),
-    )
+    let directory = directory.trim_end_matches('/');
+    text(PUBLICATION, &format!("{directory}/{name}"))
 }
 
 /// Kind of the records of [`slot`].
@@ -52,8 +50,12 @@ pub(super) fn event(number: u64) -> Vec<u8> {
 
 /// The number of an event, from its key.
 pub(super) fn event_number(key: &[u8]) -> u64 {
-    let number = key.get(1..).and_then(|bytes| bytes.try_into().ok());
-    number.map_or(0, u64::from_be_bytes)
+    key.get(1..).map_or(0, read_number)
+}
+
+/// Reads a big-endian number from a key or a value. Returns 0 unless there are exactly 8 bytes.
+pub(super) fn read_number(bytes: &[u8]) -> u64 {
+    bytes.try_into().map_or(0, u64::from_be_bytes)
 }
 
 /// A submission.
@@ -81,11 +83,8 @@ pub(super) fn index(stage: u16, item: &Item) -> Vec<u8> {
 
 /// The position of an item among those in the same state, from its key in the index.
 pub(super) fn order(index: &[u8]) -> u64 {
-    let order = index
-        .len()
-        .checked_sub(16)
-        .and_then(|at| index[at..at + 8].try_into().ok());
-    order.map_or(0, u64::from_be_bytes)
+    let start = index.len().checked_sub(16);
+    start.map_or(0, |start| read_number(&index[start..start + 8]))
 }
 
 /// The items of a stage in a state, those with this key if they are held.
@@ -104,11 +103,8 @@ pub(super) fn all_items_in_state(stage: u16, state: State) -> [Vec<u8>; 2] {
 }
 
 fn place(stage: u16, state: State, key: &str) -> Vec<u8> {
-    begin(
-        b'x',
-        stage,
-        &[&[state as u8], key.as_bytes(), &[0]].concat(),
-    )
+    let rest = [&[state as u8], key.as_bytes(), &[0]].concat();
+    begin(b'x', stage, &rest)
 }
 
 /// Number of unfinished items with this key that count towards the stage's `concurrency`.
@@ -139,11 +135,8 @@ pub(super) fn part_again(stage: u16, scope: &str, part: &Part) -> Vec<u8> {
 
 fn part_of(stage: u16, scope: &str, [id, place, root]: [&String; 3]) -> Vec<u8> {
     let root = if root == scope { "" } else { root };
-    begin(
-        b'p',
-        stage,
-        format!("{scope}\0{id}\0{place}\0{root}").as_bytes(),
-    )
+    let rest = format!("{scope}\0{id}\0{place}\0{root}");
+    begin(b'p', stage, rest.as_bytes())
 }
 
 /// Parses the origin of a part's files from its key.

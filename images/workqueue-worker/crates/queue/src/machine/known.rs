@@ -30,7 +30,7 @@ impl Transaction<'_> {
                 run_results.insert(item.run.clone(), results);
             }
             let results = &run_results[&item.run];
-            let own = self.progress_of(&self.family_of(item.clone())?)?;
+            let own = self.progress_of(&self.family_of(id, Some(item.clone()))?)?;
             submitted.push(KnownItem {
                 outdated: own.outdated + results.outdated + u64::from(self.lacks_entry(&item)?),
                 replaced: own.replaced + results.replaced,
@@ -48,7 +48,12 @@ impl Transaction<'_> {
     fn progress_of(&self, items: &[Item]) -> Result<KnownItem> {
         let mut known = KnownItem::default();
         for item in items {
-            known.count(item.state);
+            match item.state {
+                State::Done => known.done += 1,
+                State::Dead => known.dead += 1,
+                State::Cancelled => known.cancelled += 1,
+                _ => known.left += 1,
+            }
             known.outdated += u64::from(self.is_outdated(item));
             known.replaced += u64::from(self.is_replaced(item)?);
         }
@@ -57,47 +62,38 @@ impl Transaction<'_> {
 
     /// Whether the pipeline has a first stage that a submitted item has not passed.
     fn lacks_entry(&self, root: &Item) -> Result<bool> {
-        let pipeline = &self.queue.pipeline;
-        for stage in pipeline.entries().skip(1) {
-            let id = below(&root.id, &pipeline.stages[stage].name);
+        for (_, id) in self.entry_ids(&root.id).into_iter().skip(1) {
             if self.records.get(&key::item(&id))?.is_none() {
                 return Ok(root.id == root.root);
             }
         }
-        Ok(root.id == root.root && self.stage_of(root) != pipeline.entries().next())
+        Ok(root.id == root.root && self.stage_of(root) != self.queue.pipeline.entries().next())
     }
 
     /// A submitted item and all its followers, in the order of their stages. Followers can outlive the item.
     pub(super) fn family(&self, root: &str) -> Result<Vec<Item>> {
-        if let Some(item) = self.item(root)? {
-            return self.family_of(item);
-        }
-        let mut family = self.family_of(Item {
-            id: root.to_owned(),
-            root: root.to_owned(),
-            ..Item::default()
-        })?;
-        family.retain(|item| item.id != root);
-        Ok(family)
+        self.family_of(root, self.item(root)?)
     }
 
-    fn family_of(&self, item: Item) -> Result<Vec<Item>> {
-        let mut family = self.followers_of(&item)?;
-        family.push(item);
+    /// Does the same as [`Transaction::family`] if the record with this id was read already.
+    fn family_of(&self, id: &str, item: Option<Item>) -> Result<Vec<Item>> {
+        let root = item.as_ref().map_or(id, |item| &item.root);
+        let mut family = self.followers_of(id, root)?;
+        family.extend(item);
         family.sort_by_key(|item| (self.stage_of(item), item.number));
         Ok(family)
     }
 
     /// All items that came from another one without a `join` or `reduce` between them.
-    pub(super) fn followers_of(&self, item: &Item) -> Result<Vec<Item>> {
+    pub(super) fn followers_of(&self, id: &str, root: &str) -> Result<Vec<Item>> {
         let mut followers = Vec::new();
-        let mut origins = vec![item.id.clone()];
+        let mut origins = vec![id.to_owned()];
         while let Some(origin) = origins.pop() {
             let [from, to] = key::items_below(&below(&origin, ""));
             for (_, record) in self.records.scan(&from, &to, usize::MAX)? {
                 let follower: Item = serde_json::from_slice(&record)?;
                 // Users may submit an item whose id looks like that of a follower.
-                if follower.root != item.root {
+                if follower.root != root {
                     continue;
                 }
                 let has_long_id = below(&follower.id, "") != format!("{}>", follower.id);
@@ -118,18 +114,5 @@ impl Transaction<'_> {
             && !item.made_by.is_empty()
             && self.collector_of(item).is_none()
             && stage.is_some_and(|stage| item.made_by != self.queue.versions[stage])
-    }
-}
-
-// === impl KnownItem ===
-
-impl KnownItem {
-    fn count(&mut self, state: State) {
-        *match state {
-            State::Done => &mut self.done,
-            State::Dead => &mut self.dead,
-            State::Cancelled => &mut self.cancelled,
-            _ => &mut self.left,
-        } += 1;
     }
 }

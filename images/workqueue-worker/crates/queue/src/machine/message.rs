@@ -383,11 +383,8 @@ pub(super) fn unknown_stage_message<'a>(
     name: &str,
     stages: impl Iterator<Item = &'a str>,
 ) -> String {
-    let stages: Vec<&str> = stages.collect();
-    format!(
-        "there is no stage {name}; choose from {}",
-        stages.join(", ")
-    )
+    let stages = stages.collect::<Vec<_>>().join(", ");
+    format!("there is no stage {name}; choose from {stages}")
 }
 
 // === impl Outcome ===

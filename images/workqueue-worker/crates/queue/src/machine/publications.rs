@@ -31,12 +31,8 @@ struct Publication {
 impl Transaction<'_> {
     /// Records the outputs that a leased item is about to publish, or takes the lease away if it must not.
     pub(super) fn begin_publishing(&mut self, id: &str, outputs: &[PlannedOutput]) -> Result<()> {
-        let lease = self
-            .queue
-            .leases
-            .by_id
-            .get(id)
-            .filter(|_| !outputs.is_empty());
+        let lease = self.queue.leases.by_id.get(id);
+        let lease = lease.filter(|_| !outputs.is_empty());
         let Some(item) = lease.map(|lease| lease.item.clone()) else {
             return Ok(());
         };
@@ -118,10 +114,8 @@ impl Transaction<'_> {
 
     /// Whether another item may have overwritten a file that this one has published.
     pub(super) fn is_replaced(&self, item: &Item) -> Result<bool> {
-        let Some(directory) = self
-            .directory_of(item)
-            .filter(|_| item.state == State::Done)
-        else {
+        let is_done = item.state == State::Done;
+        let Some(directory) = self.directory_of(item).filter(|_| is_done) else {
             return Ok(false);
         };
         for name in item.published_names() {
@@ -183,13 +177,8 @@ impl Transaction<'_> {
     /// Removes the publications from before this time that no remaining item can depend on.
     pub(super) fn forget_old_publications(&mut self, mut before: u64) -> Result<()> {
         for stage in 0..self.queue.pipeline.stages.len() {
-            for state in [
-                State::Held,
-                State::Delayed,
-                State::Ready,
-                State::Leased,
-                State::Done,
-            ] {
+            // These are the unfinished states, and `Done`.
+            for &state in &State::ALL[..=State::Done as usize] {
                 let [from, to] = key::all_items_in_state(self.number(stage), state);
                 for (_, id) in self.records.scan(&from, &to, 1)? {
                     let oldest = self.item(str::from_utf8(&id)?)?;
@@ -205,10 +194,8 @@ impl Transaction<'_> {
     /// Where an item publishes, if it may overwrite files there.
     fn directory_of(&self, item: &Item) -> Option<String> {
         let stage = &self.queue.pipeline.stages[self.stage_of(item)?];
-        let run = stage
-            .run
-            .as_ref()
-            .filter(|_| stage.replaces() && !item.partial && self.collector_of(item).is_none())?;
+        let may_overwrite = stage.replaces() && !item.partial && self.collector_of(item).is_none();
+        let run = stage.run.as_ref().filter(|_| may_overwrite)?;
         match (&run.inputs, &run.bucket) {
             // The queue of `run --each` moves together with its outputs.
             (Some(_), _) => Some(String::new()),

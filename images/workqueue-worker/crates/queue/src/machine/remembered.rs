@@ -27,7 +27,7 @@ impl Transaction<'_> {
         let Some(last_used) = self.records.get(&key)? else {
             return Ok(false);
         };
-        if self.now.saturating_sub(read_time(&last_used)) > DAY_MS {
+        if self.now.saturating_sub(key::read_number(&last_used)) > DAY_MS {
             self.records.put(&key, &self.now.to_be_bytes())?;
         }
         Ok(true)
@@ -46,11 +46,7 @@ impl Transaction<'_> {
     /// Removes the ids of files that are gone.
     pub(super) fn forget_unused(&mut self) -> Result<()> {
         self.remove_each(key::REMEMBERED, |transaction, last_used| {
-            Ok(transaction.now.saturating_sub(read_time(last_used)) > UNUSED_MAX_MS)
+            Ok(transaction.now.saturating_sub(key::read_number(last_used)) > UNUSED_MAX_MS)
         })
     }
-}
-
-fn read_time(bytes: &[u8]) -> u64 {
-    bytes.try_into().map_or(0, u64::from_be_bytes)
 }

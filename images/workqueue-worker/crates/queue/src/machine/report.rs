@@ -7,7 +7,7 @@ use anyhow::Result;
 use retry_policy::RetryPolicy;
 
 use super::order::{place_below, sort_by_name, with_byte_number};
-use super::{Failure, File, Item, Lease, Outcome, Report, State, Timing, Transaction, Verdict};
+use super::{Failure, File, Item, Outcome, Report, State, Timing, Transaction, Verdict};
 use crate::name::hash;
 use crate::pipeline::OnDead;
 
@@ -29,14 +29,7 @@ struct Follower {
 impl Transaction<'_> {
     /// Handles the report of a worker. Returns false if the worker's lease had expired.
     pub(super) fn report(&mut self, report: Report) -> Result<bool> {
-        let lease = self.queue.leases.take(&report.id, report.epoch);
-        let Some(Lease {
-            stage,
-            mut item,
-            is_publishing,
-            ..
-        }) = lease
-        else {
+        let Some(lease) = self.queue.leases.take(&report.id, report.epoch) else {
             // The worker repeats its report if the response was lost.
             let done = |item: Item| item.epoch == report.epoch && item.state == State::Done;
             let again = matches!(report.outcome, Outcome::Done(_))
@@ -44,6 +37,8 @@ impl Transaction<'_> {
             self.queue.counters.fenced += u64::from(!again);
             return Ok(again);
         };
+        let stage = lease.stage;
+        let mut item = lease.item;
         item.logs.extend(report.log_key);
         if item.logs.len() > ATTEMPTS_MAX {
             item.logs.remove(0);
@@ -56,7 +51,7 @@ impl Transaction<'_> {
         match report.outcome {
             Outcome::Done(files) => {
                 item.usage = report.usage;
-                self.end_publishing(&mut item, &files, is_publishing)?;
+                self.end_publishing(&mut item, &files, lease.is_publishing)?;
                 self.done(stage, item, files)?;
             }
             Outcome::Failed(mut failure) => {
@@ -219,15 +214,15 @@ impl Transaction<'_> {
         item.due_ms = 0;
         let now = self.now;
         self.set_state(stage, &mut item, state, now)?;
+
         if let Some(run) = self.run(&item.run)? {
             run.left = run.left.saturating_sub(1);
             run.changed_ms = now;
             *run.count(state) += 1;
         }
-        match state {
-            State::Dead => self.leave_groups(stage, &item, |on_dead| on_dead != OnDead::Wait),
-            _ => self.leave_groups(stage, &item, |_| true),
-        }
+
+        let is_dead = state == State::Dead;
+        self.leave_groups(stage, &item, |on_dead| !is_dead || on_dead != OnDead::Wait)
     }
 }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
+use super::gather::GroupId;
 use super::order::place_below;
 use super::report::{below, following};
 use super::{
@@ -88,31 +89,26 @@ impl Transaction<'_> {
 
     /// For a submitted item that may have results: its items in the other first stages.
     fn other_entries(&self, item: &Item) -> Result<Vec<(usize, Item)>> {
-        let pipeline = &self.queue.pipeline;
         let mut others = Vec::new();
         if item.id == item.root && item.state != State::Dead {
-            for at in pipeline.entries().skip(1) {
-                let other = self.item(&below(&item.id, &pipeline.stages[at].name))?;
-                others.extend(other.map(|other| (at, other)));
+            for (at, id) in self.entry_ids(&item.id).into_iter().skip(1) {
+                others.extend(self.item(&id)?.map(|other| (at, other)));
             }
         }
         Ok(others)
     }
 
-    fn restart(&mut self, stage: usize, item: Item) -> Result<()> {
+    fn restart(&mut self, stage: usize, mut item: Item) -> Result<()> {
         self.enter_groups_again(stage, &item)?;
         self.withdraw_results(stage, &item)?;
         if self.queue.pipeline.stages[stage].run.is_none() {
             return self.pass_on_again(stage, item);
         }
 
-        let mut item = item;
-        let state = item.state;
-        let unrouted = item.unrouted.len() as u64;
         if let Some(run) = self.run(&item.run)? {
             run.left += 1;
-            *run.count(state) -= 1;
-            run.unrouted = run.unrouted.saturating_sub(unrouted);
+            *run.count(item.state) -= 1;
+            run.unrouted = run.unrouted.saturating_sub(item.unrouted.len() as u64);
         }
         self.forget_unrouted(&item);
         item.unrouted.clear();
@@ -135,21 +131,19 @@ impl Transaction<'_> {
 
         // A submitted item is removed with its joins, which must keep waiting for all that have entered them.
         let mut joins = Vec::new();
-        for (at, scope, _) in self.groups(Some(stage), &item) {
-            let key = key::group(self.number(at), &scope);
-            let group = read::<Group>(self.records, &key)?.filter(|_| scope == item.id);
-            joins.extend(group.map(|group| (key, group.pending)));
+        for group_id in self.groups(Some(stage), &item) {
+            let group: Option<Group> = read(self.records, &group_id.key)?;
+            if let Some(group) = group.filter(|_| group_id.scope == item.id) {
+                joins.push((group_id.key, group.pending));
+            }
         }
         self.remove(&item.id)?;
         for (key, pending) in joins {
-            write(
-                self.records,
-                &key,
-                &Group {
-                    pending,
-                    ..Group::default()
-                },
-            )?;
+            let group = Group {
+                pending,
+                ..Group::default()
+            };
+            write(self.records, &key, &group)?;
         }
 
         let like_new = Item {
@@ -173,7 +167,7 @@ impl Transaction<'_> {
         let mut chosen = Vec::new();
         if again == Again::Outdated {
             for item in &first_items {
-                chosen.extend(self.followers_of(item)?);
+                chosen.extend(self.followers_of(&item.id, &item.root)?);
             }
             chosen.extend(self.results_of_run(&known.run)?);
             chosen.extend(first_items);
@@ -192,17 +186,14 @@ impl Transaction<'_> {
 
     /// Gives a submitted item to the first stages that are new. Returns its items in the other first stages.
     pub(super) fn complete_entries(&mut self, known: &Item) -> Result<Vec<Item>> {
-        let pipeline = self.queue.pipeline.clone();
-        let entries: Vec<usize> = pipeline.entries().collect();
         let mut first_items = Vec::new();
-        for (position, &stage) in entries.iter().enumerate() {
+        for (position, (stage, id)) in self.entry_ids(&known.id).into_iter().enumerate() {
             let mut item = Item {
-                id: known.id.clone(),
+                id,
                 files: known.files.clone(),
                 ..following(known)
             };
             if position > 0 {
-                item.id = below(&known.id, &pipeline.stages[stage].name);
                 item.place = place_below("", position);
             }
             match self.item(&item.id)? {
@@ -231,15 +222,13 @@ impl Transaction<'_> {
     /// Makes the groups wait for an item again. Those that wait for dead items still count it.
     fn enter_groups_again(&mut self, stage: usize, item: &Item) -> Result<()> {
         let is_dead = item.state == State::Dead;
-        for (at, scope, on_dead) in self.groups(Some(stage), item) {
-            if is_dead && on_dead == OnDead::Wait {
+        for group_id in self.groups(Some(stage), item) {
+            if is_dead && group_id.on_dead == OnDead::Wait {
                 continue;
             }
-            self.enter_group(at, &scope)?;
+            self.enter_group(&group_id)?;
             if is_dead {
-                self.change_group(at, &scope, |group| {
-                    group.dead = group.dead.saturating_sub(1)
-                })?;
+                self.change_group(&group_id, |group| group.dead = group.dead.saturating_sub(1))?;
             }
         }
         Ok(())
@@ -250,11 +239,10 @@ impl Transaction<'_> {
         let Some(stage) = self.stage_of(item).filter(|_| item.state != State::Dead) else {
             return Ok(None);
         };
-        for (at, scope, _) in self.groups(Some(stage), item) {
-            let key = key::group(self.number(at), &scope);
-            let group = read::<Group>(self.records, &key)?.unwrap_or_default();
-            if !self.can_reopen(at, &scope, &group, item)? {
-                let gather = &self.queue.pipeline.stages[at].name;
+        for group_id in self.groups(Some(stage), item) {
+            let group = read::<Group>(self.records, &group_id.key)?.unwrap_or_default();
+            if !self.can_reopen(&group_id, &group, item)? {
+                let gather = &self.queue.pipeline.stages[group_id.stage].name;
                 return Ok(Some(format!(
                     "item {} was not requeued, because stage {gather} has used its results, and the other \
                      inputs of {gather} have expired or were not stored by an earlier version; `touch` the \
@@ -272,13 +260,7 @@ impl Transaction<'_> {
         if self.item(root)?.is_none() {
             return Ok(false);
         }
-        let pipeline = &self.queue.pipeline;
-        for (position, stage) in pipeline.entries().enumerate() {
-            let id = if position == 0 {
-                root.to_owned()
-            } else {
-                below(root, &pipeline.stages[stage].name)
-            };
+        for (stage, id) in self.entry_ids(root) {
             let Some(first) = self.item(&id)? else {
                 // The stage is new in the pipeline.
                 continue;
@@ -286,12 +268,11 @@ impl Transaction<'_> {
             if !first.state.is_final() {
                 return Ok(false);
             }
-            for (at, scope, _) in self.groups(Some(stage), &first) {
-                let key = key::group(self.number(at), &scope);
-                let group = read::<Group>(self.records, &key)?.unwrap_or_default();
+            for group_id in self.groups(Some(stage), &first) {
+                let group = read::<Group>(self.records, &group_id.key)?.unwrap_or_default();
                 // All parts of such a group come from the submitted item.
-                let is_made_again = scope == root && group.rounds == 0;
-                if !is_made_again && !self.can_reopen(at, &scope, &group, &first)? {
+                let is_made_again = group_id.scope == root && group.rounds == 0;
+                if !is_made_again && !self.can_reopen(&group_id, &group, &first)? {
                     return Ok(false);
                 }
             }
@@ -300,16 +281,16 @@ impl Transaction<'_> {
     }
 
     /// Whether the queue knows all files that a group has passed on.
-    fn can_reopen(&self, at: usize, scope: &str, group: &Group, item: &Item) -> Result<bool> {
-        if scope == item.id {
+    fn can_reopen(&self, id: &GroupId, group: &Group, item: &Item) -> Result<bool> {
+        if id.scope == item.id {
             // All files of the group come from this item, and are made again.
             return Ok(true);
         }
-        if group.fired && self.passed(at, scope, group)?.is_none() {
+        if group.fired && self.passed(id, group)?.is_none() {
             return Ok(false);
         }
         for round in 1..=group.rounds {
-            let step = self.item(&self.round_id(at, scope, round))?;
+            let step = self.item(&self.round_id(id, round))?;
             if step.is_some_and(|step| step.parts.is_empty()) {
                 return Ok(false);
             }
@@ -326,15 +307,14 @@ impl Transaction<'_> {
             self.remove_followers(item, &mut withdrawn)?;
         }
         // Groups come in the order of their stages, so a group sees what was removed from those before it.
-        for (at, scope, _) in self.groups(Some(stage), item) {
-            let key = key::group(self.number(at), &scope);
-            let Some(group) = read::<Group>(self.records, &key)? else {
+        for group_id in self.groups(Some(stage), item) {
+            let Some(group) = read::<Group>(self.records, &group_id.key)? else {
                 continue;
             };
             // A group that has gone on without a dead item must wait for it now.
             let is_affected = group.fired || !withdrawn.origins.is_empty();
-            if is_affected && self.can_reopen(at, &scope, &group, item)? {
-                self.reopen(at, &scope, &group, item, &mut withdrawn)?;
+            if is_affected && self.can_reopen(&group_id, &group, item)? {
+                self.reopen(&group_id, &group, item, &mut withdrawn)?;
             }
         }
         Ok(())
@@ -343,14 +323,13 @@ impl Transaction<'_> {
     /// Takes back what a group has passed on, and removes the parts that are made again.
     fn reopen(
         &mut self,
-        at: usize,
-        scope: &str,
+        id: &GroupId,
         group: &Group,
         item: &Item,
         withdrawn: &mut Withdrawn,
     ) -> Result<()> {
         if group.fired {
-            self.change_group(at, scope, |group| {
+            self.change_group(id, |group| {
                 group.fired = false;
                 group.parts = 0;
                 group.passed.clear();
@@ -365,38 +344,34 @@ impl Transaction<'_> {
             group.rounds
         };
         for round in 1..=rounds {
-            let Some(step) = self.item(&self.round_id(at, scope, round))? else {
+            let Some(step) = self.item(&self.round_id(id, round))? else {
                 continue;
             };
             if step.id != item.id && step.parts.iter().any(|part| withdrawn.has(part)) {
                 withdrawn.add(&step);
                 self.remove(&step.id)?;
-                let passed = Passed {
-                    parts: step.parts,
-                    files: step.files,
-                };
-                self.put_back(at, scope, passed, withdrawn)?;
+                self.put_back(id, Passed::from(step), withdrawn)?;
             }
         }
 
         if group.fired {
-            let result = self.result_of(at, scope, item)?;
-            let passed = self.passed(at, scope, group)?;
+            let result = self.result_of(id, item)?;
+            let passed = self.passed(id, group)?;
             withdrawn.add(&result);
             self.remove_followers(&result, withdrawn)?;
             self.remove(&result.id)?;
             if let Some(passed) = passed {
-                self.put_back(at, scope, passed, withdrawn)?;
+                self.put_back(id, passed, withdrawn)?;
             }
         }
 
         for (root, prefix) in &withdrawn.origins {
-            let [from, to] = key::parts_below(self.number(at), scope, prefix);
+            let [from, to] = key::parts_below(self.number(id.stage), &id.scope, prefix);
             for (key, files) in self.records.scan(&from, &to, usize::MAX)? {
-                let part = key::read_part(&key, scope, files.len());
+                let part = key::read_part(&key, &id.scope, files.len());
                 if part.root == *root {
                     self.records.remove(&key)?;
-                    self.change_group(at, scope, |group| group.parts -= 1)?;
+                    self.change_group(id, |group| group.parts -= 1)?;
                 }
             }
         }
@@ -404,54 +379,45 @@ impl Transaction<'_> {
     }
 
     /// Lets parts wait in their group again, without those that are made again.
-    fn put_back(
-        &mut self,
-        at: usize,
-        scope: &str,
-        passed: Passed,
-        withdrawn: &Withdrawn,
-    ) -> Result<()> {
+    fn put_back(&mut self, id: &GroupId, passed: Passed, withdrawn: &Withdrawn) -> Result<()> {
         let mut files = passed.files.into_iter();
         for part in passed.parts {
             let own: Vec<File> = files.by_ref().take(part.files).collect();
             if withdrawn.has(&part) {
                 continue;
             }
-            let key = key::part_again(self.number(at), scope, &part);
+            let key = key::part_again(self.number(id.stage), &id.scope, &part);
             write(self.records, &key, &own)?;
-            self.change_group(at, scope, |group| group.parts += 1)?;
+            self.change_group(id, |group| group.parts += 1)?;
         }
         Ok(())
     }
 
     /// Parts that a group has passed on as its result; none if the queue does not know them any more.
-    pub(super) fn passed(&self, at: usize, scope: &str, group: &Group) -> Result<Option<Passed>> {
+    pub(super) fn passed(&self, id: &GroupId, group: &Group) -> Result<Option<Passed>> {
         if !group.passed.is_empty() {
             return Ok(Some(Passed {
                 parts: group.passed.clone(),
                 files: group.passed_files.clone(),
             }));
         }
-        let id = below(scope, &self.queue.pipeline.stages[at].name);
-        let result = self.item(&id)?;
+        let stage = &self.queue.pipeline.stages[id.stage];
+        let result = self.item(&below(&id.scope, &stage.name))?;
         let known = result.filter(|result| !result.parts.is_empty() || result.files.is_empty());
-        Ok(known.map(|result| Passed {
-            parts: result.parts,
-            files: result.files,
-        }))
+        Ok(known.map(Passed::from))
     }
 
     /// The item that a group was passed on as. Without a command, only the items after it have records.
-    fn result_of(&self, at: usize, scope: &str, item: &Item) -> Result<Item> {
-        let stage = &self.queue.pipeline.stages[at];
-        let id = below(scope, &stage.name);
+    fn result_of(&self, group_id: &GroupId, item: &Item) -> Result<Item> {
+        let stage = &self.queue.pipeline.stages[group_id.stage];
+        let id = below(&group_id.scope, &stage.name);
         if let Some(result) = self.item(&id)? {
             return Ok(result);
         }
         let root = if stage.collects_runs() {
             id.clone()
         } else {
-            scope.to_owned()
+            group_id.scope.clone()
         };
         Ok(Item {
             id,
@@ -462,14 +428,14 @@ impl Transaction<'_> {
         })
     }
 
-    pub(super) fn round_id(&self, at: usize, scope: &str, round: u64) -> String {
-        let stage = &self.queue.pipeline.stages[at].name;
-        below(scope, &format!("{stage}:{round}"))
+    pub(super) fn round_id(&self, id: &GroupId, round: u64) -> String {
+        let stage = &self.queue.pipeline.stages[id.stage].name;
+        below(&id.scope, &format!("{stage}:{round}"))
     }
 
     /// Removes all items that came from another one without a join between them.
     fn remove_followers(&mut self, item: &Item, withdrawn: &mut Withdrawn) -> Result<()> {
-        for follower in self.followers_of(item)? {
+        for follower in self.followers_of(&item.id, &item.root)? {
             withdrawn.add(&follower);
             self.remove(&follower.id)?;
         }
@@ -485,24 +451,23 @@ impl Transaction<'_> {
         self.queue.summary.epoch_min = self.queue.summary.epoch_min.max(item.epoch);
         self.queue.leases.remove(id);
 
-        let state = item.state;
-        let unrouted = item.unrouted.len() as u64;
         if let Some(run) = self.run(&item.run)? {
-            *run.count(state) -= 1;
-            run.unrouted = run.unrouted.saturating_sub(unrouted);
+            *run.count(item.state) -= 1;
+            run.unrouted = run.unrouted.saturating_sub(item.unrouted.len() as u64);
         }
         let Some(stage) = self.stage_of(&item) else {
             return self.forget_lost(&item);
         };
-        for (at, scope, on_dead) in self.groups(Some(stage), &item) {
-            if scope == item.id {
-                self.remove_group(at, &scope)?;
+        for group_id in self.groups(Some(stage), &item) {
+            if group_id.scope == item.id {
+                self.remove_group(group_id.stage, &group_id.scope)?;
                 continue;
             }
-            let is_awaited = !state.is_final() || state == State::Dead && on_dead == OnDead::Wait;
-            self.change_group(at, &scope, |group| {
+            let is_dead = item.state == State::Dead;
+            let is_awaited = !item.state.is_final() || is_dead && group_id.on_dead == OnDead::Wait;
+            self.change_group(&group_id, |group| {
                 group.pending -= u64::from(is_awaited);
-                group.dead -= u64::from(state == State::Dead && !is_awaited);
+                group.dead -= u64::from(is_dead && !is_awaited);
             })?;
         }
         self.forget(stage, &item)?;
@@ -530,16 +495,22 @@ impl Transaction<'_> {
     /// Changes the record of a group, if there is one.
     pub(super) fn change_group(
         &mut self,
-        at: usize,
-        scope: &str,
+        id: &GroupId,
         change: impl FnOnce(&mut Group),
     ) -> Result<()> {
-        let key = key::group(self.number(at), scope);
-        let Some(mut group) = read::<Group>(self.records, &key)? else {
+        let Some(mut group) = read::<Group>(self.records, &id.key)? else {
             return Ok(());
         };
         change(&mut group);
-        write(self.records, &key, &group)
+        write(self.records, &id.key, &group)
+    }
+}
+
+// === impl Passed ===
+
+impl From<Item> for Passed {
+    fn from(Item { parts, files, .. }: Item) -> Self {
+        Self { parts, files }
     }
 }
 

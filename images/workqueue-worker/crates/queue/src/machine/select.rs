@@ -24,13 +24,11 @@ impl Choice {
         let is_equal = |wanted: &Option<String>, value: &str| {
             wanted.as_deref().is_none_or(|wanted| wanted == value)
         };
+        let error = self.error.as_deref();
         self.state.is_none_or(|state| state == item.state)
             && is_equal(&self.stage, &item.stage)
             && is_equal(&self.run, &item.run)
-            && self
-                .error
-                .as_deref()
-                .is_none_or(|text| has_error(item, text))
+            && error.is_none_or(|text| has_error(item, text))
             && self.name.as_deref().is_none_or(|text| has_name(item, text))
     }
 }
@@ -101,7 +99,11 @@ impl Transaction<'_> {
         };
         let after = choice.after.as_deref().unwrap_or_default();
         let after = hex::decode(after).unwrap_or_default();
-        for stage in self.stages_in_order_of_keys() {
+        // A list that is read in several requests continues at a key, so the stages are in the order of their keys.
+        let mut stages: Vec<usize> = (0..self.queue.pipeline.stages.len()).collect();
+        stages.sort_by_key(|stage| self.number(*stage));
+
+        for stage in stages {
             let name = &self.queue.pipeline.stages[stage].name;
             if choice.stage.as_ref().is_some_and(|wanted| wanted != name) {
                 continue;
@@ -131,14 +133,6 @@ impl Transaction<'_> {
             }
         }
         Ok((found, None))
-    }
-
-    /// The stages in the order of their keys in the index. A list that is read in several requests
-    /// continues at a key.
-    fn stages_in_order_of_keys(&self) -> Vec<usize> {
-        let mut stages: Vec<usize> = (0..self.queue.pipeline.stages.len()).collect();
-        stages.sort_by_key(|stage| self.number(*stage));
-        stages
     }
 
     /// Lists the chosen items.
@@ -198,8 +192,7 @@ impl Transaction<'_> {
             run.dead = run.dead.saturating_sub(1);
             run.cancelled += 1;
         }
-        let now = self.now;
-        self.set_state(stage, &mut item, State::Cancelled, now)?;
+        self.set_state(stage, &mut item, State::Cancelled, self.now)?;
         // Other joins have continued without the item when it was dead-lettered.
         self.leave_groups(stage, &item, |on_dead| on_dead == OnDead::Wait)
     }

@@ -9,13 +9,11 @@ use super::{Item, StageStatus, State, Status, Transaction, key};
 impl Transaction<'_> {
     /// Describes all stages. This happens after every change, so it reads one item of each stage at most.
     pub(super) fn status(&self) -> Result<Status> {
-        let mut stages = Vec::new();
-        for stage in 0..self.queue.pipeline.stages.len() {
-            stages.push(self.stage_status(stage)?);
-        }
+        let pipeline = &self.queue.pipeline;
+        let stages = (0..pipeline.stages.len()).map(|stage| self.stage_status(stage));
         Ok(Status {
-            pipeline: self.queue.pipeline.name.clone(),
-            stages,
+            pipeline: pipeline.name.clone(),
+            stages: stages.collect::<Result<_>>()?,
         })
     }
 

@@ -14,6 +14,7 @@ use crate::item::Origin;
 use crate::pipeline::Stage;
 
 /// The state of one request that submits items.
+#[derive(Default)]
 pub(super) struct Call {
     run: String,
     is_open: bool,
@@ -28,9 +29,7 @@ impl Call {
         Call {
             run: run.to_owned(),
             is_open,
-            sequence: None,
-            parts: PartCache::default(),
-            refreshed_runs: BTreeSet::new(),
+            ..Call::default()
         }
     }
 }
