@@ -25,7 +25,7 @@ use settings::{ConfigError, Environment, Location, Secret};
 pub use connection::{JmxTls, StoreFile};
 pub use http::{HttpServerConfig, HttpTls};
 pub use keys::RulesFileKeys;
-pub use rule::{ExtraMetric, ExtraValue, MetricCustomizer, RuleConfig, RuleKind};
+pub use rule::{MetricCustomizer, RuleConfig, RuleKind};
 pub(crate) use templates::Templates;
 pub use user::{Algorithm, Password, User};
 
@@ -86,7 +86,7 @@ pub struct JmxConfig {
     pub follows_jvm_metrics_flag: bool,
     /// Unknown keys, and references to groups that a pattern does not have. Each warning begins with a line number.
     pub warnings: Vec<String>,
-    /// Patterns of the rules, compiled; of no use unless there is one for each rule.
+    /// The compiled patterns, one for each rule.
     pub(super) patterns: Vec<Option<Pattern>>,
 }
 
@@ -114,31 +114,8 @@ pub struct BeanAttributes {
 impl Default for JmxConfig {
     /// The configuration of an empty file.
     fn default() -> Self {
-        Self {
-            address: None,
-            username: None,
-            password: None,
-            tls: JmxTls::default(),
-            start_delay: Duration::ZERO,
-            scrape_timeout: None,
-            lowercase_output_name: false,
-            lowercase_output_label_names: false,
-            infer_counter_type_from_name: false,
-            include: None,
-            exclude: Vec::new(),
-            exclude_jvm_metrics: false,
-            include_attributes: Vec::new(),
-            exclude_attributes: Vec::new(),
-            auto_exclude_attributes: true,
-            customizers: Vec::new(),
-            rules: vec![RuleConfig::default()],
-            http: HttpServerConfig::default(),
-            naming: Naming::default(),
-            jvm_metrics: false,
-            follows_jvm_metrics_flag: true,
-            warnings: Vec::new(),
-            patterns: Vec::new(),
-        }
+        let no_variables: &[(&str, &str)] = &[];
+        Self::parse(Path::new(""), "", &no_variables).expect("an empty file is valid")
     }
 }
 
@@ -202,15 +179,12 @@ impl JmxConfig {
             warnings: Vec::new(),
             patterns: Vec::new(),
         };
-        let warning = |(key, error): (String, ConfigError)| {
-            format!(
-                "{}: {key}: has no effect, because the key is misspelled or not supported",
-                error.line().unwrap_or_default()
-            )
-        };
-        config
-            .warnings
-            .extend(top.unread().into_iter().map(warning));
+        for (key, error) in top.unread() {
+            let line = error.line().unwrap_or_default();
+            config.warnings.push(format!(
+                "{line}: {key}: has no effect, because the key is misspelled or not supported"
+            ));
+        }
         config.compile(file)?;
         Ok(config)
     }
@@ -243,15 +217,15 @@ impl JmxConfig {
 fn print_as_java(node: &mut Node) {
     match &mut node.value {
         Value::Scalar { text, plain: true } => {
-            let real = || text.parse::<f64>().ok().filter(|_| text.contains('.'));
-            let printed = match text.as_str() {
-                "True" | "TRUE" => Some("true".to_owned()),
-                "False" | "FALSE" => Some("false".to_owned()),
-                number => integer(number).map(|number| number.to_string()),
-            };
-            *text = printed
-                .or_else(|| Some(format!("{:?}", real()?)))
-                .unwrap_or(text.clone());
+            if let Some(number) = integer(text) {
+                *text = number.to_string();
+            } else if matches!(text.as_str(), "True" | "TRUE" | "False" | "FALSE") {
+                text.make_ascii_lowercase();
+            } else if text.contains('.')
+                && let Ok(number) = text.parse::<f64>()
+            {
+                *text = format!("{number:?}");
+            }
         }
         Value::Scalar { .. } => {}
         Value::List(items) => items.iter_mut().for_each(print_as_java),

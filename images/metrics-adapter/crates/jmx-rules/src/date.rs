@@ -31,32 +31,17 @@ fn civil(days: i64) -> (i64, usize, i64) {
     let days = days + 719_528;
     let mut year = days.div_euclid(CYCLE) * 400;
     let mut rest = days.rem_euclid(CYCLE);
-    loop {
-        let length = if leap(year) { 366 } else { 365 };
-        if rest < length {
-            break;
-        }
-        rest -= length;
+    let year_days = |year: i64| 365 + i64::from(leap(year));
+    while rest >= year_days(year) {
+        rest -= year_days(year);
         year += 1;
     }
+
+    let february = 28 + i64::from(leap(year));
+    let month_days = [31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
     let mut month = 0;
-    for length in [
-        31,
-        if leap(year) { 29 } else { 28 },
-        31,
-        30,
-        31,
-        30,
-        31,
-        31,
-        30,
-        31,
-        30,
-    ] {
-        if rest < length {
-            break;
-        }
-        rest -= length;
+    while rest >= month_days[month] {
+        rest -= month_days[month];
         month += 1;
     }
     (year, month, rest + 1)

@@ -3,11 +3,9 @@
 mod variant;
 
 use std::cell::Cell;
-use std::sync::Arc;
 
 use super::config::{JmxConfig, RuleConfig, RuleKind, Templates};
-use super::flatten::short;
-use super::flatten::{BeanText, Scalar, ScalarPath};
+use super::flatten::{BeanText, Scalar, ScalarPath, short};
 use super::names::{safe, safe_label, snake_case};
 use super::number::java_double;
 use super::pattern::{Captures, NEVER, Pattern, StepLimitHits};
@@ -65,13 +63,14 @@ pub(super) enum Outcome {
 }
 
 /// Why a rule that matched produces no metric.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Dropped {
-    /// The template `value` gives this text, which is not a number.
+    #[error("the `value` of the rule gives `{0}`, not a number")]
     Value(String),
-    /// The name is empty.
+    #[error("the `name` of the rule gives an empty metric name")]
     Name,
     /// A template refers to a group that the pattern does not have.
+    #[error("{0}")]
     Template(String),
 }
 
@@ -97,13 +96,8 @@ impl Engine {
     pub(super) fn new(config: &JmxConfig) -> Self {
         let mut variants: Vec<Variant> = Vec::new();
         let mut rules = Vec::with_capacity(config.rules.len());
-        for (index, rule) in config.rules.iter().enumerate() {
-            // A configuration that was not parsed from a file has no compiled patterns yet.
-            let pattern = match config.patterns.get(index) {
-                Some(pattern) if config.patterns.len() == config.rules.len() => pattern.clone(),
-                _ => rule.pattern.as_deref().map(Pattern::compile_or_never),
-            };
-            rules.push(Rule::new(rule, pattern, &mut variants));
+        for (rule, pattern) in config.rules.iter().zip(&config.patterns) {
+            rules.push(Rule::new(rule, pattern.clone(), &mut variants));
         }
         for (number, variant) in variants.iter_mut().enumerate() {
             let of_variant = rules.iter().filter(|rule: &&Rule| rule.variant == number);
@@ -146,7 +140,7 @@ impl Engine {
     /// Finds the first rule that matches and applies it.
     pub(super) fn evaluate(
         &mut self,
-        bean: &Arc<BeanText>,
+        bean: &BeanText,
         place: &ScalarPath<'_>,
         scalar: Scalar<'_>,
         custom: &[(String, String)],
@@ -156,11 +150,7 @@ impl Engine {
         for variant in &mut self.variants {
             variant.write(bean, place, scalar);
             if !variant.cache {
-                let value = variant
-                    .text
-                    .as_bytes()
-                    .get(variant.split..)
-                    .unwrap_or_default();
+                let value = &variant.text.as_bytes()[variant.split..];
                 stable &= value.iter().all(|byte| ALPHABET.contains(byte));
             }
             stable &= variant.one_line;
@@ -188,12 +178,9 @@ impl Engine {
             let templates = rule.templates.as_ref();
             let uses_groups = templates.is_ok_and(|all| all.uses_groups);
             let uses_whole = templates.is_ok_and(|all| all.uses_whole);
-            let captures = if uses_groups {
-                pattern.captures(&variant.text, &self.step_limit_hits)
-            } else {
-                None
-            };
+            let mut captures = None;
             let is_match = if uses_groups {
+                captures = pattern.captures(&variant.text, &self.step_limit_hits);
                 captures.is_some()
             } else {
                 prefilter_is_exact || pattern.is_match(&variant.text, &self.step_limit_hits)
@@ -269,30 +256,28 @@ impl Engine {
             rule.kind.clone()
         };
         let mut labels = Vec::new();
-        let add = |labels: &mut Vec<(String, String)>, mut name: String, mut value: String| {
+        let mut add = |mut name: String, mut value: String| {
             self.cut(&mut name);
             self.cut(&mut value);
-            let name = if self.lowercase_labels {
-                name.to_ascii_lowercase()
-            } else {
-                name
-            };
+            if self.lowercase_labels {
+                name.make_ascii_lowercase();
+            }
             labels.push((name, value));
         };
         for (name, value) in custom {
-            add(&mut labels, safe_label(name), value.clone());
+            add(safe_label(name), value.clone());
         }
         for (name, value) in &templates.labels {
             let name = safe_label(&name.expand(captures));
             let value = value.expand(captures);
             if !name.is_empty() && !value.is_empty() {
-                add(&mut labels, name, value);
+                add(name, value);
             }
         }
         if templates.name.is_none() {
             // The first property is part of the name.
             for (name, value) in bean.properties.iter().skip(1) {
-                add(&mut labels, safe_label(name), value.clone());
+                add(safe_label(name), value.clone());
             }
         }
         // If two labels have the same name, the first one is used. `jmx_exporter` cancels the scrape in this case.
@@ -303,10 +288,7 @@ impl Engine {
             self.cut(help);
         }
         let text = variant.text.as_str();
-        let origin = text
-            .rsplit_once(':')
-            .map_or(text, |(origin, _)| origin)
-            .to_owned();
+        let origin = text.rsplit_once(':').map_or(text, |(origin, _)| origin);
         Outcome::Metric(MappedMetric {
             name,
             labels,
@@ -314,7 +296,7 @@ impl Engine {
             help,
             fixed,
             factor: rule.factor,
-            origin,
+            origin: origin.to_owned(),
         })
     }
 }
@@ -345,7 +327,11 @@ impl Rule {
         let cache = config.cache;
         let same = |variant: &Variant| variant.snake == snake && variant.cache == cache;
         let variant = variants.iter().position(same).unwrap_or_else(|| {
-            variants.push(Variant::new(snake, cache));
+            variants.push(Variant {
+                snake,
+                cache,
+                ..Variant::default()
+            });
             variants.len() - 1
         });
         let number = variants[variant].split;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use jmx::{AttributeInfo, ObjectName, Value};
 
 use super::budget::Budget;
-use super::engine::{Dropped, Outcome};
-use super::flatten::{BeanText, Flattener, Scalar, ScalarPath};
+use super::engine::Outcome;
+use super::flatten::{BeanText, Scalar, ScalarPath, flatten};
 use super::names::without_reserved_suffixes;
-use super::scrape::{customizer_labels, extra_attributes};
+use super::scrape::customizer_labels;
 use super::{Naming, Rules, customizer};
 
 /// The result for one value.
@@ -59,7 +59,7 @@ impl Rules {
         let labels = custom
             .map(|one| customizer_labels(one, attributes))
             .unwrap_or_default();
-        let extra = custom.map(extra_attributes).unwrap_or_default();
+        let extra = custom.map_or(&[][..], |one| &one.extra_metrics);
         let mut explanations = Vec::new();
         let engine = &mut self.engine;
         let naming = self.naming;
@@ -80,7 +80,8 @@ impl Rules {
                 line: engine.line(index),
             });
             let match_string = engine.match_string(evaluation.rule).to_owned();
-            let outcome = explained(evaluation.outcome, scalar, naming);
+            let outcome =
+                sample(evaluation.outcome, scalar, naming).unwrap_or_else(Explained::Dropped);
             explanations.push(Explanation {
                 match_string,
                 rule,
@@ -88,32 +89,17 @@ impl Rules {
             });
         };
 
-        let mut flattener = Flattener::new(&bean, &mut explain_scalar);
-        for (info, value) in &extra {
-            flattener.attribute(&info.name, &info.description, value);
-        }
-        for (info, value) in attributes {
-            flattener.attribute(&info.name, &info.description, value);
-        }
+        flatten(&bean, extra, attributes, &mut explain_scalar);
         explanations
     }
 }
 
-fn explained(outcome: Outcome, scalar: Scalar<'_>, naming: Naming) -> Explained {
+/// Returns the sample that an outcome makes of a value, or the reason why there is none.
+fn sample(outcome: Outcome, scalar: Scalar<'_>, naming: Naming) -> Result<Explained, String> {
     let metric = match outcome {
         Outcome::Metric(metric) => metric,
-        Outcome::NoRule => return Explained::Dropped("no rule matches".to_owned()),
-        Outcome::Dropped(Dropped::Name) => {
-            return Explained::Dropped(
-                "the `name` of the rule gives an empty metric name".to_owned(),
-            );
-        }
-        Outcome::Dropped(Dropped::Value(text)) => {
-            return Explained::Dropped(format!(
-                "the `value` of the rule gives `{text}`, not a number"
-            ));
-        }
-        Outcome::Dropped(Dropped::Template(error)) => return Explained::Dropped(error),
+        Outcome::NoRule => return Err("no rule matches".to_owned()),
+        Outcome::Dropped(reason) => return Err(reason.to_string()),
     };
     let factor = match scalar {
         Scalar::Boolean(_) if metric.fixed.is_none() => 1.0,
@@ -123,14 +109,12 @@ fn explained(outcome: Outcome, scalar: Scalar<'_>, naming: Naming) -> Explained 
         Naming::V1 => without_reserved_suffixes(&metric.name).to_owned(),
         Naming::V0 => metric.name,
     };
-    match metric.fixed.or_else(|| scalar.number()) {
-        Some(value) => Explained::Sample {
-            name,
-            labels: metric.labels,
-            value: value * factor,
-        },
-        None => Explained::Dropped(
-            "the attribute is a text, and the rule has no `value` to use instead".to_owned(),
-        ),
-    }
+    let value = metric.fixed.or_else(|| scalar.number());
+    let value =
+        value.ok_or("the attribute is a text, and the rule has no `value` to use instead")?;
+    Ok(Explained::Sample {
+        name,
+        labels: metric.labels,
+        value: value * factor,
+    })
 }

@@ -4,7 +4,7 @@
 use std::fmt::{self, Write};
 use std::sync::Arc;
 
-use jmx::{Number, ObjectName, Value};
+use jmx::{AttributeInfo, Number, ObjectName, Value};
 
 use super::date;
 
@@ -54,7 +54,7 @@ pub(super) enum Scalar<'a> {
 }
 
 /// Walks through the attributes of one bean.
-pub(super) struct Flattener<'a, 'v> {
+struct Flattener<'a, 'v> {
     bean: &'a Arc<BeanText>,
     visit: &'v mut dyn FnMut(&ScalarPath<'_>, Scalar<'_>),
     rows: Vec<(String, String)>,
@@ -62,7 +62,7 @@ pub(super) struct Flattener<'a, 'v> {
     path: String,
     /// How many names on the way would make the path ambiguous.
     odd: usize,
-    /// Attributes and rows left out because of [`PROPERTIES_MAX`].
+    /// Rows left out because of [`PROPERTIES_MAX`].
     refused: u64,
 }
 
@@ -79,10 +79,8 @@ impl BeanText {
 
     /// The bean with what rows have added.
     pub(super) fn extended(&self, rows: &[(String, String)]) -> Self {
-        Self::with(
-            &self.domain,
-            self.properties.iter().chain(rows).cloned().collect(),
-        )
+        let properties = self.properties.iter().chain(rows).cloned().collect();
+        Self::with(&self.domain, properties)
     }
 
     fn with(domain: &str, properties: Vec<(String, String)>) -> Self {
@@ -166,38 +164,37 @@ pub(super) fn text(value: &Value) -> Option<String> {
     }
 }
 
+/// Visits all scalars of a bean, beginning with those of the `extra` attributes of its customizer. Returns the number of
+/// attributes and rows that were left out.
+pub(super) fn flatten(
+    bean: &Arc<BeanText>,
+    extra: &[(AttributeInfo, Value)],
+    attributes: &[(&AttributeInfo, &Value)],
+    visit: &mut dyn FnMut(&ScalarPath<'_>, Scalar<'_>),
+) -> u64 {
+    if bean.properties.len() > PROPERTIES_MAX {
+        return (extra.len() + attributes.len()) as u64;
+    }
+
+    let mut flattener = Flattener {
+        bean,
+        visit,
+        rows: Vec::new(),
+        keys: Vec::new(),
+        path: String::new(),
+        odd: 0,
+        refused: 0,
+    };
+    let extra = extra.iter().map(|(info, value)| (info, value));
+    for (info, value) in extra.chain(attributes.iter().copied()) {
+        flattener.value(&info.name, Some(&info.description), value, 0);
+    }
+    flattener.refused
+}
+
 // === impl Flattener ===
 
-impl<'a, 'v> Flattener<'a, 'v> {
-    pub(super) fn new(
-        bean: &'a Arc<BeanText>,
-        visit: &'v mut dyn FnMut(&ScalarPath<'_>, Scalar<'_>),
-    ) -> Self {
-        Self {
-            bean,
-            visit,
-            rows: Vec::new(),
-            keys: Vec::new(),
-            path: String::new(),
-            odd: 0,
-            refused: 0,
-        }
-    }
-
-    /// Visits all scalars of an attribute.
-    pub(super) fn attribute(&mut self, name: &'a str, description: &'a str, value: &'a Value) {
-        if self.bean.properties.len() > PROPERTIES_MAX {
-            self.refused += 1;
-            return;
-        }
-        self.value(name, Some(description), value, 0);
-    }
-
-    /// Attributes and rows that were left out.
-    pub(super) fn refused(&self) -> u64 {
-        self.refused
-    }
-
+impl<'a> Flattener<'a, '_> {
     fn value(
         &mut self,
         name: &'a str,
@@ -291,16 +288,12 @@ impl<'a, 'v> Flattener<'a, 'v> {
         let mut columns: Vec<&'a (String, Value)> =
             row.iter().filter(|(key, _)| !index.contains(key)).collect();
         columns.sort_by(|(left, _), (right, _)| left.cmp(right));
-        for (key, value) in columns {
+        for column @ (key, value) in columns {
             if key.eq_ignore_ascii_case("value") {
                 self.value(name, description, value, depth + 1);
-                continue;
+            } else {
+                self.composite(name, description, std::slice::from_ref(column), depth);
             }
-            let (length, odd) = self.push(name);
-            self.keys.push(name);
-            self.value(key, description, value, depth + 1);
-            self.keys.pop();
-            self.pop(length, odd);
         }
     }
 

@@ -83,7 +83,7 @@ impl JvmFamilies {
 
         for source in SOURCES.iter().filter(|source| source.bean == bean) {
             if let Some(Value::Number(number)) = value_of(source.attribute) {
-                let family = self.family(source.name, source.kind, source.help);
+                let family = self.family(source.name, source.kind(), source.help);
                 let value = number.as_f64() / source.divisor;
                 push(family, labels.clone(), value, budget);
             }

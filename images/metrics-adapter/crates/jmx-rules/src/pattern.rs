@@ -10,7 +10,7 @@ mod tests;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use java::{DOT, Mode, RewriteError, Rewritten};
+use java::{DOT, Mode, RewriteError};
 
 /// Maximum memory of one compiled pattern in bytes.
 const COMPILED_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -53,22 +53,12 @@ pub(super) struct StepLimitHits(AtomicU64);
 impl Pattern {
     /// Compiles a pattern of Java.
     pub(super) fn compile(text: &str) -> Result<Self, String> {
-        let loose = java::rewrite(text, Mode::Loose)
-            .map_err(error_message)?
-            .text;
+        let loose = java::rewrite(text, Mode::Loose)?.text;
         let (rewritten, backtracking) = match java::rewrite(text, Mode::Plain) {
-            Err(RewriteError::Backtracking) => (
-                java::rewrite(text, Mode::Backtracking).map_err(error_message)?,
-                true,
-            ),
-            rewritten => (rewritten.map_err(error_message)?, false),
+            Err(RewriteError::Backtracking) => (java::rewrite(text, Mode::Backtracking)?, true),
+            rewritten => (rewritten?, false),
         };
-        let Rewritten {
-            text: inner,
-            groups,
-            names,
-        } = rewritten;
-        let wrapped = format!("^{DOT}*(?:{inner}){DOT}*$");
+        let wrapped = format!("^{DOT}*(?:{}){DOT}*$", rewritten.text);
         let engine = if backtracking {
             fancy_regex::RegexBuilder::new(&wrapped)
                 .backtrack_limit(STEPS_MAX)
@@ -95,15 +85,10 @@ impl Pattern {
         })?;
         Ok(Self {
             engine,
-            groups,
-            names,
+            groups: rewritten.groups,
+            names: rewritten.names,
             loose,
         })
-    }
-
-    /// Like [`Pattern::compile`], but an invalid pattern matches nothing.
-    pub(super) fn compile_or_never(text: &str) -> Self {
-        Self::compile(text).unwrap_or_else(|_| Self::compile(NEVER).expect("a constant compiles"))
     }
 
     /// A looser pattern that needs no backtracking, and matches wherever this pattern matches.
@@ -153,11 +138,13 @@ impl Pattern {
     }
 }
 
-fn error_message(refused: RewriteError) -> String {
-    match refused {
-        RewriteError::Syntax(what) => what,
-        RewriteError::Backtracking => {
-            "this feature of Java patterns is not supported here".to_owned()
+impl From<RewriteError> for String {
+    fn from(error: RewriteError) -> Self {
+        match error {
+            RewriteError::Syntax(what) => what,
+            RewriteError::Backtracking => {
+                "this feature of Java patterns is not supported here".to_owned()
+            }
         }
     }
 }

@@ -65,13 +65,13 @@ pub(super) struct Scan {
 
 impl Set {
     /// Makes the set empty, for a number of patterns.
-    pub(super) fn clear(&mut self, patterns: usize) {
+    fn clear(&mut self, patterns: usize) {
         self.0.clear();
         self.0.resize(patterns.div_ceil(64), 0);
     }
 
     /// Adds all patterns.
-    pub(super) fn fill(&mut self, patterns: usize) {
+    fn fill(&mut self, patterns: usize) {
         self.clear(patterns);
         self.0.fill(u64::MAX);
     }
@@ -86,6 +86,17 @@ impl Set {
         if let Some(word) = self.0.get_mut(pattern / 64) {
             *word |= 1 << (pattern % 64);
         }
+    }
+}
+
+// === impl Scan ===
+
+impl Scan {
+    /// Counts all patterns as found and as depending on the value, which is safe when no search is possible.
+    pub(super) fn assume_all(&mut self, patterns: usize) {
+        self.found.fill(patterns);
+        self.found_in_prefix.clear(patterns);
+        self.value_dependent.fill(patterns);
     }
 }
 
@@ -122,17 +133,11 @@ impl Prefilter {
     /// value. If the search fails, all patterns count as found and as depending on the value.
     pub(super) fn scan(&mut self, text: &str, split: usize, for_any_value: bool, scan: &mut Scan) {
         let all = self.patterns;
-        for set in [
-            &mut scan.found,
-            &mut scan.found_in_prefix,
-            &mut scan.value_dependent,
-        ] {
-            set.clear(all);
-        }
+        scan.found.clear(all);
+        scan.found_in_prefix.clear(all);
+        scan.value_dependent.clear(all);
         if self.try_scan(text, split, for_any_value, scan).is_none() {
-            scan.found.fill(all);
-            scan.found_in_prefix.clear(all);
-            scan.value_dependent.fill(all);
+            scan.assume_all(all);
         }
     }
 
@@ -143,27 +148,26 @@ impl Prefilter {
         for_any_value: bool,
         scan: &mut Scan,
     ) -> Option<()> {
-        let mut state = self
-            .automaton
-            .start_state_forward(&mut self.cache, &Input::new(""))
-            .ok()?;
         let (prefix, value) = text.as_bytes().split_at_checked(split)?;
-        state = self.walk(state, prefix, &mut scan.found)?;
+        let mut state = self.walk_prefix(prefix, &mut scan.found)?;
         scan.found_in_prefix.clone_from(&scan.found);
         if for_any_value {
             let generation = self.cache.clear_count();
             self.find_value_dependent(state, &mut scan.value_dependent);
             // If all states were replaced in the meantime, the search begins again.
             if self.cache.clear_count() != generation {
-                let start = self
-                    .automaton
-                    .start_state_forward(&mut self.cache, &Input::new(""));
-                state = self.walk(start.ok()?, prefix, &mut scan.found)?;
+                state = self.walk_prefix(prefix, &mut scan.found)?;
             }
         }
         state = self.walk(state, value, &mut scan.found)?;
         let end = self.automaton.next_eoi_state(&mut self.cache, state).ok()?;
         self.note(end, &mut scan.found)
+    }
+
+    fn walk_prefix(&mut self, prefix: &[u8], found: &mut Set) -> Option<LazyStateID> {
+        let empty = Input::new("");
+        let start = self.automaton.start_state_forward(&mut self.cache, &empty);
+        self.walk(start.ok()?, prefix, found)
     }
 
     fn walk(&mut self, from: LazyStateID, bytes: &[u8], found: &mut Set) -> Option<LazyStateID> {
@@ -184,11 +188,8 @@ impl Prefilter {
     fn note(&self, state: LazyStateID, found: &mut Set) -> Option<()> {
         if state.is_match() {
             for index in 0..self.automaton.match_len(&self.cache, state) {
-                found.insert(
-                    self.automaton
-                        .match_pattern(&self.cache, state, index)
-                        .as_usize(),
-                );
+                let pattern = self.automaton.match_pattern(&self.cache, state, index);
+                found.insert(pattern.as_usize());
             }
         }
         (!state.is_quit()).then_some(())

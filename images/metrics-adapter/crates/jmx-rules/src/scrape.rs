@@ -5,14 +5,12 @@ mod families;
 use std::sync::Arc;
 
 use exposition::{Family, Labels};
-use hashbrown::{HashMap, HashSet};
+use hashbrown::HashMap;
 use jmx::{AttributeInfo, Number, ObjectName, Value};
 
-use super::budget::Budget;
-use super::config::{ExtraValue, MetricCustomizer, Naming};
-use super::engine::{Engine, MappedMetric, Outcome};
-use super::flatten::short;
-use super::flatten::{BeanText, Flattener, Scalar, ScalarPath, text};
+use super::config::{MetricCustomizer, Naming};
+use super::engine::{MappedMetric, Outcome};
+use super::flatten::{BeanText, Scalar, ScalarPath, flatten, short, text};
 use super::jvm::{self, JvmDetails, JvmFamilies};
 use super::names::without_reserved_suffixes;
 use super::prefilter::ALPHABET;
@@ -59,21 +57,6 @@ struct CachedResult {
     weight: usize,
 }
 
-/// The parts of [`Rules`] that a visit needs.
-struct Visit<'a> {
-    engine: &'a mut Engine,
-    names: &'a mut HashSet<Arc<str>>,
-    samples: &'a mut Vec<Sample>,
-    places: &'a mut HashMap<Box<str>, CachedResult>,
-    custom: &'a [(String, String)],
-    naming: Naming,
-    seen: u32,
-    plans: &'a mut usize,
-    visited: &'a mut usize,
-    cached_beans: &'a mut u64,
-    budget: &'a mut Budget,
-}
-
 // === impl Scrape ===
 
 impl<'a> Scrape<'a> {
@@ -114,73 +97,42 @@ impl<'a> Scrape<'a> {
 
     /// Applies the rules to the attributes of a bean.
     fn apply_rules(&mut self, name: &ObjectName, attributes: &[(&AttributeInfo, &Value)]) {
-        let Rules {
-            engine,
-            beans,
-            names,
-            plans,
-            customizers,
-            seen,
-            naming,
-            budget,
-            ..
-        } = &mut *self.rules;
-        if !beans.contains_key(name.as_str()) {
-            beans.insert(name.as_str().into(), Bean::new(name, customizers));
-        }
-        let Some(bean) = beans.get_mut(name.as_str()) else {
-            return;
+        // The bean is taken out of the cache while it is visited, and only returns if it fits the budget.
+        let rules = &mut *self.rules;
+        let (key, mut bean) = match rules.beans.remove_entry(name.as_str()) {
+            Some(entry) => entry,
+            None => (name.as_str().into(), Bean::new(name, &rules.customizers)),
         };
-        bean.seen = *seen;
-        let custom = bean.customizer.and_then(|index| customizers.get(index));
-        if let Some(custom) = custom {
-            let labels = customizer_labels(custom, attributes);
+        bean.seen = rules.seen;
+
+        let mut extra = Vec::new();
+        if let Some(index) = bean.customizer {
+            let customizer = &rules.customizers[index];
+            extra.clone_from(&customizer.extra_metrics);
+            let labels = customizer_labels(customizer, attributes);
             if labels != bean.custom {
-                *plans -= bean.places.len();
+                rules.plans -= bean.places.len();
                 bean.places.clear();
                 bean.custom = labels;
             }
         }
-        let custom_bytes: usize = bean
-            .custom
-            .iter()
-            .map(|(name, value)| name.len() + value.len())
-            .sum();
-        if !budget.held.take(bean.text.weight() + custom_bytes) {
-            budget.refuse(attributes.len() as u64);
-            *plans -= bean.places.len();
-            self.visited -= bean
-                .places
-                .values()
-                .filter(|known| known.seen == *seen)
-                .count();
-            beans.remove(name.as_str());
+
+        let label_bytes = |(name, value): &(String, String)| name.len() + value.len();
+        let custom_bytes: usize = bean.custom.iter().map(label_bytes).sum();
+        if !rules.budget.held.take(bean.text.weight() + custom_bytes) {
+            rules.budget.refuse(attributes.len() as u64);
+            rules.plans -= bean.places.len();
+            let is_visited = |known: &&CachedResult| known.seen == rules.seen;
+            self.visited -= bean.places.values().filter(is_visited).count();
             return;
         }
-        let mut visit = Visit {
-            engine,
-            names,
-            samples: &mut self.samples,
-            places: &mut bean.places,
-            custom: &bean.custom,
-            naming: *naming,
-            seen: *seen,
-            plans,
-            visited: &mut self.visited,
-            cached_beans: &mut self.cached_beans,
-            budget,
-        };
-        let mut leaf = |place: &ScalarPath<'_>, scalar: Scalar<'_>| visit.leaf(place, scalar);
-        let mut flattener = Flattener::new(&bean.text, &mut leaf);
-        let extra = custom.map(extra_attributes).unwrap_or_default();
-        for (info, value) in &extra {
-            flattener.attribute(&info.name, &info.description, value);
-        }
-        for (info, value) in attributes {
-            flattener.attribute(&info.name, &info.description, value);
-        }
-        let refused = flattener.refused();
-        budget.refuse(refused);
+
+        let text = Arc::clone(&bean.text);
+        let refused = flatten(&text, &extra, attributes, &mut |place, scalar| {
+            self.leaf(&mut bean, place, scalar);
+        });
+        self.rules.budget.refuse(refused);
+        self.rules.beans.insert(key, bean);
     }
 
     /// Returns the families, sorted by name. Cached results that this scrape did not use are
@@ -189,14 +141,9 @@ impl<'a> Scrape<'a> {
     pub fn finish(self) -> Vec<Family> {
         let rules = &mut *self.rules;
         rules.cached_beans = self.cached_beans;
-        let mut families = families(
-            &self.samples,
-            rules.naming,
-            &rules.engine,
-            &mut rules.budget,
-        );
-        self.jvm
-            .finish(&mut families, rules.naming, &mut rules.budget);
+        let budget = &mut rules.budget;
+        let mut families = families(&self.samples, rules.naming, &rules.engine, budget);
+        self.jvm.finish(&mut families, rules.naming, budget);
         drop(self.samples);
         // The cache has more entries than this scrape used, so some values have disappeared.
         let seen = rules.seen;
@@ -260,33 +207,14 @@ pub(super) fn customizer_labels(
     labels
 }
 
-/// Metrics that a customizer adds, as attributes.
-pub(super) fn extra_attributes(customizer: &MetricCustomizer) -> Vec<(AttributeInfo, Value)> {
-    let attribute = |extra: &super::config::ExtraMetric| {
-        let value = match &extra.value {
-            ExtraValue::Integer(value) => Value::Number(Number::Integer(*value)),
-            ExtraValue::Double(value) => Value::Number(Number::Double(*value)),
-            ExtraValue::Boolean(value) => Value::Boolean(*value),
-            ExtraValue::Text(value) => Value::Text(value.clone()),
-        };
-        let info = AttributeInfo {
-            name: extra.name.clone(),
-            declared: String::new(),
-            description: extra.description.clone().unwrap_or_default(),
-            readable: true,
-        };
-        (info, value)
-    };
-    customizer.extra_metrics.iter().map(attribute).collect()
-}
+// === impl Scrape: single values ===
 
-// === impl Visit ===
-
-impl Visit<'_> {
-    fn leaf(&mut self, place: &ScalarPath<'_>, scalar: Scalar<'_>) {
+impl Scrape<'_> {
+    fn leaf(&mut self, bean: &mut Bean, place: &ScalarPath<'_>, scalar: Scalar<'_>) {
+        let engine = &self.rules.engine;
         let of_text = match scalar {
             // Texts cannot become metrics unless a rule makes numbers of them.
-            Scalar::Text(_) if !self.engine.text_matters && !self.engine.has_cache => return,
+            Scalar::Text(_) if !engine.text_matters && !engine.has_cache => return,
             Scalar::Text(text) => Some(text),
             _ => None,
         };
@@ -297,86 +225,90 @@ impl Visit<'_> {
         };
         if plain
             && let Some(path) = place.path
-            && let Some(known) = self.places.get_mut(path)
+            && let Some(known) = bean.places.get_mut(path)
             && known.of.as_deref() == of_text
         {
             let emit = known.emit.clone();
-            if !self.budget.held.take(known.weight) {
+            if !self.rules.budget.held.take(known.weight) {
                 return self.refuse(emit.as_deref(), scalar);
             }
-            if known.seen != self.seen {
-                known.seen = self.seen;
-                *self.visited += 1;
+            if known.seen != self.rules.seen {
+                known.seen = self.rules.seen;
+                self.visited += 1;
             }
-            *self.cached_beans += u64::from(known.cached);
+            self.cached_beans += u64::from(known.cached);
             return self.sample(emit, scalar);
         }
-        self.evaluate(place, scalar, of_text);
+        self.evaluate(bean, place, scalar, of_text);
     }
 
-    fn evaluate(&mut self, place: &ScalarPath<'_>, scalar: Scalar<'_>, of_text: Option<&str>) {
-        if !self
-            .budget
-            .tried
-            .take(place.bean.angled.len() + scalar.len())
-        {
+    fn evaluate(
+        &mut self,
+        bean: &mut Bean,
+        place: &ScalarPath<'_>,
+        scalar: Scalar<'_>,
+        of_text: Option<&str>,
+    ) {
+        let match_bytes = place.bean.angled.len() + scalar.len();
+        if !self.rules.budget.tried.take(match_bytes) {
             // The result of the rules is unknown, so this counts as one refused sample.
-            self.budget.refuse(1);
-            return self.forget(place);
+            self.rules.budget.refuse(1);
+            return self.forget(bean, place);
         }
         let extended;
-        let (bean, own) = if place.rows.is_empty() {
+        let (text, own) = if place.rows.is_empty() {
             (place.bean, 0)
         } else {
             extended = Arc::new(place.bean.extended(place.rows));
             (&extended, extended.weight())
         };
-        let found = self.engine.evaluate(bean, place, scalar, self.custom);
-        let cached =
-            self.engine.has_cache && found.rule.is_none_or(|rule| self.engine.caches(rule));
+        let engine = &mut self.rules.engine;
+        let found = engine.evaluate(text, place, scalar, &bean.custom);
+        let cached = engine.has_cache && found.rule.is_none_or(|rule| engine.caches(rule));
         let emit = match found.outcome {
-            Outcome::Metric(made) => Some(Arc::new(self.emit(made, bean, place))),
+            Outcome::Metric(made) => Some(Arc::new(self.emit(made, text, place))),
             Outcome::NoRule | Outcome::Dropped(_) => None,
         };
         let keeps = match of_text {
             None => found.stable,
             Some(text) => text.len() <= TEXT_BYTES_MAX,
         };
-        let path = place.path.filter(|_| keeps && *self.plans < PLANS_MAX);
+        let has_room = self.rules.plans < PLANS_MAX;
+        let path = place.path.filter(|_| keeps && has_room);
         let of_place = path.map_or(0, |path| {
             size_of::<(Box<str>, CachedResult)>() + path.len() + of_text.map_or(0, str::len)
         });
         let weight = of_place + emit.as_ref().map_or(0, |emit| own + emit.weight());
-        if !self.budget.held.take(weight) {
+        if !self.rules.budget.held.take(weight) {
             self.refuse(emit.as_deref(), scalar);
-            return self.forget(place);
+            return self.forget(bean, place);
         }
-        *self.cached_beans += u64::from(cached);
+        self.cached_beans += u64::from(cached);
         if let Some(path) = path {
             let of = of_text.map(Box::from);
             let known = CachedResult {
                 of,
                 emit: emit.clone(),
                 cached,
-                seen: self.seen,
+                seen: self.rules.seen,
                 weight,
             };
             // The attribute may have been counted already, with another type of value.
-            let before = self.places.insert(path.into(), known);
-            *self.plans += usize::from(before.is_none());
-            let counted = before.is_some_and(|before| before.seen == self.seen);
-            *self.visited += usize::from(!counted);
+            let before = bean.places.insert(path.into(), known);
+            self.rules.plans += usize::from(before.is_none());
+            let counted = before.is_some_and(|before| before.seen == self.rules.seen);
+            self.visited += usize::from(!counted);
         } else {
-            self.forget(place);
+            self.forget(bean, place);
         }
         self.sample(emit, scalar);
     }
 
     /// Removes the cached result for a value.
-    fn forget(&mut self, place: &ScalarPath<'_>) {
-        if let Some(before) = place.path.and_then(|path| self.places.remove(path)) {
-            *self.plans -= 1;
-            *self.visited -= usize::from(before.seen == self.seen);
+    fn forget(&mut self, bean: &mut Bean, place: &ScalarPath<'_>) {
+        if let Some(before) = place.path.and_then(|path| bean.places.remove(path)) {
+            self.rules.plans -= 1;
+            self.visited -= usize::from(before.seen == self.rules.seen);
         }
     }
 
@@ -391,7 +323,7 @@ impl Visit<'_> {
     /// Counts a sample that is left out, if there would have been one.
     fn refuse(&mut self, emit: Option<&SeriesTemplate>, scalar: Scalar<'_>) {
         let made = emit.is_some_and(|emit| emit.value(scalar).is_some());
-        self.budget.refuse(u64::from(made));
+        self.rules.budget.refuse(u64::from(made));
     }
 
     fn emit(
@@ -400,43 +332,33 @@ impl Visit<'_> {
         bean: &Arc<BeanText>,
         place: &ScalarPath<'_>,
     ) -> SeriesTemplate {
-        let MappedMetric {
-            name,
-            labels,
-            kind,
-            help,
-            fixed,
-            factor,
-            origin,
-        } = made;
-        let name = match self.naming {
-            Naming::V1 => without_reserved_suffixes(&name),
-            Naming::V0 => &name,
+        let name = match self.rules.naming {
+            Naming::V1 => without_reserved_suffixes(&made.name),
+            Naming::V0 => &made.name,
         };
-        let help = match help {
+        let help = match made.help {
             Some(help) => Help::Rule(help.into()),
             None => Help::Default {
                 description: place.description.map(|text| self.intern(text)),
                 attribute: self.intern(place.attribute),
             },
         };
-        let tail = origin.strip_prefix(&*bean.angled).unwrap_or(&origin).into();
-        let name = self.intern(name);
-        let bean = Arc::clone(bean);
+        let tail = made.origin.strip_prefix(&*bean.angled);
         SeriesTemplate {
-            name,
-            labels: Labels::new(labels),
-            kind,
+            name: self.intern(name),
+            labels: Labels::new(made.labels),
+            kind: made.kind,
             help,
-            fixed,
-            factor,
-            bean,
-            tail,
+            fixed: made.fixed,
+            factor: made.factor,
+            bean: Arc::clone(bean),
+            tail: tail.unwrap_or(&made.origin).into(),
         }
     }
 
     fn intern(&mut self, text: &str) -> Arc<str> {
-        let found = self.names.get_or_insert_with(text, |text| Arc::from(text));
+        let names = &mut self.rules.names;
+        let found = names.get_or_insert_with(text, |text| Arc::from(text));
         Arc::clone(found)
     }
 }

@@ -82,20 +82,15 @@ impl Selection {
     /// are merged.
     #[must_use]
     pub fn queries(&self) -> Vec<Option<ObjectName>> {
-        match &self.include {
-            None => vec![None],
-            Some(patterns) => {
-                let of_jvm = if self.jvm {
-                    jvm::QUERIES.as_slice()
-                } else {
-                    &[]
-                };
-                let of_jvm = of_jvm
-                    .iter()
-                    .filter_map(|text| ObjectName::parse(text).ok());
-                patterns.iter().cloned().chain(of_jvm).map(Some).collect()
-            }
+        let Some(patterns) = &self.include else {
+            return vec![None];
+        };
+        let mut queries: Vec<_> = patterns.iter().cloned().map(Some).collect();
+        if self.jvm {
+            let of_jvm = jvm::QUERIES.into_iter().flat_map(ObjectName::parse);
+            queries.extend(of_jvm.map(Some));
         }
+        queries
     }
 
     /// Whether a bean that a query found is to be read. Beans that are included by name are read regardless of

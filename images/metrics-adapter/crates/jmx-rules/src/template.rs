@@ -25,25 +25,19 @@ impl Template {
         let mut plain = String::new();
         let mut chars = text.chars();
         while let Some(c) = chars.next() {
-            let group = match c {
+            match c {
                 '\\' => {
-                    plain.push(
-                        chars
-                            .next()
-                            .ok_or("`\\` at the end has nothing to escape")?,
-                    );
-                    continue;
+                    let escaped = chars.next();
+                    plain.push(escaped.ok_or("`\\` at the end has nothing to escape")?);
                 }
-                '$' => reference(&mut chars, pattern)?,
-                c => {
-                    plain.push(c);
-                    continue;
+                '$' => {
+                    if !plain.is_empty() {
+                        parts.push(Part::Text(std::mem::take(&mut plain)));
+                    }
+                    parts.push(Part::Group(reference(&mut chars, pattern)?));
                 }
-            };
-            if !plain.is_empty() {
-                parts.push(Part::Text(std::mem::take(&mut plain)));
+                c => plain.push(c),
             }
-            parts.push(Part::Group(group));
         }
         if !plain.is_empty() {
             parts.push(Part::Text(plain));

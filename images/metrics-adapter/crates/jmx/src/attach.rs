@@ -174,8 +174,6 @@ pub fn attach_with_backoff(
     }
     execute(&command::START)?;
     let url = command::address(&execute(&command::PROPERTIES)?);
-    Ok(Attached {
-        pid,
-        url: url.ok_or(AttachError::NoAddress(pid))?,
-    })
+    let url = url.ok_or(AttachError::NoAddress(pid))?;
+    Ok(Attached { pid, url })
 }

@@ -46,7 +46,11 @@ impl ObjectName {
     /// # Errors
     /// No colon, no properties, an unclosed quote, a doubled key, a character out of place.
     pub fn parse(text: &str) -> Result<Self, ObjectNameError> {
-        parse::parse(text)
+        parse::parse(text).map_err(|what| {
+            // The text may come from an attacker, so the message has only its beginning.
+            let shown: String = text.chars().take(200).collect();
+            ObjectNameError(format!("{shown:?}: {what}"))
+        })
     }
 
     /// The domain.
@@ -125,17 +129,7 @@ impl ObjectName {
     /// Whether both have the same domain and properties, in whatever order.
     #[must_use]
     pub fn same(&self, other: &Self) -> bool {
-        if self.domain() != other.domain()
-            || self.open != other.open
-            || self.properties.len() != other.properties.len()
-        {
-            return false;
-        }
-        let mut ours: Vec<_> = self.properties().collect();
-        let mut theirs: Vec<_> = other.properties().collect();
-        ours.sort_unstable();
-        theirs.sort_unstable();
-        ours == theirs
+        self.open == other.open && self.canonical() == other.canonical()
     }
 
     fn key(&self, property: &Property) -> &str {

@@ -107,12 +107,9 @@ impl<S: Read + Write> Connection<S> {
         connection.out.extend(HANDSHAKE);
         connection.flush()?;
         let input = &mut connection.input;
-        match input.u8()? {
-            ACK => {}
-            found => {
-                let expected = "the greeting of an RMI server";
-                return Err(input.error(Problem::Unexpected { found, expected }));
-            }
+        let found = input.u8()?;
+        if found != ACK {
+            return input.unexpected(found, "the greeting of an RMI server");
         }
         // The server sends the address from which it sees this client, and expects it back.
         let length = input.u16()?;
@@ -164,10 +161,7 @@ impl<S: Read + Write> Connection<S> {
         let mut reader = Reader::new(&mut self.input, graph, &self.limits);
         let found = reader.input().u8()?;
         if found != RETURN {
-            let expected = "the reply to a call";
-            return Err(reader
-                .input()
-                .error(Problem::Unexpected { found, expected }));
+            return reader.input().unexpected(found, "the reply to a call");
         }
         reader.header()?;
         let head: [u8; 15] = reader.block()?;
@@ -179,9 +173,7 @@ impl<S: Read + Write> Connection<S> {
             RETURN_EXCEPTION => Err(reader.object()?),
             found => {
                 let expected = "a returned value or an exception";
-                return Err(reader
-                    .input()
-                    .error(Problem::Unexpected { found, expected }));
+                return reader.input().unexpected(found, expected);
             }
         };
         Ok(Reply { id, result })

@@ -28,7 +28,8 @@ mod tests;
 mod unreadable;
 mod values;
 
-use std::time::{Duration, Instant};
+use std::io::ErrorKind;
+use std::time::Instant;
 
 use crate::serialization::{JavaError, Problem, push_null, push_object_name};
 
@@ -39,9 +40,6 @@ use unreadable::Unreadable;
 
 pub use convert::value_of;
 pub use operations::Parameter;
-
-/// Time limit for the call that closes a session.
-const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Where and how to connect.
 #[derive(Clone, Debug)]
@@ -159,18 +157,18 @@ impl SessionError {
         Self::Remote { class, message }
     }
 
+    fn of_io(source: std::io::Error, target: &str) -> Self {
+        if stream::is_timeout(&source) {
+            return Self::Deadline;
+        }
+        let target = target.to_owned();
+        Self::Io { target, source }
+    }
+
     fn of_stream(error: JavaError, target: &str) -> Self {
-        use std::io::ErrorKind;
-        let io = |source| Self::Io {
-            target: target.to_owned(),
-            source,
-        };
         match error.problem {
-            Problem::Io(source) => match source.kind() {
-                ErrorKind::WouldBlock | ErrorKind::TimedOut => Self::Deadline,
-                _ => io(source),
-            },
-            Problem::End => io(ErrorKind::UnexpectedEof.into()),
+            Problem::Io(source) => Self::of_io(source, target),
+            Problem::End => Self::of_io(ErrorKind::UnexpectedEof.into(), target),
             Problem::Aborted { class, message } => Self::Remote { class, message },
             problem => Self::Protocol(format!(
                 "the reply of {target} cannot be read: {problem} (byte {})",
@@ -194,7 +192,7 @@ impl Session {
             more: Vec::new(),
             is_single_stream: false,
             unreadable: Unreadable::default(),
-            scan: BeanScan::new(),
+            scan: BeanScan::default(),
         })
     }
 
@@ -204,9 +202,9 @@ impl Session {
     /// [`SessionError`]; the old connection is gone then, too.
     pub fn reconnect(&mut self, deadline: Instant) -> Result<(), SessionError> {
         // The session of a failed stream cannot be closed. The server drops it after two minutes.
-        if !self.send_close() {
+        if !self.pipeline.send_close() {
             // A server may allow only one connection.
-            self.pipeline.reached.connection.stream().shutdown();
+            self.pipeline.connection.stream().shutdown();
         }
         self.pipeline.broken = true;
         self.more.clear();
@@ -276,19 +274,18 @@ impl Session {
         deadline: Instant,
         each: &mut dyn FnMut(Result<Vec<AttributeInfo>, SessionError>),
     ) -> Result<(), SessionError> {
-        self.scan = BeanScan::new();
+        self.scan = BeanScan::default();
         let mut done = 0;
-        let mut send = |index: usize, out: &mut Vec<u8>| {
-            push_object_name(ObjectName::as_str(&names[index]), out);
-            push_null(out);
-        };
         while done < names.len() {
             let from = done;
             let calls = pipeline::Calls {
                 method: methods::GET_MBEAN_INFO,
-                range: from..names.len(),
-                size: &|index| names[index].as_str().len(),
-                send: &mut send,
+                items: &names[from..],
+                size: |name| name.as_str().len(),
+                send: |name, out| {
+                    push_object_name(name.as_str(), out);
+                    push_null(out);
+                },
             };
             let outcome = self
                 .pipeline
@@ -319,7 +316,7 @@ impl Session {
         deadline: Instant,
         each: &mut dyn FnMut(usize, BeanResult),
     ) -> Result<(), SessionError> {
-        self.scan = BeanScan::new();
+        self.scan = BeanScan::default();
         self.unreadable.begin_pass();
         self.read_values(wanted, deadline, each)?;
         self.scan.finish()
@@ -338,26 +335,17 @@ impl Session {
     /// Closes the session on the server, which would otherwise keep it for two minutes. Dropping a session does the
     /// same without waiting for the reply.
     pub fn close(mut self) {
-        if self.send_close() {
+        let pipeline = &mut self.pipeline;
+        if pipeline.send_close() {
             // The session is over regardless of the reply.
-            let _ = self
-                .pipeline
-                .reached
-                .connection
-                .reply(&mut self.pipeline.graph, true);
+            let _ = pipeline.connection.reply(&mut pipeline.graph, true);
         }
-        self.pipeline.broken = true;
-    }
-
-    /// Sends the call that closes the session. Returns whether a reply can be expected.
-    fn send_close(&mut self) -> bool {
-        let deadline = Instant::now() + CLOSE_TIMEOUT;
-        !self.pipeline.broken && self.pipeline.send_close(methods::CLOSE, deadline)
+        pipeline.broken = true;
     }
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.send_close();
+        self.pipeline.send_close();
     }
 }

@@ -8,7 +8,6 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::session::Target;
 use crate::rmi::Remote;
-use crate::serialization::{Limits, read_object};
 
 /// Longest stub in base64; one with a socket factory has about a thousand bytes.
 const STUB_CHARACTERS_MAX: usize = 64 * 1024;
@@ -40,12 +39,7 @@ impl Address {
     /// # Errors
     /// Says what was expected.
     pub fn from_host_port(text: &str) -> Result<Self, String> {
-        let (host, port) = split_host_port(text)?;
-        Ok(Self::Registry {
-            host,
-            port,
-            bound: "jmxrmi".to_owned(),
-        })
+        Self::registry(text, "jmxrmi")
     }
 
     /// Reads a `JMXServiceURL`. Only RMI is supported.
@@ -54,23 +48,19 @@ impl Address {
     /// Says what was expected.
     pub fn from_url(text: &str) -> Result<Self, String> {
         let expected = "service:jmx:rmi:///jndi/rmi://HOST:PORT/jmxrmi";
-        let rest = text
-            .strip_prefix("service:jmx:")
-            .ok_or_else(|| expected.to_owned())?;
-        let (protocol, rest) = rest.split_once("://").ok_or_else(|| expected.to_owned())?;
+        let rest = text.strip_prefix("service:jmx:").ok_or(expected)?;
+        let (protocol, rest) = rest.split_once("://").ok_or(expected)?;
         if protocol != "rmi" {
             return Err(format!(
                 "{expected}; the protocol {protocol} is not supported, only rmi"
             ));
         }
         // Between the slashes is where the server binds; a client has no use for it.
-        let (_, path) = rest.split_once('/').ok_or_else(|| expected.to_owned())?;
+        let (_, path) = rest.split_once('/').ok_or(expected)?;
         if let Some(stub) = path.strip_prefix("stub/") {
             return Ok(Self::Stub(stub.to_owned()));
         }
-        let jndi = path
-            .strip_prefix("jndi/")
-            .ok_or_else(|| expected.to_owned())?;
+        let jndi = path.strip_prefix("jndi/").ok_or(expected)?;
         let registry = jndi
             .strip_prefix("rmi://")
             .ok_or_else(|| format!("{expected}; only RMI registries are supported"))?;
@@ -78,20 +68,20 @@ impl Address {
         if bound.is_empty() {
             return Err(expected.to_owned());
         }
-        let (host, port) = split_host_port(host_port)?;
-        Ok(Self::Registry {
-            host,
-            port,
-            bound: bound.to_owned(),
-        })
+        Self::registry(host_port, bound)
+    }
+
+    fn registry(host_port: &str, bound: &str) -> Result<Self, String> {
+        let (host, port) = split_host_port(host_port).ok_or("HOST:PORT")?;
+        let bound = bound.to_owned();
+        Ok(Self::Registry { host, port, bound })
     }
 }
 
-fn split_host_port(text: &str) -> Result<(String, u16), String> {
-    let expected = || "HOST:PORT".to_owned();
+fn split_host_port(text: &str) -> Option<(String, u16)> {
     let (host, port) = match text.strip_prefix('[') {
         Some(rest) => {
-            let (host, rest) = rest.split_once(']').ok_or_else(expected)?;
+            let (host, rest) = rest.split_once(']')?;
             (host, rest.strip_prefix(':'))
         }
         None => match text.split_once(':') {
@@ -100,21 +90,15 @@ fn split_host_port(text: &str) -> Result<(String, u16), String> {
         },
     };
     let port = match port {
-        Some(port) => port
-            .parse()
-            .ok()
-            .filter(|port| *port > 0)
-            .ok_or_else(expected)?,
-        None if host.is_empty() || host.bytes().all(|byte| byte.is_ascii_digit()) => {
-            return Err(expected());
-        }
+        Some(port) => port.parse().ok().filter(|port| *port > 0)?,
+        None if host.is_empty() || host.bytes().all(|byte| byte.is_ascii_digit()) => return None,
         None => REGISTRY_PORT,
     };
     if host.contains(['/', '@', ' ']) {
-        return Err(expected());
+        return None;
     }
     let host = if host.is_empty() { "localhost" } else { host };
-    Ok((host.to_owned(), port))
+    Some((host.to_owned(), port))
 }
 
 // === impl Target ===
@@ -158,9 +142,7 @@ impl Target {
                 let stub = STANDARD.decode(stub.trim()).map_err(|error| {
                     format!("the stub in the address is not valid base64: {error}")
                 })?;
-                let (graph, root) = read_object(&stub, &Limits::default())
-                    .map_err(|error| format!("the stub in the address cannot be read: {error}"))?;
-                let remote = Remote::from_stub(&graph, root)?;
+                let remote = Remote::from_serialized(&stub)?;
                 Ok(Self {
                     stub: Some(stub),
                     ..Self::new(&remote.host, remote.port)

@@ -29,24 +29,19 @@ pub(super) fn parse(bytes: &[u8], password: Option<&str>) -> Result<Contents, Pa
     let (body, digest) = bytes.split_at(body);
     let password = password.map(utf16);
     if let Some(password) = &password
-        && Sha1::new()
-            .chain_update(password)
-            .chain_update(WHITENER)
-            .chain_update(body)
-            .finalize()[..]
-            != *digest
+        && sha1(&[password, WHITENER, body]) != *digest
     {
         return Err(ParseError::Password);
     }
-    let mut reader = Reader { left: body };
+    let mut reader = Reader(body);
     reader.take(4)?;
-    let version = reader.int()?;
+    let version = reader.number(4)?;
     if !(1..=2).contains(&version) {
         return Err(ParseError::Unsupported(format!(
             "a key store of type JKS, version {version}"
         )));
     }
-    let count = reader.int()? as usize;
+    let count = reader.number(4)?;
     if count > ENTRIES_MAX {
         return Err(ParseError::Format(format!(
             "the key store has more than {ENTRIES_MAX} entries"
@@ -54,12 +49,12 @@ pub(super) fn parse(bytes: &[u8], password: Option<&str>) -> Result<Contents, Pa
     }
     let mut contents = Contents::default();
     for _ in 0..count {
-        let tag = reader.int()?;
-        let alias = String::from_utf8_lossy(reader.short_bytes()?).into_owned();
+        let tag = reader.number(4)?;
+        let alias = String::from_utf8_lossy(reader.counted(2)?).into_owned();
         reader.take(8)?;
         match tag {
             1 => {
-                let protected = reader.int_bytes()?;
+                let protected = reader.counted(4)?;
                 let chain = reader.chain(version)?;
                 if let Some(password) = &password {
                     let key = unprotect(protected, password)?;
@@ -80,13 +75,8 @@ pub(super) fn parse(bytes: &[u8], password: Option<&str>) -> Result<Contents, Pa
 
 /// The PKCS#8 key in an `EncryptedPrivateKeyInfo`.
 fn unprotect(info: &[u8], password: &[u8]) -> Result<Vec<u8>, ParseError> {
-    let mut info = Reader {
-        left: Reader { left: info }.der(0x30)?,
-    };
-    let algorithm = Reader {
-        left: info.der(0x30)?,
-    }
-    .der(0x06)?;
+    let mut info = Reader(Reader(info).der(0x30)?);
+    let algorithm = Reader(info.der(0x30)?).der(0x06)?;
     if algorithm != PROTECTION {
         return Err(ParseError::Unsupported("the encryption of the key".into()));
     }
@@ -100,22 +90,20 @@ fn unprotect(info: &[u8], password: &[u8]) -> Result<Vec<u8>, ParseError> {
     let mut block = salt.to_vec();
     let mut key = Vec::with_capacity(cipher.len());
     for chunk in cipher.chunks(DIGEST_BYTES) {
-        block = Sha1::new()
-            .chain_update(password)
-            .chain_update(&block)
-            .finalize()
-            .to_vec();
+        block = sha1(&[password, &block]).to_vec();
         key.extend(chunk.iter().zip(&block).map(|(byte, mask)| byte ^ mask));
     }
-    if Sha1::new()
-        .chain_update(password)
-        .chain_update(&key)
-        .finalize()[..]
-        != *check
-    {
+    if sha1(&[password, &key]) != *check {
         return Err(ParseError::Password);
     }
     Ok(key)
+}
+
+/// The SHA-1 of the concatenated parts.
+fn sha1(parts: &[&[u8]]) -> [u8; DIGEST_BYTES] {
+    let mut hasher = Sha1::new();
+    parts.iter().for_each(|part| hasher.update(part));
+    hasher.finalize().into()
 }
 
 fn utf16(text: &str) -> Vec<u8> {
@@ -127,39 +115,32 @@ fn short() -> ParseError {
 }
 
 /// The bytes that were not read yet.
-struct Reader<'a> {
-    left: &'a [u8],
-}
+struct Reader<'a>(&'a [u8]);
 
 // === impl Reader ===
 
 impl<'a> Reader<'a> {
     fn take(&mut self, count: usize) -> Result<&'a [u8], ParseError> {
-        let (taken, left) = self.left.split_at_checked(count).ok_or_else(short)?;
-        self.left = left;
+        let (taken, left) = self.0.split_at_checked(count).ok_or_else(short)?;
+        self.0 = left;
         Ok(taken)
     }
 
-    fn int(&mut self) -> Result<u32, ParseError> {
-        Ok(self
-            .take(4)?
-            .iter()
-            .fold(0, |value, byte| value << 8 | u32::from(*byte)))
+    /// Reads a big-endian number of up to four bytes.
+    fn number(&mut self, bytes: usize) -> Result<usize, ParseError> {
+        let digits = self.take(bytes)?.iter();
+        Ok(digits.fold(0, |value, byte| value << 8 | usize::from(*byte)))
     }
 
-    fn int_bytes(&mut self) -> Result<&'a [u8], ParseError> {
-        let count = self.int()? as usize;
+    /// Reads bytes that are preceded by their number, which takes `length_bytes`.
+    fn counted(&mut self, length_bytes: usize) -> Result<&'a [u8], ParseError> {
+        let count = self.number(length_bytes)?;
         self.take(count)
     }
 
-    fn short_bytes(&mut self) -> Result<&'a [u8], ParseError> {
-        let count = self.take(2)?;
-        self.take(usize::from(count[0]) << 8 | usize::from(count[1]))
-    }
-
-    fn certificate(&mut self, version: u32) -> Result<CertificateDer<'static>, ParseError> {
+    fn certificate(&mut self, version: usize) -> Result<CertificateDer<'static>, ParseError> {
         if version == 2 {
-            let kind = self.short_bytes()?;
+            let kind = self.counted(2)?;
             if kind != b"X.509" {
                 let kind = String::from_utf8_lossy(kind).into_owned();
                 return Err(ParseError::Unsupported(format!(
@@ -167,11 +148,11 @@ impl<'a> Reader<'a> {
                 )));
             }
         }
-        Ok(CertificateDer::from(self.int_bytes()?.to_vec()))
+        Ok(CertificateDer::from(self.counted(4)?.to_vec()))
     }
 
-    fn chain(&mut self, version: u32) -> Result<Vec<CertificateDer<'static>>, ParseError> {
-        let count = self.int()? as usize;
+    fn chain(&mut self, version: usize) -> Result<Vec<CertificateDer<'static>>, ParseError> {
+        let count = self.number(4)?;
         if count > CHAIN_MAX {
             return Err(ParseError::Format(format!(
                 "a key has more than {CHAIN_MAX} certificates"
@@ -190,12 +171,7 @@ impl<'a> Reader<'a> {
         }
         let count = match head[1] {
             short @ ..=0x7f => usize::from(short),
-            long @ 0x81..=0x84 => {
-                let digits = self.take(usize::from(long & 0x7f))?;
-                digits
-                    .iter()
-                    .fold(0, |value, byte| value << 8 | usize::from(*byte))
-            }
+            long @ 0x81..=0x84 => self.number(usize::from(long & 0x7f))?,
             _ => {
                 return Err(ParseError::Format(
                     "the key is damaged (wrong length in DER)".into(),

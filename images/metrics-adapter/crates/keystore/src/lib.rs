@@ -164,13 +164,8 @@ impl Store {
         let contents = self.load()?;
         let mut trusted = contents.trusted;
         for entry in contents.keys {
-            trusted.extend(
-                entry
-                    .chain
-                    .into_iter()
-                    .next()
-                    .filter(|own| !trusted.contains(own)),
-            );
+            let own = entry.chain.into_iter().next();
+            trusted.extend(own.filter(|own| !trusted.contains(own)));
         }
         if trusted.is_empty() {
             return Err(KeystoreError::NoTrusted(self.path.clone()));

@@ -66,13 +66,12 @@ impl TlsOptions {
     /// without a trust store.
     pub fn server(&self) -> Result<ServerConfig, KeystoreError> {
         let setup = self.setup()?;
-        let store = self
-            .key_store
-            .as_ref()
-            .ok_or_else(|| KeystoreError::NoKey {
+        let Some(store) = &self.key_store else {
+            return Err(KeystoreError::NoKey {
                 path: "key store".into(),
                 alias: self.alias.clone(),
-            })?;
+            });
+        };
         let identity = store.key(self.alias.as_deref())?.into();
         if !self.mutual {
             return Ok(setup.server(identity)?);

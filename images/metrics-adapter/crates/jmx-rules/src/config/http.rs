@@ -102,14 +102,10 @@ fn tls(keys: ServerSslKeys, at: &Field<'_>, env: &dyn Environment) -> Result<Htt
     let key_store = store(keys.key_store, at, "keyStore", env)?.ok_or_else(|| {
         at.error("keyStore is missing: expected a mapping with filename and password")
     })?;
-    let alias = match keys.certificate {
-        Some(certificate) => required(certificate.alias, &at.at("certificate"), "alias")?,
-        None => {
-            return Err(at.error(
-                "certificate.alias is missing: expected the name of a key in the key store",
-            ));
-        }
-    };
+    let certificate = keys.certificate.ok_or_else(|| {
+        at.error("certificate.alias is missing: expected the name of a key in the key store")
+    })?;
+    let alias = required(certificate.alias, &at.at("certificate"), "alias")?;
     let mutual = keys.mutual_tls;
     // A trust store that is not needed is not read.
     let trust_store = if mutual {
@@ -124,26 +120,21 @@ fn tls(keys: ServerSslKeys, at: &Field<'_>, env: &dyn Environment) -> Result<Htt
             "trustStore is missing: mutualTLS needs it to check the certificates of clients",
         ));
     }
-    let protocols = words(&keys.protocols);
-    let ciphers = words(&keys.ciphers);
     Ok(HttpTls {
         key_store,
         alias,
         trust_store,
         mutual,
-        protocols,
-        ciphers,
+        protocols: words(&keys.protocols),
+        ciphers: words(&keys.ciphers),
     })
 }
 
 fn basic(at: &Field<'_>, env: &dyn Environment) -> Result<User, ConfigError> {
-    let UserKeys {
-        username,
-        algorithm,
-    } = at.deserialize()?;
-    let username = required(username, at, "username")?;
+    let user: UserKeys = at.deserialize()?;
+    let username = required(user.username, at, "username")?;
     let name = resolved(Some(username), &at.at("username"), env)?.unwrap_or_default();
-    if algorithm.eq_ignore_ascii_case("plaintext") {
+    if user.algorithm.eq_ignore_ascii_case("plaintext") {
         let PasswordKeys { password } = at.deserialize()?;
         let password = required(password, at, "password")?;
         let password = secret(Some(password), at, env)?.unwrap_or_default();
@@ -153,7 +144,7 @@ fn basic(at: &Field<'_>, env: &dyn Environment) -> Result<User, ConfigError> {
         });
     }
 
-    let algorithm = Algorithm::parse(&algorithm).ok_or_else(|| {
+    let algorithm = Algorithm::parse(&user.algorithm).ok_or_else(|| {
         let expected = "plaintext, SHA-1, SHA-256, SHA-512 or PBKDF2WithHmacSHA…";
         at.at("algorithm").invalid_value(expected)
     })?;

@@ -1,9 +1,8 @@
 //! `rules` and `metricCustomizers`.
 
-use settings::ConfigError;
-use settings::Field;
+use jmx::{AttributeInfo, Number, Value};
 use settings::values::Entries;
-use settings::yaml::Value;
+use settings::{ConfigError, Field, yaml};
 
 use super::keys::{CustomizerKeys, ExtraMetricKeys, RuleKeys};
 
@@ -54,30 +53,8 @@ pub struct MetricCustomizer {
     /// `mbeanFilter.properties`: all of these must be among those of the bean.
     pub properties: Vec<(String, String)>,
     pub attributes_as_labels: Vec<String>,
-    pub extra_metrics: Vec<ExtraMetric>,
-}
-
-/// A metric that no bean has.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ExtraMetric {
-    /// Taken for the name of an attribute.
-    pub name: String,
-    /// Taken for its value.
-    pub value: ExtraValue,
-    /// Taken for its description.
-    pub description: Option<String>,
-}
-
-/// The value of a metric that no bean has.
-#[derive(Clone, Debug, PartialEq)]
-pub enum ExtraValue {
-    /// A whole number.
-    Integer(i64),
-    /// Another number.
-    Double(f64),
-    /// A truth value.
-    Boolean(bool),
-    Text(String),
+    /// `extraMetrics`, as attributes that are added to the bean.
+    pub extra_metrics: Vec<(AttributeInfo, Value)>,
 }
 
 /// Reads `rules`.
@@ -157,22 +134,20 @@ fn customizer(at: &Field<'_>) -> Result<MetricCustomizer, ConfigError> {
             "found neither attributesAsLabels nor extraMetrics: expected at least one of them";
         return Err(at.error(message));
     }
-    let extra_metrics = match keys.extra_metrics {
+    let entries = match keys.extra_metrics {
         Some(list) => list.field(at).items()?,
         None => Vec::new(),
     };
+    let extra_metrics = entries.iter().map(extra_metric);
     Ok(MetricCustomizer {
         domain,
         properties: sorted(filter.properties),
         attributes_as_labels: keys.attributes_as_labels.unwrap_or_default(),
-        extra_metrics: extra_metrics
-            .iter()
-            .map(extra_metric)
-            .collect::<Result<_, _>>()?,
+        extra_metrics: extra_metrics.collect::<Result<_, _>>()?,
     })
 }
 
-fn extra_metric(at: &Field<'_>) -> Result<ExtraMetric, ConfigError> {
+fn extra_metric(at: &Field<'_>) -> Result<(AttributeInfo, Value), ConfigError> {
     let keys: ExtraMetricKeys = at.deserialize()?;
     let name = keys
         .name
@@ -182,23 +157,25 @@ fn extra_metric(at: &Field<'_>) -> Result<ExtraMetric, ConfigError> {
         .map(|value| value.field(at))
         .ok_or_else(|| at.error("value is missing: expected the value of the extra metric"))?;
     let value = match &value.node().value {
-        Value::Scalar { text, plain: true } => match text.as_str() {
-            "true" => ExtraValue::Boolean(true),
-            "false" => ExtraValue::Boolean(false),
+        yaml::Value::Scalar { text, plain: true } => match text.as_str() {
+            "true" => Value::Boolean(true),
+            "false" => Value::Boolean(false),
             _ => match (text.parse(), text.parse()) {
-                (Ok(value), _) => ExtraValue::Integer(value),
-                (_, Ok(value)) if text.contains('.') => ExtraValue::Double(value),
-                _ => ExtraValue::Text(text.clone()),
+                (Ok(value), _) => Value::Number(Number::Integer(value)),
+                (_, Ok(value)) if text.contains('.') => Value::Number(Number::Double(value)),
+                _ => Value::Text(text.clone()),
             },
         },
-        Value::Scalar { text, .. } => ExtraValue::Text(text.clone()),
+        yaml::Value::Scalar { text, .. } => Value::Text(text.clone()),
         _ => return Err(value.invalid_value("a number, true, false or a text")),
     };
-    Ok(ExtraMetric {
+    let info = AttributeInfo {
         name,
-        value,
-        description: keys.description,
-    })
+        declared: String::new(),
+        description: keys.description.unwrap_or_default(),
+        readable: true,
+    };
+    Ok((info, value))
 }
 
 // === impl RuleConfig ===

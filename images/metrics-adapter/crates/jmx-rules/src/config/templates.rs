@@ -18,23 +18,19 @@ pub(crate) struct Templates {
 
 impl Templates {
     pub(crate) fn new(config: &RuleConfig, pattern: Option<&Pattern>) -> Result<Self, String> {
-        let named = |key: &'static str| move |what: String| format!("{key}: {what}");
-        let parse = |key: &'static str, text: &Option<String>| {
-            let text = text.as_deref();
-            text.map(|text| Template::parse(text, pattern))
-                .transpose()
-                .map_err(named(key))
+        let parse = |key: &str, text: &str| {
+            Template::parse(text, pattern).map_err(|what| format!("{key}: {what}"))
         };
+        let optional = |key, text: Option<&str>| text.map(|text| parse(key, text)).transpose();
         let mut all = Self {
-            name: parse("name", &config.name)?,
-            value: parse("value", &config.value)?,
-            help: parse("help", &config.help)?,
+            name: optional("name", config.name.as_deref())?,
+            value: optional("value", config.value.as_deref())?,
+            help: optional("help", config.help.as_deref())?,
             ..Self::default()
         };
         for (name, value) in &config.labels {
-            let name = Template::parse(name, pattern).map_err(named("labels"))?;
-            let value = Template::parse(value, pattern).map_err(named("labels"))?;
-            all.labels.push((name, value));
+            let label = (parse("labels", name)?, parse("labels", value)?);
+            all.labels.push(label);
         }
         all.uses_whole = all.any(Template::uses_whole);
         all.uses_groups = all.any(Template::uses_groups);

@@ -92,8 +92,11 @@ jvmMetrics: true
     assert_eq!(customizer.domain, "a");
     assert_eq!(customizer.properties, [("type".to_owned(), "Z".to_owned())]);
     assert_eq!(customizer.attributes_as_labels, ["Mode"]);
-    assert_eq!(customizer.extra_metrics[0].value, ExtraValue::Integer(1));
-    assert_eq!(customizer.extra_metrics[1].value, ExtraValue::Boolean(true));
+    assert_eq!(
+        customizer.extra_metrics[0].1,
+        jmx::Value::Number(jmx::Number::Integer(1))
+    );
+    assert_eq!(customizer.extra_metrics[1].1, jmx::Value::Boolean(true));
     let rule = &config.rules[0];
     assert_eq!((rule.line, rule.pattern_line), (27, 27));
     assert_eq!(rule.value.as_deref(), Some("1"));

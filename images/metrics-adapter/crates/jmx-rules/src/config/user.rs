@@ -98,16 +98,6 @@ impl Password {
 
 /// Decodes hexadecimal digits, and ignores colons between them.
 pub(super) fn hex(text: &str) -> Option<Vec<u8>> {
-    let digits: Option<Vec<u8>> = text
-        .chars()
-        .filter(|c| *c != ':')
-        .map(|c| c.to_digit(16).and_then(|digit| u8::try_from(digit).ok()))
-        .collect();
-    let digits = digits.filter(|digits| !digits.is_empty() && digits.len() % 2 == 0)?;
-    Some(
-        digits
-            .chunks_exact(2)
-            .map(|pair| pair[0] << 4 | pair[1])
-            .collect(),
-    )
+    let bytes = hex::decode(text.replace(':', "")).ok()?;
+    (!bytes.is_empty()).then_some(bytes)
 }

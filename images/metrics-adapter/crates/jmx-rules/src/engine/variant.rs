@@ -8,9 +8,11 @@ use crate::prefilter::{Prefilter, Scan};
 
 /// Replaces the value in the text that a rule with `cache` is compared with.
 const CACHED_VALUE: &str = "<cache>";
+/// More patterns than a file can have.
+const ALL_PATTERNS: usize = 1 << 14;
 
 /// The match string and prefilter that all rules with the same `attrNameSnakeCase` and `cache` share.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Variant {
     pub(super) snake: bool,
     pub(super) cache: bool,
@@ -25,19 +27,6 @@ pub(super) struct Variant {
 // === impl Variant ===
 
 impl Variant {
-    pub(super) fn new(snake: bool, cache: bool) -> Self {
-        let scan = Scan::default();
-        Self {
-            snake,
-            cache,
-            prefilter: None,
-            text: String::new(),
-            split: 0,
-            one_line: true,
-            scan,
-        }
-    }
-
     /// Writes the match string.
     pub(super) fn write(&mut self, bean: &BeanText, place: &ScalarPath<'_>, scalar: Scalar<'_>) {
         let text = &mut self.text;
@@ -71,12 +60,7 @@ impl Variant {
             Some(prefilter) => {
                 prefilter.scan(&self.text, self.split, for_any_value, &mut self.scan)
             }
-            None => {
-                const ALL: usize = 1 << 14;
-                self.scan.found.fill(ALL);
-                self.scan.found_in_prefix.clear(ALL);
-                self.scan.value_dependent.fill(ALL);
-            }
+            None => self.scan.assume_all(ALL_PATTERNS),
         }
     }
 }

@@ -8,7 +8,6 @@ pub(super) struct Source {
     pub(super) bean: &'static str,
     pub(super) attribute: &'static str,
     pub(super) name: &'static str,
-    pub(super) kind: Kind,
     /// How many units of the attribute are one unit of the metric.
     pub(super) divisor: f64,
     pub(super) help: &'static str,
@@ -26,12 +25,24 @@ pub(super) struct Usage {
     pub(super) place: &'static str,
 }
 
+// === impl Source ===
+
+impl Source {
+    /// The type of the metric, which follows from the suffix of its name by the conventions of Prometheus.
+    pub(super) fn kind(&self) -> Kind {
+        match self.name.rsplit('_').next() {
+            Some("total") => Kind::Counter,
+            Some("count" | "sum") => Kind::Summary,
+            _ => Kind::Gauge,
+        }
+    }
+}
+
 pub(super) const SOURCES: &[Source] = &[
     Source {
         bean: "ClassLoading",
         attribute: "LoadedClassCount",
         name: "jvm_classes_currently_loaded",
-        kind: Kind::Gauge,
         divisor: 1.0,
         help: "Classes that the JVM has loaded and not unloaded",
     },
@@ -39,7 +50,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "ClassLoading",
         attribute: "TotalLoadedClassCount",
         name: "jvm_classes_loaded_total",
-        kind: Kind::Counter,
         divisor: 1.0,
         help: "Classes that the JVM has loaded since it started",
     },
@@ -47,7 +57,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "ClassLoading",
         attribute: "UnloadedClassCount",
         name: "jvm_classes_unloaded_total",
-        kind: Kind::Counter,
         divisor: 1.0,
         help: "Classes that the JVM has unloaded since it started",
     },
@@ -55,7 +64,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "Compilation",
         attribute: "TotalCompilationTime",
         name: "jvm_compilation_time_seconds_total",
-        kind: Kind::Counter,
         divisor: 1e3,
         help: "Time that the JVM has spent on compiling bytecode, in seconds",
     },
@@ -63,7 +71,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "Threading",
         attribute: "ThreadCount",
         name: "jvm_threads_current",
-        kind: Kind::Gauge,
         divisor: 1.0,
         help: "Live threads of the JVM, daemon threads included",
     },
@@ -71,7 +78,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "Threading",
         attribute: "DaemonThreadCount",
         name: "jvm_threads_daemon",
-        kind: Kind::Gauge,
         divisor: 1.0,
         help: "Live daemon threads of the JVM",
     },
@@ -79,7 +85,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "Threading",
         attribute: "PeakThreadCount",
         name: "jvm_threads_peak",
-        kind: Kind::Gauge,
         divisor: 1.0,
         help: "Highest number of live threads since the JVM started",
     },
@@ -87,7 +92,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "Threading",
         attribute: "TotalStartedThreadCount",
         name: "jvm_threads_started_total",
-        kind: Kind::Counter,
         divisor: 1.0,
         help: "Threads that were started since the JVM started",
     },
@@ -95,7 +99,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "Memory",
         attribute: "ObjectPendingFinalizationCount",
         name: "jvm_memory_objects_pending_finalization",
-        kind: Kind::Gauge,
         divisor: 1.0,
         help: "Objects that wait until their finalizer runs",
     },
@@ -103,7 +106,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "GarbageCollector",
         attribute: "CollectionCount",
         name: "jvm_gc_collection_seconds_count",
-        kind: Kind::Summary,
         divisor: 1.0,
         help: "Number of garbage collections (_count) and the seconds spent on them (_sum), by collector",
     },
@@ -111,7 +113,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "GarbageCollector",
         attribute: "CollectionTime",
         name: "jvm_gc_collection_seconds_sum",
-        kind: Kind::Summary,
         divisor: 1e3,
         help: "Number of garbage collections (_count) and the seconds spent on them (_sum), by collector",
     },
@@ -119,7 +120,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "BufferPool",
         attribute: "MemoryUsed",
         name: "jvm_buffer_pool_used_bytes",
-        kind: Kind::Gauge,
         divisor: 1.0,
         help: "Memory that the JVM uses for this buffer pool, in bytes",
     },
@@ -127,7 +127,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "BufferPool",
         attribute: "TotalCapacity",
         name: "jvm_buffer_pool_capacity_bytes",
-        kind: Kind::Gauge,
         divisor: 1.0,
         help: "Total capacity of the buffers in this pool, in bytes",
     },
@@ -135,7 +134,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "BufferPool",
         attribute: "Count",
         name: "jvm_buffer_pool_used_buffers",
-        kind: Kind::Gauge,
         divisor: 1.0,
         help: "Buffers in this buffer pool",
     },
@@ -143,7 +141,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "OperatingSystem",
         attribute: "ProcessCpuTime",
         name: "process_cpu_seconds_total",
-        kind: Kind::Counter,
         divisor: 1e9,
         help: "CPU time of the JVM process in user and system mode, in seconds",
     },
@@ -151,7 +148,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "OperatingSystem",
         attribute: "OpenFileDescriptorCount",
         name: "process_open_fds",
-        kind: Kind::Gauge,
         divisor: 1.0,
         help: "Open file descriptors of the JVM process",
     },
@@ -159,7 +155,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "OperatingSystem",
         attribute: "MaxFileDescriptorCount",
         name: "process_max_fds",
-        kind: Kind::Gauge,
         divisor: 1.0,
         help: "Limit on open file descriptors of the JVM process",
     },
@@ -167,7 +162,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "OperatingSystem",
         attribute: "CommittedVirtualMemorySize",
         name: "process_virtual_memory_bytes",
-        kind: Kind::Gauge,
         divisor: 1.0,
         help: "Virtual memory of the JVM process, in bytes",
     },
@@ -175,7 +169,6 @@ pub(super) const SOURCES: &[Source] = &[
         bean: "Runtime",
         attribute: "StartTime",
         name: "process_start_time_seconds",
-        kind: Kind::Gauge,
         divisor: 1e3,
         help: "Start time of the JVM, in seconds since 1970",
     },

@@ -152,7 +152,8 @@ impl Writer<'_> {
                     continue;
                 }
                 '(' => {
-                    piece = self.group()?;
+                    self.group()?;
+                    piece = None;
                     self.dots_from = None;
                     continue;
                 }
@@ -229,10 +230,7 @@ impl Writer<'_> {
                 "`{` begins a repetition such as `{2,3}`; write `\\{` for the character itself",
             );
         };
-        let (least, most) = match inner.split_once(',') {
-            None => (inner, inner),
-            Some((least, most)) => (least, most),
-        };
+        let (least, most) = inner.split_once(',').unwrap_or((inner, inner));
         let number = |text: &str| {
             text.parse::<u32>()
                 .ok()
@@ -243,11 +241,8 @@ impl Writer<'_> {
             (Some(least), most) => number(most).is_some_and(|most| most >= least),
             (None, _) => false,
         };
-        if !fits
-            || !inner
-                .bytes()
-                .all(|byte| byte.is_ascii_digit() || byte == b',')
-        {
+        let is_numeric = |byte: u8| byte.is_ascii_digit() || byte == b',';
+        if !fits || !inner.bytes().all(is_numeric) {
             return syntax(format!(
                 "invalid repetition `{{{inner}}}`: expected `{{2}}` or `{{2,3}}`, with numbers \
                  up to {REPEAT_MAX}"
@@ -258,8 +253,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Begins a group. Returns `None` for a group that only sets flags.
-    fn group(&mut self) -> Result<Option<usize>, RewriteError> {
+    /// Begins a group, or sets flags.
+    fn group(&mut self) -> Result<(), RewriteError> {
         if self.open.len() >= DEPTH_MAX {
             return syntax(format!("groups are nested more than {DEPTH_MAX} deep"));
         }
@@ -288,7 +283,7 @@ impl Writer<'_> {
             flags,
             dropped,
         });
-        Ok(None)
+        Ok(())
     }
 
     fn atomic(&mut self) -> Result<(), RewriteError> {
@@ -338,7 +333,7 @@ impl Writer<'_> {
     }
 
     /// `(?flags)` or `(?flags:`.
-    fn flag_group(&mut self, before: Flags) -> Result<Option<usize>, RewriteError> {
+    fn flag_group(&mut self, before: Flags) -> Result<(), RewriteError> {
         let mut on = true;
         let mut passed = String::new();
         let mut passed_off = String::new();
@@ -348,13 +343,8 @@ impl Writer<'_> {
                 Some('s') => self.flags.dot_all = on,
                 Some('d') => self.flags.unix_lines = on,
                 Some('x') => self.flags.comments = on,
-                Some(c @ ('i' | 'm')) => {
-                    if on {
-                        passed.push(c)
-                    } else {
-                        passed_off.push(c)
-                    }
-                }
+                Some(c @ ('i' | 'm')) if on => passed.push(c),
+                Some(c @ ('i' | 'm')) => passed_off.push(c),
                 // Case is that of Unicode anyway.
                 Some('u') => {}
                 Some(end @ (')' | ':')) => {
@@ -375,7 +365,7 @@ impl Writer<'_> {
                             dropped: false,
                         });
                     }
-                    return Ok(None);
+                    return Ok(());
                 }
                 Some(c) => return syntax(format!("`(?{c}` is not a supported flag or group")),
                 None => return syntax("a group is not closed: `)` is missing"),

@@ -8,8 +8,7 @@ use hashbrown::{HashMap, HashSet};
 use crate::budget::Budget;
 use crate::config::{Naming, RuleKind};
 use crate::engine::Engine;
-use crate::flatten::short;
-use crate::flatten::{BeanText, Scalar};
+use crate::flatten::{BeanText, Scalar, short};
 
 /// A series that a rule produces: everything about a sample except the attribute's value.
 #[derive(Debug)]
@@ -164,10 +163,8 @@ fn family(
     };
     let mut help = first.help();
     engine.cut(&mut help);
-    if !budget
-        .page
-        .take(size_of::<Family>() + name.len() + help.len())
-    {
+    let bytes = size_of::<Family>() + name.len() + help.len();
+    if !budget.page.take(bytes) {
         return None;
     }
     let mut labels = HashSet::with_capacity(if samples.len() > 1 { samples.len() } else { 0 });

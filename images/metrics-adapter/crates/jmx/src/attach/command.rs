@@ -60,10 +60,7 @@ pub(super) fn execute(
     let mut chunk = [0; 4096];
     loop {
         if Instant::now() >= deadline {
-            return Err(AttachError::Deadline {
-                pid,
-                what: "respond",
-            });
+            return Err(failed(ErrorKind::TimedOut.into()));
         }
         stream
             .set_read_timeout(Some(time_left(deadline)))

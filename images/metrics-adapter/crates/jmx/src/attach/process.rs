@@ -23,10 +23,8 @@ const SIGQUIT_BIT: u64 = 1 << 2;
 pub(super) struct Process {
     /// Process id in the namespace of this process.
     pub(super) pid: i32,
-    /// Process id in the namespace of the JVM.
-    pub(super) inner_pid: i32,
-    pub(super) uid: u32,
-    pub(super) gid: u32,
+    /// The status at the time when the process was found.
+    pub(super) status: Status,
     fd: OwnedFd,
 }
 
@@ -35,6 +33,7 @@ pub(super) struct Process {
 pub(super) struct Status {
     pub(super) uid: u32,
     pub(super) gid: u32,
+    /// Process id in the namespace of the JVM.
     pub(super) inner_pid: i32,
     pub(super) catches_sigquit: bool,
 }
@@ -92,13 +91,7 @@ impl Process {
         if !runs_hotspot(pid)? {
             return Err(AttachError::NotHotSpot(pid));
         }
-        Ok(Self {
-            pid,
-            inner_pid: status.inner_pid,
-            uid: status.uid,
-            gid: status.gid,
-            fd,
-        })
+        Ok(Self { pid, status, fd })
     }
 
     /// Sends SIGQUIT, unless that would terminate the process.

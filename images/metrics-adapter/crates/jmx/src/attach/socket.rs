@@ -25,37 +25,32 @@ pub(super) fn open(
     backoff: &mut SignalBackoff,
     deadline: Instant,
 ) -> Result<UnixStream, AttachError> {
-    let path = process.path(&format!("root/tmp/.java_pid{}", process.inner_pid));
+    let path = process.path(&format!("root/tmp/.java_pid{}", process.status.inner_pid));
+    let unusable = |what| AttachError::Socket {
+        path: path.clone(),
+        what,
+    };
     if !exists(&path)? {
         request_socket(process, &path, backoff, deadline)?;
     }
-    check(process, &path)?;
+    check(process, &path).map_err(unusable)?;
     let pid = process.pid;
-    let failed = |source| AttachError::Io {
-        pid,
-        doing: "connecting to the JVM failed",
-        source,
-    };
     let stream = connect(pid, &path, deadline)?;
     // The socket file may have been replaced in the meantime, so the peer must be the JVM itself.
-    let peer = getsockopt(&stream, sockopt::PeerCredentials).map_err(|it| failed(it.into()))?;
+    let peer = getsockopt(&stream, sockopt::PeerCredentials)
+        .map_err(|error| connect_error(pid, error.into()))?;
     if peer.pid() != pid {
-        let what = format!(
+        return Err(unusable(format!(
             "process {} listens on this socket instead of the JVM {pid}",
             peer.pid()
-        );
-        return Err(AttachError::Socket { path, what });
+        )));
     }
     Ok(stream)
 }
 
 /// Connects, and waits for room in the queue of a JVM that is busy or stopped.
 pub(super) fn connect(pid: i32, path: &Path, deadline: Instant) -> Result<UnixStream, AttachError> {
-    let failed = |source| AttachError::Io {
-        pid,
-        doing: "connecting to the JVM failed",
-        source,
-    };
+    let failed = |source| connect_error(pid, source);
     let address = SockAddr::unix(path).map_err(failed)?;
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None).map_err(failed)?;
     // A blocking connect would have no timeout.
@@ -65,16 +60,19 @@ pub(super) fn connect(pid: i32, path: &Path, deadline: Instant) -> Result<UnixSt
             ErrorKind::Interrupted => {}
             ErrorKind::WouldBlock if Instant::now() < deadline => pause(),
             ErrorKind::WouldBlock => {
-                return Err(AttachError::Deadline {
-                    pid,
-                    what: "accept a connection",
-                });
+                let what = "accept a connection";
+                return Err(AttachError::Deadline { pid, what });
             }
             _ => return Err(failed(error)),
         }
     }
     socket.set_nonblocking(false).map_err(failed)?;
     Ok(OwnedFd::from(socket).into())
+}
+
+fn connect_error(pid: i32, source: std::io::Error) -> AttachError {
+    let doing = "connecting to the JVM failed";
+    AttachError::Io { pid, doing, source }
 }
 
 /// Signals the JVM to open its socket, and waits for the socket.
@@ -133,29 +131,20 @@ fn exists(path: &Path) -> Result<bool, AttachError> {
 }
 
 /// Other users can also write to the temporary directory, so the socket must belong to the JVM.
-fn check(process: &Process, path: &Path) -> Result<(), AttachError> {
-    let wrong = |what: String| {
-        Err(AttachError::Socket {
-            path: path.to_owned(),
-            what,
-        })
-    };
-    let metadata = match path.symlink_metadata() {
-        Ok(metadata) => metadata,
-        Err(error) => return wrong(error.to_string()),
-    };
+fn check(process: &Process, path: &Path) -> Result<(), String> {
+    let metadata = path.symlink_metadata().map_err(|error| error.to_string())?;
     if !metadata.file_type().is_socket() {
-        return wrong("expected the socket of a JVM, found another file".into());
+        return Err("expected the socket of a JVM, found another file".into());
     }
-    if metadata.uid() != process.uid {
-        return wrong(format!(
+    if metadata.uid() != process.status.uid {
+        return Err(format!(
             "the socket belongs to user {}, and the JVM to user {}",
             metadata.uid(),
-            process.uid
+            process.status.uid
         ));
     }
     if metadata.mode() & 0o066 != 0 {
-        return wrong(format!(
+        return Err(format!(
             "the socket is open to other users (mode {:o})",
             metadata.mode() & 0o777
         ));
@@ -173,7 +162,7 @@ struct TriggerFile {
 impl TriggerFile {
     /// In its working directory, or, where that cannot be written to, in its temporary directory.
     fn put(process: &Process) -> Result<Self, AttachError> {
-        let name = format!(".attach_pid{}", process.inner_pid);
+        let name = format!(".attach_pid{}", process.status.inner_pid);
         let first = process.path(&format!("cwd/{name}"));
         Self::create(process, first)
             .or_else(|_| Self::create(process, process.path(&format!("root/tmp/{name}"))))
@@ -197,8 +186,8 @@ impl TriggerFile {
         let file: File = options.open(&path)?;
         let mark = Self { path };
         // JVMs before 11 want the file to be their own, root's is not enough.
-        if file.metadata()?.uid() != process.uid {
-            fchown(&file, Some(process.uid), Some(process.gid))?;
+        if file.metadata()?.uid() != process.status.uid {
+            fchown(&file, Some(process.status.uid), Some(process.status.gid))?;
         }
         Ok(mark)
     }

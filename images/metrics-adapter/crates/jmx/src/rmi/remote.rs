@@ -1,6 +1,6 @@
 //! Where a remote object is: what a stub carries.
 
-use crate::serialization::{Graph, Item, NodeId, Object, View};
+use crate::serialization::{Graph, Item, Limits, NodeId, Object, View, read_object};
 
 use super::ObjectId;
 
@@ -31,6 +31,13 @@ pub enum SocketFactory {
 // === impl Remote ===
 
 impl Remote {
+    /// Finds the reference in the serialized stub of an address.
+    pub(crate) fn from_serialized(stub: &[u8]) -> Result<Self, String> {
+        let (graph, root) = read_object(stub, &Limits::default())
+            .map_err(|error| format!("the stub in the address cannot be read: {error}"))?;
+        Self::from_stub(&graph, root)
+    }
+
     /// Finds the reference in a stub: a generated stub, or a proxy whose handler has it.
     ///
     /// # Errors
@@ -78,12 +85,8 @@ impl Remote {
 /// then an unused boolean.
 fn reference(bytes: &[u8]) -> Option<(String, u16, ObjectId)> {
     let (kind, rest) = text(bytes)?;
-    let rest = match kind {
-        b"UnicastRef" => rest,
-        b"UnicastRef2" => match rest {
-            [0 | 1, rest @ ..] => rest,
-            _ => return None,
-        },
+    let rest = match (kind, rest) {
+        (b"UnicastRef", rest) | (b"UnicastRef2", [0 | 1, rest @ ..]) => rest,
         _ => return None,
     };
     let (host, rest) = text(rest)?;

@@ -130,7 +130,7 @@ pub(super) struct ArrayNode {
 }
 
 /// A class descriptor.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Class {
     pub(super) name: Span,
     pub(super) flags: u8,
@@ -261,10 +261,8 @@ impl Graph {
             return ("java.lang.Throwable".to_owned(), message.to_owned());
         };
         let class = object.class_name().to_owned();
-        let mut message = self
-            .text(object.node("detailMessage"))
-            .unwrap_or_default()
-            .to_owned();
+        let message_of = |object: Object<'_>| self.text(object.node("detailMessage"));
+        let mut message = message_of(object).unwrap_or_default().to_owned();
         for _ in 0..3 {
             // `RemoteException` has its cause in `detail`, most exceptions of JMX in `exception`.
             let cause = ["detail", "exception", "cause"]
@@ -272,7 +270,7 @@ impl Graph {
                 .filter_map(|field| self.object(object.node(field)))
                 .find(|cause| cause.data.slots != object.data.slots);
             let Some(cause) = cause else { break };
-            let detail = self.text(cause.node("detailMessage")).unwrap_or_default();
+            let detail = message_of(cause).unwrap_or_default();
             message.push_str(&format!(" (cause: {}: {detail})", cause.class_name()));
             object = cause;
         }

@@ -59,6 +59,11 @@ impl<R> Input<R> {
             problem,
         }
     }
+
+    /// Fails because the byte `found` was read instead of the `expected` content.
+    pub(crate) fn unexpected<T>(&self, found: u8, expected: &'static str) -> Result<T, JavaError> {
+        Err(self.error(Problem::Unexpected { found, expected }))
+    }
 }
 
 impl<R: Read> Input<R> {

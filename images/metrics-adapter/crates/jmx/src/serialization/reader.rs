@@ -62,10 +62,10 @@ impl<'a, R: Read> Reader<'a, R> {
     pub fn header(&mut self) -> Result<(), JavaError> {
         match self.input.array::<4>()? {
             HEADER => Ok(()),
-            [found, ..] => self.fail(Problem::Unexpected {
-                found,
-                expected: "a Java serialization stream of version 5",
-            }),
+            [found, ..] => {
+                let expected = "a Java serialization stream of version 5";
+                self.input.unexpected(found, expected)
+            }
         }
     }
 
@@ -76,10 +76,7 @@ impl<'a, R: Read> Reader<'a, R> {
     pub fn block<const N: usize>(&mut self) -> Result<[u8; N], JavaError> {
         let found = self.input.u8()?;
         if found != tag::BLOCKDATA {
-            return self.fail(Problem::Unexpected {
-                found,
-                expected: "a block of data",
-            });
+            return self.input.unexpected(found, "a block of data");
         }
         let Some(rest) = usize::from(self.input.u8()?).checked_sub(N) else {
             return self.fail(Problem::Structure("a block of data is too short"));
@@ -130,10 +127,8 @@ impl<'a, R: Read> Reader<'a, R> {
             tag::ARRAY => self.begin_array(),
             tag::ENUM => {
                 let class = self.non_null_class()?;
-                let id = self.new_node_with_handle(Node::Enum {
-                    class,
-                    name: Span::default(),
-                })?;
+                let name = Span::default();
+                let id = self.new_node_with_handle(Node::Enum { class, name })?;
                 let name = self.string()?;
                 self.graph.nodes[id.0 as usize] = Node::Enum { class, name };
                 Ok(id)
@@ -151,44 +146,30 @@ impl<'a, R: Read> Reader<'a, R> {
                 self.new_node(Node::Class(class))
             }
             tag::EXCEPTION => self.aborted(),
-            found => self.fail(Problem::Unexpected {
-                found,
-                expected: "an object",
-            }),
+            found => self.input.unexpected(found, "an object"),
         }
     }
 
     fn begin_object(&mut self) -> Result<NodeId, JavaError> {
         let class = self.non_null_class()?;
-        let Class {
-            inherited,
-            field_count,
-            flags,
-            ..
-        } = self.graph.classes[class as usize];
+        let descriptor = self.graph.classes[class as usize];
+        let width = (descriptor.inherited + descriptor.field_count) as usize;
         let slots = self.graph.slots.len();
-        self.take_elements((inherited + field_count) as usize)?;
-        self.graph.slots.resize(
-            slots + (inherited + field_count) as usize,
-            Slot::Node(NodeId::NULL),
-        );
+        self.take_elements(width)?;
+        let null = Slot::Node(NodeId::NULL);
+        self.graph.slots.resize(slots + width, null);
         let id = self.new_node_with_handle(Node::Object(ObjectNode {
             class,
             slots: slots as u32,
             first: NONE,
         }))?;
         // An externalizable class also writes the data of its superclasses.
-        let top = if flags & EXTERNALIZABLE != 0 {
+        let top = if descriptor.flags & EXTERNALIZABLE != 0 {
             class
         } else {
             self.part(class, 0)
         };
-        self.push(Frame {
-            node: id.0,
-            class: top,
-            stage: Stage::Fields(0),
-            tail: NONE,
-        })?;
+        self.push(id, top, Stage::Fields(0))?;
         Ok(id)
     }
 
@@ -201,67 +182,57 @@ impl<'a, R: Read> Reader<'a, R> {
         };
         let id = self.new_node_with_handle(Node::Array(array))?;
         let count = self.input.i32()?;
-        if usize::try_from(count).is_ok_and(|count| count <= self.limits.elements) {
-            let count = count as u32;
-            let size = match self.graph.class_name(class).as_bytes() {
-                [b'[', code @ (b'B' | b'J')] => {
-                    let size = if *code == b'J' { 8 } else { 1 };
-                    let bytes = self.bytes(count.saturating_mul(size))?;
-                    self.graph.nodes[id.0 as usize] = Node::Array(ArrayNode { bytes, ..array });
-                    return Ok(id);
-                }
-                [b'[', b'Z'] => 1,
-                [b'[', b'C' | b'S'] => 2,
-                [b'[', b'I' | b'F'] => 4,
-                [b'[', b'D'] => 8,
-                [b'[', b'L' | b'[', ..] => {
-                    let stage = Stage::Elements(count);
-                    self.push(Frame {
-                        node: id.0,
-                        class,
-                        stage,
-                        tail: NONE,
-                    })?;
-                    return Ok(id);
-                }
-                _ => {
-                    return self.fail(Problem::Structure(
-                        "the class of an array is not an array class",
-                    ));
-                }
-            };
-            self.input.skip(u64::from(count) * size)?;
-            Ok(id)
-        } else {
-            self.fail(Problem::Limit("elements of an array"))
+        if !usize::try_from(count).is_ok_and(|count| count <= self.limits.elements) {
+            return self.fail(Problem::Limit("elements of an array"));
         }
+
+        let count = count as u32;
+        let size = match self.graph.class_name(class).as_bytes() {
+            [b'[', code @ (b'B' | b'J')] => {
+                let size = if *code == b'J' { 8 } else { 1 };
+                let bytes = self.bytes(count.saturating_mul(size))?;
+                self.graph.nodes[id.0 as usize] = Node::Array(ArrayNode { bytes, ..array });
+                return Ok(id);
+            }
+            [b'[', b'Z'] => 1,
+            [b'[', b'C' | b'S'] => 2,
+            [b'[', b'I' | b'F'] => 4,
+            [b'[', b'D'] => 8,
+            [b'[', b'L' | b'[', ..] => {
+                self.push(id, class, Stage::Elements(count))?;
+                return Ok(id);
+            }
+            _ => {
+                return self.fail(Problem::Structure(
+                    "the class of an array is not an array class",
+                ));
+            }
+        };
+        self.input.skip(u64::from(count) * size)?;
+        Ok(id)
     }
 
     /// Continues the innermost node until it ends or a nested node begins.
     fn step(&mut self) -> Result<(), JavaError> {
         let top = self.graph.frames.len() - 1;
-        let mut frame = self.graph.frames[top];
+        let frame = self.graph.frames[top];
         match frame.stage {
             Stage::Fields(next) => {
                 let class = self.graph.classes[frame.class as usize];
                 if class.flags & SERIALIZABLE != 0 && next < class.field_count {
                     return self.fields(top, frame, &class, next);
                 }
-                let custom = if class.flags & SERIALIZABLE != 0 {
-                    class.flags & WRITE_METHOD != 0
-                } else if class.flags & EXTERNALIZABLE != 0 {
-                    if class.flags & BLOCK_DATA == 0 {
-                        return self.fail(Problem::Structure(
-                            "a class writes its data in a format whose end cannot be found",
-                        ));
-                    }
-                    true
-                } else {
-                    false
-                };
-                if custom {
-                    frame.stage = Stage::Custom;
-                    self.graph.frames[top] = frame;
+                // No class is both serializable and externalizable.
+                let is_external = class.flags & EXTERNALIZABLE != 0;
+                if is_external && class.flags & BLOCK_DATA == 0 {
+                    let what = "a class writes its data in a format whose end cannot be found";
+                    return self.fail(Problem::Structure(what));
+                }
+
+                let writes_data =
+                    class.flags & SERIALIZABLE != 0 && class.flags & WRITE_METHOD != 0;
+                if is_external || writes_data {
+                    self.graph.frames[top].stage = Stage::Custom;
                 } else {
                     self.next_part(top, frame, class.level);
                 }
@@ -353,13 +324,10 @@ impl<'a, R: Read> Reader<'a, R> {
             tag::BLOCKDATA => u32::from(self.input.u16()? & 0xff),
             tag::BLOCKDATALONG => {
                 self.input.u8()?;
-                match u32::try_from(self.input.i32()?) {
-                    Ok(count) => count,
-                    Err(_) => {
-                        return self
-                            .fail(Problem::Structure("a block of data has a negative length"));
-                    }
-                }
+                let Ok(count) = u32::try_from(self.input.i32()?) else {
+                    return self.fail(Problem::Structure("a block of data has a negative length"));
+                };
+                count
             }
             _ => return self.begin().map(Content::Node),
         };
@@ -414,11 +382,16 @@ impl<'a, R: Read> Reader<'a, R> {
         Ok(())
     }
 
-    fn push(&mut self, frame: Frame) -> Result<(), JavaError> {
+    fn push(&mut self, node: NodeId, class: u32, stage: Stage) -> Result<(), JavaError> {
         if self.graph.frames.len() >= self.limits.depth {
             return self.fail(Problem::Limit("levels of nested objects"));
         }
-        self.graph.frames.push(frame);
+        self.graph.frames.push(Frame {
+            node: node.0,
+            class,
+            stage,
+            tail: NONE,
+        });
         Ok(())
     }
 

@@ -45,11 +45,9 @@ pub(super) fn encode(text: &str, to: &mut Vec<u8>) {
         return;
     }
     for unit in text.encode_utf16() {
-        let [high, middle, low] = [
-            (unit >> 12) as u8,
-            (unit >> 6) as u8 & 0x3f,
-            unit as u8 & 0x3f,
-        ];
+        let high = (unit >> 12) as u8;
+        let middle = (unit >> 6) as u8 & 0x3f;
+        let low = unit as u8 & 0x3f;
         match unit {
             1..=0x7f => to.push(unit as u8),
             0 | 0x80..=0x7ff => to.extend([0xc0 | (unit >> 6) as u8, 0x80 | low]),

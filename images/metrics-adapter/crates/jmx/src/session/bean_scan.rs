@@ -14,12 +14,12 @@ const RECONNECTS_MAX: u32 = 1_000;
 const SKIPS_MAX: u32 = 3;
 
 /// State of the current pass over all beans.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct BeanScan {
-    /// Connections that may still be made.
+    /// Connections that were made.
     reconnects: u32,
-    /// Calls that may still be left out.
-    skips_left: u32,
+    /// Calls that were left out.
+    skips: u32,
     /// The error of a call that was skipped.
     skipped_error: Option<SessionError>,
     /// The call that comes first now has failed with the connection before this one.
@@ -31,16 +31,6 @@ pub(super) struct BeanScan {
 // === impl BeanScan ===
 
 impl BeanScan {
-    pub(super) fn new() -> Self {
-        Self {
-            reconnects: RECONNECTS_MAX,
-            skips_left: SKIPS_MAX,
-            skipped_error: None,
-            retried: false,
-            progress: false,
-        }
-    }
-
     /// A pass without any reply has failed, even if each single failure was tolerated.
     pub(super) fn finish(&mut self) -> Result<(), SessionError> {
         match self.skipped_error.take() {
@@ -77,8 +67,10 @@ impl Session {
             Err(OutOfSync(error)) if progress => self.replace(error, deadline).map(drop),
             // The call failed on the old and on a new connection. Either this call is the reason, or the server is
             // gone.
-            Err(Failed(error)) if retried && error.is_connection() && self.scan.skips_left > 0 => {
-                self.scan.skips_left -= 1;
+            Err(Failed(error))
+                if retried && error.is_connection() && self.scan.skips < SKIPS_MAX =>
+            {
+                self.scan.skips += 1;
                 let error = self.replace(error, deadline)?;
                 skip(SessionError::Protocol(format!(
                     "the JVM closes the connection when this bean is read: {error}"
@@ -106,10 +98,10 @@ impl Session {
         why: SessionError,
         deadline: Instant,
     ) -> Result<SessionError, SessionError> {
-        let Some(reconnects) = self.scan.reconnects.checked_sub(1) else {
+        if self.scan.reconnects == RECONNECTS_MAX {
             return Err(why);
-        };
-        self.scan.reconnects = reconnects;
+        }
+        self.scan.reconnects += 1;
         self.reconnect(deadline)?;
         Ok(why)
     }

@@ -41,19 +41,13 @@ impl Budget {
 
     /// More text, or as many steps of work.
     pub(super) fn bytes(&mut self, bytes: usize) -> Result<(), BudgetExceeded> {
-        match self.bytes.checked_sub(bytes) {
-            Some(left) => {
-                self.bytes = left;
-                Ok(())
-            }
-            None => {
-                *self = Self {
-                    values: 0,
-                    bytes: 0,
-                };
-                Err(BudgetExceeded)
-            }
-        }
+        let Some(left) = self.bytes.checked_sub(bytes) else {
+            self.values = 0;
+            self.bytes = 0;
+            return Err(BudgetExceeded);
+        };
+        self.bytes = left;
+        Ok(())
     }
 
     /// Values made so far.

@@ -31,16 +31,11 @@ pub(super) fn value_within(graph: &Graph, id: NodeId, name: usize, budget: &mut 
         budget,
         types: HashMap::new(),
     };
-    conversion
-        .value(id, DEPTH_MAX, name)
-        .unwrap_or_else(|BudgetExceeded| {
-            Value::Other(
-                graph
-                    .object(id)
-                    .map(|it| it.class_name().to_owned())
-                    .unwrap_or_default(),
-            )
-        })
+    let value = conversion.value(id, DEPTH_MAX, name);
+    value.unwrap_or_else(|BudgetExceeded| {
+        let class = graph.object(id).map_or("", |object| object.class_name());
+        Value::Other(class.to_owned())
+    })
 }
 
 /// An `AttributeList` of a bean whose name has so many bytes.
@@ -344,18 +339,18 @@ fn date(object: Object<'_>) -> Option<Value> {
 
 /// Lists, sets and queues of the platform.
 fn is_collection(class: &str) -> bool {
-    class.strip_prefix("java.util.").is_some_and(|class| {
-        [
-            "List",
-            "Set",
-            "Deque",
-            "Queue",
-            "Vector",
-            "Collection",
-            "Stack",
-        ]
-        .iter()
-        .any(|kind| class.ends_with(kind))
-            || class == "CollSer"
-    })
+    const SUFFIXES: [&str; 7] = [
+        "List",
+        "Set",
+        "Deque",
+        "Queue",
+        "Vector",
+        "Collection",
+        "Stack",
+    ];
+
+    let Some(class) = class.strip_prefix("java.util.") else {
+        return false;
+    };
+    class == "CollSer" || SUFFIXES.iter().any(|suffix| class.ends_with(suffix))
 }

@@ -29,11 +29,11 @@ pub(super) fn names(graph: &Graph, root: NodeId) -> Result<Vec<ObjectName>, Sess
         budget
             .value(name.len())
             .map_err(|BudgetExceeded| too_large_error("names"))?;
-        names.extend(
-            ObjectName::parse(name)
-                .ok()
-                .filter(|name| !name.is_pattern()),
-        );
+        if let Ok(name) = ObjectName::parse(name)
+            && !name.is_pattern()
+        {
+            names.push(name);
+        }
     }
     Ok(names)
 }
@@ -53,22 +53,18 @@ pub(super) fn attributes(graph: &Graph, root: NodeId) -> Result<Vec<AttributeInf
         let Some(attribute) = graph.object(id) else {
             continue;
         };
-        let ids = ["name", "attributeType", "description"].map(|field| attribute.node(field));
-        let length = ids
-            .iter()
-            .map(|id| graph.text(*id).map_or(0, str::len))
-            .sum();
+        let text = |field| graph.text(attribute.node(field)).unwrap_or_default();
+        let name = text("name");
+        let declared = text("attributeType");
+        let description = text("description");
         budget
-            .value(length)
+            .value(name.len() + declared.len() + description.len())
             .map_err(|BudgetExceeded| too_large_error("attributes"))?;
-        let [name, declared, description] =
-            ids.map(|id| graph.text(id).unwrap_or_default().to_owned());
-        let readable = attribute.field("isRead") == Some(Slot::Boolean(true));
         infos.push(AttributeInfo {
-            name,
-            declared,
-            description,
-            readable,
+            name: name.to_owned(),
+            declared: declared.to_owned(),
+            description: description.to_owned(),
+            readable: attribute.field("isRead") == Some(Slot::Boolean(true)),
         });
     }
     Ok(infos)

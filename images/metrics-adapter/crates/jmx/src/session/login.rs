@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use tls::{distrusts, speaks_no_tls};
 
-use crate::rmi::{Connection, LOOKUP, ObjectId, REGISTRY, Remote, SocketFactory};
-use crate::serialization::{self, Graph, JavaError, Limits, NodeId, Problem};
+use crate::rmi::{Connection, LOOKUP, Method, ObjectId, REGISTRY, Remote, SocketFactory};
+use crate::serialization::{self, Graph, JavaError, Limits, Problem};
 
-use super::pipeline::{Pipeline, ServerConnection};
+use super::pipeline::Pipeline;
 use super::stream::Stream;
 use super::{SessionError, Target, methods};
 
@@ -17,16 +17,14 @@ const GREETING_MAX: Duration = Duration::from_secs(30);
 
 /// Connects and logs in; returns the route to the connection object.
 pub(super) fn login(target: &Target, deadline: Instant) -> Result<Pipeline, SessionError> {
-    let mut graph = Graph::default();
-    let (server, reached) = match &target.stub {
-        Some(stub) => (from_bytes(stub)?, None),
+    let mut registry = None;
+    let server = match &target.stub {
+        Some(stub) => Remote::from_serialized(stub).map_err(SessionError::Protocol)?,
         None => {
-            let host = target.host.clone();
-            let port = target.port;
-            let mut reached = dial(target, host, port, target.registry_tls, deadline)?;
+            let tls = target.registry_tls;
+            let pipeline = dial(target, &target.host, target.port, tls, REGISTRY, deadline)?;
             let bound = |out: &mut Vec<u8>| serialization::push_string(&target.bound, out);
-            let server = remote(&mut reached, &REGISTRY, LOOKUP, bound, &mut graph)?;
-            (server, Some(reached))
+            remote(registry.insert(pipeline), LOOKUP, bound)?
         }
     };
     // An attacker may run a registry without TLS. Its replies must not make this client send the password.
@@ -39,54 +37,35 @@ pub(super) fn login(target: &Target, deadline: Instant) -> Result<Pipeline, Sess
                 .to_owned(),
         ));
     }
-    let mut reached = follow(target, &server, reached, deadline)?;
+    let mut pipeline = follow(target, &server, registry, deadline)?;
     let credentials = |out: &mut Vec<u8>| match &target.credentials {
         Some((user, password)) => {
             serialization::push_strings(&[user.as_str(), password.expose()], out)
         }
         None => serialization::push_null(out),
     };
-    let session = remote(
-        &mut reached,
-        &server.object,
-        methods::NEW_CLIENT,
-        credentials,
-        &mut graph,
-    )?;
-    let reached = follow(target, &session, Some(reached), deadline)?;
-    Ok(Pipeline::new(reached, session.object))
-}
-
-fn from_bytes(stub: &[u8]) -> Result<Remote, SessionError> {
-    let (graph, root) = serialization::read_object(stub, &Limits::default()).map_err(|error| {
-        SessionError::Protocol(format!("the stub in the address cannot be read: {error}"))
-    })?;
-    of_graph(&graph, root)
-}
-
-fn of_graph(graph: &Graph, root: NodeId) -> Result<Remote, SessionError> {
-    Remote::from_stub(graph, root).map_err(SessionError::Protocol)
+    let session = remote(&mut pipeline, methods::NEW_CLIENT, credentials)?;
+    follow(target, &session, Some(pipeline), deadline)
 }
 
 /// Calls a method that gives a remote object.
 fn remote(
-    reached: &mut ServerConnection,
-    object: &ObjectId,
-    method: crate::rmi::Method,
+    pipeline: &mut Pipeline,
+    method: Method,
     arguments: impl FnOnce(&mut Vec<u8>),
-    graph: &mut Graph,
 ) -> Result<Remote, SessionError> {
-    let name = reached.name();
+    let name = pipeline.name();
     let failed = |error: JavaError| SessionError::of_stream(error, &name);
-    let connection = &mut reached.connection;
-    arguments(connection.call(object, method));
+    let connection = &mut pipeline.connection;
+    let graph = &mut pipeline.graph;
+    arguments(connection.call(&pipeline.object, method));
     connection.flush().map_err(failed)?;
     let reply = connection.reply(graph, false).map_err(failed)?;
     let root = reply
         .result
         .map_err(|thrown| SessionError::remote(graph.throwable(thrown)))?;
     connection.acknowledge(&reply.id);
-    of_graph(graph, root)
+    Remote::from_stub(graph, root).map_err(SessionError::Protocol)
 }
 
 /// Opens another connection to the server that `like` is connected to.
@@ -95,19 +74,17 @@ pub(super) fn connect_again(
     like: &mut Pipeline,
     deadline: Instant,
 ) -> Result<Pipeline, SessionError> {
-    let reached = &mut like.reached;
-    let tls = reached.connection.stream().is_tls();
-    let reached = dial(target, reached.host.clone(), reached.port, tls, deadline)?;
-    Ok(Pipeline::new(reached, like.object))
+    let tls = like.connection.stream().is_tls();
+    dial(target, &like.host, like.port, tls, like.object, deadline)
 }
 
 /// Reuses the existing connection if it leads to the object, and otherwise opens a new one.
 fn follow(
     target: &Target,
     remote: &Remote,
-    reached: Option<ServerConnection>,
+    existing: Option<Pipeline>,
     deadline: Instant,
-) -> Result<ServerConnection, SessionError> {
+) -> Result<Pipeline, SessionError> {
     let tls = match &remote.factory {
         SocketFactory::Plain => false,
         SocketFactory::Tls => true,
@@ -123,24 +100,26 @@ fn follow(
     } else {
         &target.host
     };
-    if let Some(mut reached) = reached {
-        let connected = reached.connection.stream().is_tls();
-        if reached.port == remote.port && reached.host == *host && connected == tls {
-            return Ok(reached);
+    if let Some(mut existing) = existing {
+        let connected = existing.connection.stream().is_tls();
+        if existing.port == remote.port && existing.host == *host && connected == tls {
+            existing.object = remote.object;
+            return Ok(existing);
         }
         // The acknowledgement is sent at the same time.
-        let _ = reached.connection.flush();
+        let _ = existing.connection.flush();
     }
-    dial(target, host.clone(), remote.port, tls, deadline)
+    dial(target, host, remote.port, tls, remote.object, deadline)
 }
 
 fn dial(
     target: &Target,
-    host: String,
+    host: &str,
     port: u16,
     tls: bool,
+    object: ObjectId,
     deadline: Instant,
-) -> Result<ServerConnection, SessionError> {
+) -> Result<Pipeline, SessionError> {
     let name = format!("{host}:{port}");
     let config = match (tls, &target.tls) {
         (false, _) => None,
@@ -152,22 +131,18 @@ fn dial(
         }
     };
     let greeting_deadline = deadline.min(Instant::now() + GREETING_MAX);
-    let stream = Stream::connect(&host, port, config, greeting_deadline).map_err(|source| {
-        match source.kind() {
-            std::io::ErrorKind::TimedOut | std::io::ErrorKind::WouldBlock => SessionError::Deadline,
-            _ => SessionError::Io {
-                target: name.clone(),
-                source,
-            },
-        }
-    })?;
+    let stream = Stream::connect(host, port, config, greeting_deadline)
+        .map_err(|source| SessionError::of_io(source, &name))?;
     let mut connection =
         Connection::open(stream, Limits::default()).map_err(|error| greeting(error, &name, tls))?;
     connection.stream().set_deadline(deadline);
-    Ok(ServerConnection {
+    Ok(Pipeline {
         connection,
-        host,
+        host: host.to_owned(),
         port,
+        object,
+        graph: Graph::default(),
+        broken: false,
     })
 }
 
@@ -192,10 +167,7 @@ fn greeting(error: JavaError, name: &str, tls: bool) -> SessionError {
                  -Djavax.net.ssl.trustStore=FILE in JAVA_TOOL_OPTIONS"
             );
             let source = std::io::Error::new(error.kind(), what);
-            return SessionError::Io {
-                target: name.to_owned(),
-                source,
-            };
+            return SessionError::of_io(source, name);
         }
         _ => return SessionError::of_stream(error, name),
     };

@@ -2,14 +2,14 @@
 //! sides can hold. Otherwise each side could wait for the other one to read.
 
 use std::collections::VecDeque;
-use std::ops::Range;
-use std::time::Instant;
+use std::io::ErrorKind;
+use std::time::{Duration, Instant};
 
 use crate::rmi::{Connection, Method, ObjectId};
 use crate::serialization::{Graph, JavaError, NodeId, Problem};
 
-use super::SessionError;
 use super::stream::Stream;
+use super::{SessionError, methods};
 
 /// Maximum number of calls in flight.
 const CALLS_MAX: usize = 512;
@@ -19,33 +19,30 @@ const BYTES_MAX: usize = 64 * 1024;
 
 /// Bytes of a JMX call, except for its names.
 const CALL_BYTES: usize = 256;
+/// Time limit for the call that closes a session.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A connection to the server of an object, and how it was reached.
+/// A stream to a remote object, which after the login is the connection object of a session. There may be several: the
+/// server serves each on a thread of its own.
 #[derive(Debug)]
-pub(super) struct ServerConnection {
+pub(super) struct Pipeline {
     pub(super) connection: Connection<Stream>,
     pub(super) host: String,
     pub(super) port: u16,
-}
-
-/// A stream to the connection object of a session. There may be several: the server serves each on a thread of its own.
-#[derive(Debug)]
-pub(super) struct Pipeline {
-    pub(super) reached: ServerConnection,
     pub(super) object: ObjectId,
     pub(super) graph: Graph,
     /// The stream has lost its position in a message, so nothing more can be read.
     pub(super) broken: bool,
 }
 
-/// Calls of one method, each with its index.
-pub(super) struct Calls<'a> {
+/// Calls of one method, one for each item.
+pub(super) struct Calls<'a, T> {
     pub(super) method: Method,
-    pub(super) range: Range<usize>,
+    pub(super) items: &'a [T],
     /// Approximate size of the arguments, in bytes.
-    pub(super) size: &'a dyn Fn(usize) -> usize,
+    pub(super) size: fn(&T) -> usize,
     /// Appends the arguments.
-    pub(super) send: &'a mut dyn FnMut(usize, &mut Vec<u8>),
+    pub(super) send: fn(&T, &mut Vec<u8>),
 }
 
 /// Why some calls got no reply.
@@ -59,27 +56,15 @@ pub(super) enum PipelineError {
     Failed(SessionError),
 }
 
-/// Receives a reply: its index, its graph, and the result or the exception.
-pub(super) type OnReply<'a> = dyn FnMut(usize, &Graph, Result<NodeId, NodeId>) + 'a;
-
-// === impl ServerConnection ===
-
-impl ServerConnection {
-    pub(super) fn name(&self) -> String {
-        format!("{}:{}", self.host, self.port)
-    }
-}
+/// Receives a reply: the item of its call, its graph, and the result or the exception.
+pub(super) type OnReply<'a, T> = dyn FnMut(&T, &Graph, Result<NodeId, NodeId>) + 'a;
 
 // === impl Pipeline ===
 
 impl Pipeline {
-    pub(super) fn new(reached: ServerConnection, object: ObjectId) -> Self {
-        Self {
-            reached,
-            object,
-            graph: Graph::default(),
-            broken: false,
-        }
+    /// The address of the server, for error messages.
+    pub(super) fn name(&self) -> String {
+        format!("{}:{}", self.host, self.port)
     }
 
     /// One call, one reply.
@@ -90,79 +75,71 @@ impl Pipeline {
         arguments: impl FnOnce(&mut Vec<u8>),
     ) -> Result<NodeId, SessionError> {
         self.check()?;
-        let connection = &mut self.reached.connection;
-        connection.stream().set_deadline(deadline);
-        arguments(connection.call(&self.object, method));
-        let reply = connection
+        self.connection.stream().set_deadline(deadline);
+        arguments(self.connection.call(&self.object, method));
+        self.connection
             .flush()
-            .and_then(|()| connection.reply(&mut self.graph, false));
-        match reply {
-            Ok(reply) => reply
-                .result
-                .map_err(|thrown| SessionError::remote(self.graph.throwable(thrown))),
-            Err(error) => Err(self.failed(error)),
-        }
+            .map_err(|error| self.failed(error))?;
+
+        let reply = self.connection.reply(&mut self.graph, false);
+        let result = reply.map_err(|error| self.failed(error))?.result;
+        result.map_err(|thrown| SessionError::remote(self.graph.throwable(thrown)))
     }
 
-    /// Sends the call that closes the session. Returns false if sending fails.
-    pub(super) fn send_close(&mut self, method: Method, deadline: Instant) -> bool {
-        let connection = &mut self.reached.connection;
-        connection.stream().set_deadline(deadline);
-        connection.call(&self.object, method);
-        !self.broken && connection.flush().is_ok()
+    /// Sends the call that closes the session. Returns whether a reply can be expected.
+    pub(super) fn send_close(&mut self) -> bool {
+        if self.broken {
+            return false;
+        }
+        let deadline = Instant::now() + CLOSE_TIMEOUT;
+        self.connection.stream().set_deadline(deadline);
+        self.connection.call(&self.object, methods::CLOSE);
+        self.connection.flush().is_ok()
     }
 
     /// Sends all calls and reads their replies in order.
-    pub(super) fn call_all(
+    pub(super) fn call_all<T>(
         &mut self,
-        calls: Calls<'_>,
+        calls: Calls<'_, T>,
         deadline: Instant,
-        each: &mut OnReply<'_>,
+        each: &mut OnReply<'_, T>,
     ) -> Result<(), PipelineError> {
         self.check().map_err(PipelineError::Failed)?;
-        self.reached.connection.stream().set_deadline(deadline);
-        let Calls {
-            method,
-            range,
-            size,
-            send,
-        } = calls;
-        let mut next = range.start;
+        self.connection.stream().set_deadline(deadline);
+        let mut next = 0;
         let mut in_flight: VecDeque<usize> = VecDeque::with_capacity(CALLS_MAX);
         let mut bytes = 0;
-        for index in range.clone() {
+        for (index, item) in calls.items.iter().enumerate() {
             // Half a window at a time: one system call for many calls.
             if in_flight.len() <= CALLS_MAX / 2 && bytes <= BYTES_MAX / 2 {
-                while next < range.end && in_flight.len() < CALLS_MAX {
-                    let more = size(next) + CALL_BYTES;
+                while next < calls.items.len() && in_flight.len() < CALLS_MAX {
+                    let more = (calls.size)(&calls.items[next]) + CALL_BYTES;
                     if bytes + more > BYTES_MAX && bytes > 0 {
                         break;
                     }
-                    send(next, self.reached.connection.call(&self.object, method));
+                    let out = self.connection.call(&self.object, calls.method);
+                    (calls.send)(&calls.items[next], out);
                     in_flight.push_back(more);
                     bytes += more;
                     next += 1;
                 }
-                if let Err(error) = self.reached.connection.flush() {
+                if let Err(error) = self.connection.flush() {
                     return Err(PipelineError::Failed(self.failed(error)));
                 }
             }
             bytes -= in_flight.pop_front().unwrap_or(0);
-            match self.reached.connection.reply(&mut self.graph, false) {
-                Ok(reply) => {
-                    if let Err(thrown) = reply.result {
-                        let error = SessionError::remote(self.graph.throwable(thrown));
-                        if error.is_connection() {
-                            self.broken = true;
-                            return Err(PipelineError::Failed(error));
-                        }
-                    }
-                    each(index, &self.graph, reply.result);
+            let reply = self.connection.reply(&mut self.graph, false);
+            let result = reply.map_err(|error| self.stopped(error))?.result;
+            if let Err(thrown) = result {
+                let error = SessionError::remote(self.graph.throwable(thrown));
+                if error.is_connection() {
+                    self.broken = true;
+                    return Err(PipelineError::Failed(error));
                 }
-                Err(error) => return Err(self.stopped(error)),
             }
+            each(item, &self.graph, result);
             // Replies that have already arrived can be read without waiting.
-            if Instant::now() >= deadline && index + 1 < range.end {
+            if Instant::now() >= deadline && index + 1 < calls.items.len() {
                 self.broken = true;
                 return Err(PipelineError::Failed(SessionError::Deadline));
             }
@@ -175,7 +152,7 @@ impl Pipeline {
     /// lost.
     fn stopped(&mut self, error: JavaError) -> PipelineError {
         let failed = matches!(error.problem, Problem::Io(_) | Problem::End);
-        let within = self.reached.connection.is_within_reply();
+        let within = self.connection.is_within_reply();
         let error = self.failed(error);
         match (failed, within) {
             (true, _) => PipelineError::Failed(error),
@@ -186,17 +163,14 @@ impl Pipeline {
 
     fn check(&self) -> Result<(), SessionError> {
         if self.broken {
-            let source = std::io::ErrorKind::NotConnected.into();
-            return Err(SessionError::Io {
-                target: self.reached.name(),
-                source,
-            });
+            let source = ErrorKind::NotConnected.into();
+            return Err(SessionError::of_io(source, &self.name()));
         }
         Ok(())
     }
 
     fn failed(&mut self, error: JavaError) -> SessionError {
         self.broken = true;
-        SessionError::of_stream(error, &self.reached.name())
+        SessionError::of_stream(error, &self.name())
     }
 }

@@ -1,14 +1,14 @@
 //! Reads the attributes of many beans, with one call for each bean if possible.
 
 use std::borrow::Cow;
-use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use crate::serialization::{push_null, push_object_name, push_string, push_strings};
+use crate::serialization::{Graph, NodeId, push_null, push_object_name, push_string, push_strings};
 
 use super::budget::{Budget, BudgetExceeded};
 use super::pipeline::{Calls, Pipeline, PipelineError};
 use super::{BeanRequest, BeanResult, Session, SessionError, Value, convert, login, methods};
+use crate::ObjectName;
 
 /// The bean is gone: requesting its attributes one by one would not help.
 const GONE: &str = "javax.management.InstanceNotFoundException";
@@ -26,14 +26,22 @@ const HELD_BYTES_MAX: usize = 32 << 20;
 /// Beans that are worth a stream of their own.
 const LANE_BEANS: usize = 250;
 
-/// Beans to be read with one call each: index, and the attributes to request.
-type BulkReads<'a> = [(usize, Cow<'a, [String]>)];
+/// A bean that is read with one call.
+struct BulkRead<'a> {
+    /// Position among all requested beans.
+    index: usize,
+    bean: BeanRequest<'a>,
+    /// The bean's attributes without those that are known to be unreadable.
+    attributes: Cow<'a, [String]>,
+}
 
 /// The result of such a call.
 enum Outcome {
     Done(BeanResult),
     /// The call threw an exception although the bean exists, or its reply is too large.
     Threw,
+    /// The reply broke off.
+    Aborted,
 }
 
 impl Session {
@@ -45,20 +53,30 @@ impl Session {
     ) -> Result<(), SessionError> {
         let memory = &self.unreadable;
         let mut singly: Vec<usize> = Vec::new();
-        let mut at_once: Vec<(usize, Cow<'_, [String]>)> = Vec::with_capacity(wanted.len());
-        for (index, bean) in wanted.iter().enumerate() {
-            if !memory.knows(bean.name) {
-                at_once.push((index, Cow::Borrowed(bean.attributes)));
+        let mut at_once = Vec::with_capacity(wanted.len());
+        for (index, &bean) in wanted.iter().enumerate() {
+            let attributes = if !memory.knows(bean.name) {
+                Cow::Borrowed(bean.attributes)
             } else if memory.is_read_by_attribute(bean.name) {
                 singly.push(index);
+                continue;
             } else {
                 let allowed = |attribute: &&String| memory.allows(bean.name, attribute);
-                let left = bean.attributes.iter().filter(allowed).cloned().collect();
-                at_once.push((index, Cow::Owned(left)));
-            }
+                bean.attributes.iter().filter(allowed).cloned().collect()
+            };
+            at_once.push(BulkRead {
+                index,
+                bean,
+                attributes,
+            });
         }
+
         let mut threw = Vec::new();
-        let read = self.beans(wanted, &at_once, &mut singly, &mut threw, deadline, each);
+        let read = self.beans(&at_once, deadline, &mut |index, outcome| match outcome {
+            Outcome::Done(result) => each(index, result),
+            Outcome::Threw => threw.push(index),
+            Outcome::Aborted => singly.push(index),
+        });
         // Record this now, so that the next pass knows it even if this one fails.
         for index in threw {
             self.unreadable.mark_singly(wanted[index].name);
@@ -71,59 +89,41 @@ impl Session {
         Ok(())
     }
 
-    /// Reads beans with one call each, over several streams where there are many; `singly` gets
-    /// those that it broke off for, `threw` those that refused.
+    /// Reads beans with one call each, over several streams where there are many. `take` gets the index and the
+    /// outcome of each bean.
     fn beans(
         &mut self,
-        wanted: &[BeanRequest<'_>],
-        at_once: &BulkReads<'_>,
-        singly: &mut Vec<usize>,
-        threw: &mut Vec<usize>,
+        at_once: &[BulkRead<'_>],
         deadline: Instant,
-        each: &mut dyn FnMut(usize, BeanResult),
+        take: &mut dyn FnMut(usize, Outcome),
     ) -> Result<(), SessionError> {
-        let mut take = |place: usize, outcome| match outcome {
-            Outcome::Done(result) => each(at_once[place].0, result),
-            Outcome::Threw => threw.push(at_once[place].0),
-        };
         let mut pipelines = self.pipelines(at_once.len(), deadline);
         let share = at_once.len().div_ceil(pipelines.len() + 1);
-        let part = |number: usize| {
-            (number * share).min(at_once.len())..((number + 1) * share).min(at_once.len())
-        };
+        let part = |number: usize| at_once.chunks(share.max(1)).nth(number).unwrap_or_default();
         let (first, shares) = std::thread::scope(|scope| {
-            let threads: Vec<_> = pipelines
-                .iter_mut()
-                .enumerate()
-                .map(|(number, pipeline)| {
-                    let range = part(number + 1);
-                    let work = move || read_share(pipeline, wanted, at_once, range, deadline);
-                    std::thread::Builder::new()
-                        .name("jmx-pipeline".to_owned())
-                        .spawn_scoped(scope, work)
-                })
-                .collect();
-            let first = self.pass(wanted, at_once, part(0), singly, deadline, &mut take);
-            let join =
-                |thread: std::io::Result<std::thread::ScopedJoinHandle<'_, Vec<Outcome>>>| {
-                    thread
-                        .ok()
-                        .and_then(|thread| thread.join().ok())
-                        .unwrap_or_default()
-                };
-            (first, threads.into_iter().map(join).collect::<Vec<_>>())
+            let mut threads = Vec::new();
+            for (number, pipeline) in pipelines.iter_mut().enumerate() {
+                let beans = part(number + 1);
+                let builder = std::thread::Builder::new().name("jmx-pipeline".to_owned());
+                let work = move || read_share(pipeline, beans, deadline);
+                threads.push(builder.spawn_scoped(scope, work).ok());
+            }
+            let first = self.pass(part(0), deadline, take);
+            let shares = threads.into_iter().map(|thread| thread?.join().ok());
+            (first, shares.collect::<Vec<_>>())
         });
         pipelines.retain(|pipeline| !pipeline.broken && pipeline.object == self.pipeline.object);
         first?;
         for (number, outcomes) in shares.into_iter().enumerate() {
-            let mut range = part(number + 1);
+            // A thread that could not start, or that panicked, has read nothing.
+            let outcomes = outcomes.unwrap_or_default();
+            let (finished, remaining) = part(number + 1).split_at(outcomes.len());
             self.scan.progress |= !outcomes.is_empty();
-            for outcome in outcomes {
-                take(range.start, outcome);
-                range.start += 1;
+            for (bulk, outcome) in finished.iter().zip(outcomes) {
+                take(bulk.index, outcome);
             }
             // The first connection handles the error that ended the stream.
-            self.pass(wanted, at_once, range, singly, deadline, &mut take)?;
+            self.pass(remaining, deadline, take)?;
         }
         pipelines.retain(|pipeline| pipeline.object == self.pipeline.object);
         self.more = pipelines;
@@ -151,48 +151,30 @@ impl Session {
     /// Reads beans over the first connection, and reconnects as often as needed.
     fn pass(
         &mut self,
-        wanted: &[BeanRequest<'_>],
-        at_once: &BulkReads<'_>,
-        range: Range<usize>,
-        singly: &mut Vec<usize>,
+        beans: &[BulkRead<'_>],
         deadline: Instant,
         take: &mut dyn FnMut(usize, Outcome),
     ) -> Result<(), SessionError> {
-        let Range {
-            start: mut done,
-            end,
-        } = range;
-        while done < end {
+        let mut done = 0;
+        while done < beans.len() {
             let from = done;
-            let outcome = read(
-                &mut self.pipeline,
-                wanted,
-                at_once,
-                from..end,
-                deadline,
-                &mut |outcome, _| {
-                    take(done, outcome);
-                    done += 1;
-                },
-            );
+            let remaining = &beans[from..];
+            let outcome = read(&mut self.pipeline, remaining, deadline, |outcome, _| {
+                take(beans[done].index, outcome);
+                done += 1;
+            });
+
             let progress = done > from;
-            let at = done;
-            match &outcome {
-                Err(PipelineError::Aborted(_)) => {
-                    self.unreadable.suspect(wanted[at_once[at].0].name)
-                }
-                Err(PipelineError::OutOfSync(_)) if progress => {
-                    self.unreadable.suspect(wanted[at_once[at - 1].0].name);
-                }
-                _ => {}
+            if let Some(place) = to_blame(&outcome, done, progress) {
+                self.unreadable.suspect(beans[place].bean.name);
             }
             let aborted = matches!(outcome, Err(PipelineError::Aborted(_)));
             self.recover(outcome, progress, deadline, |error| {
                 if aborted {
-                    singly.push(at_once[at].0);
+                    take(beans[done].index, Outcome::Aborted);
                 } else {
                     // Each of its attributes may end the connection, too.
-                    take(at, Outcome::Done(Err(error)));
+                    take(beans[done].index, Outcome::Done(Err(error)));
                 }
                 done += 1;
             })?;
@@ -208,62 +190,54 @@ impl Session {
         deadline: Instant,
         each: &mut dyn FnMut(usize, BeanResult),
     ) -> Result<(), SessionError> {
-        let mut pairs: Vec<(usize, &str)> = Vec::new();
+        // Each request has the place of its bean in `singly`, the bean's name and the attribute.
+        let mut requests: Vec<(usize, &ObjectName, &str)> = Vec::new();
         for (at, index) in singly.iter().enumerate() {
             let bean = &wanted[*index];
             let allowed = |attribute: &&String| self.unreadable.allows(bean.name, attribute);
             let allowed = bean.attributes.iter().filter(allowed);
-            pairs.extend(allowed.map(|attribute| (at, attribute.as_str())));
+            requests.extend(allowed.map(|attribute| (at, bean.name, attribute.as_str())));
         }
-        let mut send = |place: usize, out: &mut Vec<u8>| {
-            let (at, attribute): (usize, &str) = pairs[place];
-            push_object_name(wanted[singly[at]].name.as_str(), out);
-            push_string(attribute, out);
-            push_null(out);
-        };
+
         let mut gathered = ValueCollector::new(singly, each);
         let mut settled = 0;
         let mut done = 0;
-        while done < pairs.len() {
+        while done < requests.len() {
             let from = done;
             let calls = Calls {
                 method: methods::GET_ATTRIBUTE,
-                range: from..pairs.len(),
-                size: &|place| {
-                    let (at, attribute) = pairs[place];
-                    wanted[singly[at]].name.as_str().len() + attribute.len()
+                items: &requests[from..],
+                size: |(_, name, attribute)| name.as_str().len() + attribute.len(),
+                send: |(_, name, attribute), out| {
+                    push_object_name(name.as_str(), out);
+                    push_string(attribute, out);
+                    push_null(out);
                 },
-                send: &mut send,
             };
-            let outcome = self
-                .pipeline
-                .call_all(calls, deadline, &mut |place, graph, result| {
-                    done = place + 1;
-                    let (at, attribute) = pairs[place];
-                    gathered.proceed(at);
-                    match result {
-                        Ok(root) => {
-                            let name = wanted[singly[at]].name.as_str().len() + attribute.len();
-                            let value =
-                                convert::value_within(graph, root, name, &mut gathered.budget);
-                            gathered.push(attribute, value);
-                        }
-                        Err(thrown) => {
-                            let (class, message) = graph.throwable(thrown);
-                            if class == GONE {
-                                gathered.result = Err(SessionError::Remote { class, message });
-                            }
+            let mut on_reply = |&(at, name, attribute): &(usize, &ObjectName, &str),
+                                graph: &Graph,
+                                result| {
+                done += 1;
+                gathered.proceed(at);
+                match result {
+                    Ok(root) => {
+                        let bytes = name.as_str().len() + attribute.len();
+                        let value = convert::value_within(graph, root, bytes, &mut gathered.budget);
+                        gathered.push(attribute, value);
+                    }
+                    Err(thrown) => {
+                        if let Some(error) = gone_error(graph, thrown) {
+                            gathered.result = Err(error);
                         }
                     }
-                });
-            let progress = done > from;
-            let to_blame = match &outcome {
-                Err(PipelineError::Aborted(_)) => Some(done),
-                Err(PipelineError::OutOfSync(_)) if progress => Some(done - 1),
-                _ => None,
+                }
             };
-            if let Some((at, attribute)) = to_blame.and_then(|place| pairs.get(place)) {
-                self.unreadable.refuse(wanted[singly[*at]].name, attribute);
+            let outcome = self.pipeline.call_all(calls, deadline, &mut on_reply);
+
+            let progress = done > from;
+            if let Some(place) = to_blame(&outcome, done, progress) {
+                let (_, name, attribute) = requests[place];
+                self.unreadable.refuse(name, attribute);
             }
             for index in &singly[settled..gathered.at] {
                 self.unreadable.settle(wanted[*index].name);
@@ -321,72 +295,65 @@ impl<'a> ValueCollector<'a> {
 }
 
 /// Outcomes from the first on, as far as the stream goes.
-fn read_share(
-    pipeline: &mut Pipeline,
-    wanted: &[BeanRequest<'_>],
-    at_once: &BulkReads<'_>,
-    range: Range<usize>,
-    deadline: Instant,
-) -> Vec<Outcome> {
-    let mut outcomes = Vec::with_capacity(range.len());
+fn read_share(pipeline: &mut Pipeline, beans: &[BulkRead<'_>], deadline: Instant) -> Vec<Outcome> {
+    let mut outcomes = Vec::with_capacity(beans.len());
     let mut held = 0;
     // The caller reads the missing values again, and handles the error.
-    let _ = read(
-        pipeline,
-        wanted,
-        at_once,
-        range,
-        deadline,
-        &mut |outcome, bytes| {
-            held += bytes;
-            if held <= HELD_BYTES_MAX {
-                outcomes.push(outcome);
-            }
-        },
-    );
+    let _ = read(pipeline, beans, deadline, |outcome, bytes| {
+        held += bytes;
+        if held <= HELD_BYTES_MAX {
+            outcomes.push(outcome);
+        }
+    });
     outcomes
 }
 
 fn read(
     pipeline: &mut Pipeline,
-    wanted: &[BeanRequest<'_>],
-    at_once: &BulkReads<'_>,
-    range: Range<usize>,
+    beans: &[BulkRead<'_>],
     deadline: Instant,
-    each: &mut dyn FnMut(Outcome, usize),
+    mut each: impl FnMut(Outcome, usize),
 ) -> Result<(), PipelineError> {
     let calls = Calls {
         method: methods::GET_ATTRIBUTES,
-        range,
-        size: &|place| size(&wanted[at_once[place].0]),
-        send: &mut |place, out| {
-            let (index, attributes) = &at_once[place];
-            push_object_name(wanted[*index].name.as_str(), out);
-            push_strings(attributes, out);
+        items: beans,
+        size: |bulk| size(&bulk.bean),
+        send: |bulk, out| {
+            push_object_name(bulk.bean.name.as_str(), out);
+            push_strings(&bulk.attributes, out);
             push_null(out);
         },
     };
-    pipeline.call_all(calls, deadline, &mut |place, graph, result| {
+    pipeline.call_all(calls, deadline, &mut |bulk, graph, result| {
         let mut budget = Budget::reply();
+        let name_bytes = bulk.bean.name.as_str().len();
         let outcome = match result {
-            Ok(root) => {
-                let name = wanted[at_once[place].0].name.as_str().len();
-                match convert::list(graph, root, name, &mut budget) {
-                    Ok(values) => Outcome::Done(Ok(values)),
-                    Err(BudgetExceeded) => Outcome::Threw,
-                }
-            }
-            Err(thrown) => {
-                let (class, message) = graph.throwable(thrown);
-                if class == GONE {
-                    Outcome::Done(Err(SessionError::Remote { class, message }))
-                } else {
-                    Outcome::Threw
-                }
-            }
+            Ok(root) => match convert::list(graph, root, name_bytes, &mut budget) {
+                Ok(values) => Outcome::Done(Ok(values)),
+                Err(BudgetExceeded) => Outcome::Threw,
+            },
+            Err(thrown) => match gone_error(graph, thrown) {
+                Some(error) => Outcome::Done(Err(error)),
+                None => Outcome::Threw,
+            },
         };
         each(outcome, budget.memory_bytes());
     })
+}
+
+/// Returns the exception as an error if it says that the bean is gone.
+fn gone_error(graph: &Graph, thrown: NodeId) -> Option<SessionError> {
+    let (class, message) = graph.throwable(thrown);
+    (class == GONE).then_some(SessionError::Remote { class, message })
+}
+
+/// Returns the position of the call whose reply could not be read. `done` calls have got their reply.
+fn to_blame(outcome: &Result<(), PipelineError>, done: usize, progress: bool) -> Option<usize> {
+    match outcome {
+        Err(PipelineError::Aborted(_)) => Some(done),
+        Err(PipelineError::OutOfSync(_)) if progress => Some(done - 1),
+        _ => None,
+    }
 }
 
 /// Approximate size of the names in a call, in bytes.

@@ -20,18 +20,15 @@ where
     let shortest = format!("{value:e}");
     // Java writes at least two digits, and chooses the nearest text: 4.9E-324, not 5.0E-324.
     let two = format!("{value:.1e}");
-    let exact = is_one_digit(&shortest) && two.parse().is_ok_and(|two: F| two == value);
+    let exact = !shortest.contains('.') && two.parse().is_ok_and(|two: F| two == value);
     java(if exact { &two } else { &shortest })
 }
 
 /// The text that `BigInteger.toString` returns, for a sign and a magnitude with the most significant byte first. `None`
 /// if it is longer than metrics need.
 pub(crate) fn big_integer(negative: bool, magnitude: &[u8]) -> Option<String> {
-    let first = magnitude
-        .iter()
-        .position(|byte| *byte != 0)
-        .unwrap_or(magnitude.len());
-    let magnitude = &magnitude[first..];
+    let zeros = magnitude.iter().take_while(|byte| **byte == 0).count();
+    let magnitude = &magnitude[zeros..];
     if magnitude.len() > MAGNITUDE_BYTES_MAX {
         return None;
     }
@@ -84,13 +81,6 @@ pub(crate) fn big_decimal(unscaled: &str, scale: i32) -> String {
     }
 }
 
-fn is_one_digit(scientific: &str) -> bool {
-    scientific
-        .split('e')
-        .next()
-        .is_some_and(|digits| !digits.contains('.'))
-}
-
 /// `-1.25e-7` as Java writes it: plain from 10^-3 to below 10^7, with at least one digit after the
 /// point everywhere.
 fn java(scientific: &str) -> String {
@@ -116,8 +106,6 @@ fn java(scientific: &str) -> String {
     let whole = exponent as usize + 1;
     let digits = format!("{digits:0<whole$}");
     let (whole, fraction) = digits.split_at(whole);
-    format!(
-        "{sign}{whole}.{}",
-        if fraction.is_empty() { "0" } else { fraction }
-    )
+    let fraction = if fraction.is_empty() { "0" } else { fraction };
+    format!("{sign}{whole}.{fraction}")
 }

@@ -14,14 +14,10 @@ impl Writer<'_> {
         };
         let backtracking = self.mode == Mode::Backtracking;
         match c {
-            'b' => self
-                .out
-                .text
-                .push_str(if backtracking { r"\b" } else { r"(?-u:\b)" }),
-            'B' => self
-                .out
-                .text
-                .push_str(if backtracking { r"\B" } else { r"(?-u:\B)" }),
+            'b' if backtracking => self.out.text.push_str(r"\b"),
+            'B' if backtracking => self.out.text.push_str(r"\B"),
+            'b' => self.out.text.push_str(r"(?-u:\b)"),
+            'B' => self.out.text.push_str(r"(?-u:\B)"),
             'A' => self.out.text.push_str(r"\A"),
             'z' | 'Z' => self.out.text.push_str(r"\z"),
             'R' => self

@@ -38,10 +38,7 @@ impl<R: Read> Reader<'_, R> {
             }
             tag::CLASSDESC => self.plain_class(),
             tag::PROXYCLASSDESC => self.proxy_class(),
-            found => self.fail(Problem::Unexpected {
-                found,
-                expected: "a class",
-            }),
+            found => self.input.unexpected(found, "a class"),
         }
     }
 
@@ -76,10 +73,7 @@ impl<R: Read> Reader<'_, R> {
                     self.string()?;
                 }
                 found => {
-                    return self.fail(Problem::Unexpected {
-                        found,
-                        expected: "the type of a field",
-                    });
+                    return self.input.unexpected(found, "the type of a field");
                 }
             }
             self.graph.fields.push(Field { code, name });
@@ -93,11 +87,8 @@ impl<R: Read> Reader<'_, R> {
         self.nest()?;
         let from = self.graph.text.len() as u32;
         self.graph.text.push_str("$Proxy");
-        let name = Span {
-            from,
-            to: self.graph.text.len() as u32,
-        };
-        let index = self.new_class(name)?;
+        let to = self.graph.text.len() as u32;
+        let index = self.new_class(Span { from, to })?;
         self.graph.classes[index as usize].flags = SERIALIZABLE;
         let count = self.input.i32()?;
         if !(0..=INTERFACES_MAX).contains(&count) {
@@ -134,13 +125,8 @@ impl<R: Read> Reader<'_, R> {
         self.graph.handles.push(Handle::Class(index));
         self.graph.classes.push(Class {
             name,
-            flags: 0,
-            fields: 0,
-            field_count: 0,
             parent: NONE,
-            inherited: 0,
-            level: 0,
-            complete: false,
+            ..Class::default()
         });
         Ok(index)
     }

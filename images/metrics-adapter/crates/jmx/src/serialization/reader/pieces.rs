@@ -2,13 +2,13 @@
 
 use std::io::Read;
 
-use super::super::graph::{Graph, Handle, Node, Span};
+use super::super::graph::{Handle, Node, Span};
 use super::super::{JavaError, Problem, tag, text};
 use super::{FIRST_HANDLE, NESTED_MAX, Reader};
 
 impl<R: Read> Reader<'_, R> {
     /// A string or a reference to one, where nothing else may stand.
-    pub(in crate::serialization) fn string(&mut self) -> Result<Span, JavaError> {
+    pub(super) fn string(&mut self) -> Result<Span, JavaError> {
         let span = match self.input.u8()? {
             tag::STRING => self.short_text()?,
             tag::LONGSTRING => self.long_text()?,
@@ -21,36 +21,27 @@ impl<R: Read> Reader<'_, R> {
                 }
                 return self.fail(Problem::Reference(handle as u32, "a string"));
             }
-            found => {
-                return self.fail(Problem::Unexpected {
-                    found,
-                    expected: "a string",
-                });
-            }
+            found => return self.input.unexpected(found, "a string"),
         };
         self.new_node_with_handle(Node::Text(span))?;
         Ok(span)
     }
 
-    pub(in crate::serialization) fn short_text(&mut self) -> Result<Span, JavaError> {
+    pub(super) fn short_text(&mut self) -> Result<Span, JavaError> {
         let count = self.input.u16()?;
         let from = self.graph.text.len() as u32;
         let bytes = self.input.short(count)?;
         if !text::decode(bytes, &mut self.graph.text) {
             return self.fail(Problem::Structure("a string is not valid (modified) UTF-8"));
         }
-        Ok(Span {
-            from,
-            to: self.graph.text.len() as u32,
-        })
+        let to = self.graph.text.len() as u32;
+        Ok(Span { from, to })
     }
 
     pub(super) fn long_text(&mut self) -> Result<Span, JavaError> {
         let count = self.input.i64()?;
-        let Some(count) = u64::try_from(count)
-            .ok()
-            .filter(|count| *count <= self.limits.string_bytes as u64)
-        else {
+        let limit = self.limits.string_bytes as u64;
+        let Some(count) = u64::try_from(count).ok().filter(|count| *count <= limit) else {
             return self.fail(Problem::Limit("bytes in a string"));
         };
         let mut bytes = Vec::new();
@@ -59,53 +50,41 @@ impl<R: Read> Reader<'_, R> {
         if !text::decode(&bytes, &mut self.graph.text) {
             return self.fail(Problem::Structure("a string is not valid (modified) UTF-8"));
         }
-        Ok(Span {
-            from,
-            to: self.graph.text.len() as u32,
-        })
+        let to = self.graph.text.len() as u32;
+        Ok(Span { from, to })
     }
 
     pub(super) fn bytes(&mut self, count: u32) -> Result<Span, JavaError> {
         let from = self.graph.bytes.len() as u32;
         self.input.append(u64::from(count), &mut self.graph.bytes)?;
-        Ok(Span {
-            from,
-            to: self.graph.bytes.len() as u32,
-        })
+        let to = self.graph.bytes.len() as u32;
+        Ok(Span { from, to })
     }
 
     /// Counts towards the limit of objects: what is in the arena, as a reset empties the handles.
-    pub(in crate::serialization) fn take_object(&mut self) -> Result<(), JavaError> {
+    pub(super) fn take_object(&mut self) -> Result<(), JavaError> {
         if self.graph.nodes.len() + self.graph.classes.len() >= self.limits.handles {
             return self.fail(Problem::Limit("objects"));
         }
         Ok(())
     }
 
-    pub(in crate::serialization) fn handle(&self, number: i32) -> Option<Handle> {
+    pub(super) fn handle(&self, number: i32) -> Option<Handle> {
         let index = usize::try_from(number.checked_sub(FIRST_HANDLE)?).ok()?;
         self.graph.handles.get(index).copied()
     }
 
     /// Counts towards the limit of elements; slots, links and fields of classes are what is
     /// counted.
-    pub(in crate::serialization) fn take_elements(
-        &mut self,
-        count: usize,
-    ) -> Result<(), JavaError> {
-        let Graph {
-            slots,
-            links,
-            fields,
-            ..
-        } = &*self.graph;
-        if slots.len() + links.len() + fields.len() + count > self.limits.elements {
+    pub(super) fn take_elements(&mut self, count: usize) -> Result<(), JavaError> {
+        let used = self.graph.slots.len() + self.graph.links.len() + self.graph.fields.len();
+        if used + count > self.limits.elements {
             return self.fail(Problem::Limit("elements"));
         }
         Ok(())
     }
 
-    pub(in crate::serialization) fn nest(&mut self) -> Result<(), JavaError> {
+    pub(super) fn nest(&mut self) -> Result<(), JavaError> {
         self.nested += 1;
         if self.nested > NESTED_MAX {
             return self.fail(Problem::Limit("levels of nested classes"));
@@ -113,7 +92,7 @@ impl<R: Read> Reader<'_, R> {
         Ok(())
     }
 
-    pub(in crate::serialization) fn fail<T>(&self, problem: Problem) -> Result<T, JavaError> {
+    pub(super) fn fail<T>(&self, problem: Problem) -> Result<T, JavaError> {
         Err(self.input.error(problem))
     }
 }
