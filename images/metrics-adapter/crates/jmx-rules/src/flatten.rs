@@ -164,8 +164,8 @@ pub(super) fn text(value: &Value) -> Option<String> {
     }
 }
 
-/// Visits all scalars of a bean, beginning with those of the `extra` attributes of its customizer. Returns the number of
-/// attributes and rows that were left out.
+/// Visits all scalars of a bean, beginning with those of the `extra` attributes of its customizer. Returns the number
+/// of attributes and rows that were left out.
 pub(super) fn flatten(
     bean: &Arc<BeanText>,
     extra: &[(AttributeInfo, Value)],
