@@ -6,7 +6,6 @@ mod scaling;
 mod shared_queue;
 mod stages;
 mod status;
-mod tokens;
 mod web_ui;
 mod work;
 
@@ -32,7 +31,6 @@ use serde_json::json;
 use tokio::net::TcpStream;
 
 use self::saved_queue::SavedQueue;
-use self::tokens::{check_token_file, check_token_is_accepted};
 use self::work::Work;
 use crate::client::Client;
 use crate::config::{self, Args, Config};
@@ -60,11 +58,8 @@ const COLLECT_EVERY: Duration = Duration::from_mins(10);
 
 /// Runs the command line, and returns the exit code of the process.
 pub fn main() -> ExitCode {
-    let mut arguments = std::env::args_os().skip(1);
-    if arguments
-        .next()
-        .is_some_and(|first| first == supervisor::NAME)
-    {
+    let first_argument = std::env::args_os().nth(1);
+    if first_argument.is_some_and(|first| first == supervisor::NAME) {
         return supervisor::main().into();
     }
     management::main(&IMAGE, config::load, dispatch)
@@ -99,17 +94,18 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
     }
 }
 
+/// Whether a flag sets this value.
+fn is_typed(loaded: &Loaded<Args>, name: &str) -> bool {
+    let value = loaded.effective.get(name);
+    value.is_some_and(|value| value.source == management::settings::Source::Flag)
+}
+
 fn document(matches: &ArgMatches) -> Result<ExitCode> {
-    let table = |text: &str| {
-        docs::reference_page(
-            text,
-            &IMAGE,
-            &config::command(),
-            &[RELOAD],
-            &metrics::declared(),
-        )
-    };
-    docs::run(matches, table)
+    let command = config::command();
+    let metrics = metrics::declared();
+    docs::run(matches, |text| {
+        docs::reference_page(text, &IMAGE, &command, &[RELOAD], &metrics)
+    })
 }
 
 /// Serves a queue, runs a worker, or both.
@@ -130,19 +126,20 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
 
     let mut work = Work::default();
     let saved_queue = SavedQueue::new(&handle);
-    let mut shared_queue = None;
     let source: Arc<dyn Source>;
     let pipeline;
     match config {
         Some(config) => {
             tokens.ensure_protects(args.listen)?;
-            check_token_file(&handle, args, &tokens);
+            if args.token_file.is_some() {
+                let tokens = tokens.clone();
+                add_check(&handle, "token", Critical::Yes, move || tokens.error());
+            }
             if args.is_shared() {
                 warn_of_local_blobs(&config, &state);
             }
             let (broker, blobs) = open_queue(args, &config, &tokens, &saved_queue, &handle)?;
             work.queue = Some(broker.clone());
-            shared_queue = args.is_shared().then(|| broker.clone());
             observe(&handle, &broker, &state);
             if args.is_shared() {
                 shared_queue::add_checks(&handle, &broker, &state);
@@ -167,7 +164,10 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
         None => {
             let client = Client::new(&args.url, &tokens, runtime.clone())?;
             let client = client.waiting_for_valid_token();
-            check_token_is_accepted(&handle, &client);
+            let checked = client.clone();
+            add_check(&handle, "token", Critical::Yes, move || {
+                checked.token_refusal()
+            });
             observe_client(&handle, &client);
             pipeline = runtime.block_on(cli::pipeline(&client));
             source = Arc::new(client);
@@ -192,7 +192,7 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
     if let Some(worker) = &work.worker {
         worker.end(STOP_TIMEOUT);
     }
-    if let Some(queue) = shared_queue {
+    if let Some(queue) = work.queue.as_ref().filter(|_| args.is_shared()) {
         if let Some(error) = queue.error() {
             tracing::warn!(
                 error,
@@ -335,11 +335,9 @@ fn shim(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
     );
     supervisor::adopt_orphans()?;
     memory::start_measuring()?;
-    let shim = Shim::start(
-        matches
-            .get_one::<PathBuf>("socket")
-            .context("missing argument SOCKET: where the shim listens for commands")?,
-    )?;
+    let socket = matches.get_one::<PathBuf>("socket");
+    let socket = socket.context("missing argument SOCKET: where the shim listens for commands")?;
+    let shim = Shim::start(socket)?;
     handle.set_ready(true);
     let reason = handle.run(Arc::<Shim>::clone(&shim));
     shim.end();
@@ -361,10 +359,8 @@ fn reload(handle: &Handle, broker: &Broker, config: &Config) {
         async move {
             let config = Config::load(loaded.shared.config.as_deref());
             let config = config.map_err(|error| error.to_string())?;
-            loaded
-                .args
-                .read_tokens()
-                .map_err(|error| format!("{error:#}"))?;
+            let tokens = loaded.args.read_tokens();
+            tokens.map_err(|error| format!("{error:#}"))?;
             let others = [
                 ("retention", config.keep_ms != before.keep_ms),
                 ("blobs", config.blobs != before.blobs),
@@ -435,9 +431,8 @@ fn observe(handle: &Handle, broker: &Broker, state: &Path) {
     let queue = broker.clone();
     let dir = state.to_owned();
     handle.set_metrics(move |families| {
-        let statistics = queue.statistics();
-        metrics::read(&statistics, families);
-        metrics::read_shared(&statistics, kept_copies::files(&dir).len(), families);
+        let copies = kept_copies::files(&dir).len();
+        metrics::read(&queue.statistics(), copies, families);
     });
     handle.set_charts(metrics::QUEUE_CHARTS);
     handle.set_trouble_charts(metrics::QUEUE_TROUBLE_CHARTS);

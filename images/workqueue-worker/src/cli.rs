@@ -25,7 +25,7 @@ use clap::ArgMatches;
 use processes::own_binary;
 use queue::ask::Ask;
 use queue::pipeline::{Kind, Pipeline, Scope};
-use queue::{Changed, Checked, Choice, Item, Outcome, Page, Pause, State, ask};
+use queue::{Changed, Checked, Choice, Failure, Item, Outcome, Page, Pause, State, ask};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 use tracing::info;
@@ -203,11 +203,12 @@ pub(crate) fn install(matches: &ArgMatches) -> Result<ExitCode> {
 
 impl QueueCommand<'_> {
     fn text(&self, name: &str) -> Option<String> {
-        self.matches
-            .try_get_one::<String>(name)
-            .ok()
-            .flatten()
-            .cloned()
+        self.optional(name).cloned()
+    }
+
+    /// The value of an argument that only some commands have.
+    fn optional<T: Clone + Send + Sync + 'static>(&self, name: &str) -> Option<&T> {
+        self.matches.try_get_one(name).ok().flatten()
     }
 
     /// The stage of `pause`, `resume` and `drain`, which is an argument or the value of `--stage`.
@@ -216,19 +217,12 @@ impl QueueCommand<'_> {
     }
 
     fn choice(&self) -> Choice {
-        let ids = self
-            .matches
-            .get_many::<String>("id")
-            .into_iter()
-            .flatten()
-            .cloned()
-            .collect();
-        let [stage, run, error] = ["stage", "run", "error"].map(|name| self.text(name));
+        let ids = self.matches.get_many("id").unwrap_or_default();
         Choice {
-            ids,
-            stage,
-            run,
-            error,
+            ids: ids.cloned().collect(),
+            stage: self.text("stage"),
+            run: self.text("run"),
+            error: self.text("error"),
             ..Choice::default()
         }
     }
@@ -265,7 +259,7 @@ impl QueueCommand<'_> {
     async fn status(&self) -> Result<u8> {
         let status = self.client.ask(ask::Status).await?;
         if self.json {
-            self.print_result("", &json!(status))?;
+            print::result(json!(status))?;
             return Ok(0);
         }
         for stage in &status.stages {
@@ -281,7 +275,7 @@ impl QueueCommand<'_> {
             if let Some(reason) = &stage.paused {
                 text.push_str(&format!(" paused: {reason}"));
             }
-            self.print_result(&text, &Value::Null)?;
+            print::result(text)?;
         }
 
         let outdated: u64 = status.stages.iter().map(|stage| stage.outdated).sum();
@@ -303,13 +297,11 @@ impl QueueCommand<'_> {
             let Page { items, next } = self.client.ask(ask::List(choice.clone())).await?;
             for item in items {
                 if self.json {
-                    self.print_result("", &json!(item))?;
+                    print::result(json!(item))?;
                     continue;
                 }
-                self.print_result(
-                    &format!("{} {} {}", item.id, item.stage, item.state.as_str()),
-                    &Value::Null,
-                )?;
+                let state = item.state.as_str();
+                print::result(format!("{} {} {state}", item.id, item.stage))?;
                 for attempt in &item.attempts {
                     // A stored log is printed in full below.
                     let log = if item.logs.is_empty() {
@@ -317,10 +309,8 @@ impl QueueCommand<'_> {
                     } else {
                         ""
                     };
-                    self.print_result(
-                        &format!("  {} after {} ms\n{log}", attempt.cause, attempt.took_ms),
-                        &Value::Null,
-                    )?;
+                    let Failure { cause, took_ms, .. } = attempt;
+                    print::result(format!("  {cause} after {took_ms} ms\n{log}"))?;
                 }
                 for key in &item.logs {
                     let out = fs::File::from(io::stdout().as_fd().try_clone_to_owned()?);
@@ -359,9 +349,7 @@ impl QueueCommand<'_> {
             stage: self.stage(),
             reason: reason.map(str::to_owned),
         };
-        let Changed {
-            changed: stages, ..
-        } = self.client.ask(ask::Pause(pause)).await?;
+        let stages = self.client.ask(ask::Pause(pause)).await?.changed;
         self.print_result(&format!("stages={stages}"), &json!({ "stages": stages }))?;
         Ok(0)
     }

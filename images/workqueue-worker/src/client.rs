@@ -237,10 +237,8 @@ impl Client {
         let open = async || {
             let file = tokio::fs::File::open(from).await?;
             let length = file.metadata().await?.len();
-            Ok((
-                length,
-                reqwest::Body::wrap_stream(chunks(file.take(length))),
-            ))
+            let body = reqwest::Body::wrap_stream(chunks(file.take(length)));
+            Ok((length, body))
         };
         self.upload_from(open, key).await
     }
@@ -253,22 +251,16 @@ impl Client {
     ) -> Result<()> {
         with_retries(async || {
             let (length, body) = open().await?;
-            self.transfer(|route| self.upload_at(route, length, body, key))
-                .await
+            let route = self.routes.current();
+            // From the length, the queue chooses the size of parts for the object store.
+            let request = self.blob(&route, Method::PUT, key);
+            let request = request.header(CONTENT_LENGTH, length).body(body);
+            self.transfer(&route, self.put(request, length)).await
         })
         .await
     }
 
-    async fn upload_at(
-        &self,
-        route: Arc<Route>,
-        length: u64,
-        body: reqwest::Body,
-        key: &str,
-    ) -> Result<()> {
-        // From the length, the queue chooses the size of parts for the object store.
-        let request = self.blob(&route, Method::PUT, key);
-        let request = request.header(CONTENT_LENGTH, length).body(body);
+    async fn put(&self, request: RequestBuilder, length: u64) -> Result<()> {
         let response = self.execute(request).await;
         if response.is_ok() {
             self.traffic.bytes.add_sent(usize::try_from(length)?);
@@ -291,37 +283,31 @@ impl Client {
         key: &str,
         to: &mut (impl AsyncWrite + Unpin),
     ) -> Result<()> {
-        self.transfer(|route| self.download_at(route, key, to))
-            .await
-    }
-
-    async fn download_at(
-        &self,
-        route: Arc<Route>,
-        key: &str,
-        to: &mut (impl AsyncWrite + Unpin),
-    ) -> Result<()> {
-        let response = self.execute(self.blob(&route, Method::GET, key)).await;
-        let mut response = ensure_success(response).await?;
-        while let Some(chunk) = response.chunk().await.map_err(connection_error)? {
-            self.traffic.bytes.add_received(chunk.len());
-            to.write_all(&chunk).await?;
-        }
-        Ok(to.flush().await?)
+        let route = self.routes.current();
+        let download = async {
+            let response = self.execute(self.blob(&route, Method::GET, key)).await;
+            let mut response = ensure_success(response).await?;
+            while let Some(chunk) = response.chunk().await.map_err(connection_error)? {
+                self.traffic.bytes.add_received(chunk.len());
+                to.write_all(&chunk).await?;
+            }
+            Ok(to.flush().await?)
+        };
+        self.transfer(&route, download).await
     }
 
     /// Uploads or downloads a blob. If the address fails, the next try uses another one.
-    async fn transfer<F: Future<Output = Result<()>>>(
+    async fn transfer(
         &self,
-        start: impl FnOnce(Arc<Route>) -> F,
+        route: &Arc<Route>,
+        transfer: impl Future<Output = Result<()>>,
     ) -> Result<()> {
-        let route = self.routes.current();
-        let result = match self.unless_hanging(&route, start(Arc::clone(&route))).await {
+        let result = match self.unless_hanging(route, transfer).await {
             Ok(result) => result,
-            Err(error) => Err(Unavailable(failover::describe(&route, &error)).into()),
+            Err(error) => Err(Unavailable(failover::describe(route, &error)).into()),
         };
         if result.as_ref().is_err_and(anyhow::Error::is::<Unavailable>) {
-            self.leave(&route);
+            self.leave(route);
         }
         result
     }

@@ -24,13 +24,12 @@ use management::lock;
 use queue::name::{decoded_path, encoded_path, hash};
 use queue::notify::{Event, Target};
 use queue::pipeline::{Pipeline, Retry, Run, Stage};
-use queue::{Content, Failure, File, Item, Outcome, Submitted, Verdict};
+use queue::{Content, Failure, File, Item, Outcome, Verdict};
 
 pub(crate) use self::display::{Counts, Display};
 use self::joblog::JobLog;
 pub(crate) use self::owners::EachSource;
 pub(crate) use self::plan::Planned;
-use self::results::NamedOutputs;
 use crate::inputs::rows::Row;
 use crate::inputs::walk::{self, FileFilter};
 use crate::print;
@@ -212,19 +211,12 @@ impl Each {
     /// Calls `use_paths` with the placeholder values of a file, as if its outputs were written to their final paths.
     fn with_paths<T>(
         &self,
-        submitted: &Submitted,
+        item: &Item,
         path: &Path,
         use_paths: impl FnOnce(&ItemPaths<'_>) -> T,
     ) -> T {
-        let item = Item {
-            id: submitted.id.clone(),
-            files: submitted.files.clone(),
-            meta: submitted.meta.clone(),
-            ..Item::default()
-        };
-
         use_paths(&ItemPaths {
-            item: &item,
+            item,
             input: path,
             input_dir: path.parent().unwrap_or(&self.input),
             output: &self.output.join(decoded_path(item.input_name())),
@@ -235,16 +227,12 @@ impl Each {
     /// Sends the notification that `--notify` requests.
     pub(crate) async fn notify(&self, outcome: &RunOutcome) {
         let Some(target) = &self.notify else { return };
-        let RunOutcome {
-            done,
-            dead,
-            cancelled,
-            left,
-        } = *outcome;
+        let RunOutcome { done, dead, .. } = *outcome;
         let input = self.input.to_string_lossy();
-        let mut event = Event::of_submission(&input, done, dead, cancelled);
+        let mut event = Event::of_submission(&input, done, dead, outcome.cancelled);
         event.text =
             format!("the run for {input} has ended: {done} files done, {dead} dead-lettered");
+        let left = outcome.left;
         if left > 0 {
             event.text.push_str(&format!(", {left} not processed"));
         }
@@ -256,27 +244,21 @@ impl Each {
 
     /// Prints the command of a file.
     pub(crate) fn show(&self, planned: &Planned) -> io::Result<()> {
-        let command = self.shown(&self.submitted(planned), &self.path(planned));
-        print::result(command)
+        print::result(self.shown(&self.item(planned)))
     }
 
     /// The command of a file or a row as one would type it.
-    fn shown(&self, submitted: &Submitted, path: &Path) -> String {
-        match submitted
-            .files
-            .first()
-            .map(|file| (&file.name, &file.content))
-        {
-            Some((name, Content::Text(text))) => self.shown_for_row(submitted, name, text),
-            _ => self.shown_for_file(submitted, path),
+    fn shown(&self, item: &Item) -> String {
+        let name = decoded_path(item.input_name());
+        match item.files.first().map(|file| &file.content) {
+            Some(Content::Text(text)) => self.shown_for_row(item, &name, text),
+            _ => self.shown_for_file(item, &self.input.join(name)),
         }
     }
 
-    fn shown_for_file(&self, submitted: &Submitted, path: &Path) -> String {
+    fn shown_for_file(&self, item: &Item, path: &Path) -> String {
         // A command that cannot be filled never runs.
-        let words = self.with_paths(submitted, path, |item_paths| {
-            item_paths.command(&self.command).unwrap_or_default()
-        });
+        let words = self.filled(item, path).unwrap_or_default();
         let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
         words.join(" ")
     }
@@ -320,7 +302,7 @@ impl Each {
             Outcome::Done(files) => self.warn_of_missing_outputs(item, name, files),
             Outcome::Released => {}
         }
-        self.log_job(item, name, finished);
+        self.log_job(item, finished);
     }
 
     /// Whether the queue starts another attempt after this failure.
@@ -335,9 +317,7 @@ impl Each {
 
     /// Names the outputs that a successful command names in its arguments but has not written.
     fn warn_of_missing_outputs(&self, item: &Item, name: &Path, files: &[File]) {
-        let outputs = self.with_paths(&submitted(item), &self.input.join(name), |item_paths| {
-            NamedOutputs::new(&self.command, item_paths)
-        });
+        let outputs = self.named_outputs(item);
         let written = self.paths_of(files);
         let missing = outputs.missing(&written);
         if let Some(output) = missing.first() {
@@ -349,13 +329,13 @@ impl Each {
         }
     }
 
-    fn log_job(&self, item: &Item, name: &Path, finished: &Finished) {
+    fn log_job(&self, item: &Item, finished: &Finished) {
         let Some(joblog) = &self.joblog else { return };
         // A command that was stopped starts again in the next call.
         if matches!(finished.outcome, Outcome::Released) {
             return;
         }
-        let command = self.shown(&submitted(item), &self.input.join(name));
+        let command = self.shown(item);
         if let Err(error) = lock(joblog).add(finished, &command) {
             self.display
                 .message(&format!("writing to the job log failed: {error}"));
@@ -367,9 +347,8 @@ impl Each {
     pub(crate) fn needs_rerun(&self, planned: &Planned, made: &[File]) -> bool {
         let made = self.paths_of(made);
         let is_gone = |path: &PathBuf| path.symlink_metadata().is_err();
-        self.again
-            || made.iter().any(is_gone)
-            || !self.named_outputs(planned).missing(&made).is_empty()
+        let named = || self.named_outputs(&self.item(planned));
+        self.again || made.iter().any(is_gone) || !named().missing(&made).is_empty()
     }
 
     /// Where the outputs of an item are, also if the directory was moved since they were made.
@@ -383,15 +362,6 @@ impl Each {
 fn resolved(dir: Option<&PathBuf>) -> io::Result<PathBuf> {
     let dir = dir.map_or(Path::new("."), PathBuf::as_path);
     fs::canonicalize(dir).or_else(|_| absolute(dir))
-}
-
-fn submitted(item: &Item) -> Submitted {
-    Submitted {
-        id: item.id.clone(),
-        files: item.files.clone(),
-        meta: item.meta.clone(),
-        ..Submitted::default()
-    }
 }
 
 /// A word as a shell would take it.

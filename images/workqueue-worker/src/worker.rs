@@ -173,12 +173,9 @@ impl Worker {
         // A container may have much less memory than the machine on which it runs.
         machine.total.memory = machine.total.memory.min(management::memory_bytes());
         let dir = &machine.dir;
-        fs::create_dir_all(dir).with_context(|| {
-            format!(
-                "creating the worker's state directory {} failed",
-                dir.display()
-            )
-        })?;
+        let path = dir.display();
+        fs::create_dir_all(dir)
+            .with_context(|| format!("creating the worker's state directory {path} failed"))?;
         let lock = fs::File::open(dir)?;
         let state = dir.parent().unwrap_or(dir).display();
         match lock.try_lock() {
@@ -675,13 +672,14 @@ impl Worker {
             run: stage.run.as_ref().unwrap_or(&default_run),
             dir,
             executors: &self.executors,
+            source: self.source.as_ref(),
             slot: slot.number,
             sync_groups: self.is_ahead().then_some(&self.sync_groups),
         };
 
         let process = lock(&self.processes).remove(&(work.stage, slot.number));
         let started = Instant::now();
-        let finished = attempt.make(self.source.as_ref(), &work.stop, process, |process| {
+        let finished = attempt.make(&work.stop, process, |process| {
             self.has_short_commands
                 .store(started.elapsed() < SHORT_COMMAND, Relaxed);
             if let Some(process) = process {

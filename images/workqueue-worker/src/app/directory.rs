@@ -13,7 +13,7 @@ use queue::{Choice, Pause, StageStatus, State, Submission, ask};
 use queue_store::QueueStore;
 
 use super::web_ui::RunWebUi;
-use super::{STOP_TIMEOUT, Work, machine, observe, watch};
+use super::{STOP_TIMEOUT, Work, is_typed, machine, observe, watch};
 use crate::config::Args;
 use crate::each::previous_runs::{count_others, forget_others, name_crashing_items, was_killed};
 use crate::each::{Counts, Each, EachSource, Planned, STATE};
@@ -58,7 +58,9 @@ struct Files {
 struct Driver {
     each: Arc<Each>,
     broker: Broker,
-    files: Arc<Mutex<Files>>,
+    files: Mutex<Files>,
+    /// Why the run has ended early.
+    failure: Mutex<Option<anyhow::Error>>,
     handle: Handle,
     runtime: tokio::runtime::Handle,
     /// Whether the previous call was killed, so that this one continues it.
@@ -141,41 +143,24 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     watch(&handle, &worker);
     handle.set_ready(true);
 
-    let files = Arc::new(Mutex::new(Files {
-        submitted: 0,
-        waiting: planned.len() as u64,
-        cancelled_earlier,
-    }));
-    let driver = Driver {
+    let driver = Arc::new(Driver {
         each: Arc::clone(&each),
         broker: broker.clone(),
-        files: Arc::clone(&files),
+        files: Mutex::new(Files {
+            submitted: 0,
+            waiting: planned.len() as u64,
+            cancelled_earlier,
+        }),
+        failure: Mutex::default(),
         handle: handle.clone(),
         runtime: runtime.clone(),
         is_restart,
-    };
-    let failure = Arc::new(Mutex::new(None));
-    let driver_failure = Arc::clone(&failure);
+    });
+    let running_driver = Arc::clone(&driver);
     let driver_page = page.clone();
     thread::Builder::new()
         .name("drive".to_owned())
-        .spawn(move || {
-            let result = driver.drive(planned);
-            if let Err(error) = result.and_then(|()| driver.name_crashing_items()) {
-                *lock(&driver_failure) = Some(error);
-            }
-            // A user who stops the run needs no notification of its end.
-            let has_ended_by_itself = !driver.is_stopped();
-            if let Ok(outcome) = tally(&driver.broker, &lock(&driver.files)) {
-                if let Some(page) = driver_page {
-                    page.end(outcome.clone());
-                }
-                if has_ended_by_itself {
-                    driver.runtime.block_on(driver.each.notify(&outcome));
-                }
-            }
-            driver.handle.shutdown();
-        })
+        .spawn(move || running_driver.run(planned, driver_page.as_deref()))
         .context("starting a thread failed; raise the process limit")?;
 
     let work = Work {
@@ -187,10 +172,10 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     worker.end(STOP_TIMEOUT);
     each.display.finish();
 
-    let outcome = tally(&broker, &lock(&files))?;
+    let outcome = tally(&broker, &lock(&driver.files))?;
     each.print_summary();
     print::result(&outcome)?;
-    if let Some(error) = lock(&failure).take() {
+    if let Some(error) = lock(&driver.failure).take() {
         return Ok(misconfigured(&error));
     }
     if reason.code() != 0 {
@@ -211,15 +196,31 @@ fn is_default(loaded: &Loaded<Args>, name: &str) -> bool {
     value.is_none_or(|value| value.source == Source::Default)
 }
 
-/// Whether a flag sets this value.
-fn is_typed(loaded: &Loaded<Args>, name: &str) -> bool {
-    let value = loaded.effective.get(name);
-    value.is_some_and(|value| value.source == Source::Flag)
-}
-
 // === impl Driver ===
 
 impl Driver {
+    /// Processes all files, announces the result, and shuts the process down.
+    fn run(&self, planned: Vec<Planned>, page: Option<&RunWebUi>) {
+        let mut result = self.drive(planned);
+        // A shutdown has no time to read many items.
+        if result.is_ok() && !self.is_stopped() {
+            result = name_crashing_items(&self.each, &self.broker);
+        }
+        *lock(&self.failure) = result.err();
+
+        // A user who stops the run needs no notification of its end.
+        let has_ended_by_itself = !self.is_stopped();
+        if let Ok(outcome) = tally(&self.broker, &lock(&self.files)) {
+            if let Some(page) = page {
+                page.end(outcome.clone());
+            }
+            if has_ended_by_itself {
+                self.runtime.block_on(self.each.notify(&outcome));
+            }
+        }
+        self.handle.shutdown();
+    }
+
     /// Submits all files, and returns when there is nothing left to do.
     fn drive(&self, planned: Vec<Planned>) -> Result<()> {
         let total = planned.len() as u64;
@@ -279,14 +280,6 @@ impl Driver {
         }
     }
 
-    /// Does nothing during a shutdown, which has no time to read many items.
-    fn name_crashing_items(&self) -> Result<()> {
-        if self.is_stopped() {
-            return Ok(());
-        }
-        name_crashing_items(&self.each, &self.broker)
-    }
-
     /// Whether the process is shutting down or draining. After a pause, the run continues.
     fn is_stopped(&self) -> bool {
         use management::State::{Paused, Running};
@@ -324,10 +317,8 @@ impl Driver {
             return Ok(());
         }
 
-        let by_id: BTreeMap<&str, &Planned> = planned
-            .iter()
-            .map(|planned| (&*planned.id, planned))
-            .collect();
+        let with_ids = planned.iter().map(|planned| (&*planned.id, planned));
+        let by_id: BTreeMap<&str, &Planned> = with_ids.collect();
         let mut again = Vec::new();
         let known = broker.ask_blocking(ask::List(Choice {
             ids: by_id.keys().map(ToString::to_string).collect(),
@@ -399,8 +390,5 @@ fn tally(broker: &Broker, files: &Files) -> Result<RunOutcome> {
 }
 
 fn count(stage: &StageStatus, states: &[State]) -> u64 {
-    states
-        .iter()
-        .filter_map(|state| stage.items.get(state))
-        .sum()
+    states.iter().map(|state| stage.count(*state)).sum()
 }

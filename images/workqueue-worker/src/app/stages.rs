@@ -1,10 +1,10 @@
 //! Reads and checks `--stage`, which limits a worker to some stages.
 
 use anyhow::{Result, bail, ensure};
-use management::settings::Source;
 use management::{Loaded, Subcommand};
 use queue::pipeline::Pipeline;
 
+use super::is_typed;
 use crate::config::Args;
 
 /// The stages that flags, a variable or the configuration file name. Empty for all stages.
@@ -19,10 +19,9 @@ pub(super) fn chosen(loaded: &Loaded<Args>) -> Vec<String> {
 
 /// Refuses `--stage` before the name of a command such as `cancel`, which would then act on all stages.
 pub(super) fn refuse_misplaced(loaded: &Loaded<Args>) -> Result<()> {
-    let value = loaded.effective.get("stage");
     if let Subcommand::Other(name, _) = &loaded.subcommand
         && !["run", "work"].contains(&name.as_str())
-        && value.is_some_and(|value| value.source == Source::Flag)
+        && is_typed(loaded, "stage")
     {
         bail!("--stage before the name of a command is only for workers; write it after `{name}`");
     }

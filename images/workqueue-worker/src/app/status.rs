@@ -37,20 +37,12 @@ pub(super) fn describe_queue(broker: &Broker, facts: &mut Facts) {
 pub(super) fn describe_worker(worker: &Worker, facts: &mut Facts) {
     let name = worker.name();
     if let Some(error) = worker.error() {
-        facts.add(
-            Level::Trouble,
-            "this worker",
-            &format!("{name} cannot run commands: {error}"),
-        );
-        return;
+        let text = format!("{name} cannot run commands: {error}");
+        return facts.add(Level::Trouble, "this worker", &text);
     }
     let running = worker.load().in_flight;
-    let slots = worker.slots();
-    facts.add(
-        Level::Ok,
-        "this worker",
-        &format!("{name}, {running} of {slots} slots in use"),
-    );
+    let text = format!("{name}, {running} of {} slots in use", worker.slots());
+    facts.add(Level::Ok, "this worker", &text);
 }
 
 fn add_queue(status: &Status, list: &WorkerList, facts: &mut Facts) {
@@ -58,26 +50,17 @@ fn add_queue(status: &Status, list: &WorkerList, facts: &mut Facts) {
     let can_start = |stage: &StageStatus| stage.paused.is_none() && stage.count(State::Ready) > 0;
     let known = list.workers.len();
     if !list.complete {
-        facts.add(
-            Level::Ok,
-            "workers",
-            &format!("{known} known; further ones may exist"),
-        );
+        let text = format!("{known} known; further ones may exist");
+        facts.add(Level::Ok, "workers", &text);
     } else if known == 0 && status.stages.iter().any(can_start) {
         facts.add(Level::Trouble, "workers", "none, although items are ready");
     } else {
         facts.add(Level::Ok, "workers", &known.to_string());
     }
-    let failed: u64 = status
-        .stages
-        .iter()
-        .map(|stage| stage.count(State::Dead))
-        .sum();
-    facts.add(
-        Level::Trouble.when(failed > 0),
-        "dead-lettered items",
-        &failed.to_string(),
-    );
+    let stages = status.stages.iter();
+    let failed: u64 = stages.map(|stage| stage.count(State::Dead)).sum();
+    let level = Level::Trouble.when(failed > 0);
+    facts.add(level, "dead-lettered items", &failed.to_string());
 
     facts.add_table(worker_table(list));
     facts.add_table(stage_table(&status.stages));
@@ -116,10 +99,8 @@ fn stage_table(stages: &[StageStatus]) -> Table {
         } else if failed > 0 {
             (Level::Trouble, "has dead-lettered items".to_owned())
         } else if waited > WAITED_LONG {
-            (
-                Level::Warning,
-                format!("an item has waited for {}", rough_duration(waited)),
-            )
+            let waited = rough_duration(waited);
+            (Level::Warning, format!("an item has waited for {waited}"))
         } else if waiting + running > 0 {
             (Level::Ok, "has work".to_owned())
         } else {

@@ -5,11 +5,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use management::settings::Source;
 use management::{Handle, Listener, Loaded};
 use tokio::sync::watch;
 
-use super::serve_api;
+use super::{is_typed, serve_api};
 use crate::config::Args;
 use crate::protocol::outcome::RunOutcome;
 use crate::server::api::Api;
@@ -38,8 +37,7 @@ impl RunWebUi {
         blobs: &Blobs,
         handle: &Handle,
     ) -> Result<Option<Self>> {
-        let listen = loaded.effective.get("listen");
-        if listen.is_none_or(|listen| listen.source != Source::Flag) {
+        if !is_typed(loaded, "listen") {
             return Ok(None);
         }
         let args = &loaded.args;

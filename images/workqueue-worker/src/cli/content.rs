@@ -42,11 +42,9 @@ impl QueueCommand<'_> {
             }
             Origin::Object(bucket, object) => {
                 let content = self.copy_object(bucket, object, key).await;
+                let url = bucket.url_of(&object.location);
                 content.with_context(|| {
-                    format!(
-                        "reading the bucket object {} or storing it in the queue failed",
-                        bucket.url_of(&object.location)
-                    )
+                    format!("reading the bucket object {url} or storing it in the queue failed")
                 })
             }
             Origin::Row(row) => self.text_or_blob(row.text.clone().into_bytes(), key).await,

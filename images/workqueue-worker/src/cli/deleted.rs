@@ -71,10 +71,8 @@ impl QueueCommand<'_> {
                 for item in page.items.iter().filter(|item| !item.partial) {
                     if run.is_part_of_call() || inputs.contains(item.root.as_str()) {
                         let file_system = file_system_of(&item.worker).to_owned();
-                        by_file_system
-                            .entry(file_system)
-                            .or_default()
-                            .add(item, directory);
+                        let outputs = by_file_system.entry(file_system).or_default();
+                        outputs.add(item, directory);
                     }
                 }
                 choice.after = page.next;
@@ -85,12 +83,13 @@ impl QueueCommand<'_> {
         }
 
         let own = own_file_system();
-        by_file_system
-            .retain(|file_system, outputs| outputs.has_visible_file || *file_system == own);
-        Ok(by_file_system
-            .into_values()
-            .flat_map(|outputs| outputs.incomplete)
-            .collect())
+        let mut ids = Vec::new();
+        for (file_system, outputs) in by_file_system {
+            if outputs.has_visible_file || file_system == own {
+                ids.extend(outputs.incomplete);
+            }
+        }
+        Ok(ids)
     }
 }
 

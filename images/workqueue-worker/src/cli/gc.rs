@@ -1,7 +1,7 @@
 //! `gc`: removes items that ended long ago and the blobs that no item needs, or lists these blobs.
 
 use anyhow::{Result, bail};
-use queue::{Collected, Leftover, Leftovers, ask};
+use queue::{Collected, Leftover, ask};
 use reqwest::StatusCode;
 use serde_json::json;
 
@@ -42,38 +42,31 @@ impl QueueCommand<'_> {
             reply => reply?,
         };
         if self.json {
-            self.print_result("", &json!(leftovers))?;
+            print::result(json!(leftovers))?;
             return Ok(0);
         }
 
-        let Leftovers {
-            blobs,
-            bytes,
-            removable,
-            unclear_blobs,
-            unclear,
-            other_queues,
-        } = leftovers;
-        for Leftover { name, bytes } in &removable {
+        for Leftover { name, bytes } in &leftovers.removable {
             print::result(format!("remove {bytes} {name}"))?;
         }
-        for Leftover { name, bytes } in &unclear {
+        for Leftover { name, bytes } in &leftovers.unclear {
             print::result(format!("keep {bytes} {name}"))?;
         }
 
         self.explain(&format!(
-            "`gc` would remove {} ({bytes} bytes) that no item needs",
-            count(blobs, "blob")
+            "`gc` would remove {} ({} bytes) that no item needs",
+            count(leftovers.blobs, "blob"),
+            leftovers.bytes
         ));
-        if unclear_blobs > 0 {
+        if leftovers.unclear_blobs > 0 {
             self.explain(&format!(
                 "`gc` would keep {} that an earlier version may have left, or that may belong to \
                  another queue or program; if you know that they are not needed, remove them with \
                  the tools of the store",
-                count(unclear_blobs, "object")
+                count(leftovers.unclear_blobs, "object")
             ));
         }
-        for dir in other_queues {
+        for dir in leftovers.other_queues {
             self.explain(&format!(
                 "`gc` would keep the directory {dir}, which belongs to another queue; if the state \
                  of that queue is gone, remove the directory with the tools of the store"

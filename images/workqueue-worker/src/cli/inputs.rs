@@ -38,6 +38,7 @@ pub(super) enum Origin {
 }
 
 /// The files of a call.
+#[derive(Default)]
 pub(super) struct Inputs {
     pub(super) files: Vec<Input>,
     /// Entries of directories that were left out.
@@ -52,10 +53,7 @@ pub(super) fn read_inputs<'a>(
     paths: impl Iterator<Item = &'a PathBuf>,
     filter: &FileFilter,
 ) -> Result<Inputs> {
-    let mut inputs = Inputs {
-        files: Vec::new(),
-        skipped: Vec::new(),
-    };
+    let mut inputs = Inputs::default();
     for path in paths {
         let cannot_read = || {
             format!(

@@ -44,11 +44,9 @@ pub(super) async fn find(matches: &ArgMatches) -> Result<Inputs> {
 
 /// The values of `--meta`.
 pub(super) fn flag_meta(matches: &ArgMatches) -> Meta {
-    let pairs = matches
-        .get_many::<(String, String)>("meta")
-        .into_iter()
-        .flatten();
+    let pairs = matches.get_many::<(String, String)>("meta");
     pairs
+        .unwrap_or_default()
         .map(|(name, value)| (name.clone(), value.as_str().into()))
         .collect()
 }
@@ -120,12 +118,8 @@ async fn read_rows(
         for (_, object) in objects {
             let url = bucket.url_of(&object.location);
             let bytes = bucket.read(&object).await;
-            reader.add(
-                &url,
-                &url,
-                &bytes
-                    .with_context(|| format!("reading rows from the bucket object {url} failed"))?,
-            )?;
+            let failed = || format!("reading rows from the bucket object {url} failed");
+            reader.add(&url, &url, &bytes.with_context(failed)?)?;
         }
     }
     let files = reader.into_rows().into_iter().map(input_of_row).collect();
@@ -145,16 +139,13 @@ fn input_of_row(row: Row) -> Input {
 
 fn input_of_object(bucket: &Arc<Bucket>, name: &str, object: ObjectMeta) -> Input {
     let name = encoded(name.as_bytes());
-    let version = format!(
-        "{} {}",
-        bucket.url_of(&object.location),
-        bucket::version(&object)
-    );
+    let source = bucket.url_of(&object.location);
+    let version = format!("{source} {}", bucket::version(&object));
     Input {
         id: id(&name, &version),
         name,
         size: object.size,
-        source: bucket.url_of(&object.location),
+        source,
         origin: Origin::Object(Arc::clone(bucket), Box::new(object)),
         meta: Meta::new(),
     }

@@ -101,10 +101,7 @@ impl Versioning {
 
 /// Whether no command seems to build an output path from the id of its item, or from metadata.
 fn names_outputs_after_inputs(pipeline: &Pipeline) -> bool {
-    let runs = pipeline
-        .stages
-        .iter()
-        .filter_map(|stage| stage.run.as_ref());
+    let runs = pipeline.stages.iter().flat_map(|stage| &stage.run);
     let texts = runs.flat_map(|run| run.command.iter().chain(run.env.values()));
     !texts.flat_map(|text| text.split_whitespace()).any(|word| {
         let is_output = word.contains("{out") || word.contains("WQ_OUT");

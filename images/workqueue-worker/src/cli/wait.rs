@@ -61,8 +61,7 @@ impl QueueCommand<'_> {
 
     /// Waits until all awaited items have ended, and prints how many have succeeded.
     pub(super) async fn wait_for(&self, awaited: &Awaited) -> Result<u8> {
-        let limit = self.matches.try_get_one::<Duration>("timeout");
-        let limit = limit.ok().flatten().copied();
+        let limit = self.optional::<Duration>("timeout").copied();
         let started = Instant::now();
         let mut last_change = Instant::now();
         let mut last_explained = Instant::now();
@@ -125,13 +124,9 @@ impl QueueCommand<'_> {
                 ..Choice::default()
             });
             // The exit code reports the failure in any case.
-            failed.extend(
-                self.client
-                    .ask(list)
-                    .await
-                    .into_iter()
-                    .flat_map(|page| page.items),
-            );
+            if let Ok(page) = self.client.ask(list).await {
+                failed.extend(page.items);
+            }
             if failed.len() >= NAMED_FAILURES_MAX {
                 break;
             }
@@ -146,17 +141,12 @@ impl QueueCommand<'_> {
     /// Sends the notification that `submit --notify` requests.
     async fn notify(&self, awaited: &Awaited, tally: &Tally) {
         // `wait` has no flag `--notify`.
-        let target = self.matches.try_get_one::<Target>("notify");
-        let Some(target) = target.ok().flatten() else {
+        let Some(target) = self.optional::<Target>("notify") else {
             return;
         };
         let run = awaited.runs.first().map_or("", String::as_str);
-        let event = Event::of_submission(
-            run,
-            tally.items.done,
-            tally.items.dead,
-            tally.items.cancelled,
-        );
+        let items = &tally.items;
+        let event = Event::of_submission(run, items.done, items.dead, items.cancelled);
         if let Err(error) = send_with_retries(target, &event).await {
             explain(&format!("sending the notification failed: {error:#}"));
         }
@@ -212,7 +202,7 @@ impl QueueCommand<'_> {
     /// restarted, the request is repeated.
     pub(super) async fn ask_with_retries<A: Ask + Clone>(&self, request: &A) -> ReplyTo<A> {
         // `wait` has no flag `--wait`.
-        let waits = self.matches.try_get_one::<bool>("wait").ok().flatten();
+        let waits = self.optional::<bool>("wait");
         let limit = (waits == Some(&false)).then_some(OUTAGE_MAX);
         let started = Instant::now();
         let mut is_announced = false;
@@ -296,18 +286,11 @@ fn printable(text: &str) -> String {
 
 /// The time in UTC, as in `17:04:59`.
 fn time_of_day(time: SystemTime) -> String {
-    let seconds = time
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_secs()
-        % 86_400;
+    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let seconds = since_epoch.as_secs();
     let minutes = seconds / 60;
-    format!(
-        "{:02}:{:02}:{:02}",
-        minutes / 60,
-        minutes % 60,
-        seconds % 60
-    )
+    let hours = minutes / 60;
+    format!("{:02}:{:02}:{:02}", hours % 24, minutes % 60, seconds % 60)
 }
 
 #[cfg(test)]

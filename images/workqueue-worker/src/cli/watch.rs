@@ -38,12 +38,7 @@ struct Seen {
 impl QueueCommand<'_> {
     /// Watches directories until the process is stopped.
     pub(super) async fn watch(&self) -> Result<u8> {
-        let dirs: Vec<&PathBuf> = self
-            .matches
-            .get_many("path")
-            .into_iter()
-            .flatten()
-            .collect();
+        let dirs: Vec<&PathBuf> = self.matches.get_many("path").unwrap_or_default().collect();
         for dir in &dirs {
             let metadata = fs::metadata(dir)
                 .with_context(|| format!("cannot watch the directory {}", dir.display()))?;
@@ -120,12 +115,9 @@ fn look(dirs: &[&PathBuf], filter: &FileFilter) -> (Vec<FoundFile>, BTreeSet<Str
         match walk(dir, filter, &[]) {
             Ok(found) => {
                 files.extend(found.files);
-                problems.extend(
-                    found
-                        .skipped
-                        .iter()
-                        .map(|entry| format!("left out: {entry}")),
-                );
+                for entry in found.skipped {
+                    problems.insert(format!("left out: {entry}"));
+                }
             }
             Err(error) => {
                 let dir = dir.display();

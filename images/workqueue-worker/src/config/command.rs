@@ -34,11 +34,10 @@ pub(crate) fn command() -> Command {
                 .conflicts_with("stage"),
         ]
     };
-    let dir = Arg::new("folder")
-        .required(true)
-        .value_name("DIR")
-        .help("Directory to copy the binary to, such as a mounted volume")
-        .value_parser(local_path());
+    let dir =
+        path("folder", "DIR").help("Directory to copy the binary to, such as a mounted volume");
+    let socket = path("socket", "SOCKET")
+        .help("Unix socket to create, on a volume that both containers mount");
     management::command::<Args>(&IMAGE)
         // Commands such as `cancel` have a flag of this name too, which the variable of a worker must not set.
         .mut_args(|arg| if arg.get_id() == "worker_stages" { arg.global(false) } else { arg })
@@ -66,26 +65,21 @@ pub(crate) fn command() -> Command {
                 .about(
                     "Run commands in this container for a worker in another container (see --shim)",
                 )
-                .arg(
-                    Arg::new("socket")
-                        .required(true)
-                        .value_name("SOCKET")
-                        .help("Unix socket to create, on a volume that both containers mount")
-                        .value_parser(local_path()),
-                ).defer(|shim| help::hide(shim, &[QUEUE_FLAGS, REDIS_FLAGS, WORKER_FLAGS, &["state", "url", "token-file"]].concat())),
+                .arg(socket)
+                .defer(|shim| help::hide(shim, &[QUEUE_FLAGS, REDIS_FLAGS, WORKER_FLAGS, &["state", "url", "token-file"]].concat())),
         )
         .subcommand(
             Command::new("export")
                 .about(
                     "Export the queue in --store to a file. The queue must be stopped",
                 )
-                .arg(file("File to create"))
+                .arg(path("file", "FILE").help("File to create"))
                 .defer(|export| help::show_only(export, &[STORE_FLAGS, REDIS_FLAGS].concat())),
         )
         .subcommand(
             Command::new("import")
                 .about("Import an exported file into the empty queue in --store")
-                .arg(file("File to read"))
+                .arg(path("file", "FILE").help("File to read"))
                 .defer(|import| help::show_only(import, &[STORE_FLAGS, REDIS_FLAGS].concat())),
         )
         .subcommand(super::scale::command().defer(|scale| help::hide(scale, &[QUEUE_FLAGS, REDIS_FLAGS, WORKER_FLAGS, &["state"]].concat())))
@@ -163,12 +157,11 @@ fn worker_stages() -> Arg {
         .action(ArgAction::Append)
 }
 
-/// The argument FILE.
-fn file(help: &'static str) -> Arg {
-    Arg::new("file")
+/// A required argument that is a local path.
+fn path(id: &'static str, value_name: &'static str) -> Arg {
+    Arg::new(id)
         .required(true)
-        .value_name("FILE")
-        .help(help)
+        .value_name(value_name)
         .value_parser(local_path())
 }
 

@@ -149,10 +149,8 @@ fn sorted(mut left: Vec<(Stage, &Field<'_>)>) -> Result<Vec<Stage>, ConfigError>
             let needs = field.at("needs");
             let of = left.iter().find(|(it, _)| it.name == need.stage);
             let Some((of, _)) = of else {
-                return Err(needs.unexpected(
-                    &need.stage,
-                    format!("one of the stages {}", names.join(", ")),
-                ));
+                let expected = format!("one of the stages {}", names.join(", "));
+                return Err(needs.unexpected(&need.stage, expected));
             };
             let Some(port) = &need.port else { continue };
             let ports: Vec<String> = match &of.kind {

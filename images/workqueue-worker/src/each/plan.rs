@@ -13,7 +13,7 @@ use anyhow::{Context, Result, bail};
 use command_quoting::NameInProgram;
 use management::lock;
 use queue::name::{decoded_path, encoded_path, hash};
-use queue::{Content, File, Meta, Submitted, Version};
+use queue::{Content, File, Item, Meta, Submitted, Version};
 
 use super::Each;
 use super::results::{self, NamedOutputs};
@@ -53,9 +53,10 @@ impl Each {
         self.check_commands(&planned)?;
 
         if self.only_missing {
-            let outputs: Vec<_> = planned.iter().map(|it| self.named_outputs(it)).collect();
+            let outputs_of = |planned: &Planned| self.named_outputs(&self.item(planned));
+            let outputs: Vec<_> = planned.iter().map(outputs_of).collect();
             let existing = results::existing(outputs.iter());
-            planned.retain(|it| !self.named_outputs(it).are_among(&existing));
+            planned.retain(|it| !outputs_of(it).are_among(&existing));
             self.count_skipped(outputs.len() - planned.len());
         }
         Ok(planned)
@@ -137,10 +138,7 @@ impl Each {
 
     pub(crate) fn file_name(&self, planned: &Planned) -> String {
         let path = self.path(planned);
-        path.file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned()
+        path.file_name().unwrap_or_default().display().to_string()
     }
 
     pub(crate) fn submitted(&self, planned: &Planned) -> Submitted {
@@ -151,11 +149,8 @@ impl Each {
             }
             Input::Row { index } => {
                 let row = self.row(index);
-                (
-                    row.text.len() as u64,
-                    Content::Text(row.text.clone()),
-                    row.meta(),
-                )
+                let size = row.text.len() as u64;
+                (size, Content::Text(row.text.clone()), row.meta())
             }
         };
         Submitted {
@@ -172,12 +167,20 @@ impl Each {
         }
     }
 
-    pub(super) fn named_outputs(&self, planned: &Planned) -> NamedOutputs {
-        self.with_paths(
-            &self.submitted(planned),
-            &self.path(planned),
-            |item_paths| NamedOutputs::new(&self.command, item_paths),
-        )
+    /// The parts of an input's item that placeholders use.
+    pub(super) fn item(&self, planned: &Planned) -> Item {
+        let submitted = self.submitted(planned);
+        Item {
+            id: submitted.id,
+            files: submitted.files,
+            meta: submitted.meta,
+            ..Item::default()
+        }
+    }
+
+    pub(super) fn named_outputs(&self, item: &Item) -> NamedOutputs {
+        let path = self.input.join(decoded_path(item.input_name()));
+        self.with_paths(item, &path, |paths| NamedOutputs::new(&self.command, paths))
     }
 
     /// Fails if two inputs have the same output, or if the name of a file would change the command.
@@ -185,8 +188,8 @@ impl Each {
         let mut inputs_by_output: HashMap<u64, &Planned> = HashMap::new();
         for input in planned {
             let path = self.path(input);
-            let submitted = self.submitted(input);
-            let command = match self.filled(&submitted, &path) {
+            let item = self.item(input);
+            let command = match self.filled(&item, &path) {
                 Ok(command) => command,
                 // Only this item fails, when its turn comes.
                 Err(error) if error.is_sqlite() && !self.dry_run => continue,
@@ -197,9 +200,7 @@ impl Each {
             };
 
             let arguments = self.output_arguments(&command).into_iter();
-            let together = self.with_paths(&submitted, &path, |item_paths| {
-                item_paths.outputs(&self.command)
-            });
+            let together = self.with_paths(&item, &path, |paths| paths.outputs(&self.command));
             for mut outputs in arguments.map(|output| vec![output]).chain(together) {
                 let key = inputs_by_output.hasher().hash_one(&outputs);
                 if let Some(other) = inputs_by_output.insert(key, input)
@@ -221,15 +222,11 @@ impl Each {
     /// Explains how to write the command so that `a.png` and `a.jpg` have different outputs.
     fn advice_for_names(&self) -> String {
         const WITHOUT_EXTENSION: &str = "{out.}";
+        const WORD_ENDS: [char; 8] = [' ', '\'', '"', ';', '|', '&', ')', '\n'];
         let arguments = self.command.iter();
-        let output = arguments.filter_map(|word| Some(&word[word.find(WITHOUT_EXTENSION)?..]));
-        let output = output
-            .map(|text| {
-                text.split([' ', '\'', '"', ';', '|', '&', ')', '\n'])
-                    .next()
-            })
-            .find(|text| text.is_some_and(|text| text != WITHOUT_EXTENSION));
-        match output.flatten() {
+        let rests = arguments.filter_map(|word| Some(&word[word.find(WITHOUT_EXTENSION)?..]));
+        let mut outputs = rests.filter_map(|rest| rest.split(WORD_ENDS).next());
+        match outputs.find(|output| *output != WITHOUT_EXTENSION) {
             Some(output) => {
                 let longer = output.replace(WITHOUT_EXTENSION, "{out}");
                 format!("write {longer} instead of {output} to get different names")
@@ -240,10 +237,8 @@ impl Each {
     }
 
     /// The command of a file.
-    fn filled(&self, submitted: &Submitted, path: &Path) -> Result<Vec<OsString>, NameInProgram> {
-        self.with_paths(submitted, path, |item_paths| {
-            item_paths.command(&self.command)
-        })
+    pub(super) fn filled(&self, item: &Item, path: &Path) -> Result<Vec<OsString>, NameInProgram> {
+        self.with_paths(item, path, |paths| paths.command(&self.command))
     }
 
     /// The arguments that are paths of outputs.

@@ -12,10 +12,8 @@ use crate::server::broker::Broker;
 /// Cancels the unfinished items of inputs that are gone, have changed, or were for another command.
 pub(crate) fn forget_others(planned: &[Planned], broker: &Broker) -> Result<()> {
     let wanted: BTreeSet<&str> = planned.iter().map(|it| &*it.id).collect();
-    for items in State::CANCELLABLE
-        .into_iter()
-        .flat_map(|state| pages(broker, state))
-    {
+    let states = State::CANCELLABLE.into_iter();
+    for items in states.flat_map(|state| pages(broker, state)) {
         let ids = items?.into_iter().map(|item| item.id);
         let ids: Vec<_> = ids.filter(|id| !wanted.contains(id.as_str())).collect();
         if !ids.is_empty() {
@@ -45,10 +43,8 @@ pub(crate) fn count_others(planned: &[Planned], broker: &Broker, state: State) -
 pub(crate) fn was_killed(each: &Each, broker: &Broker, opened_ms: u64) -> Result<bool> {
     for items in pages(broker, State::Leased).chain(pages(broker, State::Dead)) {
         let has_just_died = |item: &Item| each.keeps_crashing(item) && item.changed_ms >= opened_ms;
-        if items?
-            .iter()
-            .any(|item| item.state == State::Leased || has_just_died(item))
-        {
+        let was_running = |item: &Item| item.state == State::Leased || has_just_died(item);
+        if items?.iter().any(was_running) {
             return Ok(true);
         }
     }
@@ -58,10 +54,8 @@ pub(crate) fn was_killed(each: &Each, broker: &Broker, opened_ms: u64) -> Result
 /// Names the items that were dead-lettered because the process was killed while they ran.
 pub(crate) fn name_crashing_items(each: &Each, broker: &Broker) -> Result<()> {
     for items in pages(broker, State::Dead) {
-        for item in items?
-            .iter()
-            .filter(|it| each.keeps_crashing(it) && !each.has_run(it))
-        {
+        let has_crashed_earlier = |item: &&Item| each.keeps_crashing(item) && !each.has_run(item);
+        for item in items?.iter().filter(has_crashed_earlier) {
             let name = decoded(item.files.first().map_or(&item.id, |file| &file.name));
             each.display.message(&format!(
                 "{} failed: the run was killed {} times during this item, perhaps at the memory limit; \

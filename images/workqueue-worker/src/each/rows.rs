@@ -1,12 +1,11 @@
 //! `run --each` for the lines of a list or the rows of a table.
 
 use std::ffi::OsStr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
-use queue::Submitted;
-use queue::name::decoded_path;
+use queue::Item;
 
 use super::{Each, STATE, quoted};
 use crate::inputs::rows::{Row, RowReader};
@@ -33,11 +32,10 @@ pub(super) fn read(matches: &ArgMatches, input: Option<&PathBuf>) -> Result<Opti
 impl Each {
     /// The command of a row as one would type it. The file of a row exists only while the worker runs its command, so
     /// a command that reads this file begins by writing it.
-    pub(super) fn shown_for_row(&self, submitted: &Submitted, name: &str, text: &str) -> String {
-        let name = &decoded_path(name);
+    pub(super) fn shown_for_row(&self, item: &Item, name: &Path, text: &str) -> String {
         let path = self.output.join(STATE).join(SHOWN_ROWS).join(name);
-        let command = self.shown_for_file(submitted, &path);
-        let reads_file = command != self.shown_for_file(submitted, &self.input.join(name));
+        let command = self.shown_for_file(item, &path);
+        let reads_file = command != self.shown_for_file(item, &self.input.join(name));
         if !reads_file {
             return command;
         }

@@ -284,10 +284,8 @@ impl Record {
                 error.column()
             ),
         };
-        let label = meta
-            .keys()
-            .next()
-            .map(|name| queue::pipeline::text(&meta, name));
+        let first_column = meta.keys().next();
+        let label = first_column.map(|name| queue::pipeline::text(&meta, name));
         keep_spelling(&mut meta, line);
         Ok(Self {
             line: number,

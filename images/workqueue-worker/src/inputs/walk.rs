@@ -6,7 +6,6 @@
 mod filter;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::fmt::{self, Display};
 use std::fs::{self, DirEntry, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
@@ -41,23 +40,27 @@ pub(crate) struct FoundFile {
 }
 
 /// An entry that was left out, and why.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{} {reason}", path.display())]
 pub(crate) struct Skipped {
     pub(crate) path: PathBuf,
     pub(crate) reason: SkipReason,
 }
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum SkipReason {
     /// Reading the entry failed, so files may be missing.
+    #[error("cannot be read: {0}")]
     Unreadable(io::Error),
     /// The entry is a link that leads to nothing, or to itself.
+    #[error("is a broken symlink")]
     BrokenLink,
-    /// The entry is a symlink to a directory that is already included.
+    #[error("is a symlink to a directory that is already included")]
     RepeatedDir,
-    /// The entry is a socket, a pipe or a device.
+    #[error("is a socket, a pipe or a device")]
     NotAFile,
     /// The pattern would match if upper and lower case were the same.
+    #[error("differs from --include only in case")]
     OtherCase,
 }
 
@@ -221,22 +224,6 @@ impl Skipped {
     /// Whether files may be missing because of an error, and not because they are left out on purpose.
     pub(crate) fn is_error(&self) -> bool {
         matches!(self.reason, SkipReason::Unreadable(_))
-    }
-}
-
-impl Display for Skipped {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let path = self.path.display();
-        match &self.reason {
-            SkipReason::Unreadable(error) => write!(f, "{path} cannot be read: {error}"),
-            SkipReason::BrokenLink => write!(f, "{path} is a broken symlink"),
-            SkipReason::RepeatedDir => write!(
-                f,
-                "{path} is a symlink to a directory that is already included"
-            ),
-            SkipReason::NotAFile => write!(f, "{path} is a socket, a pipe or a device"),
-            SkipReason::OtherCase => write!(f, "{path} differs from --include only in case"),
-        }
     }
 }
 

@@ -21,15 +21,10 @@ pub(crate) struct RunOutcome {
 /// The last line of `run --each`, `wait` and `submit --wait`. Scripts read this line, so it must never change.
 impl fmt::Display for RunOutcome {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            done,
-            dead,
-            cancelled,
-            left,
-        } = self;
         write!(
             formatter,
-            "done={done} dead={dead} cancelled={cancelled} left={left}"
+            "done={} dead={} cancelled={} left={}",
+            self.done, self.dead, self.cancelled, self.left
         )
     }
 }

@@ -68,10 +68,8 @@ impl<A: Ask> Pending<A> {
 
     /// Waits for the reply, in a thread that may block.
     pub(crate) fn blocking_reply(self) -> ReplyTo<A> {
-        let response = self
-            .response
-            .blocking_recv()
-            .map_err(|_| AskError::Ending)?;
+        let received = self.response.blocking_recv();
+        let response = received.map_err(|_| AskError::Ending)?;
         typed::<A>(response?)
     }
 }

@@ -64,10 +64,8 @@ impl Tokens {
             "other machines can reach {listen}, so the queue needs tokens: add --token-file, or \
              listen on 127.0.0.1"
         );
-        Err(ConfigError::message(
-            Location::Flag("listen".to_owned()),
-            message,
-        ))
+        let flag = Location::Flag("listen".to_owned());
+        Err(ConfigError::message(flag, message))
     }
 
     /// The token to send: one with the most permissions.
@@ -155,15 +153,8 @@ fn token(line: &str) -> Result<(Scope, Secret), String> {
 
 /// The text between two equal quotation marks, which no token begins and ends with.
 fn without_quotes(text: &str) -> &str {
-    for quote in ['"', '\''] {
-        let inner = text
-            .strip_prefix(quote)
-            .and_then(|rest| rest.strip_suffix(quote));
-        if let Some(inner) = inner {
-            return inner;
-        }
-    }
-    text
+    let between = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
+    between('"').or(between('\'')).unwrap_or(text)
 }
 
 #[cfg(test)]

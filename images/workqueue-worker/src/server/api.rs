@@ -20,8 +20,8 @@ use axum::{Json, Router};
 use futures_util::{TryStreamExt, stream};
 use management::{Problem, Slot, refuse_browsers};
 use queue::{
-    CauseList, Changed, Checked, Collected, Content, Leftovers, Outcome, Reply, Report, Request,
-    RunList, StageStatus, Submission, ask,
+    CauseList, Changed, Checked, Collected, Content, Leftovers, Reply, Request, RunList,
+    StageStatus, Submission, ask,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -32,8 +32,8 @@ use crate::protocol::calls::{CALLS, Call, QUEUE_HEADER, Received, SUBMITTED};
 use crate::protocol::outcome::RunOutcome;
 use crate::protocol::reply::Unavailable;
 use crate::protocol::tokens::{Scope, Tokens};
-use crate::server::broker::{Broker, WorkerList};
-use crate::storage::blobs::{Blobs, Removed};
+use crate::server::broker::{Broker, WorkerList, release};
+use crate::storage::blobs::Blobs;
 
 const LOG_TARGET: &str = "workqueue_worker::api";
 /// Longest body of a request, except for blobs.
@@ -109,19 +109,6 @@ impl Api {
         ))
     }
 
-    /// Returns what the token of a request allows.
-    fn access(&self, headers: &HeaderMap) -> Result<Access, Problem> {
-        self.admit(headers, Scope::Submit)?;
-        let scopes = [Scope::Admin, Scope::Work, Scope::Submit];
-        let granted = scopes
-            .into_iter()
-            .find(|scope| self.tokens.admit(headers, *scope));
-        Ok(Access {
-            rights: granted.unwrap_or(Scope::Submit).as_str().to_owned(),
-            ends: self.outcome.is_some(),
-        })
-    }
-
     async fn call(
         &self,
         call: &Call,
@@ -163,7 +150,10 @@ impl Api {
             Ok(reply) => {
                 // A claim may have waited for long, and its token may have been revoked meanwhile.
                 if is_claim && let Err(refusal) = self.admit(headers, call.scope) {
-                    self.release(reply).await;
+                    if let Reply::Items(page) = reply {
+                        // If this fails, the leases of the items end by themselves.
+                        let _ = self.broker.relay(release(&page.items)).await;
+                    }
                     return Err(refusal);
                 }
                 let reply = members::keep_requested(reply, headers, is_claim);
@@ -194,19 +184,6 @@ impl Api {
             )),
             _ => Ok(()),
         }
-    }
-
-    /// Returns the items of a claim to the queue.
-    async fn release(&self, reply: Reply) {
-        let Reply::Items(page) = reply else {
-            return;
-        };
-        let reports = page
-            .items
-            .iter()
-            .map(|item| Report::new(item, Outcome::Released));
-        // If this fails, the leases of the items end by themselves.
-        let _ = self.broker.ask(ask::Report(reports.collect())).await;
     }
 
     /// Lists the causes of dead-lettered items. The queue reads many items in parts, so that workers get their
@@ -271,7 +248,8 @@ impl Api {
         // The time is read before the list of needed blobs, so blobs that are not on the list yet are newer.
         let before = SystemTime::now() - BLOB_AGE;
         let needed = self.broker.ask(ask::Blobs).await?;
-        let Removed { blobs, bytes } = self.blobs.sweep(&needed, before).await?;
+        let removed = self.blobs.sweep(&needed, before).await?;
+        let Collected { blobs, bytes, .. } = removed;
         if blobs > 0 {
             tracing::info!(
                 target: LOG_TARGET,
@@ -280,11 +258,7 @@ impl Api {
                 "removed stored files (blobs) that no item needs"
             );
         }
-        Ok(Collected {
-            changed,
-            blobs,
-            bytes,
-        })
+        Ok(Collected { changed, ..removed })
     }
 
     /// Lists blobs that no item needs, and removes nothing.
@@ -319,11 +293,7 @@ fn names_a_path(submission: &Submission) -> bool {
 /// Whether a request comes from the page that this queue serves. Browsers add `Origin` to requests that
 /// change something, also on the same site.
 fn is_from_own_page(headers: &HeaderMap) -> bool {
-    let text = |name| {
-        headers
-            .get(name)
-            .and_then(|value: &HeaderValue| value.to_str().ok())
-    };
+    let text = |name| headers.get(name)?.to_str().ok();
     // A reverse proxy may have changed `Host`. Scripts of other sites cannot set this header.
     if text(header::HeaderName::from_static("sec-fetch-site")) == Some("same-origin") {
         return true;
@@ -367,11 +337,7 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
                              Query(query): Query<Vec<(String, String)>>,
                              headers: HeaderMap,
                              body: Bytes| {
-            let name = names
-                .iter()
-                .next()
-                .map(|(_, name)| name.to_owned())
-                .unwrap_or_default();
+            let name = names.iter().next().map_or("", |(_, name)| name).to_owned();
             // A worker may wait for a minute until there is an item.
             let _waiting = (call.path == "/v1/claim").then(|| slot.mark_long_poll());
             api.call(call, &headers, &Received { name, query, body })
@@ -404,8 +370,15 @@ async fn with_common_headers(mut response: Response) -> Response {
     response
 }
 
+/// Returns what the token of a request allows.
 async fn access(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<Access>, Problem> {
-    api.access(&headers).map(Json)
+    api.admit(&headers, Scope::Submit)?;
+    let mut scopes = [Scope::Admin, Scope::Work].into_iter();
+    let granted = scopes.find(|scope| api.tokens.admit(&headers, *scope));
+    Ok(Json(Access {
+        rights: granted.unwrap_or(Scope::Submit).as_str().to_owned(),
+        ends: api.outcome.is_some(),
+    }))
 }
 
 async fn workers(
@@ -469,17 +442,12 @@ async fn events(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Respo
         } else {
             json!(api.broker.statistics().status)
         };
-        Some((
-            Ok::<_, std::convert::Infallible>(format!("data: {status}\n\n")),
-            (api, headers, transactions),
-        ))
+        let event = Ok::<_, std::convert::Infallible>(format!("data: {status}\n\n"));
+        Some((event, (api, headers, transactions)))
     };
     let kind = [(header::CONTENT_TYPE, "text/event-stream")];
-    Ok((
-        kind,
-        Body::from_stream(stream::unfold((api, headers, transactions), next)),
-    )
-        .into_response())
+    let events = stream::unfold((api, headers, transactions), next);
+    Ok((kind, Body::from_stream(events)).into_response())
 }
 
 async fn fetch(

@@ -18,7 +18,7 @@ use anyhow::Result;
 use management::{Handle, NamedMutex, lock};
 use queue::ask::Ask;
 use queue::pipeline::Pipeline;
-use queue::{Counters, Reply, Request, Status};
+use queue::{Counters, Item, Outcome, Reply, Report, Request, Status};
 use tokio::sync::{oneshot, watch};
 
 use self::latencies::Latencies;
@@ -104,6 +104,12 @@ struct PendingExport {
     /// Whether all later requests are refused, so that no confirmed change is missing in the output.
     is_last: bool,
     result: Sender<Result<()>>,
+}
+
+/// The request that returns leased items to the queue, without the loss of an attempt.
+pub(crate) fn release(items: &[Item]) -> Request {
+    let released = |item| Report::new(item, Outcome::Released);
+    Request::Report(items.iter().map(released).collect())
 }
 
 // === impl Broker ===

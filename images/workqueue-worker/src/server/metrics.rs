@@ -32,10 +32,9 @@ pub(crate) const CLIENT_TROUBLE_CHARTS: &[Chart] = &[Chart::new(
 )];
 
 /// Adds the current values of all metrics.
-pub(crate) fn read(statistics: &Statistics, families: &mut Families) {
-    let Statistics {
-        status, counters, ..
-    } = statistics;
+pub(crate) fn read(statistics: &Statistics, kept_copies: usize, families: &mut Families) {
+    let status = &statistics.status;
+    let counters = &statistics.counters;
     let items = status.stages.iter().flat_map(|stage| {
         let sample = |(state, count): (&State, &u64)| {
             ([stage.name.clone(), state.as_str().to_owned()], *count)
@@ -98,10 +97,8 @@ pub(crate) fn read(statistics: &Statistics, families: &mut Families) {
         "Acknowledged queue changes that Redis lost in a restart or failover",
         statistics.lost_transactions,
     );
-}
 
-/// Adds the metrics of a queue on Redis. For a queue in files, they are 0.
-pub(crate) fn read_shared(statistics: &Statistics, kept_copies: usize, families: &mut Families) {
+    // For a queue in files, these metrics are 0.
     families.gauge(
         "workqueue_worker_differing_settings",
         "Settings of this process, such as the pipeline, that differ from those in use by the queue on Redis",
@@ -135,7 +132,6 @@ fn demand(stage: &StageStatus) -> u64 {
 #[must_use]
 pub(crate) fn declared() -> Vec<Metric> {
     let mut families = Families::default();
-    read(&Statistics::default(), &mut families);
-    read_shared(&Statistics::default(), 0, &mut families);
+    read(&Statistics::default(), 0, &mut families);
     families.declared()
 }

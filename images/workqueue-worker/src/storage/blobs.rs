@@ -23,7 +23,7 @@ use object_storage::{StoreConfig, object_below};
 use object_store::path::Path as Key;
 use object_store::{GetResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutOptions};
 use queue::records::Records;
-use queue::{Leftover, Leftovers};
+use queue::{Collected, Leftover, Leftovers};
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio_util::io::ReaderStream;
@@ -32,6 +32,7 @@ use self::failure::{explained, was_silent};
 pub(crate) use self::location::location;
 use self::namespace::{Namespace, is_named_by_queue};
 pub(crate) use self::upload::upload;
+use super::unless_missing;
 use crate::protocol::reply::Unavailable;
 use queue_store::QueueStore;
 use queue_store::redis::Differences;
@@ -83,14 +84,8 @@ struct LegacyBlobs {
     named: Mutex<Option<BTreeSet<String>>>,
 }
 
-/// Number and total size of the blobs that were removed from the store.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Removed {
-    pub(crate) blobs: u64,
-    pub(crate) bytes: u64,
-}
-
 /// Blobs that no record needs.
+#[derive(Default)]
 struct Unneeded {
     objects: Vec<ObjectMeta>,
     /// Keys of blobs of an earlier version that records still name.
@@ -170,7 +165,7 @@ impl Blobs {
             objects.push(below(&self.shared, key));
         }
         for object in objects {
-            if let Some(found) = self.get(&object).await? {
+            if let Some(found) = unless_missing(self.store.get(&object).await)? {
                 return Ok(Some(found));
             }
         }
@@ -189,24 +184,12 @@ impl Blobs {
         vec![object, with_long_name]
     }
 
-    async fn get(&self, object: &Key) -> object_store::Result<Option<GetResult>> {
-        match self.store.get(object).await {
-            Err(object_store::Error::NotFound { .. }) => Ok(None),
-            found => found.map(Some),
-        }
-    }
-
     /// Fetches the size and age of single objects, several at the same time. Returns `None` for each object that
     /// does not exist.
     async fn heads(&self, objects: Vec<Key>) -> object_store::Result<Vec<Option<ObjectMeta>>> {
-        let mut requests = Vec::with_capacity(objects.len());
-        for object in objects {
-            requests.push(head(Arc::clone(&self.store), object));
-        }
-        stream::iter(requests)
-            .buffered(LOOKUPS_MAX)
-            .try_collect()
-            .await
+        let head = |object: Key| async move { unless_missing(self.store.head(&object).await) };
+        let requests = stream::iter(objects).map(head);
+        requests.buffered(LOOKUPS_MAX).try_collect().await
     }
 
     /// Whether a blob may be directly below the configured URL. Earlier versions have stored blobs there, and so do
@@ -222,27 +205,16 @@ impl Blobs {
     ///
     /// # Errors
     /// The error has [`Unavailable`] in it if the store may respond later.
-    pub(crate) async fn write<E>(
+    pub(crate) async fn write(
         &self,
         key: &str,
         length: Option<u64>,
-        content: impl Stream<Item = Result<Bytes, E>> + Unpin,
-    ) -> Result<()>
-    where
-        anyhow::Error: From<E>,
-    {
+        content: impl Stream<Item = Result<Bytes, impl Into<anyhow::Error>>> + Unpin,
+    ) -> Result<()> {
         self.ensure_same_store()?;
         let object = object_below(&self.own(), key);
-        upload(
-            &self.store,
-            &object,
-            PutOptions::default(),
-            length,
-            content,
-            &self.runtime,
-        )
-        .await
-        .map_err(explained)
+        let uploaded = upload(&self.store, &object, PutOptions::default(), length, content).await;
+        uploaded.map_err(explained)
     }
 
     /// Writes a blob to a file, in a thread that may block.
@@ -288,15 +260,9 @@ impl Blobs {
             found_keys.extend(keys_of_objects.get(&found.location).copied());
         }
 
-        let mut missing = Vec::new();
-        let mut shared_keys = Vec::new();
-        for key in keys.iter().filter(|key| !found_keys.contains(key)) {
-            if self.may_be_shared(key) {
-                shared_keys.push(key.clone());
-            } else {
-                missing.push(key.clone());
-            }
-        }
+        let not_found = keys.iter().filter(|key| !found_keys.contains(key)).cloned();
+        let (shared_keys, mut missing): (Vec<_>, Vec<_>) =
+            not_found.partition(|key| self.may_be_shared(key));
 
         let shared_objects = shared_keys.iter().map(|key| below(&self.shared, key));
         let found = self.heads(shared_objects.collect()).await?;
@@ -327,18 +293,14 @@ impl Blobs {
         &self,
         needed: &BTreeSet<String>,
         before: SystemTime,
-    ) -> Result<Removed> {
+    ) -> Result<Collected> {
         let unneeded = self.unneeded(needed, before).await?;
-        let mut removed = Removed::default();
+        let mut removed = Collected::default();
         for object in &unneeded.objects {
-            match self.store.delete(&object.location).await {
-                Ok(()) => {
-                    removed.blobs += 1;
-                    removed.bytes += object.size;
-                }
-                // Another program has removed the object.
-                Err(object_store::Error::NotFound { .. }) => {}
-                Err(error) => return Err(error.into()),
+            // Another program may have removed the object.
+            if unless_missing(self.store.delete(&object.location).await)?.is_some() {
+                removed.blobs += 1;
+                removed.bytes += object.size;
             }
         }
         self.remember(unneeded.still_named);
@@ -388,7 +350,7 @@ impl Blobs {
     async fn unneeded(&self, needed: &BTreeSet<String>, before: SystemTime) -> Result<Unneeded> {
         let needed_objects = needed.iter().flat_map(|key| self.own_objects(key));
         let needed_objects: BTreeSet<Key> = needed_objects.collect();
-        let mut unneeded = Vec::new();
+        let mut unneeded = Unneeded::default();
         let mut own_objects = BTreeSet::new();
         let mut listed = self.store.list(Some(&self.own()));
         while let Some(object) = listed.try_next().await? {
@@ -397,14 +359,11 @@ impl Blobs {
             }
             let is_old = SystemTime::from(object.last_modified) < before;
             if is_old && !needed_objects.contains(&object.location) {
-                unneeded.push(object);
+                unneeded.objects.push(object);
             }
         }
         let Some(earlier) = self.earlier() else {
-            return Ok(Unneeded {
-                objects: unneeded,
-                still_named: BTreeSet::new(),
-            });
+            return Ok(unneeded);
         };
 
         // If a record names a blob that is not in the queue's own directory, an earlier version has stored it.
@@ -412,7 +371,7 @@ impl Blobs {
             let mut objects = self.own_objects(key).into_iter();
             is_named_by_queue(key) && !objects.any(|object| own_objects.contains(&object))
         };
-        let still_named = needed.iter().filter(is_of_earlier).cloned().collect();
+        unneeded.still_named = needed.iter().filter(is_of_earlier).cloned().collect();
         let previously_named = lock(&earlier.named).clone().unwrap_or_default();
         let dropped = previously_named.difference(needed).filter(is_of_earlier);
         let dropped: Vec<Key> = dropped.map(|key| below(&self.shared, key)).collect();
@@ -421,24 +380,18 @@ impl Blobs {
         if earlier.is_same_store && !dropped.is_empty() && self.other_queues().await?.is_empty() {
             for object in self.heads(dropped).await?.into_iter().flatten() {
                 if SystemTime::from(object.last_modified) < earlier.until {
-                    unneeded.push(object);
+                    unneeded.objects.push(object);
                 }
             }
         }
-        Ok(Unneeded {
-            objects: unneeded,
-            still_named,
-        })
+        Ok(unneeded)
     }
 
     /// The directories of other queues that have blobs below the same URL.
     async fn other_queues(&self) -> Result<Vec<Key>> {
         let queues_dir = self.shared.clone().join(QUEUES_DIR);
         let listed = self.store.list_with_delimiter(Some(&queues_dir)).await;
-        let mut queues = match listed {
-            Err(object_store::Error::NotFound { .. }) => Vec::new(),
-            found => found?.common_prefixes,
-        };
+        let mut queues = unless_missing(listed)?.map_or(Vec::new(), |it| it.common_prefixes);
         queues.retain(|dir| *dir != self.own());
         Ok(queues)
     }
@@ -465,17 +418,6 @@ impl QueueDir {
             own,
             earlier: earlier.map(Arc::new),
         }
-    }
-}
-
-/// Fetches the size and age of an object. Returns `None` if it does not exist.
-async fn head(
-    store: Arc<dyn ObjectStore>,
-    object: Key,
-) -> object_store::Result<Option<ObjectMeta>> {
-    match store.head(&object).await {
-        Err(object_store::Error::NotFound { .. }) => Ok(None),
-        found => found.map(Some),
     }
 }
 

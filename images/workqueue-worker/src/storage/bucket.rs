@@ -14,6 +14,8 @@ use object_storage::{Counters, Problem, ProblemKind, StoreConfig};
 use object_store::path::Path as Key;
 use object_store::{GetResult, ObjectMeta, ObjectStore, ObjectStoreExt};
 
+use super::unless_missing;
+
 /// The accepted forms of the URL of a bucket.
 pub(crate) const URLS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX";
 
@@ -114,10 +116,8 @@ impl Bucket {
         let Some(name) = self.prefix.filename() else {
             return Ok(None);
         };
-        Ok(self
-            .head(&self.prefix)
-            .await?
-            .map(|object| (name.to_owned(), object)))
+        let object = self.head(&self.prefix).await?;
+        Ok(object.map(|object| (name.to_owned(), object)))
     }
 
     /// The objects that [`Bucket::files`] has left out because of their keys, each as its name and its URL.
@@ -127,11 +127,8 @@ impl Bucket {
             let url = format!("{}/{}", self.root, key.escape_debug());
             (name.trim_start_matches('/').to_owned(), url)
         };
-        self.counters
-            .take_unusable_keys()
-            .into_iter()
-            .map(describe)
-            .collect()
+        let keys = self.counters.take_unusable_keys();
+        keys.into_iter().map(describe).collect()
     }
 
     /// Web consoles create a directory as an empty object whose name ends with `/`. Lists have the name without it.
@@ -145,11 +142,7 @@ impl Bucket {
     }
 
     async fn head(&self, key: &Key) -> Result<Option<ObjectMeta>> {
-        with_retries(async || match self.store.head(key).await {
-            Err(object_store::Error::NotFound { .. }) => Ok(None),
-            found => Ok(Some(found?)),
-        })
-        .await
+        with_retries(async || Ok(unless_missing(self.store.head(key).await)?)).await
     }
 
     /// Begins to download an object. Fails if it has changed since it was listed.
@@ -198,11 +191,8 @@ pub(crate) async fn with_retries<T>(request: impl AsyncFn() -> Result<T>) -> Res
             Ok(value) => return Ok(value),
             Err(error) => error,
         };
-        let Some(problem) = error
-            .chain()
-            .find_map(|cause| cause.downcast_ref())
-            .map(Problem::new)
-        else {
+        let of_store = error.chain().find_map(|cause| cause.downcast_ref());
+        let Some(problem) = of_store.map(Problem::new) else {
             return Err(error);
         };
         if problem.kind != ProblemKind::Unavailable || attempt == crate::storage::blobs::TRIES {

@@ -36,7 +36,9 @@ use crate::protocol::source::{OutputTaken, Source};
 use crate::worker::exec::memory::MemoryNote;
 use crate::worker::exec::persistent::Persistent;
 use crate::worker::exec::push::push;
-use crate::worker::exec::{Ended, ExecTarget, Exit, Log, NotStarted, Record, Stop, Streams, Task};
+use crate::worker::exec::{
+    Ended, ExecTarget, Exit, Log, NotStarted, Record, Spawn, Stop, Streams, Task,
+};
 
 const LOG_TARGET: &str = "workqueue_worker::attempt";
 /// File that describes the item of an attempt. After a crash it shows which attempt was interrupted.
@@ -75,6 +77,7 @@ pub(crate) struct Attempt<'a> {
     /// Directory that no other attempt uses at the same time.
     pub(crate) dir: &'a AttemptDir,
     pub(crate) executors: &'a Executors,
+    pub(crate) source: &'a dyn Source,
     /// Number of the slot in which the command runs, from 0.
     pub(crate) slot: u64,
     /// Set if the results may wait for those of other commands, to be written to the disk together.
@@ -130,7 +133,6 @@ impl Attempt<'_> {
     /// steps, `after_command` gets the command that keeps running, if there is one.
     pub(crate) fn make(
         &self,
-        source: &dyn Source,
         stop: &Stop,
         mut process: Option<Persistent>,
         after_command: impl FnOnce(Option<Persistent>),
@@ -138,12 +140,14 @@ impl Attempt<'_> {
         let started = SystemTime::now();
         let clock = Instant::now();
         let mut record = Record::default();
-        let mut response = None;
 
-        let result = self.run_command(source, stop, &mut process, &mut record, &mut response);
+        let result = self.run_command(stop, &mut process, &mut record);
+        // A command that keeps running may have sent its result as text.
+        let response = process.as_mut().and_then(|process| process.text.take());
+        let response = response.filter(|_| self.run.stdout);
         after_command(process);
         let log_key = if self.run.keep_log {
-            keep_log(self.item, self.dir.path(), source)
+            keep_log(self.item, self.dir.path(), self.source)
         } else {
             None
         };
@@ -154,7 +158,7 @@ impl Attempt<'_> {
         };
 
         let judgement = match result {
-            Ok(ended) => self.judge(ended, response, source),
+            Ok(ended) => self.judge(ended, response),
             Err(error) => judge_error(&error),
         };
         let mut worker_error = None;
@@ -190,21 +194,19 @@ impl Attempt<'_> {
         }
     }
 
-    /// Runs the command to its end. `response` gets the result that a command which keeps running has sent as
-    /// text.
+    /// Runs the command to its end.
     fn run_command(
         &self,
-        source: &dyn Source,
         stop: &Stop,
         process: &mut Option<Persistent>,
         record: &mut Record,
-        response: &mut Option<String>,
     ) -> Result<Ended> {
-        let (task, item) = self.prepare(source, process.is_some())?;
+        let (task, item) = self.prepare(process.is_some())?;
         if self.run.keep_log {
             record.log = Log::whole(fs::File::create(self.dir.path().join(LOG))?);
         }
-        if self.is_for_dir() {
+        // Only `run --each` has a directory of inputs.
+        if self.run.inputs.is_some() {
             record.streams = Some(Streams::new(self.dir.path()));
         }
 
@@ -222,26 +224,18 @@ impl Attempt<'_> {
                 let process = match process {
                     Some(process) => process,
                     None => {
-                        let started = Persistent::start(place, &task.command, &task.env);
+                        let started = Persistent::start(place, task.spawn);
                         process.insert(started.with_context(|| place.run_failure())?)
                     }
                 };
-                let ended = process
-                    .run_item(&item, task.timeout, stop, &mut record.log)
-                    .with_context(|| place.run_failure())?;
-                *response = process.text.take().filter(|_| self.run.stdout);
-                Ok(ended)
+                let ended = process.run_item(&item, task.timeout, stop, &mut record.log);
+                ended.with_context(|| place.run_failure())
             }
         }
     }
 
-    /// Whether the command is one of `run --each`.
-    fn is_for_dir(&self) -> bool {
-        self.run.inputs.is_some()
-    }
-
     /// Saves the outputs of a command that has succeeded, or classifies its failure.
-    fn judge(&self, ended: Ended, response: Option<String>, source: &dyn Source) -> AttemptResult {
+    fn judge(&self, ended: Ended, response: Option<String>) -> AttemptResult {
         let crashed = |cause: &str| AttemptResult::Failed(cause.to_owned(), Verdict::Crash);
         match ended {
             Ended::Stopped => AttemptResult::Released,
@@ -267,7 +261,7 @@ impl Attempt<'_> {
             }
             Ended::Exit(code) => match self.meaning(code) {
                 Some((cause, verdict)) => AttemptResult::Failed(cause, verdict),
-                None => match outputs::take(self, response, source) {
+                None => match outputs::take(self, response) {
                     Ok(files) => AttemptResult::Done(files),
                     Err(error) => judge_output_error(&error),
                 },
@@ -309,13 +303,13 @@ impl Attempt<'_> {
 
     /// Writes the inputs to the directory. Returns the command, and the description of the item for a command that
     /// keeps running. If that command runs already, its words and variables are not needed.
-    fn prepare(&self, source: &dyn Source, is_running: bool) -> Result<(Task, Value)> {
+    fn prepare(&self, is_running: bool) -> Result<(Task, Value)> {
         let [input_dir, output_dir, temporary_dir] = DIRS.map(|name| self.dir.path().join(name));
         self.dir
             .write_item(&serde_json::to_vec(self.item)?)
             .context("writing item.json, the description of the item, failed")?;
 
-        let inputs = self.prepare_inputs(source, &input_dir)?;
+        let inputs = self.prepare_inputs(&input_dir)?;
         let first_input = inputs.first().cloned().unwrap_or_default();
         let text = self.input_text(&first_input)?;
         let output = within(&output_dir, self.named())?;
@@ -330,19 +324,17 @@ impl Attempt<'_> {
             output_dir: &output_dir,
         };
 
-        let (command, env) = if is_running {
-            (Vec::new(), Vec::new())
-        } else {
-            (
-                item_paths.command(&self.run.command)?,
-                self.environment(&item_paths, &temporary_dir),
-            )
-        };
-        let task = Task {
-            command,
-            env,
+        let mut spawn = Spawn {
             stdin: self.run.stdin.then(|| first_input.clone()),
             stdout: self.run.stdout.then(|| output.clone()),
+            ..Spawn::default()
+        };
+        if !is_running {
+            spawn.words = item_paths.command(&self.run.command)?;
+            spawn.env = self.environment(&item_paths, &temporary_dir);
+        }
+        let task = Task {
+            spawn,
             timeout: self.run.timeout_ms.map(Duration::from_millis),
             grace: Duration::from_millis(self.run.grace_ms),
         };
@@ -354,7 +346,7 @@ impl Attempt<'_> {
     }
 
     /// Brings all input files to this machine, and returns their paths.
-    fn prepare_inputs(&self, source: &dyn Source, dir: &Path) -> Result<Vec<PathBuf>> {
+    fn prepare_inputs(&self, dir: &Path) -> Result<Vec<PathBuf>> {
         let files = &self.item.files;
         let mut inputs = Vec::with_capacity(files.len());
         for (index, file) in files.iter().enumerate() {
@@ -374,13 +366,13 @@ impl Attempt<'_> {
                 numbered(&file.name, index + 1, files.len())
             };
             let path = within(dir, &name)?;
-            self.write_input(source, file, &path)?;
+            self.write_input(file, &path)?;
             inputs.push(path);
         }
         Ok(inputs)
     }
 
-    fn write_input(&self, source: &dyn Source, file: &File, path: &Path) -> Result<()> {
+    fn write_input(&self, file: &File, path: &Path) -> Result<()> {
         match &file.content {
             Content::Path(original) => {
                 let original = self.original_path(file, original);
@@ -395,7 +387,7 @@ impl Attempt<'_> {
             Content::Text(_) if self.gets_text() && self.item.files.len() == 1 => {}
             Content::Text(text) => fs::write(path, text)?,
             Content::Blob(key) => {
-                source.fetch(key, path)?;
+                self.source.fetch(key, path)?;
                 let size = path.metadata()?.len();
                 // The size is optional in a submission.
                 let expected = file.size;
@@ -511,12 +503,11 @@ fn judge_output_error(error: &anyhow::Error) -> AttemptResult {
         // Another attempt would make the same file.
         AttemptResult::Failed(text, Verdict::Dead)
     } else {
-        let verdict = if error.is::<publish::Conflict>() {
-            Verdict::Dead
-        } else {
-            Verdict::Retry
-        };
-        AttemptResult::Failed(format!("saving the outputs failed: {text}"), verdict)
+        let cause = format!("saving the outputs failed: {text}");
+        match error.is::<publish::Conflict>() {
+            true => AttemptResult::Failed(cause, Verdict::Dead),
+            false => AttemptResult::Failed(cause, Verdict::Retry),
+        }
     }
 }
 

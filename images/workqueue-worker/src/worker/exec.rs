@@ -44,14 +44,7 @@ const READ_BYTES: usize = 64 * 1024;
 /// A command, and its limits.
 #[derive(Debug)]
 pub(crate) struct Task {
-    /// Program and arguments. No shell reads them.
-    pub(crate) command: Vec<OsString>,
-    /// Variables that the command gets in addition to those of this process.
-    pub(crate) env: Vec<(String, OsString)>,
-    /// File that the command reads as its standard input.
-    pub(crate) stdin: Option<PathBuf>,
-    /// File for the standard output. Without it, the output is a part of the log.
-    pub(crate) stdout: Option<PathBuf>,
+    pub(crate) spawn: Spawn,
     /// Longest time that the command may take.
     pub(crate) timeout: Option<Duration>,
     /// Time between `SIGTERM` and `SIGKILL` when the command is stopped.
@@ -100,13 +93,16 @@ pub(crate) enum ExecTarget {
 }
 
 /// A command for a supervisor.
-#[derive(Debug)]
-struct Spawn {
-    /// Paths of files, or empty ones.
-    stdin: PathBuf,
-    stdout: PathBuf,
-    words: Vec<OsString>,
-    env: Vec<(String, OsString)>,
+#[derive(Debug, Default)]
+pub(crate) struct Spawn {
+    /// Program and arguments. No shell reads them.
+    pub(crate) words: Vec<OsString>,
+    /// Variables that the command gets in addition to those of this process.
+    pub(crate) env: Vec<(String, OsString)>,
+    /// File that the command reads as its standard input.
+    pub(crate) stdin: Option<PathBuf>,
+    /// File for the standard output. Without it, the output is a part of the log.
+    pub(crate) stdout: Option<PathBuf>,
 }
 
 /// A stream that a command writes to.
@@ -199,7 +195,7 @@ impl ExecTarget {
 impl Spawn {
     /// Whether the command handles one item after the other.
     fn is_persistent(&self) -> bool {
-        self.stdin == Path::new(supervisor::FORWARDED)
+        self.stdin.as_deref() == Some(Path::new(supervisor::FORWARDED))
     }
 }
 
@@ -272,32 +268,22 @@ impl Task {
             stdout_writer.try_clone()?
         };
 
-        let spawn = Spawn {
-            stdin: self.stdin.clone().unwrap_or_default(),
-            stdout: self.stdout.clone().unwrap_or_default(),
-            words: self.command.clone(),
-            env: self.env.clone(),
-        };
         let stdio = [
             supervisor_end.into(),
             stdout_writer.into(),
             stderr_writer.into(),
         ];
-        let mut process = place.start(&spawn, stdio)?;
+        let mut process = place.start(&self.spawn, stdio)?;
         let watched = self.watch(&process, &mut control, pipes, stop, record);
 
         // The supervisor kills the processes that are left when it reads the end of this stream.
         let _ = control.shutdown(Shutdown::Write);
-        let ended = match watched {
-            Ok(None) => process.wait()?,
-            Ok(Some(reason)) => {
-                process.abandon();
-                reason
-            }
-            Err(error) => {
-                process.abandon();
-                return Err(error);
-            }
+        if !matches!(watched, Ok(None)) {
+            process.abandon();
+        }
+        let ended = match watched? {
+            Some(reason) => reason,
+            None => process.wait()?,
         };
         record.read_exit_report(control);
         Ok(ended)

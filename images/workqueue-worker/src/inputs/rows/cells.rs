@@ -43,18 +43,14 @@ impl Dialect {
             return quoted;
         };
         let swallows_rows = || {
-            plain
-                .rows(text)
-                .all(|row| row.values.len() == header.values.len())
+            let is_complete = |row: Cells| row.values.len() == header.values.len();
+            plain.rows(text).all(is_complete)
                 && plain.rows(text).count() > quoted.rows(text).count()
         };
         let has_quoting = matches!(header.quoting, Quoting::Optional | Quoting::Needed)
             || (quoted.rows(text).map(|row| row.quoting).max() == Some(Quoting::Needed)
                 && !swallows_rows());
-        Dialect {
-            delimiter,
-            has_quoting,
-        }
+        if has_quoting { quoted } else { plain }
     }
 
     /// The rows that are not empty.

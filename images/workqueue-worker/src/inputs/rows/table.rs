@@ -158,11 +158,9 @@ fn record(row: &Cells, columns: &[&str], has_spaces: bool) -> Result<Record> {
         "line {line} has {} of the {width} columns of the first row; add the missing ones, or remove the line",
         values.len()
     );
+    let trimmed = values.iter().map(|value| value.trim());
     ensure!(
-        !values
-            .iter()
-            .map(|value| value.trim())
-            .eq(columns.iter().copied()),
+        trimmed.ne(columns.iter().copied()),
         "line {line} repeats the names of the columns; remove the line"
     );
 

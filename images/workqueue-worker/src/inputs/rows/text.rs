@@ -1,6 +1,6 @@
 //! Turns the bytes of a list or table into text, however an editor or a spreadsheet has saved it.
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use encoding_rs::{Encoding, UTF_8};
 
 /// The first bytes of files that are given by mistake, and what to do.
@@ -31,20 +31,15 @@ pub(super) fn parse_encoding(name: &str) -> Result<&'static Encoding, &'static s
 
 /// Returns the text without a byte order mark and without NUL characters. Each line ends with `\n`.
 pub(super) fn decode(bytes: &[u8], encoding: Option<&'static Encoding>) -> Result<String> {
-    if let Some((_, advice)) = OTHER_FORMATS
-        .iter()
-        .find(|(start, _)| bytes.starts_with(start))
-    {
-        bail!(*advice);
+    for (start, advice) in OTHER_FORMATS {
+        ensure!(!bytes.starts_with(start), advice);
     }
 
     let (text, encoding, is_malformed) = encoding.unwrap_or(UTF_8).decode(bytes);
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let line_of = |character| {
-        text.split('\n')
-            .take_while(|line| !line.contains(character))
-            .count()
-            + 1
+        let lines = text.split('\n');
+        lines.take_while(|line| !line.contains(character)).count() + 1
     };
     if text.contains('\0') {
         bail!(
@@ -64,8 +59,6 @@ pub(super) fn decode(bytes: &[u8], encoding: Option<&'static Encoding>) -> Resul
 
     // Files that were joined have a byte order mark each, and DOS programs end a file with Ctrl-Z.
     let text = text.replace("\n\u{feff}", "\n");
-    Ok(text
-        .trim_start_matches('\u{feff}')
-        .trim_end_matches('\u{1a}')
-        .to_owned())
+    let text = text.trim_start_matches('\u{feff}');
+    Ok(text.trim_end_matches('\u{1a}').to_owned())
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use clap::{Arg, ArgAction, ArgMatches};
-use globset::{Glob, GlobBuilder, GlobSet, GlobSetBuilder};
+use globset::{Glob, GlobBuilder, GlobSet};
 
 /// Files and directories that desktops and file systems create by themselves. Users rarely know of them, and
 /// never mean them.
@@ -137,12 +137,7 @@ impl FileFilter {
 
 /// Patterns of which one has to match.
 fn set<'a>(globs: impl Iterator<Item = &'a Glob>) -> Result<GlobSet> {
-    let mut builder = GlobSetBuilder::new();
-    for glob in globs {
-        builder.add(glob.clone());
-    }
-    builder
-        .build()
+    GlobSet::new(globs)
         .context("the patterns of --include and --exclude are too large; use fewer or shorter ones")
 }
 

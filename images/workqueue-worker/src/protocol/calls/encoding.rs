@@ -52,11 +52,8 @@ impl<T: DeserializeOwned + JsonSchema + Serialize> Encoding for Body<T> {
     fn read(received: &Received) -> Result<T, Error> {
         // Metadata may have numbers with more digits than JSON libraries keep. Workers report and ask
         // often, and rarely send any.
-        let has_metadata = received
-            .body
-            .windows(META_FIELD.len())
-            .any(|part| part == META_FIELD);
-        if has_metadata {
+        let mut windows = received.body.windows(META_FIELD.len());
+        if windows.any(|part| part == META_FIELD) {
             return serde_json::from_slice(&quote_long_numbers(&received.body));
         }
         serde_json::from_slice(&received.body)

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use http_client::Error;
-use queue::{Outcome, Reply, Report, Request};
+use queue::{Reply, Request};
 
 use super::owner_link::WRONG_ADDRESS;
-use super::{Broker, PendingRequest, Service};
+use super::{Broker, PendingRequest, Service, release};
 use crate::client::{Client, may_be_repeated};
 use crate::protocol::reply::Unavailable;
 
@@ -47,10 +47,11 @@ impl Broker {
             }
 
             let result = result.map_err(|error| unreachable(&owner.client, &error));
-            if let Err(Ok(reply)) = pending.response.send(result)
+            if let Err(Ok(Reply::Items(page))) = pending.response.send(result)
                 && is_claim
             {
-                release(&owner.client, reply).await;
+                // The worker has disconnected. If this fails, the leases of its items end by themselves.
+                let _ = owner.client.call(release(&page.items)).await;
             }
             return;
         }
@@ -66,15 +67,4 @@ fn unreachable(owner: &Client, error: &Error) -> Unavailable {
     Unavailable(format!(
         "forwarding the request to the queue's owner failed: {reason}{remedy}"
     ))
-}
-
-/// Returns items to the queue whose worker has disconnected before it got them.
-async fn release(owner: &Client, reply: Reply) {
-    let Reply::Items(page) = reply else {
-        return;
-    };
-    let items = page.items.iter();
-    let reports = items.map(|item| Report::new(item, Outcome::Released));
-    // If this fails, the leases of the items end by themselves.
-    let _ = owner.call(Request::Report(reports.collect())).await;
 }

@@ -15,16 +15,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::Result;
 use management::duration::millis;
 use management::{Handle, Heartbeat, LoggedReasons};
 use queue::pipeline::Pipeline;
 use queue::records::MemoryRecords;
-use queue::{
-    Claim, Counters, Item, Outcome, Page, Queue, Reply, Report, Request, Status, TransactionResult,
-};
+use queue::{Claim, Counters, Item, Page, Queue, Reply, Request, Status, TransactionResult};
 use queue_store::QueueStore;
 use queue_store::export;
 use queue_store::redis::RENEW_EVERY;
@@ -114,10 +112,7 @@ impl QueueThread {
         tokens: &Tokens,
         handle: &Handle,
     ) -> Result<Self> {
-        let since_epoch = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        let now_ms = millis(since_epoch);
+        let now_ms = millis(UNIX_EPOCH.elapsed().unwrap_or_default());
         let queue = if store.is_open() {
             open_queue(&mut store, pipeline, Counters::default(), now_ms)?
         } else {
@@ -233,10 +228,8 @@ impl QueueThread {
     }
 
     fn list_waiting_workers(&self, response: oneshot::Sender<WaitingWorkers>) {
-        let connected = self
-            .waiting_workers
-            .iter()
-            .filter(|worker| !worker.response.is_closed());
+        let waiting = self.waiting_workers.iter();
+        let connected = waiting.filter(|worker| !worker.response.is_closed());
         let workers = connected.map(|worker| (worker.claim.worker.clone(), worker.claim.max));
         // The caller may have gone.
         let _ = response.send(workers.collect());
@@ -298,13 +291,11 @@ impl QueueThread {
         }
         let possible_causes = self.possible_causes(&batch);
 
-        let reloaded = batch
-            .iter()
-            .rev()
-            .find_map(|pending| match &pending.request {
-                Request::Adopt(pipeline) => Some(pipeline.clone()),
-                _ => None,
-            });
+        let mut latest_first = batch.iter().rev();
+        let reloaded = latest_first.find_map(|pending| match &pending.request {
+            Request::Adopt(pipeline) => Some(pipeline.clone()),
+            _ => None,
+        });
 
         let now_ms = self.clock.now_ms();
         // The workers that have waited longest come first.
@@ -342,16 +333,10 @@ impl QueueThread {
         }
         self.returned_items.clear();
 
-        let TransactionResult {
-            replies,
-            mut claim_replies,
-            status,
-            due,
-        } = done;
         // The status is published first, so that a client with a response sees the effect of its request.
-        self.publish(status);
+        self.publish(done.status);
         // The first reply is that for the returned items.
-        for (response, mut reply) in responses.into_iter().zip(replies.into_iter().skip(1)) {
+        for (response, mut reply) in responses.into_iter().zip(done.replies.into_iter().skip(1)) {
             if let Reply::Checked(checked) = &mut reply {
                 checked.mended = repaired;
             }
@@ -359,6 +344,7 @@ impl QueueThread {
             let _ = response.send(Ok(reply));
         }
         // During a pause, the queue has not seen the claims of the workers.
+        let mut claim_replies = done.claim_replies;
         claim_replies.resize_with(workers.len(), || Reply::Items(Page::default()));
         self.give_items(workers, claim_replies);
         if !self.returned_items.is_empty() {
@@ -367,7 +353,7 @@ impl QueueThread {
 
         let waits = self.waiting_workers.iter();
         let waits_end_ms = waits.map(|worker| now_ms + worker.left_ms()).min();
-        due.into_iter().chain(waits_end_ms).min()
+        done.due.into_iter().chain(waits_end_ms).min()
     }
 
     /// Does what some requests need from a Redis server before their transaction. Submissions are refused and leave
@@ -466,12 +452,7 @@ impl QueueThread {
                 leased.worker == item.worker && leased.started_ms == item.started_ms
             })
         });
-        let items = self.returned_items.iter();
-        Request::Report(
-            items
-                .map(|item| Report::new(item, Outcome::Released))
-                .collect(),
-        )
+        super::release(&self.returned_items)
     }
 }
 

@@ -14,7 +14,7 @@ use retry_policy::RetryPolicy;
 use tracing::{info, warn};
 
 use crate::protocol::reply::{Pending, ReplyReceiver, ReplyTo};
-use crate::worker::exec::{Ended, ExecTarget, Record, Stop, Task};
+use crate::worker::exec::{Ended, ExecTarget, Record, Spawn, Stop, Task};
 
 const LOG_TARGET: &str = "workqueue_worker::notify::deliver";
 /// Longest time for a command or a webhook.
@@ -181,10 +181,11 @@ async fn post(url: &str, event: &Event) -> Result<()> {
 fn run_command(command: &[String], event: &Event) -> Result<()> {
     let program = command.first().cloned().unwrap_or_default();
     let task = Task {
-        command: command.iter().map(OsString::from).collect(),
-        env: variables(event),
-        stdin: None,
-        stdout: None,
+        spawn: Spawn {
+            words: command.iter().map(OsString::from).collect(),
+            env: variables(event),
+            ..Spawn::default()
+        },
         timeout: Some(TIMEOUT),
         grace: GRACE,
     };

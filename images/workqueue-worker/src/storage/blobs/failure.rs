@@ -10,6 +10,16 @@ use object_storage::{Problem, ProblemKind};
 
 use crate::protocol::reply::Unavailable;
 
+/// Errors with which a directory refuses a file because of its name, its size or its permissions.
+const NAME_ERRORS: [io::ErrorKind; 6] = [
+    io::ErrorKind::InvalidFilename,
+    io::ErrorKind::InvalidInput,
+    io::ErrorKind::IsADirectory,
+    io::ErrorKind::NotADirectory,
+    io::ErrorKind::PermissionDenied,
+    io::ErrorKind::FileTooLarge,
+];
+
 /// Adds [`Unavailable`] to the error of a store that may respond later, and a readable reason to all errors of a
 /// store. Other errors, such as those of a local file, stay as they are.
 pub(super) fn explained(error: Error) -> Error {
@@ -39,20 +49,7 @@ fn of_store(error: &Error) -> Option<&object_store::Error> {
 
 /// Whether a directory refuses a file because of its name or its permissions, which does not change by itself.
 fn is_about_name(error: &object_store::Error) -> bool {
-    let mut cause = std::error::Error::source(error);
-    while let Some(error) = cause {
-        if let Some(error) = error.downcast_ref::<io::Error>() {
-            return matches!(
-                error.kind(),
-                io::ErrorKind::InvalidFilename
-                    | io::ErrorKind::InvalidInput
-                    | io::ErrorKind::IsADirectory
-                    | io::ErrorKind::NotADirectory
-                    | io::ErrorKind::PermissionDenied
-                    | io::ErrorKind::FileTooLarge
-            );
-        }
-        cause = error.source();
-    }
-    false
+    let mut causes = anyhow::Chain::new(error);
+    let of_system = causes.find_map(|cause| cause.downcast_ref::<io::Error>());
+    of_system.is_some_and(|error| NAME_ERRORS.contains(&error.kind()))
 }

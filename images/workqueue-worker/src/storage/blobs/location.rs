@@ -36,10 +36,8 @@ fn read_or_create_id(dir: &Path) -> io::Result<String> {
     let queues_dir = dir.join(QUEUES_DIR);
     fs::create_dir_all(&queues_dir)?;
     let path = queues_dir.join(ID_FILE);
-    let new_id = format!(
-        "{:016x}",
-        getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?
-    );
+    let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
+    let new_id = format!("{random:016x}");
     match File::create_new(&path) {
         Ok(mut file) => file.write_all(new_id.as_bytes())?,
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {}

@@ -1,7 +1,7 @@
 //! Which directory of the store belongs to a queue. The queue generates a random name once and keeps it among
 //! its records, so that a backup of the records has it too.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result};
 use management::duration::millis;
@@ -47,9 +47,7 @@ impl Namespace {
             return Self::parse(&record);
         }
         let has_records = !records.scan(&[], LAST_KEY, 1)?.is_empty();
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
         let earlier = LegacyLocation {
             store: store.to_owned(),
             until_ms: millis(now),

@@ -39,17 +39,13 @@ struct Upload {
 
 /// Stores what `content` has. `length` is its number of bytes, if that is known before. For content
 /// in parts, only S3 obeys the mode [`PutMode::Create`].
-pub(crate) async fn upload<E>(
+pub(crate) async fn upload(
     store: &Arc<dyn ObjectStore>,
     object: &Key,
     options: PutOptions,
     length: Option<u64>,
-    content: impl Stream<Item = Result<Bytes, E>> + Unpin,
-    runtime: &Handle,
-) -> Result<()>
-where
-    anyhow::Error: From<E>,
-{
+    content: impl Stream<Item = Result<Bytes, impl Into<anyhow::Error>>> + Unpin,
+) -> Result<()> {
     let mut parts = Parts {
         content,
         part_bytes: part_bytes(length),
@@ -69,11 +65,12 @@ where
     let mut upload = Upload {
         parts: Some(store.put_multipart_opts(object, multipart_options).await?),
         object: object.clone(),
-        runtime: runtime.clone(),
+        runtime: Handle::current(),
     };
     let sent = upload.send(first, second, parts).await;
-    if sent.is_err() {
-        upload.abort().await;
+    // The parts are still there if the upload has failed.
+    if let Some(parts) = upload.parts.take() {
+        abort(parts, object.clone()).await;
     }
     sent
 }
@@ -86,11 +83,7 @@ fn part_bytes(length: Option<u64>) -> u64 {
 
 // === impl Parts ===
 
-impl<S, E> Parts<S>
-where
-    S: Stream<Item = Result<Bytes, E>> + Unpin,
-    anyhow::Error: From<E>,
-{
+impl<S: Stream<Item = Result<Bytes, E>> + Unpin, E: Into<anyhow::Error>> Parts<S> {
     /// The next part. Only the last one is shorter than the others, and it is empty after the end.
     async fn next(&mut self) -> Result<PutPayload> {
         let mut chunks = Vec::new();
@@ -101,7 +94,7 @@ where
                 let Some(next) = self.content.next().await else {
                     break;
                 };
-                chunk = next?;
+                chunk = next.map_err(E::into)?;
             }
             if chunk.len() as u64 > missing {
                 self.rest = chunk.split_off(missing as usize);
@@ -116,16 +109,12 @@ where
 // === impl Upload ===
 
 impl Upload {
-    async fn send<S, E>(
+    async fn send(
         &mut self,
         first: PutPayload,
         second: PutPayload,
-        mut others: Parts<S>,
-    ) -> Result<()>
-    where
-        S: Stream<Item = Result<Bytes, E>> + Unpin,
-        anyhow::Error: From<E>,
-    {
+        mut others: Parts<impl Stream<Item = Result<Bytes, impl Into<anyhow::Error>>> + Unpin>,
+    ) -> Result<()> {
         let Some(upload) = &mut self.parts else {
             return Ok(());
         };
@@ -149,12 +138,6 @@ impl Upload {
         upload.complete().await?;
         self.parts = None;
         Ok(())
-    }
-
-    async fn abort(&mut self) {
-        if let Some(parts) = self.parts.take() {
-            abort(parts, self.object.clone()).await;
-        }
     }
 }
 

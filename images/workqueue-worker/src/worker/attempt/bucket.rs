@@ -58,10 +58,8 @@ impl<'a> BucketTarget<'a> {
             (INPUT, submitted_name(item)),
         ];
         let origin = origin.map(|(name, text)| {
-            (
-                Attribute::Metadata(name.into()),
-                format!("{:016x}", hash(text)),
-            )
+            let checksum = format!("{:016x}", hash(text));
+            (Attribute::Metadata(name.into()), checksum)
         });
         Ok(Self {
             attempt,
@@ -150,25 +148,14 @@ impl<'a> BucketTarget<'a> {
         let length = file.metadata().await?.len();
         let mut attributes = self.origin.clone();
         let content_type = mime_guess::from_path(from).first_raw();
-        attributes.insert(
-            Attribute::ContentType,
-            content_type.unwrap_or("application/octet-stream").into(),
-        );
+        let content_type = content_type.unwrap_or("application/octet-stream");
+        attributes.insert(Attribute::ContentType, content_type.into());
         let options = PutOptions {
             mode,
             attributes,
             ..PutOptions::default()
         };
-        let runtime = &self.attempt.executors.runtime;
-        upload(
-            &self.bucket.store,
-            key,
-            options,
-            Some(length),
-            chunks(file),
-            runtime,
-        )
-        .await
+        upload(&self.bucket.store, key, options, Some(length), chunks(file)).await
     }
 
     fn explained(&self, error: Error, key: &Key) -> Error {

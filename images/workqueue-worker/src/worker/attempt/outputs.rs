@@ -16,7 +16,7 @@ use super::bucket::BucketTarget;
 use super::publish::{publish, refuse};
 use super::sync_group::Member;
 use super::{Attempt, within};
-use crate::protocol::source::{Output, Source, is_held};
+use crate::protocol::source::{Output, is_held};
 
 /// Largest text that is stored in the item itself, and most bytes of all these texts together. Other files
 /// become blobs.
@@ -29,11 +29,7 @@ const META: &str = ".meta.json";
 
 /// Saves the outputs of a command: the text of its response, or else all files below `out`, in the order of
 /// their names.
-pub(super) fn take(
-    attempt: &Attempt<'_>,
-    response_text: Option<String>,
-    source: &dyn Source,
-) -> Result<Vec<File>> {
+pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Result<Vec<File>> {
     let dir = attempt.dir.path().join("out");
     match response_text {
         Some(text) if text.len() as u64 <= INLINE_BYTES_MAX && attempt.run.publish.is_none() => {
@@ -52,13 +48,9 @@ pub(super) fn take(
     find(&dir, &mut paths)?;
     paths.sort();
     // An intermediate result of a `reduce` stage is not published.
-    let target = attempt
-        .run
-        .publish
-        .as_ref()
-        .filter(|_| !attempt.item.partial && attempt.run.bucket.is_none());
-    let target = target.map(|to| decoded_path(to));
-    let target = target.filter(|_| !paths.is_empty());
+    let publishes_to_dir = !attempt.item.partial && attempt.run.bucket.is_none();
+    let target = attempt.run.publish.as_deref().map(decoded_path);
+    let target = target.filter(|_| publishes_to_dir && !paths.is_empty());
     let mut member = match attempt.sync_groups {
         Some(groups) if target.is_some() => groups.join(),
         _ => Member::alone(),
@@ -70,19 +62,19 @@ pub(super) fn take(
         for path in &paths {
             let name = path.strip_prefix(&dir).unwrap_or(path);
             let unchanged = refuse(attempt, path, &to.join(name))?;
-            planned.extend(plan(attempt, source, path, name, unchanged)?);
+            planned.extend(plan(attempt, path, name, unchanged)?);
             outputs.push(Output {
                 name: encoded_path(name),
                 from: path.clone(),
                 to: to.join(name),
             });
         }
-        source.reserve(attempt.item, &outputs)?;
-        ensure_lease(attempt, source, planned)?;
+        attempt.source.reserve(attempt.item, &outputs)?;
+        ensure_lease(attempt, planned)?;
         fs::create_dir_all(to)
             .with_context(|| format!("creating the directory {} failed", to.display()))?;
     }
-    let bucket = publish_to_bucket(attempt, source, &dir, &paths)?;
+    let bucket = publish_to_bucket(attempt, &dir, &paths)?;
     let mut files = Vec::new();
     let mut inline_budget = INLINE_BYTES_IN_ALL;
     for path in &paths {
@@ -107,7 +99,7 @@ pub(super) fn take(
                 None => Content::Blob({
                     let (number, epoch) = (attempt.item.number, attempt.item.epoch);
                     let key = format!("{number}.{epoch}/{name}");
-                    source.store(path, &key)?;
+                    attempt.source.store(path, &key)?;
                     key
                 }),
             },
@@ -130,16 +122,11 @@ pub(super) fn take(
 /// outputs too.
 fn publish_to_bucket<'a>(
     attempt: &'a Attempt<'a>,
-    source: &dyn Source,
     dir: &Path,
     paths: &[PathBuf],
 ) -> Result<Option<BucketTarget<'a>>> {
-    let Some(bucket) = attempt
-        .run
-        .bucket
-        .as_ref()
-        .filter(|_| !attempt.item.partial)
-    else {
+    let bucket = attempt.run.bucket.as_ref();
+    let Some(bucket) = bucket.filter(|_| !attempt.item.partial) else {
         return Ok(None);
     };
     let mut outputs = Vec::with_capacity(paths.len());
@@ -148,9 +135,9 @@ fn publish_to_bucket<'a>(
     }
     let mut planned = Vec::new();
     for (path, name) in &outputs {
-        planned.extend(plan(attempt, source, path, name, false)?);
+        planned.extend(plan(attempt, path, name, false)?);
     }
-    ensure_lease(attempt, source, planned)?;
+    ensure_lease(attempt, planned)?;
     let target = BucketTarget::open(attempt, &bucket.url)?;
     target.publish(&outputs)?;
     Ok((!bucket.is_passed_on).then_some(target))
@@ -159,12 +146,11 @@ fn publish_to_bucket<'a>(
 /// Describes an output for the queue, if it could overwrite the result of another item.
 fn plan(
     attempt: &Attempt<'_>,
-    source: &dyn Source,
     path: &Path,
     name: &Path,
     unchanged: bool,
 ) -> Result<Option<PlannedOutput>> {
-    if !attempt.run.replace || source.is_exclusive() || is_meta_file(path) {
+    if !attempt.run.replace || attempt.source.is_exclusive() || is_meta_file(path) {
         return Ok(None);
     }
     Ok(Some(PlannedOutput {
@@ -185,11 +171,8 @@ fn sha256(path: &Path) -> io::Result<String> {
     Ok(hex::encode(hasher.finish()))
 }
 
-fn ensure_lease(
-    attempt: &Attempt<'_>,
-    source: &dyn Source,
-    publishes: Vec<PlannedOutput>,
-) -> Result<()> {
+fn ensure_lease(attempt: &Attempt<'_>, publishes: Vec<PlannedOutput>) -> Result<()> {
+    let source = attempt.source;
     if source.is_exclusive() {
         return Ok(());
     }

@@ -83,19 +83,17 @@ pub(super) fn publish(
     note_origin(attempt, from);
     output.sync_all()?;
 
-    let moved = move_to_results(attempt, from, to);
+    let mut moved = move_to_results(attempt, from, to);
     let is_on_other_disk =
         |error: &anyhow::Error| error.downcast_ref::<Errno>() == Some(&Errno::XDEV);
     if moved.as_ref().is_err_and(is_on_other_disk) {
         // Readers must not see half of the output.
         let part = to.with_file_name(partial_name(attempt.item));
-        let moved = copy(attempt, from, &part).and_then(|()| move_to_results(attempt, &part, to));
+        moved = copy(attempt, from, &part).and_then(|()| move_to_results(attempt, &part, to));
         // The copy was renamed, unless there was an error.
         let _ = fs::remove_file(&part);
-        moved?;
-    } else {
-        moved?;
     }
+    moved?;
     member.add(to);
     Ok(encoded_path(to))
 }

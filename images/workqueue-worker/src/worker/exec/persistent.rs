@@ -1,9 +1,7 @@
 //! Runs commands that are persistent. They read a line of JSON for each item, and respond
 //! with a line of JSON.
 
-use std::ffi::OsString;
 use std::io::{self, PipeReader, PipeWriter, Read, Write};
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags};
@@ -52,23 +50,14 @@ impl ItemResponse {
     /// Reads a response: how the item ended, and its result.
     pub(super) fn read(line: &[u8]) -> (Ended, Option<String>) {
         match serde_json::from_slice::<Self>(line) {
-            Ok(Self {
-                error: None, text, ..
-            }) => (Ended::Exit(0), text),
-            Ok(Self {
-                error: Some(error),
-                retry,
-                ..
-            }) => (Ended::Refused(error, retry.unwrap_or(true)), None),
+            Ok(Self { error, retry, text }) => match error {
+                None => (Ended::Exit(0), text),
+                Some(error) => (Ended::Refused(error, retry.unwrap_or(true)), None),
+            },
             Err(_) => {
                 let line = String::from_utf8_lossy(line).trim().to_owned();
-                (
-                    Ended::Refused(
-                        format!("the command responded with invalid JSON: {line:.200}"),
-                        true,
-                    ),
-                    None,
-                )
+                let cause = format!("the command responded with invalid JSON: {line:.200}");
+                (Ended::Refused(cause, true), None)
             }
         }
     }
@@ -77,31 +66,20 @@ impl ItemResponse {
 // === impl Persistent ===
 
 impl Persistent {
-    /// Starts a command.
-    pub(crate) fn start(
-        place: &ExecTarget,
-        command: &[OsString],
-        env: &[(String, OsString)],
-    ) -> io::Result<Self> {
+    /// Starts a command. Pipes for items and responses replace the files of its standard input and output.
+    pub(crate) fn start(place: &ExecTarget, mut spawn: Spawn) -> io::Result<Self> {
         let [(input, items), (responses, output), (log, errors)] =
             [io::pipe()?, io::pipe()?, io::pipe()?];
-        let stdin = PathBuf::from(supervisor::FORWARDED);
-        let (words, env) = (command.to_vec(), env.to_vec());
-        let spawn = Spawn {
-            stdin,
-            stdout: PathBuf::new(),
-            words,
-            env,
-        };
+        spawn.stdin = Some(supervisor::FORWARDED.into());
+        spawn.stdout = None;
         let process = place.start(&spawn, [input.into(), output.into(), errors.into()])?;
-        let (received, buffer) = (Vec::new(), vec![0; READ_BYTES].into_boxed_slice());
         Ok(Self {
             process,
             items,
             responses,
             log,
-            received,
-            buffer,
+            received: Vec::new(),
+            buffer: vec![0; READ_BYTES].into_boxed_slice(),
             ready: true,
             text: None,
         })
@@ -142,10 +120,8 @@ impl Persistent {
                 return Ok(ended);
             }
             if self.received.len() > LINE_BYTES_MAX {
-                return Ok(Ended::Refused(
-                    "the command sent a line longer than 16 MiB".to_owned(),
-                    true,
-                ));
+                let cause = "the command sent a line longer than 16 MiB";
+                return Ok(Ended::Refused(cause.to_owned(), true));
             }
             let mut ready = vec![
                 PollFd::new(&self.responses, PollFlags::IN),
@@ -165,10 +141,8 @@ impl Persistent {
             if is_writable {
                 // The pipe breaks when the command exits. The response pipe then closes too, which is handled below.
                 let part = unsent.len().min(PIPE_BYTES);
-                unsent = self
-                    .items
-                    .write(&unsent[..part])
-                    .map_or(&[], |length| &unsent[length..]);
+                let written = self.items.write(&unsent[..part]);
+                unsent = written.map_or(&[], |length| &unsent[length..]);
             }
             if has_response {
                 match self.responses.read(&mut self.buffer)? {
@@ -209,11 +183,8 @@ impl Persistent {
     }
 
     /// Ends the command. It gets no more items, and is killed if it does not end by itself.
-    pub(crate) fn end(self) {
-        let Self {
-            mut process, items, ..
-        } = self;
-        drop(items);
-        let _ = process.wait();
+    pub(crate) fn end(mut self) {
+        drop(self.items);
+        let _ = self.process.wait();
     }
 }

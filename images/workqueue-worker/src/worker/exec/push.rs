@@ -34,14 +34,14 @@ pub(crate) async fn push(
         Err(error) => return Ok(Ended::Away(error.to_string())),
     };
     let mut request = client.post(url);
-    for (name, value) in &task.env {
+    for (name, value) in &task.spawn.env {
         let name = HeaderName::from_bytes(name.replace('_', "-").as_bytes());
         let value = HeaderValue::from_bytes(value.as_encoded_bytes());
         if let (Ok(name), Ok(value)) = (name, value) {
             request = request.header(name, value);
         }
     }
-    let request = match &task.stdin {
+    let request = match &task.spawn.stdin {
         Some(input) => {
             let file = File::open(input)
                 .await
@@ -56,7 +56,7 @@ pub(crate) async fn push(
     };
     let exchange = async {
         match request.send().await.map_err(http_client::Error::from) {
-            Ok(response) => judge(response, task.stdout.as_deref(), retry_after).await,
+            Ok(response) => judge(response, task.spawn.stdout.as_deref(), retry_after).await,
             // The server may be starting. This costs neither the item nor other stages an attempt.
             Err(http_client::Error::NotSent(reason)) => Ok(Ended::Away(format!(
                 "the server at the `url` of this stage cannot be reached: {reason}"
@@ -93,15 +93,10 @@ async fn judge(response: Response, output: Option<&Path>, retry_after: &Path) ->
     }
     let again = status.is_server_error()
         || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
-    let excerpt: String = String::from_utf8_lossy(&body)
-        .trim()
-        .chars()
-        .take(500)
-        .collect();
-    Ok(Ended::Refused(
-        format!("the server responded with status {status}: {excerpt}"),
-        again,
-    ))
+    let body = String::from_utf8_lossy(&body);
+    let excerpt: String = body.trim().chars().take(500).collect();
+    let cause = format!("the server responded with status {status}: {excerpt}");
+    Ok(Ended::Refused(cause, again))
 }
 
 /// Writes the body of a response to the output file.
@@ -109,21 +104,15 @@ async fn save(mut response: Response, output: &Path) -> Result<Ended> {
     if response.status() == StatusCode::NO_CONTENT {
         return Ok(Ended::Exit(0));
     }
-    let mut file = File::create(output)
-        .await
-        .context("writing the response of the stage's `url` to the result file failed")?;
+    const FAILED: &str = "writing the response of the stage's `url` to the result file failed";
+    let mut file = File::create(output).await.context(FAILED)?;
     loop {
         match response.chunk().await.map_err(http_client::Error::from) {
-            Ok(Some(chunk)) => file
-                .write_all(&chunk)
-                .await
-                .context("writing the response of the stage's `url` to the result file failed")?,
+            Ok(Some(chunk)) => file.write_all(&chunk).await.context(FAILED)?,
             Ok(None) => break,
             Err(error) => {
-                return Ok(Ended::Refused(
-                    format!("the connection closed during the server's response: {error}"),
-                    true,
-                ));
+                let cause = format!("the connection closed during the server's response: {error}");
+                return Ok(Ended::Refused(cause, true));
             }
         }
     }

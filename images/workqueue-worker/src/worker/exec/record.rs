@@ -72,11 +72,8 @@ impl Record {
     pub(super) fn read_exit_report(&mut self, control: UnixStream) {
         let mut text = Vec::new();
         // A supervisor that was killed has sent nothing, and some other process may hold its end.
-        let read = control
-            .set_nonblocking(true)
-            .and_then(|()| control.take(EXIT_REPORT_BYTES_MAX).read_to_end(&mut text));
-        if read.is_err() && text.is_empty() {
-            return;
+        if control.set_nonblocking(true).is_ok() {
+            let _ = control.take(EXIT_REPORT_BYTES_MAX).read_to_end(&mut text);
         }
         self.exit_report = serde_json::from_slice(&text).ok();
     }

@@ -39,7 +39,6 @@ pub(crate) struct Shim {
     file: (u64, u64),
     /// Workers that wait for the end of a command.
     waiting: Mutex<BTreeMap<u64, Arc<UnixStream>>>,
-    running: AtomicU64,
     begun: AtomicU64,
 }
 
@@ -112,7 +111,6 @@ impl Shim {
             socket: socket.to_owned(),
             file: identity(socket).with_context(failed)?,
             waiting: Mutex::default(),
-            running: 0.into(),
             begun: 0.into(),
         });
         let accepting = Arc::clone(&shim);
@@ -149,7 +147,6 @@ impl Shim {
     /// Runs the command of a connection, and counts it.
     fn serve(&self, stream: &Arc<UnixStream>) {
         let number = self.begun.fetch_add(1, Relaxed);
-        self.running.fetch_add(1, Relaxed);
         lock(&self.waiting).insert(number, Arc::clone(stream));
 
         match run_command(stream) {
@@ -162,7 +159,6 @@ impl Shim {
         }
 
         lock(&self.waiting).remove(&number);
-        self.running.fetch_sub(1, Relaxed);
     }
 
     /// Notifies the workers that their commands are stopped, so that no item loses an attempt. Removes the
@@ -185,7 +181,7 @@ impl Shim {
 impl Drain for Shim {
     fn load(&self) -> Load {
         Load {
-            in_flight: self.running.load(Relaxed),
+            in_flight: lock(&self.waiting).len() as u64,
             taken: self.begun.load(Relaxed),
         }
     }

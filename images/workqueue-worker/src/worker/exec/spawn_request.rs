@@ -18,7 +18,7 @@ use super::{Spawn, descriptors};
 /// Maximum size of a request. Linux does not accept as many arguments and variables.
 const REQUEST_BYTES_MAX: u32 = 64 * 1024 * 1024;
 
-/// A [`Spawn`] as text.
+/// A [`Spawn`] as text. An empty path stands for no file.
 #[derive(Deserialize, Serialize)]
 struct SpawnRequest {
     stdin: String,
@@ -30,15 +30,13 @@ struct SpawnRequest {
 impl From<&Spawn> for SpawnRequest {
     fn from(spawn: &Spawn) -> Self {
         let words = spawn.words.iter().map(|word| encoded(word.as_bytes()));
-        let env = spawn
-            .env
-            .iter()
-            .map(|(name, value)| (name.clone(), encoded(value.as_bytes())));
+        let variable =
+            |(name, value): &(String, OsString)| (name.clone(), encoded(value.as_bytes()));
         Self {
-            stdin: encoded_path(&spawn.stdin),
-            stdout: encoded_path(&spawn.stdout),
+            stdin: spawn.stdin.as_deref().map_or(String::new(), encoded_path),
+            stdout: spawn.stdout.as_deref().map_or(String::new(), encoded_path),
             words: words.collect(),
-            env: env.collect(),
+            env: spawn.env.iter().map(variable).collect(),
         }
     }
 }
@@ -46,14 +44,12 @@ impl From<&Spawn> for SpawnRequest {
 impl From<SpawnRequest> for Spawn {
     fn from(request: SpawnRequest) -> Self {
         let bytes = |text: &String| OsString::from_vec(decoded(text));
-        let env = request
-            .env
-            .into_iter()
-            .map(|(name, value)| (name, bytes(&value)));
+        let path = |text: &String| (!text.is_empty()).then(|| bytes(text).into());
+        let variable = |(name, value)| (name, bytes(&value));
         Self {
-            stdin: bytes(&request.stdin).into(),
-            stdout: bytes(&request.stdout).into(),
-            env: env.collect(),
+            stdin: path(&request.stdin),
+            stdout: path(&request.stdout),
+            env: request.env.into_iter().map(variable).collect(),
             words: request.words.iter().map(bytes).collect(),
         }
     }

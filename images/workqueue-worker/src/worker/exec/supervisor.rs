@@ -17,7 +17,6 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
@@ -161,20 +160,17 @@ fn start(spawn: &Spawn, control: &File, stdout: &File, stderr: &File) -> Result<
     command.args(words).process_group(0);
     command.envs(spawn.env.iter().map(|(name, value)| (name, value)));
 
-    let input: Stdio = if spawn.is_persistent() {
-        control.try_clone()?.into()
-    } else if spawn.stdin == Path::new("") {
-        Stdio::null()
-    } else {
-        File::open(&spawn.stdin)
+    let input: Stdio = match &spawn.stdin {
+        Some(_) if spawn.is_persistent() => control.try_clone()?.into(),
+        Some(path) => File::open(path)
             .context("opening the item's file as the standard input of the command failed")?
-            .into()
+            .into(),
+        None => Stdio::null(),
     };
-    let output = if spawn.stdout == Path::new("") {
-        stdout.try_clone()?
-    } else {
-        File::create(&spawn.stdout)
-            .context("creating the result file for the standard output of the command failed")?
+    let output = match &spawn.stdout {
+        Some(path) => File::create(path)
+            .context("creating the result file for the standard output of the command failed")?,
+        None => stdout.try_clone()?,
     };
     command
         .stdin(input)
@@ -348,9 +344,7 @@ pub(crate) fn adopt_orphans() -> Result<()> {
 
 fn code(status: ExitStatus) -> u8 {
     let signal = || status.signal().map(|signal| 128 + signal);
-    status
-        .code()
-        .or_else(signal)
-        .and_then(|code| u8::try_from(code).ok())
+    let code = status.code().or_else(signal);
+    code.and_then(|code| u8::try_from(code).ok())
         .unwrap_or(KILLED)
 }
