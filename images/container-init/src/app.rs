@@ -1,5 +1,6 @@
 //! Chooses what this process does, and connects the supervisor with the management interface.
 
+mod context;
 mod dump;
 mod health;
 mod install;
@@ -21,6 +22,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use clap::ArgMatches;
 use management::{Builder, ConfigError, Loaded, Location, Subcommand, docs, duration, published};
 use rustix::process::{Pid, getpid};
 
@@ -56,7 +58,7 @@ fn dispatch(mut loaded: Loaded<Args>) -> Result<ExitCode> {
     let target = match &loaded.subcommand {
         Subcommand::Run if loaded.args.idle => return idle(loaded),
         Subcommand::Run => Target::Command(loaded.args.program.clone()),
-        Subcommand::Check(_) => return check(&loaded),
+        Subcommand::Check(matches) => return check(&loaded, matches),
         Subcommand::Other(name, matches) => match name.as_str() {
             "sidecar" => match matches.get_one("pid") {
                 Some(pid) => external_target(*pid)?,
@@ -86,7 +88,7 @@ fn dispatch(mut loaded: Loaded<Args>) -> Result<ExitCode> {
 fn idle(mut loaded: Loaded<Args>) -> Result<ExitCode> {
     if !loaded.args.program.is_empty() {
         let message = "this flag runs no program; remove it, or remove the program";
-        return Err(ConfigError::message(loaded.effective.location("idle"), message).into());
+        return Err(combinations::error(&loaded, "idle", message).into());
     }
     let warnings = combinations::idle_warnings(&loaded);
     loaded.shared.warnings.extend(warnings);
@@ -125,8 +127,7 @@ fn followed_target(loaded: &Loaded<Args>) -> Result<Target, ConfigError> {
     let name = loaded.args.process.clone().filter(|name| !name.is_empty());
     if name.as_ref().is_some_and(|name| name.contains('/')) {
         let message = "expected the name of the program without its directory, such as nginx";
-        let location = loaded.effective.location("process");
-        return Err(ConfigError::message(location, message));
+        return Err(combinations::error(loaded, "process", message));
     }
     Ok(Target::Followed(name))
 }
@@ -190,12 +191,8 @@ fn finish_output(supervisor: &mut Supervisor, tee: &Tee) {
 }
 
 /// Prints the configuration, and looks for the program if one is given.
-fn check(loaded: &Loaded<Args>) -> Result<ExitCode> {
+fn check(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
     let args = &loaded.args;
-    let words = match &loaded.subcommand {
-        Subcommand::Check(matches) => matches.get_many::<OsString>("checked-program"),
-        _ => None,
-    };
     Config::load(loaded, Target::Nothing)?;
     let warnings = if args.idle {
         combinations::idle_warnings(loaded)
@@ -207,7 +204,7 @@ fn check(loaded: &Loaded<Args>) -> Result<ExitCode> {
     }
 
     let mut found = Vec::new();
-    if let Some(name) = words.and_then(|mut words| words.next()) {
+    if let Some(name) = matches.get_one::<OsString>("checked-program") {
         let path = spawn::find(name).and_then(spawn::ensure_runnable);
         let path =
             path.map_err(|error| ConfigError::message(Location::Start, error.to_string()))?;
@@ -251,12 +248,12 @@ fn exit_code(result: Result<u8>) -> ExitCode {
 }
 
 fn print(message: &Message) -> ExitCode {
-    let text = &message.text;
     // A closed stream does not change the exit code.
-    let _ = if message.is_on_stderr {
-        writeln!(io::stderr(), "{text}")
-    } else {
-        writeln!(io::stdout(), "{text}")
+    let _ = match message {
+        Message::Stdout(text) => writeln!(io::stdout(), "{text}"),
+        Message::Stderr(text) => writeln!(io::stderr(), "{text}"),
+        Message::UsageError(problem, help) => writeln!(io::stderr(), "{problem}\n\n{help}"),
     };
-    message.exit_code.into()
+    // All three tools exit with 1 after a wrong command line.
+    u8::from(matches!(message, Message::UsageError(..))).into()
 }

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs::File;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Mutex;
@@ -73,8 +73,8 @@ impl Commands {
     pub(crate) async fn run_hook(
         &self,
         line: &str,
-        input: Option<BorrowedFd<'_>>,
-        output: Option<BorrowedFd<'_>>,
+        input: Option<&File>,
+        output: Option<&File>,
     ) -> Result<(), String> {
         let reserve = lock(&self.reserve).take();
         let _refill = reserve.is_some().then(|| RefillGuard(self));
@@ -93,8 +93,8 @@ impl Commands {
     async fn run(
         &self,
         line: &str,
-        input: Option<BorrowedFd<'_>>,
-        output: Option<BorrowedFd<'_>>,
+        input: Option<&File>,
+        output: Option<&File>,
     ) -> Result<(), String> {
         let arguments: Vec<OsString> = if Path::new(SHELL).exists() {
             [SHELL, "-c", line].map(OsString::from).into()
@@ -105,16 +105,14 @@ impl Commands {
         let path = spawn::find(name).map_err(|error| error.to_string())?;
         let empty = stream_file()?;
         let printed = stream_file()?;
+        let input = input.unwrap_or(&empty);
+        let output = output.unwrap_or(&printed);
         let child = Child {
             path: &path,
             arguments: &arguments,
             isolation: Isolation::Session,
             dir: None,
-            streams: [
-                input.or(Some(empty.as_fd())),
-                output.or(Some(printed.as_fd())),
-                Some(printed.as_fd()),
-            ],
+            streams: [input, output, &printed].map(|file| Some(file.as_fd())),
         };
 
         let (sender, exit_code) = oneshot::channel();

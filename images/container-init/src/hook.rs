@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{Seek, Write};
-use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
 use management::duration;
@@ -63,13 +62,13 @@ impl Program {
     pub(crate) async fn run_hook_with_retries(
         &self,
         hook: &Hook,
-        input: Option<&File>,
+        input: &File,
         timeout: Duration,
     ) -> Result<(), Failure> {
         let deadline = Instant::now() + timeout;
         loop {
             let time_left = deadline.saturating_duration_since(Instant::now());
-            let result = self.run_hook(hook, input, None, time_left).await;
+            let result = self.run_hook(hook, Some(input), None, time_left).await;
 
             // The next try needs time for itself too. Otherwise its timeout would hide the real error.
             let has_time = Instant::now() + 2 * RETRY_PAUSE < deadline;
@@ -96,11 +95,7 @@ impl Program {
         let request = async {
             match hook {
                 Hook::Http(url) => post(url, input, output).await,
-                Hook::Command(line) => {
-                    let input = input.map(File::as_fd);
-                    let output = output.map(File::as_fd);
-                    Ok(self.commands.run_hook(line, input, output).await?)
-                }
+                Hook::Command(line) => Ok(self.commands.run_hook(line, input, output).await?),
             }
         };
         let result = tokio::time::timeout(timeout, request).await;

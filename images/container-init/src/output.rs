@@ -156,10 +156,8 @@ impl Tee {
             bytes: bytes.to_vec(),
         };
         let mut state = self.state.lock();
-        if let Some(capture) = state
-            .capture
-            .as_mut()
-            .filter(|it| it.len() < CAPTURE_BYTES_MAX)
+        if let Some(capture) = &mut state.capture
+            && capture.len() < CAPTURE_BYTES_MAX
         {
             capture.extend_from_slice(bytes);
         }

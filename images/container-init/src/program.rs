@@ -57,6 +57,10 @@ impl Program {
         self.apply_pause();
     }
 
+    pub(crate) fn set_has_passed_check(&self) {
+        self.has_passed_check.store(true, Ordering::Relaxed);
+    }
+
     pub(crate) fn is_external(&self) -> bool {
         self.is_external
     }
@@ -89,10 +93,8 @@ impl Program {
             return Process::read(pid).into_iter().chain(descendants).collect();
         }
         process_tree::descendants(own, |process| {
-            let is_command = process
-                .stat
-                .group
-                .is_some_and(|group| self.commands.has_group(group));
+            let group = process.stat.group;
+            let is_command = group.is_some_and(|group| self.commands.has_group(group));
             let is_own_helper = process.stat.parent == Some(own) && is_helper(process.pid);
             !is_command && !is_own_helper
         })
@@ -111,18 +113,24 @@ impl Program {
 
     /// Kills all processes that `/proc` shows, also those that are started in the meantime.
     pub(crate) fn kill_processes(&self) {
-        let mut killed = Vec::new();
+        self.signal_all(Signal::KILL, |_| true);
+    }
+
+    /// Signals each wanted process once, until no new one appears. Returns these processes in that order.
+    fn signal_all(&self, signal: Signal, is_wanted: impl Fn(&Process) -> bool) -> Vec<Pid> {
+        let mut signalled = Vec::new();
         for _ in 0..SEARCHES_MAX {
             let mut found = self.processes();
-            found.retain(|process| !killed.contains(&process.pid));
+            found.retain(|process| is_wanted(process) && !signalled.contains(&process.pid));
             if found.is_empty() {
-                return;
+                break;
             }
             for process in found {
-                process.signal(Signal::KILL);
-                killed.push(process.pid);
+                process.signal(signal);
+                signalled.push(process.pid);
             }
         }
+        signalled
     }
 }
 

@@ -103,14 +103,12 @@ pub(crate) fn find(name: &OsStr) -> Result<PathBuf, NotStarted> {
 
 /// Checks that a file may be run, without running it.
 pub(crate) fn ensure_runnable(path: PathBuf) -> Result<PathBuf, NotStarted> {
-    match rustix::fs::access(&path, Access::EXEC_OK) {
-        Ok(()) if path.is_file() => Ok(path),
-        Ok(()) => Err(NotStarted::new(&path, Errno::EACCES)),
-        Err(error) => Err(NotStarted::new(
-            &path,
-            Errno::from_raw(error.raw_os_error()),
-        )),
-    }
+    let error = match rustix::fs::access(&path, Access::EXEC_OK) {
+        Ok(()) if path.is_file() => return Ok(path),
+        Ok(()) => Errno::EACCES,
+        Err(error) => Errno::from_raw(error.raw_os_error()),
+    };
+    Err(NotStarted::new(&path, error))
 }
 
 impl Child<'_> {
@@ -182,7 +180,7 @@ impl NotStarted {
             Errno::EACCES if path.is_dir() => "it is a directory".to_owned(),
             Errno::EACCES => "permission denied; make the file executable with chmod +x, and check that its file \
                               system is not mounted with noexec".to_owned(),
-            Errno::ENOEXEC if is_text(path) => "the script has no shebang line such as #!/bin/sh".to_owned(),
+            Errno::ENOEXEC if !start.contains(&0) => "the script has no shebang line such as #!/bin/sh".to_owned(),
             Errno::ENOEXEC => "it is not an executable for this CPU architecture; the image may be built for another platform".to_owned(),
             Errno::EAGAIN => "the PID limit is reached; raise it, for example with --pids-limit".to_owned(),
             error => error.desc().to_lowercase(),
@@ -211,10 +209,6 @@ fn missing_interpreter(start: &[u8]) -> String {
     format!(
         "its interpreter {interpreter} does not exist; install it, or change the first line of the script"
     )
-}
-
-fn is_text(path: &Path) -> bool {
-    !first_bytes(path).contains(&0)
 }
 
 fn first_bytes(path: &Path) -> Vec<u8> {

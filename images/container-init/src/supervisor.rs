@@ -105,7 +105,6 @@ enum Phase {
     Leftovers {
         exit_code: u8,
         until: Instant,
-        are_killed: bool,
     },
     Restarting {
         exit_code: u8,
@@ -291,39 +290,33 @@ impl Supervisor {
         loop {
             let mut options = WaitOptions::NOHANG;
             options.set(WaitOptions::UNTRACED, self.follows_suspension());
-            let ended = self
-                .program
-                .commands
-                .while_none_starts(|| process::wait(options));
-            let (pid, status) = match ended {
+            let commands = &self.program.commands;
+            let (child, status) = match commands.while_none_starts(|| process::wait(options)) {
                 Ok(Some(ended)) => ended,
                 Ok(None) => return true,
                 Err(_) => return false,
             };
             if let Some(number) = status.stopping_signal() {
-                self.on_suspension(pid, number);
+                self.on_suspension(child, number);
                 continue;
             }
 
             let by_signal = status.terminating_signal().map(|number| 128 + number);
-            let exit_code = status
-                .exit_status()
-                .or(by_signal)
-                .and_then(|code| u8::try_from(code).ok());
+            let code = status.exit_status().or(by_signal);
+            let exit_code = code.and_then(|code| u8::try_from(code).ok());
             let exit_code = exit_code.unwrap_or(OWN_FAILURE);
 
             match self.phase {
-                Phase::Running {
-                    pid: program,
-                    since,
-                } if program == pid => self.on_exit(pid, exit_code, since),
-                _ if self.program.commands.exited(pid, exit_code) => {}
-                _ if management::was_helper(pid) => {}
+                Phase::Running { pid, since } if pid == child => {
+                    self.on_exit(pid, exit_code, since)
+                }
+                _ if self.program.commands.exited(child, exit_code) => {}
+                _ if management::was_helper(child) => {}
                 _ => {
                     self.program.orphans_reaped.fetch_add(1, Ordering::Relaxed);
                     if self.config.verbosity >= Verbosity::Orphans {
                         warn(&format!(
-                            "reaped the orphan {pid}, which exited with code {exit_code}"
+                            "reaped the orphan {child}, which exited with code {exit_code}"
                         ));
                     }
                 }
@@ -336,14 +329,10 @@ impl Supervisor {
         let now = Instant::now();
         match self.phase {
             Phase::Running { .. } => self.advance_stop(now),
-            Phase::Leftovers {
-                exit_code,
-                until,
-                are_killed,
-            } => {
+            Phase::Leftovers { exit_code, until } => {
                 // Children can also be commands of health checks, which are not waited for.
                 let are_gone = !has_children || self.has_no_leftovers();
-                if are_gone || (are_killed && now >= until) {
+                if are_gone || (self.has_killed_leftovers() && now >= until) {
                     self.phase = self.after_exit(exit_code);
                 } else if now >= until {
                     warn(
@@ -353,11 +342,8 @@ impl Supervisor {
                     if let Some(end) = &mut self.last_exit {
                         end.has_killed_leftovers = true;
                     }
-                    self.phase = Phase::Leftovers {
-                        exit_code,
-                        until: now + KILL_TIME,
-                        are_killed: true,
-                    };
+                    let until = now + KILL_TIME;
+                    self.phase = Phase::Leftovers { exit_code, until };
                 }
             }
             Phase::Restarting { exit_code, .. } if self.is_stopping() => {
@@ -365,11 +351,8 @@ impl Supervisor {
             }
             Phase::Restarting { at, .. } if now >= at => {
                 self.program.restarts.fetch_add(1, Ordering::Relaxed);
-                if self
-                    .observer
-                    .as_ref()
-                    .is_some_and(|it| it.prepare_restart())
-                {
+                let observer = self.observer.as_deref();
+                if observer.is_some_and(Observer::prepare_restart) {
                     self.phase = Phase::Waiting;
                 } else {
                     self.start();
@@ -437,10 +420,8 @@ impl Supervisor {
     }
 
     fn is_stopping(&self) -> bool {
-        let is_shutting_down = self
-            .observer
-            .as_ref()
-            .is_some_and(|it| it.is_shutting_down());
+        let observer = self.observer.as_deref();
+        let is_shutting_down = observer.is_some_and(Observer::is_shutting_down);
         is_shutting_down || self.stop_signal.is_some() || self.stop.is_some()
     }
 

@@ -5,15 +5,14 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use management::{Critical, Handle, LoggedReasons, PodReadiness, lock};
+use management::{Critical, LoggedReasons, PodReadiness, lock};
 use rustix::io::Errno;
 use tokio::sync::watch;
 
+use super::context::Context;
 use super::state::State;
 use super::work::Work;
-use crate::config::Args;
 use crate::probe::Probe;
-use crate::program::Program;
 
 /// Failures of `--live` in a row after which `/livez` fails. One slow response must not restart a container.
 const LIVE_FAILURES_MAX: u32 = 3;
@@ -25,10 +24,7 @@ const NOT_STARTED: &str = "the program has not started yet";
 
 /// The health of the program.
 pub(super) struct Health {
-    handle: Handle,
-    program: Arc<Program>,
-    every: Duration,
-    timeout: Duration,
+    context: Arc<Context>,
     /// Whether the program runs and has passed `--startup`.
     has_started: watch::Sender<bool>,
     /// Whether `--ready` has passed since the last start of the program.
@@ -43,18 +39,14 @@ impl Health {
     /// Starts the checks. `running` reports each start and exit of the program. `state` is restored after each
     /// start. `work` drains a program that starts during a drain.
     pub(super) fn start(
-        handle: &Handle,
-        program: Arc<Program>,
-        args: &Args,
+        context: &Arc<Context>,
         running: watch::Receiver<bool>,
         state: Option<Arc<State>>,
         work: Arc<Work>,
     ) {
+        let Context { handle, args, .. } = &**context;
         let health = Arc::new(Self {
-            handle: handle.clone(),
-            program,
-            every: args.check_every,
-            timeout: args.check_timeout,
+            context: Arc::clone(context),
             has_started: watch::Sender::new(false),
             was_ready: AtomicBool::new(false),
             is_ready: AtomicBool::new(false),
@@ -62,16 +54,17 @@ impl Health {
             live_error: Mutex::default(),
         });
         // The checks have their own time limit, with a better message.
-        let limit = 2 * (health.timeout + health.every);
+        let every = args.check_every;
+        let limit = 2 * (args.check_timeout + every);
         if let Some(probe) = args.ready.clone() {
             let health = Arc::clone(&health);
-            handle.check("ready", Critical::Yes, health.every, limit, move || {
+            handle.check("ready", Critical::Yes, every, limit, move || {
                 Arc::clone(&health).ready(probe.clone())
             });
         }
         if let Some(probe) = args.live.clone() {
             let health = Arc::clone(&health);
-            handle.check("live", Critical::No, health.every, limit, move || {
+            handle.check("live", Critical::No, every, limit, move || {
                 Arc::clone(&health).live(probe.clone())
             });
         }
@@ -82,7 +75,7 @@ impl Health {
         // run.
         let has_conditions =
             args.startup.is_some() || args.ready.is_some() || args.restore.is_some();
-        if health.program.is_external() && !has_conditions {
+        if context.program.is_external() && !has_conditions {
             let is_found = running.clone();
             handle.set_pod_readiness(move || {
                 if *is_found.borrow() {
@@ -94,33 +87,30 @@ impl Health {
         }
 
         let _entered = handle.runtime().enter();
-        handle.spawn(
-            "startup",
-            health.follow_starts(args.startup.clone(), running, state, work),
-        );
+        handle.spawn("startup", health.follow_starts(running, state, work));
     }
 
-    /// Makes the process ready after each start of the program, as soon as `startup` passes.
+    /// Makes the process ready after each start of the program, as soon as `--startup` passes.
     async fn follow_starts(
         self: Arc<Self>,
-        startup: Option<Probe>,
         mut running: watch::Receiver<bool>,
         state: Option<Arc<State>>,
         work: Arc<Work>,
     ) {
+        let Context { handle, args, .. } = &*self.context;
         loop {
             if *running.borrow_and_update() {
                 state.iter().for_each(|state| state.program_has_started());
                 tokio::select! {
-                    () = self.until_passed(startup.as_ref()) => {}
+                    () = self.until_started() => {}
                     Ok(()) = running.changed() => continue,
                 }
                 if let Some(state) = state.clone() {
                     // The result is logged.
                     let _ = tokio::task::spawn_blocking(move || state.restore_at_start()).await;
                 }
-                if startup.is_some() {
-                    self.handle.set_started();
+                if args.startup.is_some() {
+                    handle.set_started();
                 }
                 work.program_has_started();
                 // A program whose restore was interrupted must get no work.
@@ -139,7 +129,7 @@ impl Health {
             } else {
                 "the program has exited"
             };
-            self.handle.explain_not_ready(reason.to_owned());
+            handle.explain_not_ready(reason.to_owned());
         }
     }
 
@@ -148,63 +138,61 @@ impl Health {
         self.was_ready.store(false, Ordering::Relaxed);
         self.is_ready.store(false, Ordering::Relaxed);
         self.has_started.send_replace(has_started);
-        self.handle.set_ready(has_started);
+        self.context.handle.set_ready(has_started);
     }
 
-    async fn until_passed(&self, startup: Option<&Probe>) {
-        let Some(probe) = startup else {
+    async fn until_started(&self) {
+        let Context { handle, args, .. } = &*self.context;
+        let Some(probe) = &args.startup else {
             return;
         };
         let mut logged = LoggedReasons::default();
-        while let Err(reason) = self.program.check(probe, self.timeout).await {
+        while let Err(reason) = self.context.check(probe).await {
             if logged.is_new(&reason) {
                 tracing::info!(reason, "waiting for the program to start");
-                self.handle
-                    .explain_not_ready(format!("--startup has not passed yet: {reason}"));
+                handle.explain_not_ready(format!("--startup has not passed yet: {reason}"));
             }
-            tokio::time::sleep(self.every.min(STARTUP_PAUSE_MAX)).await;
+            tokio::time::sleep(args.check_every.min(STARTUP_PAUSE_MAX)).await;
         }
-        self.set_has_passed_check();
-    }
-
-    fn set_has_passed_check(&self) {
-        self.program.has_passed_check.store(true, Ordering::Relaxed);
+        self.context.program.set_has_passed_check();
     }
 
     /// Runs a check, unless the program cannot respond yet. `has_passed` is the previous result of the check.
     async fn check(&self, probe: &Probe, has_passed: bool) -> Option<Result<(), String>> {
+        let every = self.context.args.check_every;
         let mut has_started = self.has_started.subscribe();
         // Waiting here lets the first check run at the moment of the start.
-        let started = tokio::time::timeout(self.every, has_started.wait_for(|it| *it));
+        let started = tokio::time::timeout(every, has_started.wait_for(|it| *it));
         started.await.ok()?.ok()?;
-        if self.program.is_paused() {
+        if self.context.program.is_paused() {
             return Some(Ok(()));
         }
         // Clients of the probe port can use up our descriptors, which is not a failure of the program.
         if has_passed && lacks_descriptors() {
             return Some(Ok(()));
         }
-        let result = self.program.check(probe, self.timeout).await;
+        let result = self.context.check(probe).await;
         // A pause may have begun during the check.
-        let is_paused = self.program.is_paused();
+        let is_paused = self.context.program.is_paused();
         Some(if is_paused { Ok(()) } else { result })
     }
 
     async fn ready(self: Arc<Self>, probe: Probe) -> Result<(), String> {
+        let every = self.context.args.check_every;
         let start = Instant::now();
         loop {
             let has_passed = self.is_ready.load(Ordering::Relaxed);
             let result = self.check(&probe, has_passed).await.ok_or(NOT_STARTED)?;
             self.is_ready.store(result.is_ok(), Ordering::Relaxed);
-            if result.is_ok() && !self.program.is_paused() {
-                self.set_has_passed_check();
+            if result.is_ok() && !self.context.program.is_paused() {
+                self.context.program.set_has_passed_check();
             }
             let was_ready = self.was_ready.fetch_or(result.is_ok(), Ordering::Relaxed);
             // A program that has just started is probed more often, so that it gets work as soon as it can.
-            if result.is_ok() || was_ready || start.elapsed() >= self.every {
+            if result.is_ok() || was_ready || start.elapsed() >= every {
                 return result;
             }
-            tokio::time::sleep(self.every.min(STARTUP_PAUSE_MAX)).await;
+            tokio::time::sleep(every.min(STARTUP_PAUSE_MAX)).await;
         }
     }
 
@@ -223,7 +211,7 @@ impl Health {
     }
 
     fn liveness(&self) -> Result<(), String> {
-        let program = &self.program;
+        let program = &self.context.program;
         if program.is_paused() {
             return Ok(());
         }

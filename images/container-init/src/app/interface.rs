@@ -1,7 +1,6 @@
 //! Starts the management interface, which reports the health, the metrics and the state of the program.
 
 use std::cell::Cell;
-use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -13,21 +12,20 @@ use management::{
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 
+use super::context::Context;
 use super::dump::{self, Dumper};
 use super::health::Health;
 use super::marks::Marks;
-use super::send_signal::{self, Receiver};
 use super::state::State;
 use super::status::{KILLED, ProgramStatus};
 use super::work::Work;
-use super::{panics, prepare};
+use super::{panics, prepare, send_signal};
 use crate::IMAGE;
 use crate::config::Args;
 use crate::hook::Hook;
 use crate::metrics::{self, Metrics};
 use crate::output::Tee;
 use crate::probe::Probe;
-use crate::program::Program;
 use crate::signal;
 use crate::supervisor::{Event, OWN_FAILURE, Observer, Sender, Supervisor};
 
@@ -39,70 +37,58 @@ const CLEAN_CODES: [u8; 3] = [0, 130, 143];
 
 /// The running management interface.
 pub(super) struct Interface {
-    handle: Handle,
+    context: Arc<Context>,
     work: Arc<Work>,
     state: Option<Arc<State>>,
-    /// Whether a command restores the state before the program starts.
-    is_restored_first: bool,
-    grace: Duration,
-    in_kubernetes: bool,
+    /// The state, if a command restores it before the program starts.
+    restored_first: Option<Arc<State>>,
 }
 
 /// Reports the events of the supervisor to the management interface.
 struct InterfaceObserver {
-    handle: Handle,
+    context: Arc<Context>,
     heartbeat: Heartbeat,
     running: watch::Sender<bool>,
     status: Arc<ProgramStatus>,
     stop_requests: mpsc::UnboundedSender<Signal>,
     state: Option<Arc<State>>,
-    /// Whether a command restores the state before the program starts.
-    is_restored_first: bool,
-    events: Sender,
-    program: Arc<Program>,
-    save_dir: Option<PathBuf>,
+    /// The state, if a command restores it before the program starts.
+    restored_first: Option<Arc<State>>,
     /// The marks of a sidecar's program, which are removed when it exits.
     marks: Cell<Marks>,
 }
 
 impl Interface {
     pub(super) fn start(
-        loaded: Loaded<Args>,
+        loaded: &Loaded<Args>,
         supervisor: &mut Supervisor,
         tee: Option<&Arc<Tee>>,
     ) -> Result<Self, StartError> {
-        let Loaded {
-            args,
-            shared,
-            mut effective,
-            ..
-        } = loaded;
-        hide_secrets(&mut effective, &args);
+        let Loaded { args, shared, .. } = loaded;
+        let mut effective = loaded.effective.clone();
+        hide_secrets(&mut effective, args);
         let (stop_requests, signals) = mpsc::unbounded_channel();
-        let builder = Builder::wrapper(IMAGE, &shared, signals)?;
+        let builder = Builder::wrapper(IMAGE, shared, signals)?;
         outlive_panics(supervisor.sender());
         let handle = builder.effective(effective).start()?;
 
         let program = Arc::clone(supervisor.program());
-        let hooks_of_stop = [&args.save, &args.drain];
-        if hooks_of_stop
-            .iter()
-            .any(|hook| matches!(hook, Some(Hook::Command(_))))
-        {
+        let context = Arc::new(Context {
+            handle: handle.clone(),
+            program: Arc::clone(&program),
+            args: args.clone(),
+            shared: shared.clone(),
+            events: supervisor.sender(),
+        });
+        let is_command = |hook: &Option<Hook>| matches!(hook, Some(Hook::Command(_)));
+        if is_command(&args.save) || is_command(&args.drain) {
             program.commands.reserve_for_hooks(handle.runtime());
         }
         if !args.saves() {
             handle.without_saved_state(NO_STATE);
         }
-        let state = State::new(&handle, &program, &args, &shared, supervisor.sender());
-        let work = Arc::new(Work::new(
-            &handle,
-            Arc::clone(&program),
-            &args,
-            supervisor.sender(),
-            state.clone(),
-            &shared,
-        ));
+        let state = State::new(&context);
+        let work = Arc::new(Work::new(&context, state.clone()));
         handle.set_drain(Arc::<Work>::clone(&work));
         if !program.is_external() {
             // If the time for a shutdown is over before the real code is known, the program is killed.
@@ -112,7 +98,7 @@ impl Interface {
             // Kubernetes starts the application only after the startup probe of this sidecar has passed.
             handle.set_started();
         }
-        kill_on_abort(&handle, supervisor.sender(), Arc::clone(&program));
+        kill_on_abort(Arc::clone(&context));
 
         let metrics = Arc::new(Metrics::new(
             Arc::clone(&program),
@@ -123,9 +109,8 @@ impl Interface {
         let measured_state = state.clone();
         handle.set_metrics(move |families| {
             metrics::read(&metrics, families);
-            let has_failed = measured_state
-                .as_ref()
-                .is_some_and(|state| state.has_failed_save());
+            let state = measured_state.as_deref();
+            let has_failed = state.is_some_and(State::has_failed_save);
             metrics::add_last_save(has_failed, families);
         });
         handle.set_charts(metrics::CHARTS);
@@ -142,56 +127,39 @@ impl Interface {
             program: Arc::clone(&program),
             signal_and_output: args.dump_signal.zip(tee.cloned()),
         };
-        let receiver = Receiver {
-            program: Arc::clone(&program),
-            is_group: args.group,
-        };
-        handle.add_admin_calls(send_signal::CALLS, receiver);
+        handle.add_admin_calls(send_signal::CALLS, Arc::clone(&context));
         handle.add_admin_calls(dump::CALLS, dumper);
 
-        let is_restored_first =
-            matches!(args.restore, Some(Hook::Command(_))) && !program.is_external();
+        let is_restored_first = is_command(&args.restore) && !program.is_external();
+        let restored_first = state.clone().filter(|_| is_restored_first);
         let restored_later = state.clone().filter(|_| !is_restored_first);
 
         let (running, starts) = watch::channel(false);
-        Health::start(
-            &handle,
-            Arc::clone(&program),
-            &args,
-            starts,
-            restored_later,
-            Arc::clone(&work),
-        );
-        let heartbeat = handle.heartbeat("main");
+        Health::start(&context, starts, restored_later, Arc::clone(&work));
         supervisor.set_observer(Box::new(InterfaceObserver {
-            handle: handle.clone(),
-            heartbeat,
+            context: Arc::clone(&context),
+            heartbeat: handle.heartbeat("main"),
             running,
             status,
             stop_requests,
             state: state.clone(),
-            is_restored_first,
-            events: supervisor.sender(),
-            program,
-            save_dir: shared.save_dir.clone(),
+            restored_first: restored_first.clone(),
             marks: Cell::default(),
         }));
         Ok(Self {
-            handle,
+            context,
             work,
             state,
-            is_restored_first,
-            grace: shared.grace,
-            in_kubernetes: shared.kubernetes,
+            restored_first,
         })
     }
 
     pub(super) fn handle(&self) -> &Handle {
-        &self.handle
+        &self.context.handle
     }
 
     pub(super) fn state_to_restore_first(&self) -> Option<Arc<State>> {
-        self.state.clone().filter(|_| self.is_restored_first)
+        self.restored_first.clone()
     }
 
     /// Saves the state after the program has exited with `exit_code`. Returns the exit code of this process.
@@ -207,28 +175,26 @@ impl Interface {
             } else {
                 exit_code
             };
-            self.handle.set_exit_code(code_if_lost);
+            self.context.handle.set_exit_code(code_if_lost);
             if !self.save_and_wait(supervisor) {
                 exit_code = code_if_lost;
             }
         }
 
-        self.handle.set_exit_code(exit_code);
+        self.context.handle.set_exit_code(exit_code);
         // The hook --save may still be uploading, or may itself have terminated the program.
-        supervisor.wait_while(self.grace, || self.is_saving());
+        supervisor.wait_while(self.context.shared.grace, || self.is_saving());
 
         // Without a file or a termination message, only the exit code can report a failed save when the log is gone.
-        let is_unrecorded = self
-            .state
-            .as_ref()
-            .is_some_and(|state| state.record_last_failure());
+        let state = self.state.as_deref();
+        let is_unrecorded = state.is_some_and(State::record_last_failure);
         if is_unrecorded
-            && !self.in_kubernetes
-            && self.handle.is_shutting_down()
+            && !self.context.shared.kubernetes
+            && self.context.handle.is_shutting_down()
             && CLEAN_CODES.contains(&exit_code)
         {
             exit_code = OWN_FAILURE;
-            self.handle.set_exit_code(exit_code);
+            self.context.handle.set_exit_code(exit_code);
         }
         exit_code
     }
@@ -237,12 +203,12 @@ impl Interface {
     fn save_and_wait(&self, supervisor: &mut Supervisor) -> bool {
         let is_saved = Arc::new(OnceLock::new());
         let result = Arc::clone(&is_saved);
-        let handle = self.handle.clone();
+        let handle = self.context.handle.clone();
         let save = async move { result.set(handle.save_state().await) };
-        self.handle.runtime().spawn(save);
+        self.context.handle.runtime().spawn(save);
 
-        let is_running = || is_saved.get().is_none() && !has_ended(self.handle.state());
-        supervisor.wait_while(self.grace, is_running);
+        let is_running = || is_saved.get().is_none() && !has_ended(self.handle().state());
+        supervisor.wait_while(self.context.shared.grace, is_running);
         if is_saved.get().is_none() {
             tracing::error!(
                 "the --save-after-exit hook timed out; keeping the previous state; set a longer --grace"
@@ -253,15 +219,14 @@ impl Interface {
 
     /// Whether a hook is saving the state, and a shutdown has not abandoned it.
     fn is_saving(&self) -> bool {
-        let is_running = |state: &Arc<State>| state.is_saving();
-        self.state.as_ref().is_some_and(is_running) && !has_ended(self.handle.state())
+        self.state.as_deref().is_some_and(State::is_saving) && !has_ended(self.handle().state())
     }
 
     /// Lets the interface finish its responses, after the program has exited with `exit_code`. Returns the exit code of
     /// this process.
     pub(super) fn finish(self, exit_code: u8) -> u8 {
-        self.handle.finish_now();
-        match self.handle.run(self.work) {
+        self.context.handle.finish_now();
+        match self.context.handle.run(self.work) {
             // The management thread may exit the process first, and the code must be the same then.
             reason @ ExitReason::Aborted => reason.code(),
             _ => exit_code,
@@ -289,15 +254,17 @@ fn outlive_panics(events: Sender) {
 }
 
 /// A forced shutdown terminates this process at once, and must not leave the program behind.
-fn kill_on_abort(handle: &Handle, events: Sender, program: Arc<Program>) {
+fn kill_on_abort(context: Arc<Context>) {
+    let handle = context.handle.clone();
     let mut states = handle.states();
     handle.runtime().spawn(async move {
         if states.wait_for(|state| has_ended(*state)).await.is_err() {
             return;
         }
-        events.send(Event::Kill);
+        context.events.send(Event::Kill);
 
         // The management thread exits the process without waiting for the supervisor. It cannot do so during this task.
+        let program = &context.program;
         program.commands.kill_all();
         if program.is_external() {
             program.set_paused(false);
@@ -347,8 +314,7 @@ fn hide_secrets(effective: &mut Effective, args: &Args) {
 
 impl Observer for InterfaceObserver {
     fn set_running(&self, is_running: bool) {
-        let marks = Marks::of(&self.program, self.save_dir.as_deref());
-        self.marks.replace(marks).remove_all();
+        self.marks.replace(self.context.marks()).remove_all();
         if is_running {
             self.status.started();
         } else if let Some(state) = &self.state {
@@ -362,15 +328,15 @@ impl Observer for InterfaceObserver {
     }
 
     fn explain_missing_program(&self, reason: &str) {
-        self.handle.explain_not_ready(reason.to_owned());
+        self.context.handle.explain_not_ready(reason.to_owned());
     }
 
     fn prepare_restart(&self) -> bool {
-        let Some(state) = self.state.clone().filter(|_| self.is_restored_first) else {
+        let Some(state) = self.restored_first.clone() else {
             return false;
         };
-        let events = self.events.clone();
-        self.handle.runtime().spawn_blocking(move || {
+        let events = self.context.events.clone();
+        self.context.handle.runtime().spawn_blocking(move || {
             state.restore_at_start();
             events.send(Event::Start);
         });
@@ -387,7 +353,7 @@ impl Observer for InterfaceObserver {
     }
 
     fn is_shutting_down(&self) -> bool {
-        self.handle.is_shutting_down()
+        self.context.handle.is_shutting_down()
     }
 
     fn beat(&self) -> Duration {

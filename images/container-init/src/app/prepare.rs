@@ -24,7 +24,7 @@ pub(super) fn is_needed(args: &Args) -> bool {
 
 /// The time between two tries of `--wait-for`. A long time that is meant for the health checks must not delay the
 /// start.
-pub(super) fn retry_pause(loaded: &Loaded<Args>) -> Duration {
+fn retry_pause(loaded: &Loaded<Args>) -> Duration {
     let args = &loaded.args;
     let has_other_checks = args.startup.is_some() || args.live.is_some() || args.ready.is_some();
     if combinations::is_set(loaded, "check-every") && !has_other_checks {
@@ -33,15 +33,20 @@ pub(super) fn retry_pause(loaded: &Loaded<Args>) -> Duration {
     args.check_every.min(RETRY_PAUSE)
 }
 
-/// Prepares on a thread of its own, so that the supervisor can act on signals meanwhile.
+/// Starts the program. If it must wait, another thread does that, so that the supervisor can act on signals meanwhile.
 pub(super) fn start(
-    args: &Args,
-    retry_pause: Duration,
-    supervisor: &Supervisor,
+    loaded: &Loaded<Args>,
+    supervisor: &mut Supervisor,
     state: Option<Arc<State>>,
     handle: Option<Handle>,
 ) -> io::Result<()> {
-    let args = args.clone();
+    if !is_needed(&loaded.args) {
+        supervisor.start();
+        return Ok(());
+    }
+
+    let args = loaded.args.clone();
+    let retry_pause = retry_pause(loaded);
     let events = supervisor.sender();
     let program = Arc::clone(supervisor.program());
     let runtime = if args.wait_for.is_empty() {

@@ -11,32 +11,24 @@ use rustix::io::Errno;
 use rustix::process::kill_process;
 use serde_json::{Value, json};
 
+use super::context::Context;
 use crate::process_tree::Process;
-use crate::program::Program;
 use crate::signal::{self, Signal};
 
 /// The admin endpoint of `ctl signal`.
-pub(super) const CALLS: &[AdminCall<Receiver>] = &[AdminCall::post(
+pub(super) const CALLS: &[AdminCall<Arc<Context>>] = &[AdminCall::post(
     "/mgmt/v1/signal",
     Scope::Operate,
     r#"Send a signal to the program: `{"signal":"HUP"}`"#,
     |method| on(method, send),
 )];
 
-/// The processes that get the signal.
-#[derive(Clone)]
-pub(super) struct Receiver {
-    pub(super) program: Arc<Program>,
-    /// The value of `--group`.
-    pub(super) is_group: bool,
-}
-
-async fn send(State(receiver): State<Receiver>, body: Bytes) -> Result<Json<Value>, Problem> {
+async fn send(State(context): State<Arc<Context>>, body: Bytes) -> Result<Json<Value>, Problem> {
     let signal = requested_signal(&body)?;
     let name = signal::name(signal);
     let not_sent = |reason: &str| Problem::conflict(format!("{name} was not sent: {reason}"));
 
-    let program = &receiver.program;
+    let program = &context.program;
     let pid = program
         .pid()
         .ok_or_else(|| not_sent("the program is not running"))?;
@@ -51,7 +43,7 @@ async fn send(State(receiver): State<Receiver>, body: Bytes) -> Result<Json<Valu
     }
 
     // The members are listed first, because the signal may terminate the process that connects them.
-    let members = if receiver.is_group {
+    let members = if context.args.group {
         program.other_group_members()
     } else {
         Vec::new()

@@ -4,7 +4,6 @@
 //! port that the user has named, is tried before the program.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Result;
 use management::{Loaded, StartError};
@@ -48,10 +47,9 @@ pub(super) fn interface_and_program(
     supervisor: &mut Supervisor,
     tee: Option<&Arc<Tee>>,
 ) -> Result<Option<Interface>> {
-    let args = loaded.args.clone();
-    let retry_pause = prepare::retry_pause(&loaded);
+    let args = &loaded.args;
     if args.interface == Switch::Off {
-        start_program(&args, retry_pause, supervisor, None)?;
+        prepare::start(&loaded, supervisor, None, None)?;
         return Ok(None);
     }
 
@@ -60,12 +58,12 @@ pub(super) fn interface_and_program(
         if supervisor.is_finished() {
             return Ok(None);
         }
-        let started = Interface::start(loaded, supervisor, tee);
+        let started = Interface::start(&loaded, supervisor, tee);
         return Ok(started.map_err(report_missing_interface).ok());
     }
 
     let reserved_for_program = Reserve::new(1, DESCRIPTORS_OF_START);
-    let started = Interface::start(loaded, supervisor, tee);
+    let started = Interface::start(&loaded, supervisor, tee);
     drop(reserved_for_program);
 
     // Without the interface, the state would be neither restored nor saved. A sidecar would have nothing to do.
@@ -79,7 +77,11 @@ pub(super) fn interface_and_program(
         }
         Err(error) => return Err(error.into()),
     };
-    start_program(&args, retry_pause, supervisor, interface.as_ref())?;
+    let state = interface
+        .as_ref()
+        .and_then(Interface::state_to_restore_first);
+    let handle = interface.as_ref().map(Interface::handle).cloned();
+    prepare::start(&loaded, supervisor, state, handle)?;
     Ok(interface)
 }
 
@@ -102,22 +104,6 @@ fn is_interface_first(loaded: &Loaded<Args>) -> bool {
         || is_sidecar
         || prepare::is_needed(args)
         || limits::processes_max() < LOW_PROCESS_LIMIT
-}
-
-fn start_program(
-    args: &Args,
-    retry_pause: Duration,
-    supervisor: &mut Supervisor,
-    interface: Option<&Interface>,
-) -> Result<()> {
-    if !prepare::is_needed(args) {
-        supervisor.start();
-        return Ok(());
-    }
-    let state = interface.and_then(Interface::state_to_restore_first);
-    let handle = interface.map(Interface::handle).cloned();
-    prepare::start(args, retry_pause, supervisor, state, handle)?;
-    Ok(())
 }
 
 /// Whether a thread or a descriptor was refused. Other errors come from settings that the user must correct.

@@ -5,21 +5,20 @@ mod slow_start;
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Once};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use management::facts::{Facts, Level};
-use management::{Handle, RestoreInterrupted, SaveTime, SavedState, SharedArgs, lock};
+use management::{RestoreInterrupted, SaveTime, SavedState, lock};
 
+use super::context::Context;
 use super::marks::{Mark, Marks};
-use crate::config::Args;
 use crate::hook::Hook;
-use crate::program::Program;
 use crate::scratch;
-use crate::supervisor::{Event, Sender};
+use crate::supervisor::Event;
 use failure::SaveFailure;
 
 /// Time within which the supervisor notices the exit of a program whose connection has just broken.
@@ -27,10 +26,7 @@ const EXIT_NOTICED_WITHIN: Duration = Duration::from_millis(500);
 
 /// The state of the program.
 pub(super) struct State {
-    handle: Handle,
-    program: Arc<Program>,
-    args: Args,
-    save_dir: Option<PathBuf>,
+    context: Arc<Context>,
     /// Whether `--restore` has run for the present start of the program. An earlier save would replace a good state
     /// by that of an empty program.
     pub(super) is_restored: AtomicBool,
@@ -55,7 +51,6 @@ pub(super) struct State {
     has_begun_save: AtomicBool,
     failure: SaveFailure,
     failure_loaded: Once,
-    events: Sender,
 }
 
 /// Where the data of the running program comes from.
@@ -72,21 +67,13 @@ enum Origin {
 
 impl State {
     /// Returns `None` if no hook saves or restores the state.
-    pub(super) fn new(
-        handle: &Handle,
-        program: &Arc<Program>,
-        args: &Args,
-        shared: &SharedArgs,
-        events: Sender,
-    ) -> Option<Arc<Self>> {
+    pub(super) fn new(context: &Arc<Context>) -> Option<Arc<Self>> {
+        let Context { args, shared, .. } = &**context;
         if !args.saves() && args.restore.is_none() {
             return None;
         }
         Some(Arc::new(Self {
-            handle: handle.clone(),
-            program: Arc::clone(program),
-            args: args.clone(),
-            save_dir: shared.save_dir.clone(),
+            context: Arc::clone(context),
             is_restored: AtomicBool::new(false),
             was_restored: AtomicBool::new(false),
             is_after_exit: AtomicBool::new(false),
@@ -100,15 +87,14 @@ impl State {
             has_begun_save: AtomicBool::new(false),
             failure: SaveFailure::new(shared.save_dir.as_deref()),
             failure_loaded: Once::new(),
-            events,
         }))
     }
 
     /// Notes that a program that has just started still needs its state, in case the sidecar is restarted before the
     /// program can take it.
     pub(super) fn program_has_started(&self) {
-        if self.args.restore.is_some() && self.program.is_external() {
-            let marks = self.marks();
+        if self.context.args.restore.is_some() && self.context.program.is_external() {
+            let marks = self.context.marks();
             if self.find_origin(&marks) == Origin::Restore {
                 marks.set(Mark::AwaitsState);
             }
@@ -122,12 +108,12 @@ impl State {
         self.was_interrupted.store(false, Ordering::Relaxed);
         self.failure_loaded.call_once(|| self.failure.load());
 
-        let marks = self.marks();
+        let marks = self.context.marks();
         let origin = self.find_origin(&marks);
         *lock(&self.origin) = origin;
         match origin {
-            _ if self.args.restore.is_none() => {}
-            Origin::Restore if self.save_dir.is_some() => {}
+            _ if self.context.args.restore.is_none() => {}
+            Origin::Restore if self.context.shared.save_dir.is_some() => {}
             Origin::Restore => {
                 let has_succeeded = self.restore_without_save_dir();
                 if !has_succeeded {
@@ -143,9 +129,9 @@ impl State {
             ),
         }
 
-        if self.args.saves() {
+        if self.context.args.saves() {
             self.is_starting.store(true, Ordering::Relaxed);
-            self.handle.keep_state(Arc::<Self>::clone(self));
+            self.context.handle.keep_state(Arc::<Self>::clone(self));
             self.is_starting.store(false, Ordering::Relaxed);
         }
         let is_restored = !self.was_interrupted.load(Ordering::Relaxed);
@@ -155,17 +141,13 @@ impl State {
         self.is_restored.store(is_restored, Ordering::Relaxed);
     }
 
-    fn marks(&self) -> Marks {
-        Marks::of(&self.program, self.save_dir.as_deref())
-    }
-
     fn find_origin(&self, marks: &Marks) -> Origin {
-        let program = &self.program;
+        let program = &self.context.program;
         if marks.has(Mark::HasState) {
             Origin::Continued
         } else if !program.is_external()
             || marks.has(Mark::AwaitsState)
-            || program.head_start() <= self.args.hook_timeout
+            || program.head_start() <= self.context.args.hook_timeout
         {
             Origin::Restore
         } else {
@@ -176,7 +158,7 @@ impl State {
     /// Notes that the saved state has nothing that the program lacks.
     fn set_continued(&self, marks: &Marks) {
         *lock(&self.origin) = Origin::Continued;
-        if self.args.restore.is_some() {
+        if self.context.args.restore.is_some() {
             marks.set(Mark::HasState);
             marks.remove(Mark::AwaitsState);
         }
@@ -187,7 +169,7 @@ impl State {
         if let Some(failure) = self.failure.text() {
             facts.add(Level::Warning, "last save", &format!("failed at {failure}"));
         }
-        if self.args.restore.is_some() && *lock(&self.origin) == Origin::Unknown {
+        if self.context.args.restore.is_some() && *lock(&self.origin) == Origin::Unknown {
             let reason = "not restored, because the program started long before this sidecar";
             facts.add(Level::Warning, "saved state", reason);
         }
@@ -222,7 +204,7 @@ impl State {
     /// Makes the next save run `--save-after-exit`. Returns false if there is no such hook, or if the program's files
     /// may be worse than the state that is saved already.
     pub(super) fn prepare_save_after_exit(self: &Arc<Self>, has_exited_cleanly: bool) -> bool {
-        if self.args.save_after_exit.is_none() {
+        if self.context.args.save_after_exit.is_none() {
             return false;
         }
         let skip = |reason: &str| {
@@ -235,9 +217,9 @@ impl State {
         if !has_exited_cleanly {
             return skip("the program failed or was killed, so its files may be stale or corrupt");
         }
-        if self.args.restore.is_none() {
+        if self.context.args.restore.is_none() {
             // The program may have exited before its start was noticed.
-            self.handle.keep_state(Arc::<Self>::clone(self));
+            self.context.handle.keep_state(Arc::<Self>::clone(self));
         } else if !self.was_restored.load(Ordering::Relaxed) {
             return skip("the --restore hook has not succeeded since the program started");
         }
@@ -256,7 +238,7 @@ impl State {
             tracing::warn!(error = format!("{error:#}"), "the state is not restored");
         } else {
             // There is no file that could be moved aside, so the next save would overwrite the only copy.
-            self.events.send(Event::Fail(format!(
+            self.context.events.send(Event::Fail(format!(
                 "the --restore hook failed: {error:#}; exiting, so that no save overwrites the state. If there is \
                  no saved state yet, the hook must succeed"
             )));
@@ -267,7 +249,7 @@ impl State {
     /// Saves a second time during a stop, because the program has taken work since the first save. Returns within
     /// `time_max`.
     pub(super) async fn save_again(&self, time_max: Duration) {
-        let is_running = self.program.pid().is_some();
+        let is_running = self.context.program.pid().is_some();
         let Some(first_duration) = lock(&self.save_duration).filter(|_| is_running) else {
             return;
         };
@@ -278,11 +260,9 @@ impl State {
             );
             return;
         }
-        let handle = self.handle.clone();
-        let save = self
-            .handle
-            .runtime()
-            .spawn(async move { handle.save_state().await });
+        let context = Arc::clone(&self.context);
+        let save = async move { context.handle.save_state().await };
+        let save = self.context.handle.runtime().spawn(save);
         if tokio::time::timeout(time_max, save).await.is_err() {
             tracing::warn!(
                 "the second save timed out; sending the stop signal without waiting for it"
@@ -297,7 +277,7 @@ impl State {
         }
         let has_had_state =
             self.is_restored.load(Ordering::Relaxed) || self.was_restored.load(Ordering::Relaxed);
-        if self.args.save_after_exit.is_some() && has_had_state {
+        if self.context.args.save_after_exit.is_some() && has_had_state {
             return Some("the --save-after-exit hook did not save the program's last changes");
         }
         self.has_skipped_save.load(Ordering::Relaxed).then_some(
@@ -308,22 +288,23 @@ impl State {
 
     /// The hook that can save the state at this moment.
     fn save_hook(&self) -> Result<&Hook> {
-        if let Some(hook) = &self.args.save_after_exit
+        if let Some(hook) = &self.context.args.save_after_exit
             && self.is_after_exit.load(Ordering::SeqCst)
         {
             return Ok(hook);
         }
-        let hook = self.args.save.as_ref().context(
+        let hook = self.context.args.save.as_ref().context(
             "the state cannot be saved while the program runs: --save is not set, and --save-after-exit \
              runs only after the program exits",
         )?;
 
         // A hook that finds no program may print nothing, and that would replace a good state.
         ensure!(
-            self.program.pid().is_some(),
+            self.context.program.pid().is_some(),
             "the program is not running, so the --save hook cannot get its state"
         );
-        let lacks_state = self.args.restore.is_some() && !self.is_restored.load(Ordering::Relaxed);
+        let lacks_state =
+            self.context.args.restore.is_some() && !self.is_restored.load(Ordering::Relaxed);
         ensure!(
             !lacks_state,
             "the --restore hook has not succeeded since the program started, so saving could replace a good state \
@@ -338,35 +319,36 @@ impl State {
     /// # Errors
     /// `--startup` reports that the program is still starting.
     fn has_loaded(&self) -> Result<bool> {
-        let program = &self.program;
+        let Context { program, args, .. } = &*self.context;
         if self.is_after_exit.load(Ordering::SeqCst)
             || program.has_passed_check.load(Ordering::Relaxed)
         {
             return Ok(true);
         }
-        let Some(probe) = self.args.startup.as_ref().or(self.args.ready.as_ref()) else {
+        let Some(probe) = args.startup.as_ref().or(args.ready.as_ref()) else {
             return Ok(true);
         };
 
         // The program may have finished its start since the last check.
-        let check = self.program.check(probe, self.args.check_timeout);
-        let has_passed = program
-            .while_running(|| self.handle.runtime().block_on(check))
-            .is_ok();
+        let has_passed = self.block_on(self.context.check(probe)).is_ok();
         ensure!(
-            has_passed || self.args.startup.is_none(),
+            has_passed || args.startup.is_none(),
             "the program has not passed --startup yet, so its state may be incomplete and is not saved"
         );
         Ok(has_passed)
     }
 
     fn run_save_hook(&self, saved: &File) -> Result<()> {
-        let program = &self.program;
-        let hook = self.save_hook()?;
-        let request = self
-            .program
-            .run_hook(hook, None, Some(saved), self.args.hook_timeout);
-        Ok(program.while_running(|| self.handle.runtime().block_on(request))?)
+        let Context { program, args, .. } = &*self.context;
+        let request = program.run_hook(self.save_hook()?, None, Some(saved), args.hook_timeout);
+        Ok(self.block_on(request)?)
+    }
+
+    /// Waits for a check or a hook. A paused program runs meanwhile, so that it can respond.
+    fn block_on<T>(&self, request: impl Future<Output = T>) -> T {
+        let runtime = self.context.handle.runtime();
+        let program = &self.context.program;
+        program.while_running(|| runtime.block_on(request))
     }
 }
 
@@ -376,7 +358,7 @@ impl SavedState for State {
     }
 
     fn save(&self, output: &mut dyn Write) -> Result<()> {
-        let mut saved = scratch::file(self.save_dir.as_deref())?;
+        let mut saved = scratch::file(self.context.shared.save_dir.as_deref())?;
         let is_after_exit = self.is_after_exit.load(Ordering::SeqCst);
         let start = Instant::now();
         *lock(&self.save_duration) = None;
@@ -390,7 +372,7 @@ impl SavedState for State {
 
         saved.rewind()?;
         let bytes = io::copy(&mut saved, output)?;
-        if bytes == 0 && self.save_dir.is_some() {
+        if bytes == 0 && self.context.shared.save_dir.is_some() {
             tracing::warn!("the saved state is empty, because the save hook produced no output");
         }
         Ok(())
@@ -418,37 +400,31 @@ impl SavedState for State {
             Some(error) => self.failure.set(&format!("{error:#}")),
             None => {
                 self.failure.clear();
-                self.set_continued(&self.marks());
+                self.set_continued(&self.context.marks());
             }
         }
         self.has_begun_save.store(false, Ordering::SeqCst);
     }
 
     fn restore(&self, _version: u32, input: &mut dyn Read) -> Result<()> {
-        let hook = self
-            .args
-            .restore
-            .as_ref()
-            .context("--restore is not set, so no hook can pass the state to the program")?;
-        let mut saved = scratch::file(self.save_dir.as_deref())?;
+        let Context { program, args, .. } = &*self.context;
+        let Some(hook) = &args.restore else {
+            bail!("--restore is not set, so no hook can pass the state to the program");
+        };
+        let mut saved = scratch::file(self.context.shared.save_dir.as_deref())?;
         io::copy(input, &mut saved)?;
 
-        let program = &self.program;
         let pid = program.pid();
         let is_starting = self.is_starting.load(Ordering::Relaxed);
         // A command runs before the program, except in a sidecar.
         let needs_program = matches!(hook, Hook::Http(_)) || program.is_external();
-        let marks = self.marks();
-        let request = async {
-            if is_starting && needs_program {
-                self.restore_when_started(hook, &saved).await
-            } else {
-                self.program
-                    .run_hook_with_retries(hook, Some(&saved), self.args.hook_timeout)
-                    .await
-            }
+        let marks = self.context.marks();
+        let result = if is_starting && needs_program {
+            self.block_on(self.restore_when_started(hook, &saved))
+        } else {
+            self.block_on(program.run_hook_with_retries(hook, &saved, args.hook_timeout))
         };
-        let Err(failure) = program.while_running(|| self.handle.runtime().block_on(request)) else {
+        let Err(failure) = result else {
             self.set_continued(&marks);
             return Ok(());
         };
@@ -457,7 +433,7 @@ impl SavedState for State {
             std::thread::park_timeout(EXIT_NOTICED_WITHIN);
         }
         let has_exited = program.pid() != pid || (needs_program && pid.is_none());
-        if !has_exited && !self.handle.is_shutting_down() {
+        if !has_exited && !self.context.handle.is_shutting_down() {
             return Err(failure.into());
         }
         self.was_interrupted.store(true, Ordering::Relaxed);
@@ -473,7 +449,7 @@ impl SavedState for State {
     }
 
     fn save_time(&self) -> SaveTime {
-        match self.args.save {
+        match self.context.args.save {
             Some(_) => SaveTime::BeforeDrain,
             None => SaveTime::ChosenByImage,
         }

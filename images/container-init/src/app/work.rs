@@ -1,36 +1,29 @@
 //! Pauses, drains and stops the program at the request of the management interface.
 
-use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use management::lifecycle::Request;
-use management::{Critical, Drain, Handle, Load, SharedArgs, lock};
+use management::{Critical, Drain, Load, lock};
 use rustix::process::Pid;
 use tokio::sync::{mpsc, oneshot};
 
-use super::marks::{Mark, Marks};
+use super::context::Context;
+use super::marks::Mark;
 use super::state::State;
-use crate::config::Args;
 use crate::hook::{Failure, Hook};
-use crate::program::Program;
-use crate::supervisor::{Event, Sender};
+use crate::supervisor::Event;
 
 /// Time between two tries to drain a program that has just started.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The program as work that must finish before this process exits.
 pub(super) struct Work {
-    program: Arc<Program>,
-    events: Sender,
+    context: Arc<Context>,
     hooks: mpsc::UnboundedSender<Task>,
-    runtime: tokio::runtime::Handle,
     state: Option<Arc<State>>,
-    /// Whether the program takes work after a stop request, so that the state must be saved again.
-    has_drain: bool,
-    args: Args,
     status: Arc<Mutex<Status>>,
 }
 
@@ -56,10 +49,7 @@ enum Task {
 
 /// Runs `--drain` and `--undrain`, and knows whether the program is drained.
 struct Hooks {
-    handle: Handle,
-    program: Arc<Program>,
-    args: Args,
-    save_dir: Option<PathBuf>,
+    context: Arc<Context>,
     /// Whether the program should take no new work.
     is_drain_wanted: bool,
     /// Process ID of the program for which `--drain` need not run again.
@@ -68,15 +58,8 @@ struct Hooks {
 }
 
 impl Work {
-    pub(super) fn new(
-        handle: &Handle,
-        program: Arc<Program>,
-        args: &Args,
-        events: Sender,
-        state: Option<Arc<State>>,
-        shared: &SharedArgs,
-    ) -> Self {
-        let has_drain = args.drain.is_some() || shared.plan().pre_drain_s > 0.0;
+    pub(super) fn new(context: &Arc<Context>, state: Option<Arc<State>>) -> Self {
+        let Context { handle, args, .. } = &**context;
         let (hooks, tasks) = mpsc::unbounded_channel();
         let status = Arc::new(Mutex::new(Status {
             is_drain_requested: false,
@@ -98,23 +81,16 @@ impl Work {
 
         let _entered = handle.runtime().enter();
         let runner = Hooks {
-            handle: handle.clone(),
-            program: Arc::clone(&program),
-            args: args.clone(),
-            save_dir: shared.save_dir.clone(),
+            context: Arc::clone(context),
             is_drain_wanted: false,
             drained: None,
             status: Arc::clone(&status),
         };
         handle.spawn("hooks", runner.run(tasks));
         Self {
-            program,
-            events,
+            context: Arc::clone(context),
             hooks,
-            runtime: handle.runtime().clone(),
             state,
-            has_drain,
-            args: args.clone(),
             status,
         }
     }
@@ -192,7 +168,7 @@ impl Hooks {
 
     /// Repeats `--drain` while the program may still be starting, unless another task is waiting.
     async fn drain_after_start(&mut self, tasks: &mpsc::UnboundedReceiver<Task>) {
-        let deadline = Instant::now() + self.args.hook_timeout;
+        let deadline = Instant::now() + self.context.args.hook_timeout;
         while let Some(result) = self.try_to_drain().await {
             if result.is_ok() || !tasks.is_empty() || Instant::now() >= deadline {
                 return self.report("--drain", result);
@@ -203,12 +179,12 @@ impl Hooks {
 
     /// Runs `--drain`. Returns `None` if no drain is wanted, or the program is drained or not running.
     async fn try_to_drain(&mut self) -> Option<Result<(), Failure>> {
-        let pid = self.program.pid();
+        let pid = self.context.program.pid();
         let is_needed = self.is_drain_wanted && pid.is_some() && pid != self.drained;
-        let hook = self.args.drain.as_ref().filter(|_| is_needed)?;
+        let hook = self.context.args.drain.as_ref().filter(|_| is_needed)?;
 
-        self.marks().set(Mark::Drained);
-        let is_last_try = self.handle.is_shutting_down();
+        self.context.marks().set(Mark::Drained);
+        let is_last_try = self.context.handle.is_shutting_down();
         let result = self.run_hook(hook).await;
         if result.is_ok() || is_last_try {
             self.drained = pid;
@@ -217,34 +193,30 @@ impl Hooks {
     }
 
     async fn undo_earlier_drain(&mut self) {
-        if self.marks().has(Mark::Drained) {
+        if self.context.marks().has(Mark::Drained) {
             tracing::info!("an earlier sidecar has left the program drained");
-            self.drained = self.program.pid();
+            self.drained = self.context.program.pid();
             self.undrain().await;
         }
     }
 
     async fn run_hook(&self, hook: &Hook) -> Result<(), Failure> {
-        let timeout = self.args.hook_timeout;
-        self.program.run_hook(hook, None, None, timeout).await
-    }
-
-    fn marks(&self) -> Marks {
-        Marks::of(&self.program, self.save_dir.as_deref())
+        let Context { program, args, .. } = &*self.context;
+        program.run_hook(hook, None, None, args.hook_timeout).await
     }
 
     async fn undrain(&mut self) {
         let was_drained = self.drained.take().is_some();
-        if was_drained && self.args.undrain.is_none() {
+        if was_drained && self.context.args.undrain.is_none() {
             tracing::warn!(
                 "no hook undoes --drain, so the program may still refuse work; set --undrain"
             );
         }
-        let is_running = self.program.pid().is_some();
-        if let Some(hook) = self.args.undrain.as_ref().filter(|_| is_running) {
+        let is_running = self.context.program.pid().is_some();
+        if let Some(hook) = self.context.args.undrain.as_ref().filter(|_| is_running) {
             let result = self.run_hook(hook).await;
             if result.is_ok() {
-                self.marks().remove(Mark::Drained);
+                self.context.marks().remove(Mark::Drained);
             }
             self.report("--undrain", result);
         }
@@ -262,8 +234,9 @@ impl Hooks {
 
 impl Drain for Work {
     fn load(&self) -> Load {
+        let program = &self.context.program;
         Load {
-            in_flight: self.program.is_unfinished.load(Ordering::Relaxed).into(),
+            in_flight: program.is_unfinished.load(Ordering::Relaxed).into(),
             taken: 0,
         }
     }
@@ -278,11 +251,11 @@ impl Drain for Work {
     }
 
     fn pause(&self) {
-        self.program.set_paused(true);
+        self.context.program.set_paused(true);
     }
 
     fn resume(&self) {
-        self.program.set_paused(false);
+        self.context.program.set_paused(false);
     }
 
     fn pause_effect(&self) -> Option<&'static str> {
@@ -294,31 +267,35 @@ impl Drain for Work {
     fn drain_effect(&self) -> Option<&'static str> {
         let effect = "the process only reports that it is not ready; the program still accepts new work, because \
                       --drain is not set";
-        self.args.drain.is_none().then_some(effect)
+        self.context.args.drain.is_none().then_some(effect)
     }
 
     fn ensure_pausable(&self) -> Result<(), String> {
-        self.program.ensure_pausable()
+        self.context.program.ensure_pausable()
     }
 
     fn outcome(&self, request: &Request) -> Poll<Result<(), String>> {
+        let Context { program, args, .. } = &*self.context;
         match request {
-            Request::Pause(_) => self.program.pause_outcome(),
-            Request::Drain if self.args.drain.is_some() => self.hook_outcome(true),
-            Request::Undrain if self.args.undrain.is_some() => self.hook_outcome(false),
+            Request::Pause(_) => program.pause_outcome(),
+            Request::Drain if args.drain.is_some() => self.hook_outcome(true),
+            Request::Undrain if args.undrain.is_some() => self.hook_outcome(false),
             _ => Poll::Ready(Ok(())),
         }
     }
 
     fn begin_stop(&self, within: Duration) {
-        let within = self.args.time_for_program(within);
+        let Context { args, shared, .. } = &*self.context;
+        let within = args.time_for_program(within);
         let deadline = Instant::now() + within;
         let (done, drained) = oneshot::channel();
         self.queue(Task::PrepareStop(done));
-        let events = self.events.clone();
-        let state = self.state.clone().filter(|_| self.has_drain);
+        let events = self.context.events.clone();
+        // If the program takes work after the stop request, its state must be saved again.
+        let has_drain = args.drain.is_some() || shared.plan().pre_drain_s > 0.0;
+        let state = self.state.clone().filter(|_| has_drain);
         let time_left = move || deadline.saturating_duration_since(Instant::now());
-        self.runtime.spawn(async move {
+        self.context.handle.runtime().spawn(async move {
             // A hook that hangs must leave the program time to stop.
             if tokio::time::timeout(within / 2, drained).await.is_err() {
                 tracing::warn!(
@@ -337,6 +314,6 @@ impl Drain for Work {
     }
 
     fn close(&self) {
-        self.events.send(Event::Kill);
+        self.context.events.send(Event::Kill);
     }
 }

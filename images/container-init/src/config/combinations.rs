@@ -81,62 +81,51 @@ pub(crate) fn is_set(loaded: &Loaded<Args>, flag: &str) -> bool {
     value.is_some_and(|it| it.source != Source::Default)
 }
 
+/// An error about a flag, which names where the flag was set.
+pub(crate) fn error(loaded: &Loaded<Args>, flag: &str, message: &str) -> ConfigError {
+    ConfigError::message(loaded.effective.location(flag), message)
+}
+
 /// Refuses flags that cannot work together.
 pub(super) fn check(loaded: &Loaded<Args>, target: &Target) -> Result<(), ConfigError> {
     let args = &loaded.args;
-    let refuse = |flag: &str, message: &str| {
-        Err(ConfigError::message(
-            loaded.effective.location(flag),
-            message,
-        ))
-    };
     let tee = (args.logs == Logs::Tee).then_some("logs");
-    let first_set = |flags: &[&'static str]| {
-        let mut flags = flags.iter().copied();
-        flags.find(|flag| is_set(loaded, flag)).or(tee)
+    let refuse_any = |flags: &[&str], message: &str| {
+        let first_set = flags.iter().copied().find(|flag| is_set(loaded, flag));
+        match first_set.or(tee) {
+            Some(flag) => Err(error(loaded, flag, message)),
+            None => Ok(()),
+        }
     };
 
-    if args.interface == Switch::Off
-        && let Some(flag) = first_set(&NEED_INTERFACE)
-    {
-        return refuse(
-            flag,
-            "this setting needs the management interface; remove it, or remove --interface off",
-        );
+    if args.interface == Switch::Off {
+        let message =
+            "this setting needs the management interface; remove it, or remove --interface off";
+        refuse_any(&NEED_INTERFACE, message)?;
     }
-    if target.is_external()
-        && let Some(flag) = first_set(&NEED_CHILD)
-    {
-        return refuse(
-            flag,
-            "sidecar does not start the program, so this setting has no effect; remove it",
-        );
+    if target.is_external() {
+        let message =
+            "sidecar does not start the program, so this setting has no effect; remove it";
+        refuse_any(&NEED_CHILD, message)?;
     }
-    if *target == Target::Followed(None)
-        && let Some(flag) = first_set(&NEED_NAMED_PROGRAM)
-    {
-        return refuse(
-            flag,
-            "this setting must not act on a wrong process; name the program with --process",
-        );
+    if *target == Target::Followed(None) {
+        let message =
+            "this setting must not act on a wrong process; name the program with --process";
+        refuse_any(&NEED_NAMED_PROGRAM, message)?;
     }
     if loaded.shared.save_dir.is_some() && args.saves() != args.restore.is_some() {
-        return refuse(
-            "save-dir",
-            "this directory needs both --save (or --save-after-exit) and --restore; add the missing hook",
-        );
+        let message = "this directory needs both --save (or --save-after-exit) and --restore; add the missing hook";
+        return Err(error(loaded, "save-dir", message));
     }
 
     let steps = args.stop.iter().flat_map(|steps| &steps.0);
     let waits: Duration = steps.filter_map(|step| step.wait).sum();
     if waits >= loaded.shared.grace {
         let waits = duration::format(waits);
-        return refuse(
-            "stop",
-            &format!(
-                "these steps wait for {waits}, which leaves no time within --grace; set a longer --grace"
-            ),
+        let message = format!(
+            "these steps wait for {waits}, which leaves no time within --grace; set a longer --grace"
         );
+        return Err(error(loaded, "stop", &message));
     }
     Ok(())
 }
@@ -190,10 +179,8 @@ fn flags_without_effect(loaded: &Loaded<Args>, target: &Target) -> Vec<(&'static
         Target::Followed(_) | Target::Nothing => {}
     }
     if target.is_external() {
-        flags.push((
-            "ignore-resize",
-            "in a sidecar, which forwards no signals".to_owned(),
-        ));
+        let reason = "in a sidecar, which forwards no signals";
+        flags.push(("ignore-resize", reason.to_owned()));
         flags.push(("idle", "in a sidecar".to_owned()));
     }
     if args.logs == Logs::Inherit && args.dump_signal.is_some() {

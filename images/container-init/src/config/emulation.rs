@@ -62,10 +62,11 @@ pub(crate) enum Tool {
 
 /// A text to print instead of running a program.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Message {
-    pub(crate) text: String,
-    pub(crate) is_on_stderr: bool,
-    pub(crate) exit_code: u8,
+pub(crate) enum Message {
+    Stdout(&'static str),
+    Stderr(&'static str),
+    /// What is wrong with the command line, and the help text of the tool.
+    UsageError(String, &'static str),
 }
 
 /// The words of a command line, read as `getopt` does. Options end at the first other word.
@@ -75,38 +76,42 @@ struct Options {
     rest: String,
     /// Whether the options have ended with `--`.
     has_dashes: bool,
+    /// The help text of the tool, for errors.
+    help: &'static str,
 }
 
 /// Reads the command line if this process was started under the name of a replaced tool.
 pub(crate) fn load() -> Option<Result<Config, Message>> {
     let mut words: VecDeque<OsString> = std::env::args_os().collect();
     let path = words.pop_front()?;
-    let options = Options {
+    let options = |help| Options {
         words,
         rest: String::new(),
         has_dashes: false,
+        help,
     };
     // Engines mount their init program under a name of their own, and downloads have the CPU in their names.
     match Path::new(&path).file_name()?.to_str()? {
         name if name == "docker-init" || name == "tini" || name.starts_with("tini-") => {
-            Some(tini(options))
+            Some(tini(options(TINI_HELP)))
         }
-        name if name == "dumb-init" || name.starts_with("dumb-init_") => Some(dumb_init(options)),
+        name if name == "dumb-init" || name.starts_with("dumb-init_") => {
+            Some(dumb_init(options(DUMB_INIT_HELP)))
+        }
         name if name == "podman-init" || name.split('.').next() == Some("catatonit") => {
-            Some(catatonit(options))
+            Some(catatonit(options(CATATONIT_HELP)))
         }
         _ => None,
     }
 }
 
 fn tini(mut options: Options) -> Result<Config, Message> {
-    let usage_error = |problem: String| Message::usage_error(&problem, TINI_HELP);
     let mut config = Config::plain(Target::Nothing);
     config.tool = Some(Tool::Tini);
     config.adopts_orphans = variable("TINI_SUBREAPER").is_some();
     config.signals_group = variable("TINI_KILL_PROCESS_GROUP").is_some();
     if options.words == ["--version"] {
-        return Err(Message::on_stdout("tini version 0.19.0"));
+        return Err(Message::Stdout("tini version 0.19.0"));
     }
 
     while let Some(option) = options.next() {
@@ -115,27 +120,15 @@ fn tini(mut options: Options) -> Result<Config, Message> {
             "-g" => config.signals_group = true,
             "-w" => config.verbosity = config.verbosity.max(Verbosity::Orphans),
             "-v" => config.verbosity = Verbosity::Everything,
-            "-p" => {
-                config.parent_death_signal =
-                    Some(options.value(&option, signal::parse).map_err(usage_error)?)
-            }
+            "-p" => config.parent_death_signal = Some(options.value(&option, signal::parse)?),
             "-e" => {
-                let code = |text: &str| {
-                    text.parse()
-                        .map_err(|_| "expected an exit code from 0 to 255".to_owned())
-                };
-                config
-                    .exit_map
-                    .push((options.value(&option, code).map_err(usage_error)?, 0));
+                let code = options.value(&option, exit_code)?;
+                config.exit_map.push((code, 0));
             }
-            "-l" => return Err(Message::on_stdout(LICENCE)),
-            "-h" => return Err(Message::on_stdout(TINI_HELP)),
-            "--version" => {
-                return Err(usage_error(
-                    "--version must be the only argument".to_owned(),
-                ));
-            }
-            _ => return Err(usage_error(format!("unknown option {option}"))),
+            "-l" => return Err(Message::Stdout(LICENCE)),
+            "-h" => return Err(Message::Stdout(TINI_HELP)),
+            "--version" => return Err(options.error("--version must be the only argument")),
+            _ => return Err(options.error(format!("unknown option {option}"))),
         }
     }
     // The variable outranks -v, and a text that is not a number counts as 0.
@@ -147,11 +140,15 @@ fn tini(mut options: Options) -> Result<Config, Message> {
         };
     }
     options.remove_late_dashes();
-    options.finish(config).map_err(usage_error)
+    options.finish(config)
+}
+
+fn exit_code(text: &str) -> Result<u8, String> {
+    text.parse()
+        .map_err(|_| "expected an exit code from 0 to 255".to_owned())
 }
 
 fn dumb_init(mut options: Options) -> Result<Config, Message> {
-    let usage_error = |problem: String| Message::usage_error(&problem, DUMB_INIT_HELP);
     let mut config = Config::plain(Target::Nothing);
     config.tool = Some(Tool::DumbInit);
     config.not_started_code = Some(2);
@@ -165,36 +162,32 @@ fn dumb_init(mut options: Options) -> Result<Config, Message> {
     while let Some(option) = options.next() {
         let option = unabbreviated(&option);
         if option.starts_with("--") && option != "--rewrite" && !options.rest.is_empty() {
-            return Err(usage_error(format!("{option} takes no value")));
+            return Err(options.error(format!("{option} takes no value")));
         }
         match option {
             "-c" | "--single-child" => has_session = false,
-            "-r" | "--rewrite" => config.rewrites.push(
-                options
-                    .value(option, values::signal_pair)
-                    .map_err(usage_error)?,
-            ),
+            "-r" | "--rewrite" => {
+                let rule = options.value(option, values::signal_pair)?;
+                config.rewrites.push(rule);
+            }
             "-v" | "--verbose" => config.verbosity = Verbosity::Everything,
-            "-h" | "--help" => return Err(Message::on_stderr(DUMB_INIT_HELP)),
-            "-V" | "--version" => return Err(Message::on_stderr("dumb-init v1.2.5")),
-            _ => return Err(usage_error(format!("unknown option {option}"))),
+            "-h" | "--help" => return Err(Message::Stderr(DUMB_INIT_HELP)),
+            "-V" | "--version" => return Err(Message::Stderr("dumb-init v1.2.5")),
+            _ => return Err(options.error(format!("unknown option {option}"))),
         }
     }
     config.signals_group = has_session;
     config.adopts_orphans = has_session;
-    config.isolation = if has_session {
-        Isolation::Session
-    } else {
-        Isolation::None
-    };
+    config.isolation = Isolation::None;
     if has_session {
+        config.isolation = Isolation::Session;
         // The kernel ignores these signals for a group that has no parent in its session.
         let job_control = [Signal::TSTP, Signal::TTIN, Signal::TTOU];
         config
             .rewrites
             .splice(0..0, job_control.map(|signal| (signal, Some(Signal::STOP))));
     }
-    options.finish(config).map_err(usage_error)
+    options.finish(config)
 }
 
 /// The long option of dumb-init that begins with this text, if there is exactly one. Otherwise the text itself.
@@ -214,7 +207,6 @@ fn unabbreviated(option: &str) -> &str {
 }
 
 fn catatonit(mut options: Options) -> Result<Config, Message> {
-    let usage_error = |problem: String| Message::usage_error(&problem, CATATONIT_HELP);
     let mut config = Config::plain(Target::Nothing);
     config.tool = Some(Tool::Catatonit);
     config.not_started_code = Some(1);
@@ -223,9 +215,7 @@ fn catatonit(mut options: Options) -> Result<Config, Message> {
     }
 
     if variable("CATATONIT_LOG").is_some() {
-        return Err(usage_error(
-            "catatonit reserves the variable CATATONIT_LOG; remove it".to_owned(),
-        ));
+        return Err(options.error("catatonit reserves the variable CATATONIT_LOG; remove it"));
     }
 
     let mut has_program = true;
@@ -233,56 +223,32 @@ fn catatonit(mut options: Options) -> Result<Config, Message> {
         match option.as_str() {
             "-g" => config.signals_group = true,
             "-P" => has_program = false,
-            "-L" => return Err(Message::on_stdout(LICENCE)),
-            "-h" => return Err(Message::on_stderr(CATATONIT_HELP)),
+            "-L" => return Err(Message::Stdout(LICENCE)),
+            "-h" => return Err(Message::Stderr(CATATONIT_HELP)),
             name if name == "-V" || "--version".starts_with(name) => {
-                return Err(Message::on_stdout("tini version 0.1.7_catatonit"));
+                return Err(Message::Stdout("tini version 0.1.7_catatonit"));
             }
-            _ => return Err(usage_error(format!("unknown option {option}"))),
+            _ => return Err(options.error(format!("unknown option {option}"))),
         }
     }
     if !has_program {
         return Ok(config);
     }
     options.remove_late_dashes();
-    options.finish(config).map_err(usage_error)
+    options.finish(config)
 }
 
 fn variable(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
 }
 
-// === impl Message ===
-
-impl Message {
-    fn on_stdout(text: &str) -> Self {
-        Self {
-            text: text.to_owned(),
-            is_on_stderr: false,
-            exit_code: 0,
-        }
-    }
-
-    fn on_stderr(text: &str) -> Self {
-        Self {
-            is_on_stderr: true,
-            ..Self::on_stdout(text)
-        }
-    }
-
-    /// All three tools exit with 1 after a wrong command line.
-    fn usage_error(problem: &str, help: &str) -> Self {
-        Self {
-            text: format!("{problem}\n\n{help}"),
-            is_on_stderr: true,
-            exit_code: 1,
-        }
-    }
-}
-
 // === impl Options ===
 
 impl Options {
+    fn error(&self, problem: impl Into<String>) -> Message {
+        Message::UsageError(problem.into(), self.help)
+    }
+
     /// The next option, such as `-s` or `--verbose`.
     fn next(&mut self) -> Option<String> {
         if self.rest.is_empty() {
@@ -310,16 +276,14 @@ impl Options {
         &mut self,
         option: &str,
         parse: impl Fn(&str) -> Result<T, String>,
-    ) -> Result<T, String> {
+    ) -> Result<T, Message> {
         let mut text = std::mem::take(&mut self.rest);
         if text.is_empty() {
-            let word = self
-                .words
-                .pop_front()
-                .ok_or_else(|| format!("{option} needs a value"))?;
+            let word = self.words.pop_front();
+            let word = word.ok_or_else(|| self.error(format!("{option} needs a value")))?;
             text = word.to_string_lossy().into_owned();
         }
-        parse(&text).map_err(|expected| format!("{option}: found {text:?}, {expected}"))
+        parse(&text).map_err(|expected| self.error(format!("{option}: found {text:?}, {expected}")))
     }
 
     /// Removes the dashes of `tini PROGRAM -- ARGUMENTS`, which tini and catatonit do not pass on. With
@@ -334,9 +298,9 @@ impl Options {
     }
 
     /// Takes the remaining words as the program.
-    fn finish(self, config: Config) -> Result<Config, String> {
+    fn finish(self, config: Config) -> Result<Config, Message> {
         if self.words.is_empty() {
-            return Err("missing argument PROGRAM: what to run".to_owned());
+            return Err(self.error("missing argument PROGRAM: what to run"));
         }
         let target = Target::Command(self.words.into());
         Ok(Config { target, ..config })

@@ -36,16 +36,12 @@ pub(super) fn stop_steps(text: &str) -> Result<StopSteps, String> {
             );
         }
         let (name, wait) = match step.split_once(':') {
-            Some((name, wait)) => (
-                name,
-                Some(duration::parse(wait.trim()).map_err(|it| it.to_string())?),
-            ),
+            Some((name, wait)) => (name, Some(duration::parse(wait.trim()))),
             None => (step, None),
         };
-        steps.push(StopStep {
-            signal: signal::parse(name)?,
-            wait,
-        });
+        let wait = wait.transpose().map_err(|error| error.to_string())?;
+        let signal = signal::parse(name)?;
+        steps.push(StopStep { signal, wait });
     }
     Ok(StopSteps(steps))
 }

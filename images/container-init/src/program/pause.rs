@@ -5,7 +5,7 @@ use std::task::Poll;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
-use super::{Program, SEARCHES_MAX};
+use super::Program;
 use crate::process_tree::{self, Process};
 
 /// The state of a pause.
@@ -106,20 +106,10 @@ impl Program {
 
     /// Stops processes until no new one appears. A process that was stopped before stays so after the pause.
     fn stop_all(&self, stopped: &mut Vec<Pid>) {
-        let mut signalled = Vec::new();
-        for _ in 0..SEARCHES_MAX {
-            let mut running = self.processes();
-            running
-                .retain(|it| !it.is_stopped() && !it.is_zombie() && !signalled.contains(&it.pid));
-            if running.is_empty() {
-                return;
-            }
-            for process in running {
-                process.signal(Signal::STOP);
-                signalled.push(process.pid);
-                if !stopped.contains(&process.pid) {
-                    stopped.push(process.pid);
-                }
+        let is_running = |process: &Process| !process.is_stopped() && !process.is_zombie();
+        for pid in self.signal_all(Signal::STOP, is_running) {
+            if !stopped.contains(&pid) {
+                stopped.push(pid);
             }
         }
     }

@@ -50,6 +50,11 @@ impl Supervisor {
         self.last_exit.map(Exit::is_clean)
     }
 
+    /// Whether the processes that were left after the last exit have been killed.
+    pub(super) fn has_killed_leftovers(&self) -> bool {
+        self.last_exit.is_some_and(|exit| exit.has_killed_leftovers)
+    }
+
     /// The first process of the program has exited.
     pub(super) fn on_exit(&mut self, pid: Pid, exit_code: u8, since: Instant) {
         self.report(&format!("the program exited with code {exit_code}"));
@@ -103,11 +108,7 @@ impl Supervisor {
             Some(stop) => stop.deadline,
             None => Instant::now() + grace.unwrap_or(LEFTOVER_TIME),
         };
-        self.phase = Phase::Leftovers {
-            exit_code,
-            until,
-            are_killed: false,
-        };
+        self.phase = Phase::Leftovers { exit_code, until };
     }
 
     /// Decides between restarting the program and exiting.

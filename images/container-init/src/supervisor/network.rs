@@ -24,11 +24,8 @@ impl Supervisor {
 
     /// Checks the network, if that is due.
     pub(super) fn advance_network_watch(&mut self, now: Instant) {
-        let Some(watch) = self
-            .network
-            .as_mut()
-            .filter(|watch| now >= watch.next_check)
-        else {
+        let is_due = |watch: &&mut NetworkWatch| now >= watch.next_check;
+        let Some(watch) = self.network.as_mut().filter(is_due) else {
             return;
         };
         watch.next_check = now + network_loss::POLL_INTERVAL;

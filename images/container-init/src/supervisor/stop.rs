@@ -81,6 +81,7 @@ impl Supervisor {
     pub(super) fn begin_stop(&mut self, within: Duration) {
         let now = Instant::now();
         let requested = self.stop_signal.unwrap_or(Signal::TERM);
+        let are_killed = self.has_killed_leftovers();
         match &mut self.phase {
             Phase::Waiting if self.program.is_external() => self.phase = Phase::Finished(0),
             Phase::Waiting => {
@@ -91,11 +92,7 @@ impl Supervisor {
             Phase::Running { .. } if self.program.is_external() && self.config.stop.is_empty() => {
                 self.phase = Phase::Finished(0);
             }
-            Phase::Leftovers {
-                until,
-                are_killed: false,
-                ..
-            } => *until = (*until).min(now + within),
+            Phase::Leftovers { until, .. } if !are_killed => *until = (*until).min(now + within),
             _ => {}
         }
 
@@ -149,10 +146,8 @@ impl Supervisor {
         } else if let Some(step) = step {
             stop.has_signalled = true;
             stop.next_step = step.wait.map(|wait| now + wait);
-            self.report(&format!(
-                "stopping the program with {}",
-                signal::name(signal)
-            ));
+            let name = signal::name(signal);
+            self.report(&format!("stopping the program with {name}"));
             if self.send(signal) {
                 self.group_stop_signal = Some(signal);
             }

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::time::{Duration, Instant};
 
 use super::State;
+use crate::app::context::Context;
 use crate::hook::{Failure, Hook, RETRY_PAUSE};
 
 /// Time between two runs of a command that has failed.
@@ -25,18 +26,15 @@ impl State {
     }
 
     async fn repeat_while_starting(&self, hook: &Hook, input: &File) -> Result<(), Failure> {
+        let Context { program, args, .. } = &*self.context;
         // A program may listen long before it reads a request. A second request could overwrite newer data.
         let (timeout, pause) = match hook {
             Hook::Http(_) => (Duration::MAX, RETRY_PAUSE),
-            Hook::Command(_) => (self.args.hook_timeout, COMMAND_PAUSE),
+            Hook::Command(_) => (args.hook_timeout, COMMAND_PAUSE),
         };
         let start = Instant::now();
         loop {
-            let Err(failure) = self
-                .program
-                .run_hook(hook, Some(input), None, timeout)
-                .await
-            else {
+            let Err(failure) = program.run_hook(hook, Some(input), None, timeout).await else {
                 return Ok(());
             };
             let is_too_early = match hook {
@@ -46,41 +44,37 @@ impl State {
             if !is_too_early {
                 return Err(failure);
             }
-            self.handle
-                .explain_not_ready(format!("--restore has not succeeded yet: {failure}"));
+            let reason = format!("--restore has not succeeded yet: {failure}");
+            self.context.handle.explain_not_ready(reason);
             tokio::time::sleep(pause).await;
         }
     }
 
     /// Whether a command may have failed only because the program of a sidecar does not respond yet.
     async fn may_be_starting(&self, first_try: Instant) -> bool {
-        if self.args.startup.is_some() {
+        if self.context.args.startup.is_some() {
             return false;
         }
-        if first_try.elapsed() < self.args.hook_timeout {
+        if first_try.elapsed() < self.context.args.hook_timeout {
             return true;
         }
-        match &self.args.ready {
-            Some(probe) => self
-                .program
-                .check(probe, self.args.check_timeout)
-                .await
-                .is_err(),
+        match &self.context.args.ready {
+            Some(probe) => self.context.check(probe).await.is_err(),
             None => false,
         }
     }
 
     /// Returns when the program has exited or a stop has begun, and reports a long wait meanwhile.
     async fn until_interrupted(&self) -> Failure {
-        let program = &self.program;
+        let program = &self.context.program;
         let pid = program.pid();
         let start = Instant::now();
         let mut is_reported = false;
-        while pid.is_some() && program.pid() == pid && !self.handle.is_shutting_down() {
-            if !is_reported && start.elapsed() > self.args.hook_timeout {
+        while pid.is_some() && program.pid() == pid && !self.context.handle.is_shutting_down() {
+            if !is_reported && start.elapsed() > self.context.args.hook_timeout {
                 is_reported = true;
                 tracing::warn!("{WAITING}");
-                self.handle.explain_not_ready(WAITING.to_owned());
+                self.context.handle.explain_not_ready(WAITING.to_owned());
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
