@@ -154,18 +154,11 @@ impl StoreCommand<'_> {
     }
 
     async fn prune(&self) -> Result<bool> {
-        let keep = self
-            .matches
-            .get_one::<Duration>("keep")
-            .copied()
-            .unwrap_or(Duration::MAX);
+        let keep = self.matches.get_one::<Duration>("keep");
+        let keep = keep.copied().unwrap_or(Duration::MAX);
         let age_ms = |saved: &Saved| {
-            let last = saved
-                .objects
-                .iter()
-                .map(|object| object.listed.stored_ms)
-                .max();
-            wall_ms().saturating_sub(last.unwrap_or_default())
+            let stored_ms = saved.objects.iter().map(|object| object.listed.stored_ms);
+            wall_ms().saturating_sub(stored_ms.max().unwrap_or_default())
         };
         // A log without a seal may still grow, unless no process has sealed it for a long time.
         let dead_ms = 2 * self.config.policy.idle_ms;

@@ -9,7 +9,6 @@ mod name;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fmt;
 use std::fs;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -27,7 +26,6 @@ const SIGNS: [char; 8] = ['*', '?', '[', ']', '{', '}', ',', '\\'];
 /// A pattern of paths.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern {
-    text: String,
     /// The directory that contains all matching files.
     base: PathBuf,
     parts: Vec<Part>,
@@ -101,7 +99,6 @@ impl Pattern {
         }
 
         Ok(Self {
-            text: text.to_owned(),
             base,
             parts,
             exclude: Exclude::default(),
@@ -213,12 +210,6 @@ impl Pattern {
                 }
             }
         }
-    }
-}
-
-impl fmt::Display for Pattern {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
     }
 }
 

@@ -43,11 +43,8 @@ impl Tailer {
             redaction: &self.config.redaction,
             raw: self.config.policy.raw,
         };
-        let lasting_logs = self
-            .config
-            .logs
-            .iter()
-            .filter(|logs| !is_ephemeral(logs.path.base()));
+        let logs = &self.config.logs;
+        let lasting_logs = logs.iter().filter(|logs| !is_ephemeral(logs.path.base()));
         let pod_parents = lasting_logs
             .filter_map(|logs| logs.pod_parent.clone())
             .collect();

@@ -146,10 +146,7 @@ impl StoreCommand<'_> {
         let dir = self.dir()?;
         let gzip = self.matches.get_flag("gzip");
         let mut is_incomplete = report_missing(&saved, &unreadable_prefixes);
-        let count = saved
-            .iter()
-            .map(|generation| generation.objects.len())
-            .sum();
+        let count = saved.iter().map(|saved| saved.objects.len()).sum();
         let mut progress = Progress::new("objects exported", count);
         let files = by_file(&saved);
         let extension = if gzip { ".gz" } else { "" };
@@ -217,16 +214,15 @@ fn unfinished(path: &Path) -> PathBuf {
 
 /// The paths of restored files. None of them may exist, so that no file is overwritten.
 fn paths(dir: &Path, files: &[Vec<&Saved>]) -> Result<Vec<PathBuf>> {
-    let paths: Vec<_> = names(files)
-        .into_iter()
-        .map(|name| dir.join(name))
-        .collect();
-    for path in &paths {
+    let mut paths = Vec::new();
+    for name in names(files) {
+        let path = dir.join(name);
         ensure!(
             !path.exists(),
             "{} exists already; choose an empty directory",
             path.display()
         );
+        paths.push(path);
     }
     Ok(paths)
 }
@@ -247,13 +243,8 @@ pub(super) fn names(files: &[Vec<&Saved>]) -> Vec<PathBuf> {
         let name = |suffix: &str| {
             let prefix = format!("{:04}-", origin.sequence);
             let bytes_max = NAME_BYTES_MAX - ADDED_BYTES_MAX - prefix.len() - suffix.len();
-            let name = [
-                prefix.as_bytes(),
-                &shortened(&log_name, bytes_max),
-                suffix.as_bytes(),
-            ]
-            .concat();
-            OsString::from_vec(name)
+            let log_name = shortened(&log_name, bytes_max);
+            OsString::from_vec([prefix.as_bytes(), &log_name, suffix.as_bytes()].concat())
         };
         let mut name_in_dir = name("");
         if !used_names.insert((origin.stream.clone(), name_in_dir.clone())) {

@@ -48,12 +48,9 @@ impl StoreCommand<'_> {
         // saves the logs has one.
         let journal = read_journal(self.config, self.stream()).unwrap_or_default();
         let (saved, unreadable_prefixes) = self.saved().await?;
-        let mut findings = Findings {
-            bad: unreadable_prefixes.len(),
-            ..Findings::default()
-        };
+        let mut findings = Findings::default();
         for prefix in &unreadable_prefixes {
-            print_note(&format!(
+            findings.report_bad(&format!(
                 "{prefix}: these logs cannot be checked: their last object is damaged"
             ));
         }
@@ -100,8 +97,7 @@ impl StoreCommand<'_> {
                 label.sha256 == *sha256 && label.origin == saved.seal.origin && label.is_at(key)
             };
             let Some((label, sha256)) = label.zip(sha256).filter(is_intact) else {
-                print_note(&format!("{key}: damaged"));
-                findings.bad += 1;
+                findings.report_bad(&format!("{key}: damaged"));
                 return Ok(());
             };
             if label.start != end {
@@ -117,11 +113,10 @@ impl StoreCommand<'_> {
         // Missing objects are counted elsewhere, and would change the chain.
         let has_all_objects = saved.objects.len() as u64 == u64::from(saved.seal.objects);
         if has_all_objects && (chain, end) != (saved.seal.chain, saved.seal.end) {
-            print_note(&format!(
+            findings.report_bad(&format!(
                 "{}: some objects differ from what log-sidecar uploaded",
                 saved.dir
             ));
-            findings.bad += 1;
         }
         Ok(())
     }
@@ -129,9 +124,8 @@ impl StoreCommand<'_> {
     /// Checks that the content of each file in a directory is saved, under any name.
     async fn against(&self, dir: &Path, saved: &[Saved], findings: &mut Findings) -> Result<()> {
         let label = |object: Object| async move {
-            self.store
-                .label(&object.listed.key, object.listed.bytes)
-                .await
+            let listed = object.listed;
+            self.store.label(&listed.key, listed.bytes).await
         };
         // Each file that is saved from its first byte, with its objects and its size.
         let mut archived: Vec<(Vec<Object>, u64)> = Vec::new();
@@ -145,19 +139,15 @@ impl StoreCommand<'_> {
         let first_objects = archived
             .iter()
             .filter_map(|(objects, _)| objects.first().cloned());
-        let first_labels: Vec<_> = stream::iter(first_objects)
-            .map(label)
-            .buffered(REQUESTS)
-            .try_collect()
-            .await?;
+        let first_labels = stream::iter(first_objects).map(label).buffered(REQUESTS);
+        let first_labels: Vec<_> = first_labels.try_collect().await?;
         let config = self.config;
         let mut encoder = Encoder::new(&config.redaction, config.policy.raw, &|_| ());
         for path in files(dir)? {
             let file = match LocalFile::open(&path) {
                 Ok(file) => Source::File(file.into()),
                 Err(error) => {
-                    print_note(&format!("{}: {error}", path.display()));
-                    findings.bad += 1;
+                    findings.report_bad(&format!("{}: {error}", path.display()));
                     continue;
                 }
             };
@@ -178,11 +168,10 @@ impl StoreCommand<'_> {
                 is_saved = labels.iter().all(&mut file_matches) && file.stat()?.size <= *end;
             }
             if !is_saved && !self.has_lines(&mut encoder, &file, &archived).await? {
-                print_note(&format!(
+                findings.report_bad(&format!(
                     "{}: this file is not in the store, or not all of it",
                     path.display()
                 ));
-                findings.bad += 1;
             }
         }
         Ok(())
@@ -196,29 +185,32 @@ impl StoreCommand<'_> {
         file: &Source<LocalFile>,
         archived: &[(Vec<Object>, u64)],
     ) -> Result<bool> {
-        for (objects, end) in archived {
-            let mut is_same = file.stat()?.size <= *end;
+        'logs: for (objects, end) in archived {
+            if file.stat()?.size > *end {
+                continue;
+            }
             for Object { listed, .. } in objects {
-                if !is_same {
-                    break;
-                }
-                let label = self.store.label(&listed.key, listed.bytes).await?;
-                is_same = match label {
-                    Some(label) => same_content(&self.store, encoder, file, (listed, &label), None)
-                        .await?
-                        .is_some(),
-                    None => false,
+                let Some(label) = self.store.label(&listed.key, listed.bytes).await? else {
+                    continue 'logs;
                 };
+                let same = same_content(&self.store, encoder, file, (listed, &label), None).await?;
+                if same.is_none() {
+                    continue 'logs;
+                }
             }
-            if is_same {
-                return Ok(true);
-            }
+            return Ok(true);
         }
         Ok(false)
     }
 }
 
 impl Findings {
+    /// Reports and counts something that is damaged or not saved.
+    fn report_bad(&mut self, note: &str) {
+        print_note(note);
+        self.bad += 1;
+    }
+
     /// Reports generations that have fewer objects in the store than the journal records. Sealed generations are
     /// skipped, because they may have been deleted on purpose.
     fn check_against_journal(&mut self, journal: &JournalState, saved: &[Saved]) {
@@ -256,9 +248,8 @@ impl Findings {
             .map(|(object, end)| end - object.start.min(end))
             .sum::<u64>();
         self.gaps += seal.gaps.len();
-        self.bad += saved.damaged.len();
         for key in &saved.damaged {
-            print_note(&format!("{key}: damaged"));
+            self.report_bad(&format!("{key}: damaged"));
         }
         for gap in &seal.gaps {
             print_note(&format!(
@@ -280,10 +271,9 @@ impl Findings {
                 seal.objects
             ));
         } else if bytes != seal.stored || listed_count > u64::from(seal.objects) {
-            print_note(&format!(
+            self.report_bad(&format!(
                 "{prefix}: the number or size of the objects is not what log-sidecar saved"
             ));
-            self.bad += 1;
         }
     }
 }

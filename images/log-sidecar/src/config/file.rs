@@ -37,11 +37,9 @@ pub(crate) fn read_settings(path: &Path) -> Result<FileSettings, ConfigError> {
 
 pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config, ConfigError> {
     let Some(path) = path else {
-        let expected = "name a configuration file with `logs` and `store`: --config FILE";
-        return Err(ConfigError::message(
-            Location::Start,
-            format!("no configuration: {expected}"),
-        ));
+        let message =
+            "no configuration: name a configuration file with `logs` and `store`: --config FILE";
+        return Err(ConfigError::message(Location::Start, message));
     };
     let root = Node::parse(path, &read_file(path)?)?;
     let top = Field::top(path, &root);
@@ -277,11 +275,7 @@ fn refuse_foreign_notation(field: &Field<'_>) -> Result<(), ConfigError> {
 
 /// Reads `exclude`: patterns of files, or names of owners such as pods.
 fn exclude(field: &Field<'_>, path: &Pattern, is_docker: bool) -> Result<Exclude, ConfigError> {
-    let mut exclude = if is_docker {
-        Exclude::of_docker()
-    } else {
-        Exclude::default()
-    };
+    let mut exclude = Exclude::new(is_docker);
     let files = if field.is_mapping() {
         field.get("files").or(field.get("file"))
     } else {

@@ -41,6 +41,7 @@ const DESCRIPTORS_MIN: u64 = 40;
 const SPARE_DESCRIPTORS_MIN: usize = 64;
 
 /// The files of this machine that the configuration names.
+#[derive(Default)]
 pub(crate) struct Local {
     logs: Vec<Logs>,
     /// If set, only the files of this stream are found.
@@ -84,15 +85,8 @@ impl Local {
     pub(crate) fn new(logs: Vec<Logs>) -> Self {
         Self {
             logs,
-            stream: None,
-            dirs: Mutex::default(),
-            excluded: Mutex::default(),
-            found_count: AtomicUsize::default(),
             open_max: open_max(),
-            contents: Arc::default(),
-            comparisons: Arc::default(),
-            writer_watch: None,
-            removal_failures: Arc::default(),
+            ..Self::default()
         }
     }
 
@@ -541,10 +535,8 @@ impl File for LocalFile {
         let offset = offset + self.hole.length();
         let mut length = 0;
         while length < buffer.len() {
-            match self
-                .file
-                .read_at(&mut buffer[length..], offset + length as u64)
-            {
+            let position = offset + length as u64;
+            match self.file.read_at(&mut buffer[length..], position) {
                 Ok(0) => break,
                 Ok(read_bytes) => length += read_bytes,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

@@ -85,19 +85,13 @@ struct ContainerConfig {
 // === impl Exclude ===
 
 impl Exclude {
-    /// Creates an empty set of rules for logs in the directories of Docker's containers.
+    /// Creates an empty set of rules. With `is_docker`, the logs are in the directories of Docker's containers.
     #[must_use]
-    pub(crate) fn of_docker() -> Self {
+    pub(crate) fn new(is_docker: bool) -> Self {
         Self {
-            docker: Some(Arc::default()),
-            ..Self::default()
+            rules: Vec::new(),
+            docker: is_docker.then(Arc::default),
         }
-    }
-
-    /// Whether nothing is left out.
-    #[must_use]
-    pub(crate) fn is_none(&self) -> bool {
-        self.rules.is_empty()
     }
 
     /// Excludes the files or directories that a pattern matches. `base` is the directory that contains the logs.
@@ -110,9 +104,8 @@ impl Exclude {
             return Err("a pattern as in a shell, such as *.gz or /logs/debug*.log".to_owned());
         }
         // Datadog writes `kube_namespace:kube-system`.
-        if let Some((kind, name)) = text
-            .split_once(':')
-            .filter(|(kind, _)| OWNERS.contains(kind))
+        if let Some((kind, name)) = text.split_once(':')
+            && OWNERS.contains(&kind)
         {
             let kind = kind.trim_start_matches("kube_");
             return Err(format!("a mapping for names: {{{kind}: {name}}}"));
@@ -121,8 +114,7 @@ impl Exclude {
         let text = text.trim_end_matches('/');
         let text = text.strip_suffix("/**").unwrap_or(text);
         if !text.contains('/') {
-            let name = expression(text)?;
-            self.rules.push(Rule::Name(name));
+            self.rules.push(Rule::Name(expression(text)?));
             return Ok(());
         }
 
@@ -157,7 +149,7 @@ impl Exclude {
     /// Whether a file or a directory below `base` is excluded. An excluded file stays excluded under the names
     /// that rotation gives it.
     pub(super) fn has(&self, base: &Path, path: &Path, captures: &Captures) -> bool {
-        if self.is_none() {
+        if self.rules.is_empty() {
             return false;
         }
         let name = path.file_name().unwrap_or_default().as_bytes();
@@ -169,11 +161,7 @@ impl Exclude {
     }
 
     fn has_name(&self, base: &Path, path: &Path, captures: &Captures) -> bool {
-        let relative_path = path
-            .strip_prefix(base)
-            .unwrap_or(path)
-            .as_os_str()
-            .as_bytes();
+        let relative_path = path.strip_prefix(base).unwrap_or(path).as_os_str();
         let name = path.file_name().unwrap_or_default().as_bytes();
         let owners = self.owners(path);
         let known = captures.iter().map(|(kind, value)| (kind.as_str(), value));
@@ -181,7 +169,7 @@ impl Exclude {
             .chain(owners.iter().map(|(kind, value)| (*kind, value)))
             .collect();
         self.rules.iter().any(|rule| match rule {
-            Rule::Path(pattern) => pattern.is_match(relative_path),
+            Rule::Path(pattern) => pattern.is_match(relative_path.as_bytes()),
             Rule::Name(pattern) => {
                 let has_value = |value: &String| pattern.is_match(value.as_bytes());
                 pattern.is_match(name) || known.iter().any(|(_, value)| has_value(value))

@@ -32,7 +32,8 @@ impl Remote {
     /// Creates an object with several requests at the same time, and then once more.
     async fn race(&self, key: &str) -> Result<Fencing, Failure> {
         let empty = Bytes::new();
-        let requests = (0..CONCURRENT_REQUESTS).map(|_| self.put(key, &empty, PutMode::Create));
+        let create = async || self.put(key, &empty, PutMode::Create).await;
+        let requests = (0..CONCURRENT_REQUESTS).map(|_| create());
         let results = join_all(requests).await;
 
         let created_count = results.iter().filter(|result| result.is_ok()).count();
@@ -53,21 +54,19 @@ impl Remote {
 
         // A busy store may fail all of the concurrent requests. So the object is created now, if it is missing.
         if created_count == 0 {
-            match self.put_with_retries(key, &empty, PutMode::Create).await {
+            match self.with_retries(&create).await {
                 Ok(()) | Err(Failure::Exists) => {}
                 Err(failure @ (Failure::NotSupported { .. } | Failure::Refused { .. })) => {
                     // The store may refuse only conditional writes, so an unconditional one is tried.
-                    let overwrite_result =
-                        self.put_with_retries(key, &empty, PutMode::Overwrite).await;
-                    return overwrite_result
-                        .map(|()| Fencing::None)
-                        .map_err(|_| failure);
+                    let overwrite = async || self.put(key, &empty, PutMode::Overwrite).await;
+                    self.with_retries(overwrite).await.map_err(|_| failure)?;
+                    return Ok(Fencing::None);
                 }
                 Err(failure) => return Err(failure),
             }
         }
 
-        match self.put_with_retries(key, &empty, PutMode::Create).await {
+        match self.with_retries(&create).await {
             Err(Failure::Exists) => Ok(Fencing::Atomic),
             Ok(()) | Err(Failure::NotSupported { .. }) => Ok(Fencing::None),
             Err(failure) => Err(failure),

@@ -161,10 +161,7 @@ impl Remote {
             object.slice(start..end)
         });
         let payload = PutPayload::from_iter(pieces);
-        let options = PutOptions {
-            mode,
-            ..PutOptions::default()
-        };
+        let options = PutOptions::from(mode);
         let put = async { self.inner.put_opts(&path(key)?, payload, options).await };
         let result = put.await.map(drop);
         if let Some(dir) = &self.dir {
@@ -173,31 +170,14 @@ impl Remote {
         result.map_err(|error| failure(&error, &self.permissions.write))
     }
 
-    /// Writes an object as [`Remote::put`] does, and retries while the store is busy.
-    ///
-    /// # Errors
-    /// The store does not respond, or refuses. [`Failure::Exists`] may mean that an earlier request of
-    /// this call has created the object.
-    pub(crate) async fn put_with_retries(
-        &self,
-        key: &str,
-        object: &Bytes,
-        mode: PutMode,
-    ) -> Result<(), Failure> {
-        self.with_retries(async || self.put(key, object, mode.clone()).await)
-            .await
-    }
-
     /// Deletes an object. A missing object is not an error.
     ///
     /// # Errors
     /// The store does not respond, or refuses.
     pub(crate) async fn delete(&self, key: &str) -> Result<(), Failure> {
         let delete = async || self.inner.delete(&path(key)?).await;
-        let result = self
-            .with_retries(async || found(delete().await, self.permissions.delete))
-            .await;
-        result.map(drop)
+        let request = async || found(delete().await, self.permissions.delete);
+        self.with_retries(request).await.map(drop)
     }
 
     /// Returns the length of an object, or `None` if the key does not exist.
@@ -208,7 +188,7 @@ impl Remote {
     }
 
     /// Retries a request a few times while the store is busy or unreachable.
-    async fn with_retries<T>(
+    pub(super) async fn with_retries<T>(
         &self,
         request: impl AsyncFn() -> Result<T, Failure>,
     ) -> Result<T, Failure> {
@@ -252,8 +232,8 @@ impl Reader for Remote {
 
     async fn read(&self, key: &str) -> Result<Option<Bytes>, Failure> {
         let read = async || self.inner.get(&path(key)?).await?.bytes().await;
-        self.with_retries(async || found(read().await, self.permissions.read))
-            .await
+        let request = async || found(read().await, self.permissions.read);
+        self.with_retries(request).await
     }
 
     async fn label(&self, key: &str, bytes: u64) -> Result<Option<Label>, Failure> {
@@ -263,9 +243,8 @@ impl Reader for Remote {
         }
         let range = bytes.saturating_sub(LABEL_BYTES_MAX)..bytes;
         let read = async || self.inner.get_range(&path(key)?, range.clone()).await;
-        let end = self
-            .with_retries(async || found(read().await, self.permissions.read))
-            .await?;
+        let request = async || found(read().await, self.permissions.read);
+        let end = self.with_retries(request).await?;
         Ok(end.and_then(|end| Label::parse(&end)))
     }
 }
@@ -315,9 +294,8 @@ fn path(key: &str) -> object_store::Result<Path> {
 fn found<T>(response: object_store::Result<T>, permission: &str) -> Result<Option<T>, Failure> {
     match response {
         Err(object_store::Error::NotFound { .. }) => Ok(None),
-        response => response
-            .map(Some)
-            .map_err(|error| failure(&error, permission)),
+        Err(error) => Err(failure(&error, permission)),
+        Ok(found) => Ok(Some(found)),
     }
 }
 

@@ -160,24 +160,19 @@ impl<'a, W: Write> Printer<'a, W> {
     fn line(&mut self, line: &[u8]) -> io::Result<()> {
         let is_in_time = self.is_in_time(line);
         self.findings.has_late_lines |= self.is_uploaded_in_time && !is_in_time;
-        if !self.request.is_message {
-            return if is_in_time { self.text(line) } else { Ok(()) };
-        }
-        let Some(entry) = Entry::parse(line) else {
+        let entry = self.request.is_message.then(|| Entry::parse(line));
+        let Some(entry) = entry.flatten() else {
             let is_wanted = self.request.output.is_none();
             self.findings.has_lines_without_output |= !is_wanted;
-            return if is_in_time && is_wanted {
-                self.text(line)
-            } else {
-                Ok(())
-            };
+            if is_in_time && is_wanted {
+                self.text(line)?;
+            }
+            return Ok(());
         };
 
         let message = &mut self.messages[entry.output as usize];
-        let is_output_wanted = self
-            .request
-            .output
-            .is_none_or(|output| output == entry.output);
+        let only = self.request.output;
+        let is_output_wanted = only.is_none_or(|output| output == entry.output);
         // All parts of a line belong to the time of the first one.
         let is_wanted = *message
             .is_wanted
@@ -198,11 +193,9 @@ impl<'a, W: Write> Printer<'a, W> {
         if let Some(is_part_wanted) = self.is_part_wanted {
             return is_part_wanted;
         }
-        match times.of(line) {
-            Some(time) => self.request.contains(time),
-            // Lines before the first timestamp are older than all others.
-            None => self.request.contains(jiff::Timestamp::MIN),
-        }
+        // Lines before the first timestamp are older than all others.
+        let time = times.of(line).unwrap_or(jiff::Timestamp::MIN);
+        self.request.contains(time)
     }
 
     fn end_messages(&mut self) -> io::Result<()> {
