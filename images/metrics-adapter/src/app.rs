@@ -181,7 +181,8 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
     for note in &config.notes {
         debug!(note, "a flag has no effect");
     }
-    let blocking = config::INPUTS_MAX + config.pull.scrapes_max + BLOCKING_MORE;
+    let probes_max = config::size(config.pull.target_scrapes_max);
+    let blocking = config::INPUTS_MAX + probes_max + BLOCKING_MORE;
     let runtime = handle.start_runtime("io", Some(blocking))?;
     let fixed = config.fixed();
     let push_addresses = config.ingest.as_ref().map(inputs::push_addresses);

@@ -23,7 +23,6 @@ mod web;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use ::statsd::mapping::Mapping;
 use ::statsd::registry::Limits;
@@ -34,7 +33,7 @@ use management::{ConfigError, Environment, Invocation, LoadError, Location};
 use crate::IMAGE;
 use crate::ingest::IngestConfig;
 pub use allowlist::AllowedTarget;
-pub use args::{Args, CheckArgs, JmxArgs, StatsdArgs, command, unlinked};
+pub use args::{Args, CheckArgs, JmxArgs, PullLimits, StatsdArgs, command, unlinked};
 pub use fingerprint::Fingerprint;
 pub use keys::INPUTS_MAX;
 pub use native::read_settings;
@@ -112,27 +111,6 @@ pub struct Config {
     pub notes: Vec<String>,
 }
 
-/// Limits of pull inputs.
-#[derive(Clone, Copy, Debug)]
-pub struct PullLimits {
-    /// Timeout if the scraper sends none.
-    pub timeout: Duration,
-    /// Upper limit on the scraper's timeout; at least `timeout`.
-    pub timeout_max: Duration,
-    /// Subtracted from the scraper's timeout.
-    pub margin: Duration,
-    /// Maximum age of a result that is served after a timeout.
-    pub stale_max: Duration,
-    /// Longest body.
-    pub body_bytes_max: usize,
-    /// Maximum number of series of one input.
-    pub series_max: usize,
-    /// Maximum number of targets whose sessions are kept.
-    pub sessions_max: usize,
-    /// Maximum number of concurrent probes.
-    pub scrapes_max: usize,
-}
-
 // === impl Request ===
 
 impl Request {
@@ -183,8 +161,16 @@ impl Config {
         Ok(config)
     }
 
-    /// A configuration without inputs.
-    fn new(mode: Mode, web: WebConfig, pull: PullLimits) -> Self {
+    /// A configuration without inputs, whose metrics endpoint has no TLS, users or lifecycle requests.
+    fn new(mode: Mode, args: &Args, listen: &str, metrics_path: &str) -> Self {
+        let web = WebConfig {
+            listen: listen.to_owned(),
+            metrics_path: metrics_path.to_owned(),
+            lifecycle: false,
+            tls: None,
+            users: Vec::new(),
+            connections_max: size(args.connections_max),
+        };
         Self {
             mode,
             web,
@@ -192,7 +178,7 @@ impl Config {
             pulled: Vec::new(),
             modules: Vec::new(),
             targets: Vec::new(),
-            pull,
+            pull: args.pull,
             watched: None,
             warnings: Vec::new(),
             notes: Vec::new(),
@@ -201,21 +187,11 @@ impl Config {
 
     /// Checks that no two sockets need the same address.
     fn check_addresses(&self) -> Result<(), ConfigError> {
-        let mut tcp = vec![self.web.listen.as_str()];
+        let mut tcp = vec![&self.web.listen];
         let mut udp = Vec::new();
         if let Some(plan) = &self.ingest {
-            tcp.extend(
-                plan.tcp
-                    .iter()
-                    .chain(&plan.graphite_tcp)
-                    .map(String::as_str),
-            );
-            udp.extend(
-                plan.udp
-                    .iter()
-                    .chain(&plan.graphite_udp)
-                    .map(String::as_str),
-            );
+            tcp.extend(plan.tcp.iter().chain(&plan.graphite_tcp));
+            udp.extend(plan.udp.iter().chain(&plan.graphite_udp));
         }
         for (protocol, mut addresses) in [("TCP", tcp), ("UDP", udp)] {
             // The kernel chooses another port for each socket with port 0.
@@ -284,19 +260,6 @@ impl Args {
             overflow: self.overflow,
         }
     }
-
-    fn pull_limits(&self) -> PullLimits {
-        PullLimits {
-            timeout: self.scrape_timeout,
-            timeout_max: self.scrape_timeout_max.max(self.scrape_timeout),
-            margin: self.scrape_margin,
-            stale_max: self.stale_max,
-            body_bytes_max: size(self.body_bytes_max),
-            series_max: size(self.pulled_series_max),
-            sessions_max: size(self.target_sessions_max),
-            scrapes_max: size(self.target_scrapes_max),
-        }
-    }
 }
 
 fn invalid_flag(flag: &str, found: &str, expected: &str) -> ConfigError {
@@ -304,7 +267,7 @@ fn invalid_flag(flag: &str, found: &str, expected: &str) -> ConfigError {
 }
 
 /// A number of a flag whose range is far below the largest `usize`.
-fn size(number: u64) -> usize {
+pub(crate) fn size(number: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 

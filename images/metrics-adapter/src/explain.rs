@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 
-use crate::config::{CheckArgs, Config, PulledKind};
+use crate::config::{CheckArgs, Config};
 
 /// Longest line that is explained.
 const LINE_BYTES_MAX: u64 = 64 * 1024;
@@ -88,19 +88,7 @@ pub(crate) fn run(config: &Config, check: &CheckArgs) -> anyhow::Result<ExitCode
         (None, Some(_)) => None,
     };
     match (input, &config.ingest) {
-        (Some(input), _)
-            if matches!(
-                input.kind,
-                PulledKind::Jmx { .. } | PulledKind::Attach { .. }
-            ) =>
-        {
-            beans::explain(input, &mut out)?;
-        }
-        (Some(input), _) => anyhow::bail!(
-            "--explain cannot read input {}: it supports statsd lines, and inputs of type \
-             jmx and attach",
-            input.name
-        ),
+        (Some(input), _) => beans::explain(input, &mut out)?,
         (None, Some(plan)) => {
             let source: Box<dyn Read> = match &check.lines {
                 Some(path) => Box::new(std::fs::File::open(path).with_context(|| {

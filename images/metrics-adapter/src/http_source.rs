@@ -75,19 +75,14 @@ impl HttpSource {
         };
         let response = request.send().await.map_err(http_client::Error::from)?;
         let status = response.status();
+        let body = http_client::body(response, self.body_bytes_max).await;
         if status == 200 {
-            return Ok(http_client::body(response, self.body_bytes_max).await?);
+            return Ok(body?);
         }
-        let body = http_client::body(response, self.body_bytes_max)
-            .await
-            .unwrap_or_default();
+        let body = body.unwrap_or_default();
         let body: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
-        let detail: String = body["error"]
-            .as_str()
-            .unwrap_or_default()
-            .chars()
-            .take(ERROR_CHARS_MAX)
-            .collect();
+        let error = body["error"].as_str().unwrap_or_default();
+        let detail: String = error.chars().take(ERROR_CHARS_MAX).collect();
         let colon = if detail.is_empty() { "" } else { ": " };
         Err(Failure(format!(
             "the server responded with status {status}{colon}{detail}"

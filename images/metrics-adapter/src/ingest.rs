@@ -38,7 +38,7 @@ mod tests;
 pub use self::core::Core;
 pub use counters::{
     CONFLICT_NAMES_MAX, CONFLICT_REST, CacheCounters, Conflict, Counters, GRAPHITE_REASONS,
-    ListenerCounters, Protocol, REASONS, RelayCounters, Transport,
+    ListenerCounters, Protocol, REASONS, RelayCounters, SingleWriterCounter, Transport,
 };
 pub use fair_mutex::FairMutex;
 use reader::Reader;
@@ -51,7 +51,7 @@ const JOIN_MAX: Duration = Duration::from_secs(3);
 const HOLD_BYTES: usize = 32 << 10;
 
 /// Sockets of pushed inputs, and settings for their lines.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct IngestConfig {
     /// host:port each; Go's `:9125` means all addresses.
     pub udp: Vec<String>,
@@ -92,8 +92,8 @@ pub struct Ingest {
     registry: FairMutex<Registry>,
     core: FairMutex<Core>,
     started: Instant,
-    listeners: Vec<Arc<sockets::Counts>>,
-    relays: Vec<Arc<relay::Counts>>,
+    listeners: Vec<Arc<ListenerCounters>>,
+    relays: Vec<Arc<RelayCounters>>,
     last_rejection: Mutex<Option<Rejection>>,
     waker: Arc<Waker>,
     stopping: AtomicBool,
@@ -212,15 +212,15 @@ impl Ingest {
     }
 
     /// Takes another mapping of statsd lines; see [`Core::remap`].
-    pub fn remap(&self, mapping: Mapping) {
+    pub fn remap(&self, mapping: Arc<Mapping>) {
         let Locked { core, registry, .. } = &mut self.lock();
-        core.remap(registry, Arc::new(mapping));
+        core.remap(registry, mapping);
     }
 
     /// Takes another mapping of Graphite lines; series stay. Series without a time to live of their
     /// own get `ttl`.
-    pub fn remap_graphite(&self, mapping: Mapping, ttl: Duration) {
-        self.core().remap_graphite(Arc::new(mapping), ttl);
+    pub fn remap_graphite(&self, mapping: Arc<Mapping>, ttl: Duration) {
+        self.core().remap_graphite(mapping, ttl);
     }
 
     /// Returns all counters, after reading the kernel's current drop counts.
@@ -235,17 +235,15 @@ impl Ingest {
     /// Reads the counters of the sockets, without waiting for the reader.
     #[must_use]
     pub fn listener_counters(&self) -> Vec<ListenerCounters> {
-        sockets::read_kernel_drops(self.listeners.iter().map(|counts| &**counts));
-        self.listeners
-            .iter()
-            .map(|counts| counts.reading())
-            .collect()
+        let listeners = self.listeners.iter().map(Arc::as_ref);
+        sockets::read_kernel_drops(listeners.clone());
+        listeners.cloned().collect()
     }
 
     /// Reads the counters of the relays, without waiting for the reader.
     #[must_use]
     pub fn relay_counters(&self) -> Vec<RelayCounters> {
-        self.relays.iter().map(|counts| counts.reading()).collect()
+        self.relays.iter().map(Arc::as_ref).cloned().collect()
     }
 
     /// Returns a line that was rejected in the last second in which any was, without waiting for the reader.
@@ -311,28 +309,25 @@ impl TrafficSource for Ingest {
                 listener.transport.as_str()
             ),
             address: listener.address,
-            open: listener.open,
-            connections: listener.connections,
-            bytes_in: listener.bytes,
-            bytes_out: 0,
-            messages_in: listener.packets,
-            messages_out: 0,
-            errors: listener.kernel_drops
-                + listener.connections_refused
-                + listener.connection_errors
-                + listener.long_lines,
+            open: listener.open.get(),
+            connections: listener.connections.get(),
+            bytes_in: listener.bytes.get(),
+            messages_in: listener.packets.get(),
+            errors: listener.kernel_drops.get()
+                + listener.connections_refused.get()
+                + listener.connection_errors.get()
+                + listener.long_lines.get(),
+            ..Traffic::default()
         });
         let relays = relays.into_iter().map(|relay| Traffic {
             kind: TrafficKind::Upstream,
             name: "relay".to_owned(),
             address: relay.target,
-            open: u64::from(relay.connected),
-            connections: 0,
-            bytes_in: 0,
-            bytes_out: relay.bytes,
-            messages_in: 0,
-            messages_out: relay.packets,
-            errors: relay.errors,
+            open: relay.connected.get(),
+            bytes_out: relay.bytes.get(),
+            messages_out: relay.packets.get(),
+            errors: relay.errors.get(),
+            ..Traffic::default()
         });
         listeners.chain(relays).collect()
     }
@@ -348,7 +343,7 @@ impl<'a> LazyGuard<'a> {
 
     /// Takes whole lines that a listener has received.
     #[inline]
-    fn take(&mut self, listener: &sockets::Counts, lines: &[u8]) {
+    fn take(&mut self, listener: &ListenerCounters, lines: &[u8]) {
         let mut rest = lines;
         loop {
             let (lines, later) = cut(rest, self.left);

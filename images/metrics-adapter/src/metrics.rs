@@ -162,12 +162,10 @@ impl TrafficSource for AppState {
                 name: pulled.name().to_owned(),
                 address: pulled.config().kind.address(),
                 open: u64::from(pulled.is_up() == Some(true)),
-                connections: 0,
-                bytes_in: 0,
-                bytes_out: 0,
                 messages_in: read(&counters.scrapes).saturating_sub(read(&counters.failures)),
                 messages_out: read(&counters.scrapes),
                 errors: read(&counters.failures),
+                ..Traffic::default()
             }
         }));
         all

@@ -29,7 +29,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
 
-use crate::config::{PullLimits, PulledConfig};
+use crate::config::{PullLimits, PulledConfig, size};
 use crate::scrape::{Failure, Scraped};
 pub use close::close;
 pub use probes::{ProbeError, Probes};
@@ -299,7 +299,7 @@ impl Pulled {
 
     /// The configured scrape timeout.
     fn scrape_timeout(&self) -> Duration {
-        self.config.timeout.unwrap_or(self.limits.timeout)
+        self.config.timeout.unwrap_or(self.limits.scrape_timeout)
     }
 
     /// Returns when the running scrape is overdue, with the reason.
@@ -403,7 +403,7 @@ impl Pulled {
 
     /// Drops the series beyond `--pulled-series-max`, starting with the last family.
     fn limited(&self, mut families: Vec<Family>) -> Vec<Family> {
-        let mut room = self.limits.series_max;
+        let mut room = size(self.limits.pulled_series_max);
         let mut dropped = 0;
         for family in &mut families {
             let over = family.samples.len().saturating_sub(room);

@@ -15,13 +15,10 @@ pub(super) fn check(app: &AppState) -> Result<(), String> {
         .map(|pulled| pulled.name())
         .collect();
     if down.is_empty() {
-        Ok(())
-    } else {
-        Err(format!(
-            "the last scrape of these inputs failed: {}",
-            down.join(", ")
-        ))
+        return Ok(());
     }
+    let names = down.join(", ");
+    Err(format!("the last scrape of these inputs failed: {names}"))
 }
 
 /// Describes the configured addresses of the push inputs, which a reload cannot change.

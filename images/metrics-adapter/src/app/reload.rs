@@ -51,10 +51,10 @@ impl Reloader {
         let app = &self.app;
         for warning in &config.warnings {
             warn!(
-            target: LOG_TARGET,
-                           warning,
-                           "the configuration is valid, but may not do what you expect"
-                       );
+                target: LOG_TARGET,
+                warning,
+                "the configuration is valid, but may not do what you expect"
+            );
         }
         let fixed = config.fixed();
         let names = fixed
@@ -70,13 +70,8 @@ impl Reloader {
         let (live, ingest_config) = Live::new(config, app.started, Some(&previous))?;
         match (&app.ingest, ingest_config) {
             (Some(ingest), Some(ingest_config)) => {
-                // These mappings were just read, so there is no other reference to them.
-                if let Ok(mapping) = Arc::try_unwrap(ingest_config.mapping) {
-                    ingest.remap(mapping);
-                }
-                if let Ok(mapping) = Arc::try_unwrap(ingest_config.graphite_mapping) {
-                    ingest.remap_graphite(mapping, ingest_config.graphite_ttl);
-                }
+                ingest.remap(ingest_config.mapping);
+                ingest.remap_graphite(ingest_config.graphite_mapping, ingest_config.graphite_ttl);
             }
             (None, None) => {}
             _ => {
@@ -84,11 +79,8 @@ impl Reloader {
             }
         }
         for pulled in &live.pulled {
-            if !previous
-                .pulled
-                .iter()
-                .any(|known| Arc::ptr_eq(known, pulled))
-            {
+            let is_same = |known| Arc::ptr_eq(known, pulled);
+            if !previous.pulled.iter().any(is_same) {
                 pulled.keep_alive();
             }
         }

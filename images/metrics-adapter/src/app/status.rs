@@ -22,7 +22,7 @@ pub(super) fn describe(app: &AppState, facts: &mut Facts) {
     if let Some(ingest) = &app.ingest {
         let listeners = ingest.listener_counters();
         add_listeners(&listeners, facts);
-        if listeners.iter().any(|listener| listener.is_rejecting) {
+        if listeners.iter().any(ListenerCounters::is_rejecting) {
             add_rejection(ingest, facts);
         }
         add_relays(&ingest.relay_counters(), facts);
@@ -64,9 +64,9 @@ fn add_listeners(listeners: &[ListenerCounters], facts: &mut Facts) {
         &["Received", "Rejected lines"],
     );
     for listener in listeners {
-        let (level, state) = match listener.kernel_drops {
-            _ if listener.is_rejecting => (Level::Warning, "rejecting lines".to_owned()),
-            0 if listener.bytes == 0 => (Level::Ok, "nothing received yet".to_owned()),
+        let (level, state) = match listener.kernel_drops.get() {
+            _ if listener.is_rejecting() => (Level::Warning, "rejecting lines".to_owned()),
+            0 if listener.bytes.get() == 0 => (Level::Ok, "nothing received yet".to_owned()),
             0 => (Level::Ok, "receiving".to_owned()),
             drops => (
                 Level::Warning,
@@ -84,8 +84,8 @@ fn add_listeners(listeners: &[ListenerCounters], facts: &mut Facts) {
                 &name,
                 &state,
                 &listener.address,
-                &rough_size(listener.bytes),
-                &listener.rejected_lines,
+                &rough_size(listener.bytes.get()),
+                &listener.rejected_lines.get(),
             ],
         );
     }
@@ -106,11 +106,11 @@ fn add_relays(relays: &[RelayCounters], facts: &mut Facts) {
         &["Lines", "Dropped lines", "Errors"],
     );
     for relay in relays {
-        let (level, state) = if !relay.connected && relay.errors > 0 {
+        let (level, state) = if !relay.is_connected() && relay.errors.get() > 0 {
             (Level::Trouble, "unreachable")
-        } else if relay.dropped_lines > 0 {
+        } else if relay.dropped_lines.get() > 0 {
             (Level::Warning, "dropped lines")
-        } else if relay.connected {
+        } else if relay.is_connected() {
             (Level::Ok, "connected")
         } else {
             (Level::Ok, "not used yet")
@@ -120,9 +120,9 @@ fn add_relays(relays: &[RelayCounters], facts: &mut Facts) {
             &[
                 &relay.target,
                 &state,
-                &relay.lines,
-                &relay.dropped_lines,
-                &relay.errors,
+                &relay.lines.get(),
+                &relay.dropped_lines.get(),
+                &relay.errors.get(),
             ],
         );
     }

@@ -35,7 +35,7 @@ pub(super) struct Beans {
     scrape: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Bean {
     infos: Arc<Vec<AttributeInfo>>,
     /// Names of the attributes that are read.
@@ -280,15 +280,9 @@ impl Bean {
 
     fn unknown(scrape: u64) -> Self {
         Self {
-            infos: Arc::default(),
-            wanted: Arc::default(),
-            places: Arc::default(),
-            bytes: 0,
             listed: scrape,
             due: Self::NEVER,
-            failures: 0,
-            last_count: None,
-            stale: false,
+            ..Self::default()
         }
     }
 

@@ -64,6 +64,13 @@ pub struct Args {
     #[arg(long, value_name = "COUNT", default_value_t = 64,
           value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub connections_max: u64,
+    #[command(flatten)]
+    pub pull: PullLimits,
+}
+
+/// Limits of pull inputs.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub struct PullLimits {
     /// Timeout for JMX, Jolokia and JSON inputs if the scraper sends none
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration::parse)]
     pub scrape_timeout: Duration,

@@ -62,24 +62,17 @@ fn kind_of(
         PulledSource::Jmx => {
             let (path, rules) = rules(at, args, env)?;
             let target = jmx_target(at, &path, &rules, env, remote_kind)?;
-            Ok(PulledKind::Jmx {
-                target,
-                rules: Arc::new(rules),
-            })
+            Ok(PulledKind::Jmx { target, rules })
         }
         PulledSource::Attach => {
             let (_, rules) = rules(at, args, env)?;
-            Ok(PulledKind::Attach {
-                process: process(at)?,
-                rules: Arc::new(rules),
-            })
+            let process = process(at)?;
+            Ok(PulledKind::Attach { process, rules })
         }
         PulledSource::Jolokia => {
             let (_, rules) = rules(at, args, env)?;
-            Ok(PulledKind::Jolokia {
-                remote: remote(at, env, remote_kind)?,
-                rules: Arc::new(rules),
-            })
+            let remote = remote(at, env, remote_kind)?;
+            Ok(PulledKind::Jolokia { remote, rules })
         }
         PulledSource::Json => {
             let keys: JsonKeys = at.deserialize()?;
@@ -100,14 +93,15 @@ pub(super) fn rules(
     at: &Field<'_>,
     args: &Args,
     env: &dyn Environment,
-) -> Result<(PathBuf, JmxConfig), ConfigError> {
+) -> Result<(PathBuf, Arc<JmxConfig>), ConfigError> {
     let keys: RulesKeys = at.deserialize()?;
     let path = keys.rules.map(|path| path.0);
     let rules = match &path {
         Some(path) => jmx::rules_file(path, args, env)?,
         None => jmx::with_flags(JmxConfig::parse(at.file(), "", env)?, args),
     };
-    Ok((path.unwrap_or_else(|| at.file().to_owned()), rules))
+    let path = path.unwrap_or_else(|| at.file().to_owned());
+    Ok((path, Arc::new(rules)))
 }
 
 /// Settings of the rules file, replaced by those of the input.
@@ -128,20 +122,11 @@ fn jmx_target(
         };
         let expected = "HOST:PORT, or service:jmx:rmi:///jndi/rmi://HOST:PORT/jmxrmi";
         if let Some(address) = at.deserialize::<TargetKeys>()?.target {
-            let Target {
-                host,
-                port,
-                bound,
-                stub,
-                ..
-            } = address.field(at).value(expected, read)?;
-            target = Target {
-                host,
-                port,
-                bound,
-                stub,
-                ..target
-            };
+            let place = address.field(at).value(expected, read)?;
+            target.host = place.host;
+            target.port = place.port;
+            target.bound = place.bound;
+            target.stub = place.stub;
         } else if rules.address.is_none() {
             return Err(at.error(
                 "target is missing: expected HOST:PORT of the JVM, here or as `hostPort` in \

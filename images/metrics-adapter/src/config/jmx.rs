@@ -12,7 +12,6 @@ use management::{ConfigError, Environment, Location};
 
 use super::args::{Args, JmxArgs};
 use super::pulled::{PulledConfig, PulledKind};
-use super::web::WebConfig;
 use super::{Config, Fingerprint, Mode, invalid_flag, is_listen};
 
 pub(super) fn load(
@@ -27,10 +26,7 @@ pub(super) fn load(
         let message = "hostPort or jmxUrl is missing: expected the address of the JVM, such as \
                        `hostPort: localhost:9999`";
         if !jmx.agent {
-            return Err(ConfigError::message(
-                Location::File(path.to_owned(), None),
-                message,
-            ));
+            return Err(file_error(path, message));
         }
         warnings.push(format!(
             "{}: {message}. Only a Java agent needs none",
@@ -52,14 +48,9 @@ pub(super) fn load(
     }
     let target = target(path, &rules)?;
     let http = &rules.http;
-    let web = WebConfig {
-        listen,
-        metrics_path: http.metrics_path.clone(),
-        tls: http_tls(path, &rules)?,
-        users: http.basic.iter().cloned().collect(),
-        connections_max: super::size(args.connections_max),
-        ..WebConfig::default()
-    };
+    let mut config = Config::new(Mode::Jmx, args, &listen, &http.metrics_path);
+    config.web.tls = http_tls(path, &rules)?;
+    config.web.users = http.basic.iter().cloned().collect();
     let pulled = PulledConfig {
         name: "jmx".to_owned(),
         labels: Vec::new(),
@@ -71,7 +62,7 @@ pub(super) fn load(
             rules: Arc::new(rules),
         },
     };
-    let config = Config::new(Mode::Jmx, web, args.pull_limits());
+
     Ok(Config {
         pulled: vec![pulled],
         watched: Some(jmx.file.clone()),
@@ -125,8 +116,7 @@ pub(super) fn with_flags(mut rules: JmxConfig, args: &Args) -> JmxConfig {
 /// # Errors
 /// A key store cannot be used, or the address contains an invalid RMI stub.
 pub(super) fn target(path: &Path, rules: &JmxConfig) -> Result<Target, ConfigError> {
-    let refused =
-        |message: String| ConfigError::message(Location::File(path.to_owned(), None), message);
+    let refused = |message: String| file_error(path, &message);
     let place = match &rules.address {
         Some(address) => Target::from_address(address).map_err(refused)?,
         None => Target::new("", 0),
@@ -176,10 +166,12 @@ fn http_tls(
         options.alias = None;
         server = options.server();
     }
-    server.map(Arc::new).map(Some).map_err(|error| {
-        let location = Location::File(path.to_owned(), None);
-        ConfigError::message(location, format!("httpServer.ssl: {error}"))
-    })
+    let server = server.map_err(|error| file_error(path, &format!("httpServer.ssl: {error}")))?;
+    Ok(Some(Arc::new(server)))
+}
+
+fn file_error(path: &Path, message: &str) -> ConfigError {
+    ConfigError::message(Location::File(path.to_owned(), None), message)
 }
 
 fn store(file: &StoreFile) -> Store {

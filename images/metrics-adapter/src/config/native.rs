@@ -10,7 +10,7 @@ use super::inputs;
 use super::keys::inputs::Source;
 use super::keys::{FileKeys, WebKeys};
 use super::pushed::{self, ParsedInputs};
-use super::web::{self, WebConfig};
+use super::web;
 use super::{Args, Config, Mode, invalid_flag, is_listen};
 
 /// Flags that may stand under `limits`.
@@ -74,14 +74,8 @@ pub(super) fn load(
     if !is_listen(&args.listen) {
         return Err(invalid_flag("listen", &args.listen, "[HOST]:PORT"));
     }
-    let web = WebConfig {
-        listen: args.listen.clone(),
-        metrics_path: args.metrics_path.clone(),
-        lifecycle: args.lifecycle,
-        connections_max: super::size(args.connections_max),
-        ..WebConfig::default()
-    };
-    let mut config = Config::new(Mode::Own, web, args.pull_limits());
+    let mut config = Config::new(Mode::Own, args, &args.listen, &args.metrics_path);
+    config.web.lifecycle = args.lifecycle;
     let path = file.unwrap_or(Path::new(""));
     let text = file.map(read_file).transpose()?.unwrap_or_default();
     let root = Node::parse(path, &text)?;

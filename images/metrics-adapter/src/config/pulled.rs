@@ -119,14 +119,10 @@ impl PulledKind {
         match self {
             Self::Jmx { target, .. } if target.host.is_empty() => "no address".to_owned(),
             Self::Jmx { target, .. } => format!("{}:{}", target.host, target.port),
-            Self::Attach {
-                process: Selector::Pid(pid),
-                ..
-            } => format!("process {pid}"),
-            Self::Attach {
-                process: Selector::Pattern(part),
-                ..
-            } => format!("process {part}"),
+            Self::Attach { process, .. } => match process {
+                Selector::Pid(pid) => format!("process {pid}"),
+                Selector::Pattern(part) => format!("process {part}"),
+            },
             Self::Jolokia { remote, .. } => remote.origin(),
             Self::Json(json) => json.remote.origin(),
         }

@@ -9,7 +9,6 @@ use management::ConfigError;
 use management::settings::Field;
 use management::settings::values::Texts;
 use statsd::Dialects;
-use statsd::mapping::Mapping;
 
 use super::keys::inputs::{
     CACHE_SIZE, GRAPHITE_TTL, GraphiteKeys, ListenKeys, READ_BUFFER, RELAY_PACKET_BYTES_MAX,
@@ -28,21 +27,14 @@ const ALL: Dialects = Dialects {
 /// The default settings of push inputs, without any socket.
 pub(super) fn ingest_defaults(args: &Args) -> IngestConfig {
     IngestConfig {
-        udp: Vec::new(),
-        tcp: Vec::new(),
-        unixgram: None,
         unixgram_mode: 0o755,
-        graphite_tcp: Vec::new(),
-        graphite_udp: Vec::new(),
         read_buffer: READ_BUFFER,
         dialects: ALL,
-        mapping: Arc::new(Mapping::default()),
-        graphite_mapping: Arc::new(Mapping::default()),
         graphite_ttl: GRAPHITE_TTL,
         limits: args.limits(),
         cache_size: CACHE_SIZE,
-        relay: Vec::new(),
         relay_packet_bytes_max: RELAY_PACKET_BYTES_MAX,
+        ..IngestConfig::default()
     }
 }
 
@@ -170,12 +162,7 @@ fn is_relay(text: &str) -> bool {
 }
 
 fn dialects(names: Texts, at: &Field<'_>) -> Result<Dialects, ConfigError> {
-    let mut dialects = Dialects {
-        dogstatsd: false,
-        influxdb: false,
-        librato: false,
-        signalfx: false,
-    };
+    let mut dialects = Dialects::default();
     for name in names.0 {
         *match name.as_str() {
             "dogstatsd" => &mut dialects.dogstatsd,

@@ -10,7 +10,6 @@ use statsd::mapping::Mapping;
 use super::args::{Args, StatsdArgs};
 use super::keys::inputs::READ_BUFFER;
 use super::pushed;
-use super::web::WebConfig;
 use super::{Config, Mode, invalid_flag, is_listen, mapping};
 use crate::ingest::IngestConfig;
 
@@ -18,8 +17,8 @@ use crate::ingest::IngestConfig;
 const LINES_PER_NAME: usize = 64;
 
 pub(super) fn load(args: &Args, flags: &StatsdArgs) -> Result<Config, ConfigError> {
-    let none = |text: &str| text.is_empty();
-    if none(&flags.listen_udp) && none(&flags.listen_tcp) && none(&flags.listen_unixgram) {
+    let unixgram = Some(&flags.listen_unixgram).filter(|path| !path.is_empty());
+    if flags.listen_udp.is_empty() && flags.listen_tcp.is_empty() && unixgram.is_none() {
         let message = "no address to receive statsd lines on: set at least one of \
                        --statsd.listen-udp, --statsd.listen-tcp and --statsd.listen-unixgram";
         return Err(ConfigError::message(
@@ -45,21 +44,15 @@ pub(super) fn load(args: &Args, flags: &StatsdArgs) -> Result<Config, ConfigErro
     }
     if !(1..=65_507).contains(&flags.relay_packet_length) {
         let found = flags.relay_packet_length.to_string();
-        return Err(invalid_flag(
-            "statsd.relay.packet-length",
-            &found,
-            "a number from 1 to 65507",
-        ));
+        let expected = "a number from 1 to 65507";
+        return Err(invalid_flag("statsd.relay.packet-length", &found, expected));
     }
     let relay = match flags.relay_address.as_str() {
         "" => Vec::new(),
         address if is_listen(address) => vec![format!("udp://{address}")],
         address => {
-            return Err(invalid_flag(
-                "statsd.relay.address",
-                address,
-                "HOST:PORT, or an empty value to turn it off",
-            ));
+            let expected = "HOST:PORT, or an empty value to turn it off";
+            return Err(invalid_flag("statsd.relay.address", address, expected));
         }
     };
     let mapping = match flags.mapping_config.as_str() {
@@ -70,9 +63,7 @@ pub(super) fn load(args: &Args, flags: &StatsdArgs) -> Result<Config, ConfigErro
     let ingest = IngestConfig {
         udp: listen_addresses("statsd.listen-udp", &flags.listen_udp)?,
         tcp: listen_addresses("statsd.listen-tcp", &flags.listen_tcp)?,
-        unixgram: Some(flags.listen_unixgram.as_str())
-            .filter(|it| !none(it))
-            .map(PathBuf::from),
+        unixgram: unixgram.map(PathBuf::from),
         unixgram_mode: flags.unixsocket_mode,
         read_buffer: match flags.read_buffer {
             0 => READ_BUFFER,
@@ -91,19 +82,11 @@ pub(super) fn load(args: &Args, flags: &StatsdArgs) -> Result<Config, ConfigErro
         // This mode has no Graphite input.
         ..pushed::ingest_defaults(args)
     };
-    let web = WebConfig {
-        listen: flags.listen.clone(),
-        metrics_path: flags.telemetry_path.clone(),
-        lifecycle: switches.lifecycle,
-        connections_max: super::size(args.connections_max),
-        ..WebConfig::default()
-    };
-    let config = Config::new(Mode::Statsd, web, args.pull_limits());
-    Ok(Config {
-        ingest: Some(ingest),
-        notes: unused(flags),
-        ..config
-    })
+    let mut config = Config::new(Mode::Statsd, args, &flags.listen, &flags.telemetry_path);
+    config.web.lifecycle = switches.lifecycle;
+    config.ingest = Some(ingest);
+    config.notes = unused(flags);
+    Ok(config)
 }
 
 /// Returns a note for each ignored flag that differs from its default.

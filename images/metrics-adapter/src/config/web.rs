@@ -26,21 +26,6 @@ pub struct WebConfig {
     pub connections_max: usize,
 }
 
-// === impl WebConfig ===
-
-impl Default for WebConfig {
-    fn default() -> Self {
-        Self {
-            listen: ":9102".to_owned(),
-            metrics_path: "/metrics".to_owned(),
-            lifecycle: false,
-            tls: None,
-            users: Vec::new(),
-            connections_max: 64,
-        }
-    }
-}
-
 /// Reads `web.users`. `web` is the mapping that has the list.
 pub(super) fn users(
     list: Vec<UserKeys>,

@@ -43,7 +43,7 @@ pub(super) enum Target {
     Dropped,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Cache {
     table: HashTable<u32>,
     entries: Vec<Entry>,
@@ -114,21 +114,11 @@ impl Cache {
     pub(super) fn new(entries_max: usize) -> Self {
         let entries_max = entries_max.min(u32::MAX as usize);
         Self {
-            table: HashTable::new(),
-            entries: Vec::new(),
-            text: Vec::new(),
-            effects: Effects::default(),
-            hasher: DefaultHashBuilder::default(),
             entries_max,
             bytes_max: entries_max
                 .saturating_mul(KEY_BYTES_MEAN)
                 .min(CACHE_BYTES_MAX),
-            bytes: 0,
-            hand: 0,
-            last: 0,
-            gets: 0,
-            hits: 0,
-            evictions: 0,
+            ..Self::default()
         }
     }
 
@@ -263,15 +253,8 @@ impl Cache {
         self.text.extend_from_slice(key.rest);
         self.bytes += key_bytes;
 
-        let Self {
-            table,
-            entries,
-            text,
-            hasher,
-            ..
-        } = self;
-        table.insert_unique(hash, index, |&index| {
-            self::hash(hasher, entries[index as usize].key(text))
+        self.table.insert_unique(hash, index, |&index| {
+            self::hash(&self.hasher, self.entries[index as usize].key(&self.text))
         });
         self.record_successor(index);
     }

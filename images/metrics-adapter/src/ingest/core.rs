@@ -36,7 +36,7 @@ const OVER_LIMIT: &str = "over_limit";
 
 /// Takes lines. The registry is an argument, so that a page can be written while lines wait
 /// without anything else being locked.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Core {
     dialects: Dialects,
     mapping: Arc<Mapping>,
@@ -77,11 +77,8 @@ struct UncachedLineSink<'a> {
 #[derive(Clone, Copy, Debug)]
 struct SharedSample {
     target: Target,
-    scale: f64,
-    ttl: u32,
-    mapped: bool,
-    tagged: bool,
-    replaced: bool,
+    /// Its `repeat` is only known when the whole line is parsed.
+    effect: Effect,
     signed_gauges: SignedGauges,
 }
 
@@ -114,13 +111,8 @@ impl Core {
         Self {
             dialects,
             mapping,
-            graphite_mapping: Arc::default(),
-            graphite_ttl: Duration::ZERO,
             cache: Cache::new(cache_size),
-            counters: Counters::default(),
-            rejections: Rejections::default(),
-            expired: 0,
-            renewed: 0,
+            ..Self::default()
         }
     }
 
@@ -265,11 +257,7 @@ impl Core {
         };
         let effect = Effect {
             repeat,
-            scale: sample.scale,
-            ttl: sample.ttl,
-            mapped: sample.mapped,
-            tagged: sample.tagged,
-            replaced: sample.replaced,
+            ..sample.effect
         };
         Some((sample.target, effect))
     }
@@ -407,30 +395,32 @@ impl Sink for UncachedLineSink<'_> {
 impl UncachedLineSink<'_> {
     /// Maps a sample and applies it to its series. Returns `None` if the sample is rejected.
     fn event(&mut self, kind: EventKind, sample: &Sample<'_>) -> Option<SharedSample> {
-        let tagged = !sample.tags.is_empty();
         let mapping = self.mapping;
         let found = mapping.find(sample.name, kind.into());
         let settings = found
             .as_ref()
             .map_or(&mapping.unmapped, |mapped| &mapped.rule.settings);
         let scale = settings.scale.unwrap_or(1.0);
-        let ttl = whole_seconds(settings.ttl);
-        let (name, labels, mapped) = match &found {
+        let mut shared = SharedSample {
+            target: Target::Dropped,
+            effect: Effect {
+                repeat: Repeat::Never,
+                scale,
+                ttl: whole_seconds(settings.ttl),
+                mapped: found.is_some(),
+                tagged: !sample.tags.is_empty(),
+                replaced: false,
+            },
+            signed_gauges: settings.signed_gauges,
+        };
+        let (name, labels) = match &found {
             None => {
                 self.counters.events_unmapped += 1;
-                (sample.name, &[][..], false)
+                (sample.name, &[][..])
             }
             Some(found) if found.rule.action == mapping::Action::Drop => {
                 self.counters.events_dropped += 1;
-                return Some(SharedSample {
-                    target: Target::Dropped,
-                    scale,
-                    ttl,
-                    mapped: true,
-                    tagged,
-                    replaced: false,
-                    signed_gauges: settings.signed_gauges,
-                });
+                return Some(shared);
             }
             Some(found) if found.name.is_empty() => {
                 self.counters.empty_metric_name += 1;
@@ -438,7 +428,7 @@ impl UncachedLineSink<'_> {
             }
             Some(found) => {
                 self.counters.events_mapped += 1;
-                (found.name.as_str(), &found.labels[..], true)
+                (found.name.as_str(), &found.labels[..])
             }
         };
         let change = match Change::new(sample.action.with(settings.signed_gauges), scale) {
@@ -493,15 +483,9 @@ impl UncachedLineSink<'_> {
         }
         self.counters.non_ascii_replaced += u64::from(replaced);
         self.counters.events[kind as usize] += 1;
-        Some(SharedSample {
-            target: Target::Series(id),
-            scale,
-            ttl,
-            mapped,
-            tagged,
-            replaced,
-            signed_gauges: settings.signed_gauges,
-        })
+        shared.target = Target::Series(id);
+        shared.effect.replaced = replaced;
+        Some(shared)
     }
 
     fn reject(&mut self, reason: &'static str) -> Option<SharedSample> {
@@ -580,11 +564,9 @@ fn intern(
 fn cut(line: &[u8]) -> Option<(Key<'_>, &[u8])> {
     let colon = memchr(b':', line)?;
     let bar = colon + memchr(b'|', &line[colon..])?;
-    Some((
-        Key {
-            name: &line[..colon],
-            rest: &line[bar..],
-        },
-        &line[colon + 1..bar],
-    ))
+    let key = Key {
+        name: &line[..colon],
+        rest: &line[bar..],
+    };
+    Some((key, &line[colon + 1..bar]))
 }

@@ -29,7 +29,7 @@ pub const GRAPHITE_REASONS: [graphite::Reason; 5] = [
 ];
 
 /// Everything that the core has counted since its start.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Counters {
     /// Number of batches. A batch is the datagrams of one system call, or one read from a stream.
     pub batches: u64,
@@ -114,8 +114,8 @@ pub struct CacheCounters {
     pub evictions: u64,
 }
 
-/// A reading of one listener.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Description and counters of one listener. The reader thread updates them; a clone is a snapshot.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct ListenerCounters {
     /// Transport of the socket.
     pub transport: Transport,
@@ -124,33 +124,35 @@ pub struct ListenerCounters {
     /// Address or path, with the port that the kernel gave.
     pub address: String,
     /// Datagrams, or reads of a stream.
-    pub packets: u64,
-    pub bytes: u64,
+    pub packets: SingleWriterCounter,
+    pub bytes: SingleWriterCounter,
     /// Datagrams longer than what can be read (unix only): their last line is lost.
-    pub truncated: u64,
+    pub truncated: SingleWriterCounter,
     /// Datagrams that the kernel dropped because the receive buffer was full. On a unix socket the sender waits or gets
     /// an error instead.
-    pub kernel_drops: u64,
+    pub kernel_drops: SingleWriterCounter,
     /// Receive buffer in bytes, as the kernel accounts it (twice the requested size).
     pub receive_buffer_bytes: u64,
     /// Connections accepted.
-    pub connections: u64,
+    pub connections: SingleWriterCounter,
     /// Connections open.
-    pub open: u64,
+    pub open: SingleWriterCounter,
     /// Connections closed at once because there are too many.
-    pub connections_refused: u64,
+    pub connections_refused: SingleWriterCounter,
     /// Connections closed because they were idle and others found no place.
-    pub connections_idle: u64,
+    pub connections_idle: SingleWriterCounter,
     /// Connections closed here in the middle of a line or with bytes unread, which are lost.
-    pub connections_cut: u64,
+    pub connections_cut: SingleWriterCounter,
     /// Connections that ended with an error, and failures to take one.
-    pub connection_errors: u64,
+    pub connection_errors: SingleWriterCounter,
     /// Connections closed because a line did not end.
-    pub long_lines: u64,
+    pub long_lines: SingleWriterCounter,
     /// Lines of which at least one part was rejected.
-    pub rejected_lines: u64,
-    /// Whether a line was rejected in the last five minutes.
-    pub is_rejecting: bool,
+    pub rejected_lines: SingleWriterCounter,
+    /// Seconds until the status stops showing the last rejected line.
+    pub(super) rejecting_ticks: SingleWriterCounter,
+    /// Inode of the socket, which identifies it in `/proc/net/udp`.
+    pub(super) inode: u64,
 }
 
 /// How bytes come in.
@@ -173,29 +175,29 @@ pub enum Protocol {
     Graphite,
 }
 
-/// A reading of one relay target.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Description and counters of one relay target. The reader thread updates them; a clone is a snapshot.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct RelayCounters {
     /// Address of the target, as configured.
     pub target: String,
     /// Packets handed to the system.
-    pub packets: u64,
-    pub bytes: u64,
+    pub packets: SingleWriterCounter,
+    pub bytes: SingleWriterCounter,
     /// Lines put into packets.
-    pub lines: u64,
+    pub lines: SingleWriterCounter,
     /// Lines that no packet can take.
-    pub long_lines: u64,
+    pub long_lines: SingleWriterCounter,
     /// Lines thrown away because the target is down or slow.
-    pub dropped_lines: u64,
+    pub dropped_lines: SingleWriterCounter,
     /// Failures to resolve, connect or send.
-    pub errors: u64,
-    /// Whether there is a socket to it.
-    pub connected: bool,
+    pub errors: SingleWriterCounter,
+    /// 1 while there is a socket to the target, else 0.
+    pub connected: SingleWriterCounter,
 }
 
 /// A counter that only the reader thread writes, and all threads read.
 #[derive(Debug, Default)]
-pub(super) struct SingleWriterCounter(AtomicU64);
+pub struct SingleWriterCounter(AtomicU64);
 
 // === impl Counters ===
 
@@ -277,7 +279,20 @@ impl SingleWriterCounter {
         self.0.fetch_max(value, Ordering::Relaxed);
     }
 
-    pub(super) fn get(&self) -> u64 {
+    #[must_use]
+    pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
+    }
+}
+
+impl Clone for SingleWriterCounter {
+    fn clone(&self) -> Self {
+        Self(AtomicU64::new(self.get()))
+    }
+}
+
+impl PartialEq for SingleWriterCounter {
+    fn eq(&self, other: &Self) -> bool {
+        self.get() == other.get()
     }
 }

@@ -10,11 +10,11 @@ use mio::event::Event;
 use mio::{Events, Interest, Poll, Token, Waker};
 use nix::errno::Errno;
 
-use super::counters::{Protocol, Transport};
+use super::counters::{ListenerCounters, Protocol, RelayCounters, Transport};
 use super::failures::RecentFailures;
 use super::receive::{BATCH, RecvBatch};
 use super::relay::Relay;
-use super::sockets::{self, Connections, Counts, Datagrams};
+use super::sockets::{self, Connections, Datagrams};
 use super::streams::{Streams, TURN_BYTES, Turn};
 use super::{Ingest, IngestConfig};
 
@@ -148,7 +148,7 @@ impl Reader {
         Arc::clone(&self.waker)
     }
 
-    pub(super) fn counts(&self) -> Vec<Arc<Counts>> {
+    pub(super) fn counts(&self) -> Vec<Arc<ListenerCounters>> {
         let datagrams = self.datagrams.iter().map(|socket| &socket.counts);
         datagrams
             .chain(self.streams.listeners.iter().map(|socket| &socket.counts))
@@ -156,7 +156,7 @@ impl Reader {
             .collect()
     }
 
-    pub(super) fn relay_counts(&self) -> Vec<Arc<super::relay::Counts>> {
+    pub(super) fn relay_counts(&self) -> Vec<Arc<RelayCounters>> {
         self.relay.counts().cloned().collect()
     }
 
@@ -427,7 +427,7 @@ impl Drops {
 
         let drops: u64 = sockets
             .iter()
-            .map(|socket| socket.counts.kernel_drops())
+            .map(|socket| socket.counts.kernel_drops.get())
             .sum();
         self.quiet_ticks = self.quiet_ticks.saturating_sub(1);
         if drops > self.logged && self.quiet_ticks == 0 {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use mio::{Registry, Token, Waker};
 
-use super::counters::{RelayCounters, SingleWriterCounter};
+use super::counters::RelayCounters;
 
 mod address;
 mod link;
@@ -29,19 +29,6 @@ pub(super) struct Relay {
     registry: Registry,
 }
 
-/// Counters of a target, shared with the threads that read them.
-#[derive(Debug, Default)]
-pub(super) struct Counts {
-    target: String,
-    packets: SingleWriterCounter,
-    bytes: SingleWriterCounter,
-    lines: SingleWriterCounter,
-    long_lines: SingleWriterCounter,
-    dropped_lines: SingleWriterCounter,
-    errors: SingleWriterCounter,
-    connected: SingleWriterCounter,
-}
-
 // === impl Relay ===
 
 impl Relay {
@@ -54,20 +41,14 @@ impl Relay {
         waker: Arc<Waker>,
         first_token: usize,
     ) -> anyhow::Result<Self> {
-        let links = (first_token..)
-            .zip(targets)
-            .map(|(token, target)| {
-                let counts = Counts {
-                    target: target.clone(),
-                    ..Counts::default()
-                };
-                Ok(Link::new(
-                    Address::parse(target)?,
-                    Token(token),
-                    Arc::new(counts),
-                ))
-            })
-            .collect::<anyhow::Result<_>>()?;
+        let mut links = Vec::new();
+        for (token, target) in (first_token..).zip(targets) {
+            let counts = Arc::new(RelayCounters {
+                target: target.clone(),
+                ..RelayCounters::default()
+            });
+            links.push(Link::new(Address::parse(target)?, Token(token), counts));
+        }
         let packer = Packer::new(packet_bytes_max);
         Ok(Self {
             packer,
@@ -77,7 +58,7 @@ impl Relay {
         })
     }
 
-    pub(super) fn counts(&self) -> impl Iterator<Item = &Arc<Counts>> {
+    pub(super) fn counts(&self) -> impl Iterator<Item = &Arc<RelayCounters>> {
         self.links.iter().map(Link::counts)
     }
 
@@ -156,20 +137,13 @@ impl Relay {
     }
 }
 
-// === impl Counts ===
+// === impl RelayCounters ===
 
-impl Counts {
-    pub(super) fn reading(&self) -> RelayCounters {
-        RelayCounters {
-            target: self.target.clone(),
-            packets: self.packets.get(),
-            bytes: self.bytes.get(),
-            lines: self.lines.get(),
-            long_lines: self.long_lines.get(),
-            dropped_lines: self.dropped_lines.get(),
-            errors: self.errors.get(),
-            connected: self.connected.get() != 0,
-        }
+impl RelayCounters {
+    /// Whether there is a socket to the target.
+    #[must_use]
+    pub fn is_connected(&self) -> bool {
+        self.connected.get() != 0
     }
 
     fn sent(&self, bytes: usize) {

@@ -9,7 +9,8 @@ use tracing::warn;
 
 use super::{Ingest, Locked};
 
-mod format;
+/// The version of the format of [`SavedSeries`].
+const FORMAT_VERSION: u32 = 1;
 
 /// Maximum number of series that are copied or restored before the reader thread gets the lock again.
 const SLICE_SERIES: usize = 512;
@@ -23,7 +24,7 @@ struct LeftOut {
 
 impl SavedState for Ingest {
     fn version(&self) -> u32 {
-        format::VERSION
+        FORMAT_VERSION
     }
 
     fn save(&self, output: &mut dyn Write) -> Result<()> {
@@ -42,7 +43,9 @@ impl SavedState for Ingest {
                 return Ok(());
             }
             for series in slice {
-                format::write(series, output)?;
+                let mut line = serde_json::to_vec(&series)?;
+                line.push(b'\n');
+                output.write_all(&line)?;
             }
         }
     }
@@ -127,7 +130,14 @@ fn parse_lines(text: &str) -> impl Iterator<Item = Result<SavedSeries>> {
     // The first line of the file is the header, which the management interface has read.
     let numbered_lines = text.lines().zip(2_u64..);
     numbered_lines.map(|(line, number)| {
-        format::parse(line)
+        parse_line(line)
             .with_context(|| format!("line {number} of the saved state is not a valid series"))
     })
+}
+
+/// Parses and checks a line.
+fn parse_line(line: &str) -> Result<SavedSeries> {
+    let series: SavedSeries = serde_json::from_str(line)?;
+    series.check().map_err(anyhow::Error::msg)?;
+    Ok(series)
 }

@@ -13,7 +13,7 @@ use mio::{Interest, Registry, Token};
 use nix::sys::socket::{setsockopt, sockopt};
 use socket2::{Domain, SockAddr, Socket, Type};
 
-use super::counters::{ListenerCounters, Protocol, SingleWriterCounter, Transport};
+use super::counters::{ListenerCounters, Protocol, Transport};
 use super::failures::RecentFailures;
 
 #[cfg(test)]
@@ -24,37 +24,11 @@ const BACKLOG: i32 = 1024;
 /// How many seconds the status shows a rejected line. Many clients send only once a minute.
 const REJECTING_TICKS: u64 = 300;
 
-/// Description and counters of a listener, shared with the threads that read them.
-#[derive(Debug, Default)]
-pub(super) struct Counts {
-    pub(super) transport: Transport,
-    pub(super) protocol: Protocol,
-    /// Address or path, with the port that the kernel gave.
-    pub(super) address: String,
-    /// Inode of the socket, which identifies it in `/proc/net/udp`.
-    inode: u64,
-    pub(super) receive_buffer_bytes: u64,
-    pub(super) packets: SingleWriterCounter,
-    pub(super) bytes: SingleWriterCounter,
-    pub(super) truncated: SingleWriterCounter,
-    kernel_drops: SingleWriterCounter,
-    pub(super) connections: SingleWriterCounter,
-    pub(super) open: SingleWriterCounter,
-    pub(super) connections_refused: SingleWriterCounter,
-    pub(super) connections_idle: SingleWriterCounter,
-    pub(super) connections_cut: SingleWriterCounter,
-    pub(super) connection_errors: SingleWriterCounter,
-    pub(super) long_lines: SingleWriterCounter,
-    rejected_lines: SingleWriterCounter,
-    /// Seconds until the status stops showing the last rejected line.
-    rejecting_ticks: SingleWriterCounter,
-}
-
 /// A socket with datagrams.
 #[derive(Debug)]
 pub(super) struct Datagrams {
     socket: DatagramSocket,
-    pub(super) counts: Arc<Counts>,
+    pub(super) counts: Arc<ListenerCounters>,
     pub(super) failures: RecentFailures,
 }
 
@@ -62,7 +36,7 @@ pub(super) struct Datagrams {
 #[derive(Debug)]
 pub(super) struct Connections {
     pub(super) socket: mio::net::TcpListener,
-    pub(super) counts: Arc<Counts>,
+    pub(super) counts: Arc<ListenerCounters>,
     pub(super) failures: RecentFailures,
 }
 
@@ -79,9 +53,9 @@ enum DatagramSocket {
 #[derive(Debug)]
 struct SocketFile(PathBuf);
 
-// === impl Counts ===
+// === impl ListenerCounters ===
 
-impl Counts {
+impl ListenerCounters {
     fn new(
         transport: Transport,
         protocol: Protocol,
@@ -104,10 +78,6 @@ impl Counts {
             .raise(extend_counter(self.kernel_drops.get(), drops));
     }
 
-    pub(super) fn kernel_drops(&self) -> u64 {
-        self.kernel_drops.get()
-    }
-
     /// Counts lines that were rejected just now.
     pub(super) fn add_rejected(&self, lines: u64) {
         if lines > 0 {
@@ -122,26 +92,10 @@ impl Counts {
         self.rejecting_ticks.set(ticks.saturating_sub(1));
     }
 
-    pub(super) fn reading(&self) -> ListenerCounters {
-        ListenerCounters {
-            transport: self.transport,
-            protocol: self.protocol,
-            address: self.address.clone(),
-            packets: self.packets.get(),
-            bytes: self.bytes.get(),
-            truncated: self.truncated.get(),
-            kernel_drops: self.kernel_drops.get(),
-            receive_buffer_bytes: self.receive_buffer_bytes,
-            connections: self.connections.get(),
-            open: self.open.get(),
-            connections_refused: self.connections_refused.get(),
-            connections_idle: self.connections_idle.get(),
-            connections_cut: self.connections_cut.get(),
-            connection_errors: self.connection_errors.get(),
-            long_lines: self.long_lines.get(),
-            rejected_lines: self.rejected_lines.get(),
-            is_rejecting: self.rejecting_ticks.get() > 0,
-        }
+    /// Whether a line was rejected in the last five minutes.
+    #[must_use]
+    pub fn is_rejecting(&self) -> bool {
+        self.rejecting_ticks.get() > 0
     }
 }
 
@@ -154,7 +108,7 @@ impl Datagrams {
         let socket = bind(address, Type::DGRAM).with_context(doing)?;
         let local = local_address(&socket).with_context(doing)?;
         grow_receive_buffer(&socket, &local, buffer);
-        let counts = Counts::new(Transport::Udp, protocol, local, &socket);
+        let counts = ListenerCounters::new(Transport::Udp, protocol, local, &socket);
         let socket = DatagramSocket::Udp(mio::net::UdpSocket::from_std(socket.into()));
         Ok(Self {
             socket,
@@ -182,7 +136,7 @@ impl Datagrams {
         std::fs::set_permissions(path, permissions).with_context(doing)?;
         socket.set_nonblocking(true).with_context(doing)?;
         grow_receive_buffer(&socket, &name, buffer);
-        let counts = Counts::new(Transport::Unixgram, protocol, name, &socket);
+        let counts = ListenerCounters::new(Transport::Unixgram, protocol, name, &socket);
         let socket = DatagramSocket::Unix(mio::net::UnixDatagram::from_std(socket.into()), file);
         Ok(Self {
             socket,
@@ -215,7 +169,7 @@ impl Connections {
         let socket = bind(address, Type::STREAM).with_context(doing)?;
         socket.listen(BACKLOG).with_context(doing)?;
         let local = local_address(&socket).with_context(doing)?;
-        let counts = Counts::new(Transport::Tcp, protocol, local, &socket);
+        let counts = ListenerCounters::new(Transport::Tcp, protocol, local, &socket);
         Ok(Self {
             socket: mio::net::TcpListener::from_std(socket.into()),
             counts,
@@ -269,7 +223,7 @@ fn remove_abandoned_socket(path: &Path) -> anyhow::Result<()> {
 /// Reads from /proc how many datagrams the kernel has dropped for each UDP socket of `counts`.
 ///
 /// The kernel can also report this number with each datagram, but then receiving takes a twentieth more time.
-pub(super) fn read_kernel_drops<'a>(counts: impl IntoIterator<Item = &'a Counts>) {
+pub(super) fn read_kernel_drops<'a>(counts: impl IntoIterator<Item = &'a ListenerCounters>) {
     let tables = ["/proc/self/net/udp", "/proc/self/net/udp6"];
     let mut text = None;
     for counts in counts {

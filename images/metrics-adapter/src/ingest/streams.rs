@@ -10,10 +10,10 @@ use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 
 use super::Ingest;
-use super::counters::Protocol;
+use super::counters::{ListenerCounters, Protocol};
 use super::framing::Framing;
 use super::relay::Relay;
-use super::sockets::{Connections, Counts};
+use super::sockets::Connections;
 
 #[cfg(test)]
 mod tests;
@@ -29,7 +29,7 @@ pub(super) const TURN_BYTES: usize = 4 * READ_BYTES;
 pub(super) const IDLE_TICKS: u32 = 120;
 
 /// All connections, and the sockets they come from.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Streams {
     pub(super) listeners: Vec<Connections>,
     slots: Vec<Option<Connection>>,
@@ -57,19 +57,13 @@ pub(super) enum Turn {
 struct Connection {
     stream: TcpStream,
     framing: Framing,
-    counts: Arc<Counts>,
+    counts: Arc<ListenerCounters>,
     /// The connection is in the queue.
     ready: bool,
     /// The tick in which the connection last sent data.
     last_read_tick: u32,
     /// Whether nothing was read from this connection yet.
     is_new: bool,
-}
-
-/// The last, incomplete line of a connection that its client has closed.
-struct UnfinishedLine {
-    counts: Arc<Counts>,
-    framing: Framing,
 }
 
 /// Why a connection was closed.
@@ -91,12 +85,9 @@ impl Streams {
         let buffer = vec![0; if listeners.is_empty() { 0 } else { READ_BYTES }];
         Self {
             listeners,
-            slots: Vec::new(),
-            free: Vec::new(),
-            ready: VecDeque::new(),
-            ticks: 0,
             first_token,
             buffer,
+            ..Self::default()
         }
     }
 
@@ -214,7 +205,10 @@ impl Streams {
                 continue;
             };
             let ended = match connection.stream.read(&mut self.buffer) {
-                Ok(0) => Err(CloseReason::ClosedByClient),
+                Ok(0) => {
+                    connection.take_last_line(ingest, relay, beat);
+                    Err(CloseReason::ClosedByClient)
+                }
                 Ok(read) => {
                     left = left.saturating_sub(read);
                     connection.last_read_tick = self.ticks;
@@ -229,12 +223,7 @@ impl Streams {
             };
             match ended {
                 Ok(()) => self.ready.push_back(slot),
-                Err(CloseReason::ClosedByClient) => {
-                    if let Some(last) = self.close(slot, &CloseReason::ClosedByClient) {
-                        last.take(ingest, relay, beat);
-                    }
-                }
-                Err(ended) => drop(self.close(slot, &ended)),
+                Err(ended) => self.close(slot, &ended),
             }
             if left == 0 {
                 return;
@@ -271,46 +260,25 @@ impl Streams {
         true
     }
 
-    /// Closes a connection. If the client closed it, the text after the last line feed is a line too. If this process
-    /// closes it, that text may be incomplete, and half a line can be another valid line.
-    fn close(&mut self, slot: usize, ended: &CloseReason) -> Option<UnfinishedLine> {
-        let connection = self.slots[slot].take()?;
+    /// Closes a connection. The text after its last line feed is dropped: it may be incomplete, and half a line can be
+    /// another valid line.
+    fn close(&mut self, slot: usize, ended: &CloseReason) {
+        let Some(connection) = self.slots[slot].take() else {
+            return;
+        };
         self.free.push(slot);
         let is_cut = connection.framing.is_partial() || connection.is_unread();
-        let Connection {
-            framing, counts, ..
-        } = connection;
+        let counts = &connection.counts;
         counts.open.set(counts.open.get() - 1);
         match ended {
             CloseReason::LongLine => counts.long_lines.add(1),
             CloseReason::Failed => counts.connection_errors.add(1),
             CloseReason::Idle => counts.connections_idle.add(1),
-            CloseReason::Stopped => {}
-            CloseReason::ClosedByClient => {
-                return Some(UnfinishedLine {
-                    counts: Arc::clone(&counts),
-                    framing,
-                });
-            }
+            CloseReason::Stopped | CloseReason::ClosedByClient => {}
         }
         if matches!(ended, CloseReason::Idle | CloseReason::Stopped) {
             counts.connections_cut.add(u64::from(is_cut));
         }
-        None
-    }
-}
-
-// === impl UnfinishedLine ===
-
-impl UnfinishedLine {
-    fn take(self, ingest: &Ingest, relay: &mut Relay, beat: &dyn Fn()) {
-        let Self { counts, framing } = self;
-        framing.finish(|line| {
-            ingest.hold(beat).take(&counts, line);
-            if counts.protocol == Protocol::Statsd {
-                relay.lines(line);
-            }
-        });
     }
 }
 
@@ -320,6 +288,16 @@ impl Connection {
     /// Whether the kernel has unread bytes of the connection.
     fn is_unread(&self) -> bool {
         matches!(self.stream.peek(&mut [0]), Ok(1..))
+    }
+
+    /// The client has closed the connection, so the text after the last line feed is a line too.
+    fn take_last_line(&mut self, ingest: &Ingest, relay: &mut Relay, beat: &dyn Fn()) {
+        std::mem::take(&mut self.framing).finish(|line| {
+            ingest.hold(beat).take(&self.counts, line);
+            if self.counts.protocol == Protocol::Statsd {
+                relay.lines(line);
+            }
+        });
     }
 
     fn take(
@@ -355,12 +333,9 @@ impl Connection {
 fn is_http(bytes: &[u8]) -> bool {
     let line = bytes.split(|byte| *byte == b'\n').next();
     let line = line.unwrap_or_default().trim_ascii_end();
-    let Some((path, version)) = line
-        .iter()
-        .rposition(|byte| *byte == b' ')
-        .map(|at| line.split_at(at))
-    else {
+    let Some(space) = line.iter().rposition(|byte| *byte == b' ') else {
         return false;
     };
+    let (path, version) = line.split_at(space);
     version.starts_with(b" HTTP/1.") && path.first().is_some_and(u8::is_ascii_uppercase)
 }

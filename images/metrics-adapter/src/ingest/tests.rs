@@ -134,12 +134,16 @@ fn every_transport_feeds_one_registry() {
     let transports: Vec<_> = counters
         .listeners
         .iter()
-        .map(|one| (one.transport.as_str(), one.bytes))
+        .map(|one| (one.transport.as_str(), one.bytes.get()))
         .collect();
     assert_eq!(transports, [("udp", 19), ("unixgram", 8), ("tcp", 29)]);
     let tcp = &counters.listeners[2];
     assert_eq!(
-        (tcp.connections, tcp.open, tcp.connection_errors),
+        (
+            tcp.connections.get(),
+            tcp.open.get(),
+            tcp.connection_errors.get()
+        ),
         (1, 0, 0)
     );
     assert!(!path.exists(), "the socket file is removed at the end");
@@ -196,7 +200,10 @@ fn the_longest_datagram_is_taken_whole() {
     sender().send_to(&datagram, address(&ingest, 0)).unwrap();
     let counters = finish(&ingest);
     assert_eq!(page(&ingest), ["first 6549", "last 1"]);
-    assert_eq!((counters.lines, counters.listeners[0].packets), (6550, 1));
+    assert_eq!(
+        (counters.lines, counters.listeners[0].packets.get()),
+        (6550, 1)
+    );
 }
 
 #[test]
@@ -222,14 +229,15 @@ fn a_unix_datagram_that_is_too_long_loses_its_cut_line_only() {
     assert_eq!(page(&ingest), ["first 6552", "next 1"]);
     assert_eq!(
         (
-            counters.listeners[0].truncated,
-            counters.listeners[0].packets
+            counters.listeners[0].truncated.get(),
+            counters.listeners[0].packets.get()
         ),
         (1, 2)
     );
-    assert_eq!(counters.listeners[0].bytes, 65_535 + 8);
+    assert_eq!(counters.listeners[0].bytes.get(), 65_535 + 8);
     assert_eq!(
-        counters.relays[0].lines, 6553,
+        counters.relays[0].lines.get(),
+        6553,
         "a cut line is not passed on"
     );
 }
@@ -254,11 +262,11 @@ fn received_and_dropped_packets_add_up_to_those_sent() {
     let counters = finish(&ingest);
     let listener = &counters.listeners[0];
     assert!(
-        listener.kernel_drops > 0 && listener.packets > 0,
+        listener.kernel_drops.get() > 0 && listener.packets.get() > 0,
         "{listener:?}"
     );
-    assert_eq!(listener.packets + listener.kernel_drops, sent);
-    assert_eq!(counters.lines, 2 * listener.packets);
+    assert_eq!(listener.packets.get() + listener.kernel_drops.get(), sent);
+    assert_eq!(counters.lines, 2 * listener.packets.get());
 }
 
 #[test]
@@ -278,8 +286,8 @@ fn a_line_without_end_closes_its_connection_and_no_other() {
     assert_eq!(page(&ingest), ["before 1", "good 1"]);
     assert_eq!(
         (
-            counters.listeners[0].long_lines,
-            counters.listeners[0].connections
+            counters.listeners[0].long_lines.get(),
+            counters.listeners[0].connections.get()
         ),
         (1, 2)
     );
@@ -300,7 +308,10 @@ fn connections_past_the_limit_are_closed_and_counted() {
     let counters = finish(&ingest);
     let listener = &counters.listeners[0];
     assert_eq!(
-        (listener.connections, listener.connections_refused),
+        (
+            listener.connections.get(),
+            listener.connections_refused.get()
+        ),
         (8, 12)
     );
     assert_eq!(page(&ingest), ["a 8"]);
@@ -326,13 +337,14 @@ fn lines_are_relayed_unchanged() {
     };
     let ingest = Ingest::bind(config).unwrap();
     let reader = Running::start(&ingest);
-    reader.until(|counters| counters.relays.iter().all(|relay| relay.connected));
+    reader.until(|counters| counters.relays.iter().all(|relay| relay.is_connected()));
     let long = "x".repeat(24);
     let lines = format!("a:1|c\n\nb.c:0.5|ms|@0.1\r\nno line\n{long}\nlast:1|g");
     sender()
         .send_to(lines.as_bytes(), address(&ingest, 0))
         .unwrap();
-    let counters = reader.until(|counters| counters.relays.iter().all(|relay| relay.lines == 4));
+    let counters =
+        reader.until(|counters| counters.relays.iter().all(|relay| relay.lines.get() == 4));
     reader.end();
     let packets = [
         b"a:1|c\nb.c:0.5|ms|@0.1\n".as_slice(),
@@ -350,7 +362,11 @@ fn lines_are_relayed_unchanged() {
     assert_eq!(stream, packets.concat());
     for relay in counters.relays {
         assert_eq!(
-            (relay.packets, relay.long_lines, relay.dropped_lines),
+            (
+                relay.packets.get(),
+                relay.long_lines.get(),
+                relay.dropped_lines.get()
+            ),
             (2, 1, 0),
             "{relay:?}"
         );
@@ -385,13 +401,17 @@ fn a_stalled_relay_target_does_not_block_ingestion() {
         stream.write_all(&lines).unwrap();
         sent += 1000;
         let counters = reader.until(|counters| counters.lines == sent);
-        if counters.relays.iter().all(|relay| relay.dropped_lines > 0) {
+        if counters
+            .relays
+            .iter()
+            .all(|relay| relay.dropped_lines.get() > 0)
+        {
             break counters;
         }
         assert!(sent < 10_000_000, "{counters:?}");
     };
-    assert!(counters.relays[0].connected && counters.relays[0].lines > 0);
-    assert!(!counters.relays[2].connected && counters.relays[2].errors > 0);
+    assert!(counters.relays[0].is_connected() && counters.relays[0].lines.get() > 0);
+    assert!(!counters.relays[2].is_connected() && counters.relays[2].errors.get() > 0);
     reader.end();
 }
 
@@ -408,14 +428,14 @@ fn a_target_that_comes_back_gets_whole_lines() {
     let ingest = Ingest::bind(config).unwrap();
     let reader = Running::start(&ingest);
     let first = listener.accept().unwrap().0;
-    reader.until(|counters| counters.relays[0].connected);
+    reader.until(|counters| counters.relays[0].is_connected());
     drop(first);
-    reader.until(|counters| !counters.relays[0].connected);
+    reader.until(|counters| !counters.relays[0].is_connected());
     sender()
         .send_to(b"while:1|c\nit:1|c\nwas:1|c\naway:1|c", address(&ingest, 0))
         .unwrap();
     let mut second = listener.accept().unwrap().0;
-    reader.until(|counters| counters.relays[0].lines == 4);
+    reader.until(|counters| counters.relays[0].lines.get() == 4);
     reader.end();
     let mut text = String::new();
     second.read_to_string(&mut text).unwrap();
@@ -436,7 +456,8 @@ fn another_mapping_is_used_from_the_next_line_on() {
     }
     reader.until(|counters| counters.lines == 3);
     let mapping = "mappings: [{match: 'a.*', name: mapped, labels: {which: $1}}]";
-    ingest.remap(Mapping::parse("map.yml".as_ref(), mapping).unwrap());
+    let mapping = Mapping::parse("map.yml".as_ref(), mapping).unwrap();
+    ingest.remap(Arc::new(mapping));
     sender().send_to(b"a.b:1|c", to).unwrap();
     reader.until(|counters| counters.lines == 4);
     reader.end();
@@ -492,11 +513,11 @@ fn a_listener_is_shown_as_rejecting_for_five_minutes() {
     sender().send_to(b"c 1", address(&ingest, 1)).unwrap();
 
     let listeners = finish(&ingest).listeners;
-    assert!(listeners[0].is_rejecting && !listeners[1].is_rejecting);
+    assert!(listeners[0].is_rejecting() && !listeners[1].is_rejecting());
     for _ in 0..300 {
         ingest.listeners[0].tick();
     }
-    let listener = ingest.listeners[0].reading();
-    assert!(!listener.is_rejecting);
-    assert_eq!(listener.rejected_lines, 2);
+    let listener = &ingest.listeners[0];
+    assert!(!listener.is_rejecting());
+    assert_eq!(listener.rejected_lines.get(), 2);
 }

@@ -342,65 +342,65 @@ fn listeners(listeners: &[ListenerCounters], all: &mut Families) {
         "metrics_adapter_listener_connections",
         LABELS,
         "Open TCP connections",
-        each(|it| it.open),
+        each(|it| it.open.get()),
     );
     let mut counter = |name, help, read| all.counters(name, LABELS, help, each(read));
     counter(
         "metrics_adapter_listener_packets_total",
         "Datagrams received, or reads from TCP connections",
-        |it| it.packets,
+        |it| it.packets.get(),
     );
     counter(
         "metrics_adapter_listener_bytes_total",
         "Bytes received",
-        |it| it.bytes,
+        |it| it.bytes.get(),
     );
     counter(
         "metrics_adapter_listener_kernel_drops_total",
         "Datagrams dropped by the kernel because the receive buffer was full",
-        |it| it.kernel_drops,
+        |it| it.kernel_drops.get(),
     );
     counter(
         "metrics_adapter_listener_truncated_total",
         "Datagrams truncated to 65535 bytes",
-        |it| it.truncated,
+        |it| it.truncated.get(),
     );
     counter(
         "metrics_adapter_listener_connections_total",
         "TCP connections accepted",
-        |it| it.connections,
+        |it| it.connections.get(),
     );
     counter(
         "metrics_adapter_listener_refused_total",
         "TCP connections refused at the connection limit",
-        |it| it.connections_refused,
+        |it| it.connections_refused.get(),
     );
     counter(
         "metrics_adapter_listener_idle_closed_total",
         "Idle TCP connections evicted for new ones",
-        |it| it.connections_idle,
+        |it| it.connections_idle.get(),
     );
     counter(
         "metrics_adapter_listener_cut_total",
         "TCP connections closed at shutdown with unread data or an incomplete line",
-        |it| it.connections_cut,
+        |it| it.connections_cut.get(),
     );
     counter(
         "metrics_adapter_listener_errors_total",
         "TCP connection and accept errors",
-        |it| it.connection_errors,
+        |it| it.connection_errors.get(),
     );
     counter(
         "metrics_adapter_listener_long_lines_total",
         "TCP connections closed because a line exceeded 4096 bytes",
-        |it| it.long_lines,
+        |it| it.long_lines.get(),
     );
 }
 
 fn relays(relays: &[RelayCounters], all: &mut Families) {
     let connected = relays
         .iter()
-        .map(|relay| ([relay.target.as_str()], relay.connected));
+        .map(|relay| ([relay.target.as_str()], relay.is_connected()));
     all.gauges(
         "metrics_adapter_relay_connected",
         &["target"],
@@ -416,31 +416,31 @@ fn relays(relays: &[RelayCounters], all: &mut Families) {
     counter(
         "metrics_adapter_relay_packets_total",
         "Packets sent to this relay target",
-        |it| it.packets,
+        |it| it.packets.get(),
     );
     counter(
         "metrics_adapter_relay_bytes_total",
         "Bytes sent to this relay target",
-        |it| it.bytes,
+        |it| it.bytes.get(),
     );
     counter(
         "metrics_adapter_relay_lines_total",
         "Statsd lines sent to this relay target",
-        |it| it.lines,
+        |it| it.lines.get(),
     );
     counter(
         "metrics_adapter_relay_long_lines_total",
         "Statsd lines too long to relay in one packet",
-        |it| it.long_lines,
+        |it| it.long_lines.get(),
     );
     counter(
         "metrics_adapter_relay_dropped_lines_total",
         "Statsd lines dropped because this relay target was down or slow",
-        |it| it.dropped_lines,
+        |it| it.dropped_lines.get(),
     );
     counter(
         "metrics_adapter_relay_errors_total",
         "DNS, connection and send errors for this relay target",
-        |it| it.errors,
+        |it| it.errors.get(),
     );
 }

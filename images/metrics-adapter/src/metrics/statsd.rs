@@ -29,32 +29,32 @@ pub(super) fn read(
     all.counter(
         "statsd_exporter_udp_packets_total",
         "Statsd UDP packets received",
-        sum(Transport::Udp, |it| it.packets),
+        sum(Transport::Udp, |it| it.packets.get()),
     );
     all.counter(
         "statsd_exporter_udp_packet_drops_total",
         "UDP packets dropped by the kernel because the receive buffer was full",
-        sum(Transport::Udp, |it| it.kernel_drops),
+        sum(Transport::Udp, |it| it.kernel_drops.get()),
     );
     all.counter(
         "statsd_exporter_tcp_connections_total",
         "Statsd TCP connections accepted",
-        sum(Transport::Tcp, |it| it.connections),
+        sum(Transport::Tcp, |it| it.connections.get()),
     );
     all.counter(
         "statsd_exporter_tcp_connection_errors_total",
         "Statsd TCP connection and accept errors",
-        sum(Transport::Tcp, |it| it.connection_errors),
+        sum(Transport::Tcp, |it| it.connection_errors.get()),
     );
     all.counter(
         "statsd_exporter_tcp_too_long_lines_total",
         "TCP connections closed because a line exceeded 4096 bytes",
-        sum(Transport::Tcp, |it| it.long_lines),
+        sum(Transport::Tcp, |it| it.long_lines.get()),
     );
     all.counter(
         "statsd_exporter_unixgram_packets_total",
         "Statsd packets received on the Unix socket",
-        sum(Transport::Unixgram, |it| it.packets),
+        sum(Transport::Unixgram, |it| it.packets.get()),
     );
     all.counters(
         "statsd_exporter_config_reloads_total",
@@ -176,16 +176,16 @@ fn relays(relays: &[RelayCounters], all: &mut Families) {
     counter(
         "statsd_exporter_relay_packets_total",
         "Packets sent to this relay target",
-        |it| it.packets,
+        |it| it.packets.get(),
     );
     counter(
         "statsd_exporter_relay_long_lines_total",
         "Statsd lines too long to relay in one packet",
-        |it| it.long_lines,
+        |it| it.long_lines.get(),
     );
     counter(
         "statsd_exporter_relay_lines_relayed_total",
         "Statsd lines sent to this relay target",
-        |it| it.lines,
+        |it| it.lines.get(),
     );
 }

@@ -7,7 +7,7 @@ use management::lock;
 use tokio::sync::Semaphore;
 
 use super::{Deadlines, InputContext, Pulled, Snapshot};
-use crate::config::{AllowedTarget, ModuleConfig, PullLimits, PulledConfig};
+use crate::config::{AllowedTarget, ModuleConfig, PullLimits, PulledConfig, size};
 
 /// Modules, allowed targets, and the sessions that are kept.
 #[derive(Debug)]
@@ -15,17 +15,10 @@ pub struct Probes {
     modules: Vec<ModuleConfig>,
     targets: Vec<AllowedTarget>,
     limits: PullLimits,
-    /// In the order of their last use.
-    sessions: Mutex<Vec<Session>>,
+    /// In the order of their last use. Each is named `module@target`, which is unique because a target has no `@`.
+    sessions: Mutex<Vec<Arc<Pulled>>>,
     /// One permit per running scrape. A scrape keeps its permit even if the client disconnects.
     scrapes: Arc<Semaphore>,
-}
-
-#[derive(Debug)]
-struct Session {
-    module: String,
-    target: String,
-    pulled: Arc<Pulled>,
 }
 
 /// Why a request to scrape a target is refused.
@@ -58,7 +51,7 @@ impl Probes {
         targets: Vec<AllowedTarget>,
         limits: PullLimits,
     ) -> Self {
-        let scrapes = Arc::new(Semaphore::new(limits.scrapes_max));
+        let scrapes = Arc::new(Semaphore::new(size(limits.target_scrapes_max)));
         Self {
             modules,
             targets,
@@ -73,11 +66,8 @@ impl Probes {
     #[must_use]
     pub fn with(&self, modules: Vec<ModuleConfig>, targets: Vec<AllowedTarget>) -> Self {
         Self {
-            modules,
-            targets,
-            limits: self.limits,
-            sessions: Mutex::default(),
             scrapes: Arc::clone(&self.scrapes),
+            ..Self::new(modules, targets, self.limits)
         }
     }
 
@@ -106,11 +96,7 @@ impl Probes {
     /// Sessions kept.
     #[must_use]
     pub fn sessions(&self) -> Vec<Arc<Pulled>> {
-        let sessions = lock(&self.sessions);
-        sessions
-            .iter()
-            .map(|session| Arc::clone(&session.pulled))
-            .collect()
+        lock(&self.sessions).clone()
     }
 
     /// Scrapes a target with the named module, or else the first one.
@@ -149,26 +135,20 @@ impl Probes {
         host: &str,
         port: u16,
     ) -> Result<Arc<Pulled>, ProbeError> {
-        let target = target.to_ascii_lowercase();
+        let name = format!("{}@{}", module.name, target.to_ascii_lowercase());
         let mut sessions = lock(&self.sessions);
-        let known = sessions
-            .iter()
-            .position(|it| it.module == module.name && it.target == target);
-        if let Some(index) = known {
-            let session = sessions.remove(index);
-            let pulled = Arc::clone(&session.pulled);
-            sessions.push(session);
+        if let Some(index) = sessions.iter().position(|session| session.name() == name) {
+            let pulled = sessions.remove(index);
+            sessions.push(Arc::clone(&pulled));
             return Ok(pulled);
         }
-        let full = sessions.len() >= self.limits.sessions_max;
-        let idle = sessions
-            .iter()
-            .position(|session| !session.pulled.is_running());
+        let full = sessions.len() >= size(self.limits.target_sessions_max);
+        let idle = sessions.iter().position(|session| !session.is_running());
         if self.scrapes.available_permits() == 0 || full && idle.is_none() {
             return Err(ProbeError::Busy);
         }
         let config = PulledConfig {
-            name: format!("{}@{target}", module.name),
+            name,
             labels: Vec::new(),
             kind: module.kind.at(host, port),
             timeout: None,
@@ -186,12 +166,7 @@ impl Probes {
         if let Some(index) = idle.filter(|_| full) {
             sessions.remove(index);
         }
-        let module = module.name.clone();
-        sessions.push(Session {
-            module,
-            target,
-            pulled: Arc::clone(&pulled),
-        });
+        sessions.push(Arc::clone(&pulled));
         Ok(pulled)
     }
 }

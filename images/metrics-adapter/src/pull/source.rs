@@ -9,7 +9,7 @@ use jmx_rules::JmxConfig;
 use management::lock;
 
 use crate::collector::Collector;
-use crate::config::{PullLimits, PulledConfig, PulledKind};
+use crate::config::{PullLimits, PulledConfig, PulledKind, size};
 use crate::jolokia::Jolokia;
 use crate::json::Json;
 use crate::scrape::{Failure, Scraped, blocking};
@@ -21,16 +21,22 @@ const NO_TIME_LIMIT: Duration = Duration::from_hours(24 * 365);
 #[derive(Debug)]
 pub(super) struct Attached {
     process: Selector,
-    rules: JmxConfig,
+    rules: Arc<JmxConfig>,
     collector: Option<Collector>,
     backoff: SignalBackoff,
+}
+
+/// A JVM that is read over JMX.
+#[derive(Debug)]
+pub(super) enum Jvm {
+    Remote(Collector),
+    Attached(Attached),
 }
 
 /// The client of a pull input.
 #[derive(Debug)]
 pub(super) enum Source {
-    Jmx(Arc<Mutex<Collector>>),
-    Attach(Arc<Mutex<Attached>>),
+    Jmx(Arc<Mutex<Jvm>>),
     Jolokia(Arc<Jolokia>),
     Json(Arc<Json>),
 }
@@ -39,26 +45,25 @@ pub(super) enum Source {
 
 impl Source {
     pub(super) fn new(config: &PulledConfig, limits: &PullLimits) -> anyhow::Result<Self> {
+        let body_bytes_max = size(limits.body_bytes_max);
         Ok(match &config.kind {
             PulledKind::Jmx { target, rules } => {
                 let collector = Collector::new(target.clone(), rules.as_ref().clone());
-                Self::Jmx(Arc::new(Mutex::new(collector)))
+                Self::Jmx(Arc::new(Mutex::new(Jvm::Remote(collector))))
             }
             PulledKind::Attach { process, rules } => {
                 let attached = Attached {
                     process: process.clone(),
-                    rules: rules.as_ref().clone(),
+                    rules: Arc::clone(rules),
                     collector: None,
                     backoff: SignalBackoff::default(),
                 };
-                Self::Attach(Arc::new(Mutex::new(attached)))
+                Self::Jmx(Arc::new(Mutex::new(Jvm::Attached(attached))))
             }
-            PulledKind::Jolokia { remote, rules } => Self::Jolokia(Arc::new(Jolokia::new(
-                remote,
-                rules,
-                limits.body_bytes_max,
-            )?)),
-            PulledKind::Json(json) => Self::Json(Arc::new(Json::new(json, limits.body_bytes_max)?)),
+            PulledKind::Jolokia { remote, rules } => {
+                Self::Jolokia(Arc::new(Jolokia::new(remote, rules, body_bytes_max)?))
+            }
+            PulledKind::Json(json) => Self::Json(Arc::new(Json::new(json, body_bytes_max)?)),
         })
     }
 
@@ -70,13 +75,9 @@ impl Source {
     /// Waits for the result as long as the connection lives. `end` only limits attaching to a JVM.
     pub(super) async fn scrape(&self, end: Instant) -> Result<Scraped, Failure> {
         match self {
-            Self::Jmx(collector) => {
-                let collector = Arc::clone(collector);
-                blocking(move || read(&mut lock(&collector))).await?
-            }
-            Self::Attach(attached) => {
-                let attached = Arc::clone(attached);
-                blocking(move || lock(&attached).scrape(end)).await?
+            Self::Jmx(jvm) => {
+                let jvm = Arc::clone(jvm);
+                blocking(move || lock(&jvm).scrape(end)).await?
             }
             Self::Jolokia(jolokia) => jolokia.scrape().await,
             Self::Json(json) => json.scrape().await,
@@ -86,53 +87,33 @@ impl Source {
     /// A running scrape keeps the connection alive by itself, and a heartbeat that broke off shows with the next
     /// scrape.
     pub(super) async fn heartbeat(&self, end: Instant) {
-        let beat: Box<dyn FnOnce() + Send> = match self {
-            Self::Jmx(collector) => {
-                let collector = Arc::clone(collector);
-                Box::new(move || {
-                    if let Ok(mut collector) = collector.try_lock() {
-                        collector.heartbeat(end);
-                    }
-                })
-            }
-            Self::Attach(attached) => {
-                let attached = Arc::clone(attached);
-                Box::new(move || {
-                    if let Ok(mut attached) = attached.try_lock()
-                        && let Some(collector) = &mut attached.collector
-                    {
-                        collector.heartbeat(end);
-                    }
-                })
-            }
-            Self::Jolokia(_) | Self::Json(_) => return,
-        };
-        let _ = tokio::task::spawn_blocking(beat).await;
+        if let Some(beat) = self.when_idle(move |collector| collector.heartbeat(end)) {
+            let _ = tokio::task::spawn_blocking(beat).await;
+        }
     }
 
     /// Returns a function that closes the connection, unless a scrape is using it.
     pub(super) fn closer(&self) -> Option<Box<dyn FnOnce() + Send>> {
-        match self {
-            Self::Jmx(collector) => {
-                let collector = Arc::clone(collector);
-                Some(Box::new(move || {
-                    if let Ok(mut collector) = collector.try_lock() {
-                        collector.close();
-                    }
-                }))
+        self.when_idle(Collector::close)
+    }
+
+    /// Returns a function that applies `action` to the collector, unless a scrape is using it. Inputs that are read
+    /// over HTTP have no collector.
+    fn when_idle(
+        &self,
+        action: impl FnOnce(&mut Collector) + Send + 'static,
+    ) -> Option<Box<dyn FnOnce() + Send>> {
+        let Self::Jmx(jvm) = self else {
+            return None;
+        };
+        let jvm = Arc::clone(jvm);
+        Some(Box::new(move || {
+            if let Ok(mut jvm) = jvm.try_lock()
+                && let Some(collector) = jvm.collector()
+            {
+                action(collector);
             }
-            Self::Attach(attached) => {
-                let attached = Arc::clone(attached);
-                Some(Box::new(move || {
-                    if let Ok(mut attached) = attached.try_lock()
-                        && let Some(mut collector) = attached.collector.take()
-                    {
-                        collector.close();
-                    }
-                }))
-            }
-            Self::Jolokia(_) | Self::Json(_) => None,
-        }
+        }))
     }
 }
 
@@ -160,6 +141,24 @@ fn read(collector: &mut Collector) -> Result<Scraped, Failure> {
     })
 }
 
+// === impl Jvm ===
+
+impl Jvm {
+    fn scrape(&mut self, end: Instant) -> Result<Scraped, Failure> {
+        match self {
+            Self::Remote(collector) => read(collector),
+            Self::Attached(attached) => attached.scrape(end),
+        }
+    }
+
+    fn collector(&mut self) -> Option<&mut Collector> {
+        match self {
+            Self::Remote(collector) => Some(collector),
+            Self::Attached(attached) => attached.collector.as_mut(),
+        }
+    }
+}
+
 // === impl Attached ===
 
 impl Attached {
@@ -183,6 +182,6 @@ impl Attached {
                 "the JVM gave an address for its management agent that cannot be used: {error}"
             ))
         })?;
-        Ok(Collector::new(target, self.rules.clone()).with_pid(found.pid))
+        Ok(Collector::new(target, self.rules.as_ref().clone()).with_pid(found.pid))
     }
 }

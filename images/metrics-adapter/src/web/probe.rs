@@ -28,19 +28,15 @@ pub(super) async fn respond(
     let target = parameter("target").unwrap_or_default();
     let snapshot = match live.probes.probe(target, module, deadlines).await {
         Ok(snapshot) => snapshot,
-        Err(ProbeError::Busy) => {
-            return response::busy(
-                app,
-                "too many targets are being scraped at the same time; try again\n",
-            );
-        }
         Err(error) => {
+            let text = format!("{error}\n");
             let status = match error {
+                ProbeError::Busy => return response::busy(app, text),
                 ProbeError::Forbidden => StatusCode::FORBIDDEN,
                 ProbeError::Client(_) => StatusCode::INTERNAL_SERVER_ERROR,
                 _ => StatusCode::BAD_REQUEST,
             };
-            return (status, format!("{error}\n")).into_response();
+            return (status, text).into_response();
         }
     };
     let good = snapshot.error.is_none();

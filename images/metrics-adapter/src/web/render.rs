@@ -3,7 +3,7 @@
 //! A response is written in slices with other tasks in between, so that a large one delays neither new lines nor a
 //! heartbeat.
 
-use std::borrow::{Borrow, Cow};
+use std::borrow::Borrow;
 use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -151,27 +151,21 @@ async fn pulled(live: &Live, deadlines: Deadlines) -> Vec<Snapshot> {
         .collect()
 }
 
-/// Joins the families of all results, and counts conflicts between them.
-fn joined<'a>(counters: &Counters, snapshots: &'a [Snapshot]) -> Vec<Cow<'a, Family>> {
-    if snapshots.is_empty() {
-        return Vec::new();
-    }
-    let (families, conflicts) = merge(snapshots);
+/// Merges and writes pulled metrics. Conflicts between inputs are counted. So are series that are left out, mostly
+/// because another metric has their name, and each such name is logged once.
+pub(super) async fn pulled_families(app: &AppState, page: &mut Page, snapshots: &[Snapshot]) {
+    let counters = &app.counters;
+    let (merged, conflicts) = merge(snapshots);
     counters
         .family_conflicts
         .fetch_add(conflicts.families, Ordering::Relaxed);
     counters
         .series_dropped
         .fetch_add(conflicts.series, Ordering::Relaxed);
-    families
-}
 
-/// Writes pulled metrics. Series that are left out, mostly because another metric has their name, are counted, and each
-/// name is logged once.
-pub(super) async fn pulled_families(app: &AppState, page: &mut Page, snapshots: &[Snapshot]) {
     let before = page.left_out();
-    let refused = families(page, &joined(&app.counters, snapshots)).await;
-    app.counters
+    let refused = families(page, &merged).await;
+    counters
         .pulled_left_out
         .fetch_add(page.left_out() - before, Ordering::Relaxed);
     for name in refused {

@@ -28,31 +28,18 @@ pub(super) fn response(
         Some(slot) => Body::from(app.sending.send(body, slot.clone())),
         None => Body::from(body),
     };
-    let mut response = Response::new(body);
-    let headers = response.headers_mut();
-    headers.insert(
-        header::CONTENT_TYPE,
-        header::HeaderValue::from_static(encoding.format.content_type()),
-    );
-    headers.insert(
-        header::VARY,
-        header::HeaderValue::from_static("Accept, Accept-Encoding"),
-    );
-    if encoding.gzip {
-        headers.insert(
-            header::CONTENT_ENCODING,
-            header::HeaderValue::from_static("gzip"),
-        );
-    }
-    response
+    let headers = [
+        (header::CONTENT_TYPE, encoding.format.content_type()),
+        (header::VARY, "Accept, Accept-Encoding"),
+    ];
+    let gzip = encoding
+        .gzip
+        .then_some([(header::CONTENT_ENCODING, "gzip")]);
+    (headers, gzip, body).into_response()
 }
 
-pub(super) fn busy(app: &AppState, text: &'static str) -> Response {
+pub(super) fn busy(app: &AppState, text: impl IntoResponse) -> Response {
     Counters::count(&app.counters.busy);
-    (
-        StatusCode::SERVICE_UNAVAILABLE,
-        [(header::RETRY_AFTER, "1")],
-        text,
-    )
-        .into_response()
+    let retry = [(header::RETRY_AFTER, "1")];
+    (StatusCode::SERVICE_UNAVAILABLE, retry, text).into_response()
 }

@@ -37,12 +37,8 @@ pub(super) async fn respond(app: &AppState, request: &Parts) -> Response {
         Verdict::Refused => {
             Counters::count(&app.counters.unauthorized);
             let challenge = [(header::WWW_AUTHENTICATE, "Basic realm=\"/\"")];
-            return (
-                StatusCode::UNAUTHORIZED,
-                challenge,
-                "a valid user name and password are required\n",
-            )
-                .into_response();
+            let message = "a valid user name and password are required\n";
+            return (StatusCode::UNAUTHORIZED, challenge, message).into_response();
         }
         Verdict::Busy => {
             return busy(
@@ -67,24 +63,20 @@ pub(super) async fn respond(app: &AppState, request: &Parts) -> Response {
                 Err(refusal) => refusal.into_response(),
             }
         }
-        "/-/reload" | "/-/quit" if live.web.lifecycle => (
-            StatusCode::METHOD_NOT_ALLOWED,
-            [(header::ALLOW, "PUT, POST")],
-        )
-            .into_response(),
+        "/-/reload" | "/-/quit" if live.web.lifecycle => method_not_allowed("PUT, POST"),
         "/probe" if live.probes.is_enabled() && reading => {
             let deadlines = deadlines(&app.limits, &request.headers);
             let encoding = render::Encoding::of(&request.headers);
             probe::respond(app, &live, request, deadlines, encoding).await
         }
         "/" if reading => landing(app, &live).into_response(),
-        _ if path == live.web.metrics_path => (
-            StatusCode::METHOD_NOT_ALLOWED,
-            [(header::ALLOW, "GET, HEAD")],
-        )
-            .into_response(),
+        _ if path == live.web.metrics_path => method_not_allowed("GET, HEAD"),
         _ => (StatusCode::NOT_FOUND, "not found\n").into_response(),
     }
+}
+
+fn method_not_allowed(allowed: &'static str) -> Response {
+    (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, allowed)]).into_response()
 }
 
 async fn metrics(app: &AppState, live: &Live, request: &Parts) -> Response {
@@ -106,12 +98,15 @@ fn deadlines(limits: &PullLimits, headers: &HeaderMap) -> Deadlines {
         .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
     let wait = match timeout {
         // If the timeout is shorter than the margin, inputs get half of it.
-        Some(timeout) => timeout.saturating_sub(limits.margin).max(timeout / 2),
-        None => limits.timeout,
+        Some(timeout) => timeout
+            .saturating_sub(limits.scrape_margin)
+            .max(timeout / 2),
+        None => limits.scrape_timeout,
     };
+    let wait_max = limits.scrape_timeout_max.max(limits.scrape_timeout);
     Deadlines {
         now,
-        expires_at: now + wait.min(limits.timeout_max),
+        expires_at: now + wait.min(wait_max),
         has_scraper_timeout: timeout.is_some(),
     }
 }

@@ -249,18 +249,12 @@ impl Page {
 
     /// Writes a whole family of plain numbers.
     pub fn family(&mut self, family: &Family) {
-        let Family {
-            name,
-            help,
-            kind,
-            samples,
-        } = family;
         self.begin(&Header {
-            name,
-            help,
-            kind: *kind,
+            name: &family.name,
+            help: &family.help,
+            kind: family.kind,
         });
-        for (labels, value) in samples {
+        for (labels, value) in &family.samples {
             self.sample(labels.as_str(), &Value::Number(*value));
         }
         self.end();

@@ -23,10 +23,8 @@ impl Names {
             self.text.push_str(suffix);
             let name = &self.text[at..];
             let hash = self.hasher.hash_one(name);
-            free &= self
-                .spans
-                .find(hash, |span| self.name(*span) == name)
-                .is_none();
+            let is_same = |&span: &(u32, u32)| slice(&self.text, span) == name;
+            free &= self.spans.find(hash, is_same).is_none();
         }
         if !free {
             self.text.truncate(start);
@@ -36,19 +34,13 @@ impl Names {
         for suffix in suffixes {
             let span = (at as u32, (stem.len() + suffix.len()) as u32);
             at += stem.len() + suffix.len();
-            let Self {
-                text,
-                spans,
-                hasher,
-            } = self;
-            let hash =
-                |&(at, len): &(u32, u32)| hasher.hash_one(&text[at as usize..][..len as usize]);
-            spans.insert_unique(hash(&span), span, hash);
+            let hash = |&span: &(u32, u32)| self.hasher.hash_one(slice(&self.text, span));
+            self.spans.insert_unique(hash(&span), span, hash);
         }
         true
     }
+}
 
-    fn name(&self, (at, len): (u32, u32)) -> &str {
-        &self.text[at as usize..][..len as usize]
-    }
+fn slice(text: &str, (at, len): (u32, u32)) -> &str {
+    &text[at as usize..][..len as usize]
 }

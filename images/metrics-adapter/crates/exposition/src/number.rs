@@ -122,12 +122,8 @@ fn push_other(out: &mut Vec<u8>, value: f64) {
 }
 
 fn trim_end(digits: &[u8]) -> &[u8] {
-    let zeros = digits
-        .iter()
-        .rev()
-        .take_while(|digit| **digit == b'0')
-        .count();
-    &digits[..digits.len() - zeros]
+    let last = digits.iter().rposition(|digit| *digit != b'0');
+    &digits[..last.map_or(0, |last| last + 1)]
 }
 
 /// `point` is the number of digits before the decimal point.

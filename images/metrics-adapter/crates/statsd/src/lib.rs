@@ -54,8 +54,8 @@ use mapping::SignedGauges;
 use samples::Reader;
 use tags::TagReader;
 
-/// Which tag dialects are read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Which tag dialects are read. The default has none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Dialects {
     /// `|#k:v,…` after the value.
     pub dogstatsd: bool,

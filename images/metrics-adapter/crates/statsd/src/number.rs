@@ -18,11 +18,7 @@ pub fn number(text: &[u8]) -> Option<f64> {
 /// rounds as it must.
 #[inline]
 fn short(text: &[u8]) -> Option<f64> {
-    let (negative, digits) = match text {
-        [b'-', digits @ ..] => (true, digits),
-        [b'+', digits @ ..] => (false, digits),
-        digits => (false, digits),
-    };
+    let (negative, digits) = split_sign(text);
     if digits.is_empty() || digits.len() > 16 {
         return None;
     }
@@ -47,6 +43,16 @@ fn short(text: &[u8]) -> Option<f64> {
     Some(if negative { -value } else { value })
 }
 
+/// Returns whether a number is negative, and its text after the sign.
+#[inline(always)]
+fn split_sign(text: &[u8]) -> (bool, &[u8]) {
+    match text {
+        [b'-', digits @ ..] => (true, digits),
+        [b'+', digits @ ..] => (false, digits),
+        digits => (false, digits),
+    }
+}
+
 #[cold]
 fn long(text: &[u8]) -> Option<f64> {
     let text = std::str::from_utf8(text).ok()?;
@@ -55,12 +61,9 @@ fn long(text: &[u8]) -> Option<f64> {
         b'+' => (false, &text[1..]),
         _ => (false, text),
     };
+    let signed = |value: f64| if negative { -value } else { value };
     if unsigned.eq_ignore_ascii_case("inf") || unsigned.eq_ignore_ascii_case("infinity") {
-        return Some(if negative {
-            f64::NEG_INFINITY
-        } else {
-            f64::INFINITY
-        });
+        return Some(signed(f64::INFINITY));
     }
     // Unlike an infinity it has no sign.
     if text.eq_ignore_ascii_case("nan") {
@@ -87,7 +90,7 @@ fn long(text: &[u8]) -> Option<f64> {
             .ok()
             .filter(|value: &f64| value.is_finite())?
     };
-    Some(if negative { -value } else { value })
+    Some(signed(value))
 }
 
 /// The prefix `0x` counts as a digit.
@@ -122,26 +125,18 @@ fn hexadecimal(text: &[u8]) -> Option<f64> {
         some = true;
         if mantissa >> 60 == 0 {
             mantissa = mantissa << 4 | digit;
-            shift = if point {
-                shift.saturating_sub(4)
-            } else {
-                shift
-            };
+            if point {
+                shift = shift.saturating_sub(4);
+            }
         } else {
             // Below the last bit that counts; that there is something decides ties.
             mantissa |= u64::from(digit != 0);
-            shift = if point {
-                shift
-            } else {
-                shift.saturating_add(4)
-            };
+            if !point {
+                shift = shift.saturating_add(4);
+            }
         }
     }
-    let (negative, exponent) = match exponent {
-        [b'-', digits @ ..] => (true, digits),
-        [b'+', digits @ ..] => (false, digits),
-        digits => (false, digits),
-    };
+    let (negative, exponent) = split_sign(exponent);
     if !some || exponent.is_empty() || !exponent.iter().all(u8::is_ascii_digit) {
         return None;
     }
@@ -151,10 +146,8 @@ fn hexadecimal(text: &[u8]) -> Option<f64> {
             .saturating_add(i32::from(digit - b'0'))
             .min(1 << 24)
     });
-    binary(
-        mantissa,
-        shift.saturating_add(if negative { -power } else { power }),
-    )
+    let power = if negative { -power } else { power };
+    binary(mantissa, shift.saturating_add(power))
 }
 
 /// `mantissa * 2^power`, rounded to even; `None` when it is too large.

@@ -30,6 +30,7 @@ mod page;
 mod quantiles;
 mod render;
 mod saved;
+mod saved_format;
 mod spec;
 mod summary;
 
@@ -45,9 +46,10 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 
 use cell::Cell;
 use families::{Families, Family};
-pub use gauge_sum::{GaugeChange, SavedPart};
+pub use gauge_sum::GaugeChange;
 pub use page::Cursor;
-pub use saved::{CopyCursor, NativeBuckets, SavedSeries, SavedValue};
+pub use saved::CopyCursor;
+pub use saved_format::SavedSeries;
 pub use spec::{
     Counters, HistogramOptions, Limits, Overflow, Refused, Shape, Spec, SummaryOptions,
 };
@@ -65,7 +67,7 @@ pub struct SeriesId {
 }
 
 /// All pushed series.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Registry {
     limits: Limits,
     slots: Vec<Slot>,
@@ -132,27 +134,7 @@ impl Registry {
     pub fn new(limits: Limits) -> Self {
         Self {
             limits,
-            slots: Vec::new(),
-            free: Vec::new(),
-            series: HashTable::new(),
-            hasher: DefaultHashBuilder::default(),
-            member_hasher: RandomState::new(),
-            families: Families::default(),
-            due: BTreeSet::new(),
-            has_ttl: false,
-            has_restored: false,
-            serial: 0,
-            has_wall_time: false,
-            restored: 0,
-            remapped: 0,
-            help: Arc::default(),
-            label_bytes: 0,
-            cell_bytes: 0,
-            reserved_bytes: 0,
-            name_bytes: 0,
-            full: false,
-            counters: Counters::default(),
-            text: String::new(),
+            ..Self::default()
         }
     }
 
@@ -341,11 +323,8 @@ const SLOT_OVERHEAD: usize = 16;
 /// Whole seconds, rounded up, so that nothing is forgotten early.
 #[must_use]
 pub fn whole_seconds(ttl: Duration) -> u32 {
-    u32::try_from(
-        ttl.as_secs()
-            .saturating_add(u64::from(ttl.subsec_nanos() > 0)),
-    )
-    .unwrap_or(u32::MAX)
+    let started_second = u64::from(ttl.subsec_nanos() > 0);
+    u32::try_from(ttl.as_secs().saturating_add(started_second)).unwrap_or(u32::MAX)
 }
 
 /// Rounds a weight down to whole observations, as all formats require, and carries the remainder to

@@ -33,24 +33,12 @@ impl<'a> AttributeIndex<'a> {
     /// The place of a name that has not been found before.
     pub(super) fn find(&mut self, name: &str) -> Option<usize> {
         let wanted = self.wanted;
-        let ahead = wanted
-            .get(self.from..)
-            .unwrap_or_default()
-            .iter()
-            .take(AHEAD_MAX);
-        let place = match ahead.into_iter().position(|wanted| wanted == name) {
+        let mut ahead = wanted[self.from..].iter().take(AHEAD_MAX);
+        let place = match ahead.position(|wanted| wanted == name) {
             Some(ahead) => self.from + ahead,
             None => {
-                let pairs = || {
-                    wanted
-                        .iter()
-                        .enumerate()
-                        .map(|(at, name)| (name.as_str(), at))
-                };
-                *self
-                    .map
-                    .get_or_insert_with(|| pairs().collect())
-                    .get(name)?
+                let places = || wanted.iter().map(String::as_str).zip(0..).collect();
+                *self.map.get_or_insert_with(places).get(name)?
             }
         };
         self.from = place + 1;

@@ -10,8 +10,8 @@ use mio::net::{TcpStream, UdpSocket, UnixDatagram};
 use mio::{Interest, Registry, Token};
 use retry_policy::{Backoff, RetryPolicy};
 
-use super::Counts;
 use super::address::{Address, Lookup, Resolver};
+use crate::ingest::counters::RelayCounters;
 use crate::ingest::failures::RecentFailures;
 
 #[cfg(test)]
@@ -32,7 +32,7 @@ const RETRY: RetryPolicy = RetryPolicy {
 pub(super) struct Link {
     address: Address,
     token: Token,
-    counts: Arc<Counts>,
+    counts: Arc<RelayCounters>,
     state: State,
     /// Ticks before the next attempt.
     wait_ticks: u64,
@@ -70,7 +70,7 @@ struct Waiting {
 // === impl Link ===
 
 impl Link {
-    pub(super) fn new(address: Address, token: Token, counts: Arc<Counts>) -> Self {
+    pub(super) fn new(address: Address, token: Token, counts: Arc<RelayCounters>) -> Self {
         Self {
             address,
             token,
@@ -87,7 +87,7 @@ impl Link {
         }
     }
 
-    pub(super) fn counts(&self) -> &Arc<Counts> {
+    pub(super) fn counts(&self) -> &Arc<RelayCounters> {
         &self.counts
     }
 

@@ -73,7 +73,7 @@ fn every_datagram_that_the_kernel_drops_is_counted() {
     }
     read_kernel_drops([&*listener.counts]);
     assert!(arrived > 0 && arrived < 500, "{arrived}");
-    assert_eq!(listener.counts.kernel_drops(), 500 - arrived);
+    assert_eq!(listener.counts.kernel_drops.get(), 500 - arrived);
 }
 
 #[test]

@@ -51,11 +51,11 @@ impl Fixture {
 
     /// Connections closed for being idle, refused, and cut.
     fn closed(&self) -> [u64; 3] {
-        let reading = self.streams.listeners[0].counts.reading();
+        let reading = &self.streams.listeners[0].counts;
         [
-            reading.connections_idle,
-            reading.connections_refused,
-            reading.connections_cut,
+            reading.connections_idle.get(),
+            reading.connections_refused.get(),
+            reading.connections_cut.get(),
         ]
     }
 }

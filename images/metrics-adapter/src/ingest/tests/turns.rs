@@ -86,7 +86,7 @@ fn a_busy_connection_loses_nothing_at_the_end() {
     stream.borrow_mut().write_all(&lines).unwrap();
     let beat = || {
         // The connection has been read once and waits for its next turn.
-        if ingest.counters().listeners[0].packets > 0 && !ingest.is_stopping() {
+        if ingest.counters().listeners[0].packets.get() > 0 && !ingest.is_stopping() {
             stream.borrow_mut().write_all(&lines).unwrap();
             ingest.stop();
         }
@@ -94,7 +94,10 @@ fn a_busy_connection_loses_nothing_at_the_end() {
     ingest.run(beat).unwrap();
     assert_eq!(page(&ingest), ["a 8000"]);
     let listener = &ingest.counters().listeners[0];
-    assert_eq!((listener.connections_cut, listener.open), (0, 0));
+    assert_eq!(
+        (listener.connections_cut.get(), listener.open.get()),
+        (0, 0)
+    );
 }
 
 #[test]
@@ -114,7 +117,10 @@ fn an_incomplete_line_is_discarded_at_shutdown() {
     assert_eq!(page(&ingest), ["last 2", "whole 1"]);
     let listener = &counters.listeners[0];
     assert_eq!(
-        (listener.connections_cut, listener.connection_errors),
+        (
+            listener.connections_cut.get(),
+            listener.connection_errors.get()
+        ),
         (1, 0)
     );
 }
@@ -148,12 +154,12 @@ fn busy_streams_hold_up_no_datagram() {
         let [udp, tcp] = &counters.listeners[..] else {
             panic!("{counters:?}")
         };
-        if udp.packets < 150 {
-            before.set(tcp.bytes);
+        if udp.packets.get() < 150 {
+            before.set(tcp.bytes.get());
         }
         most.set(
             most.get()
-                .max(tcp.bytes - previous_total.replace(tcp.bytes)),
+                .max(tcp.bytes.get() - previous_total.replace(tcp.bytes.get())),
         );
     };
     ingest.stop();

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use exposition::labels::is_name;
 use settings::yaml::Node;
 use settings::{ConfigError, Field};
 
@@ -9,25 +10,25 @@ use super::glob::{Glob, Globs};
 use super::lint::Warning;
 use super::template::Template;
 use super::{Mapping, MatchType, Matcher, Observer, Rule, Settings, lint, pattern};
-use crate::tags::tag_name;
 
 mod keys;
 mod numbers;
 mod options;
 
-use keys::{DefaultsKeys, DropLabels, FileKeys, NonAsciiNamesWord, RuleKeys, SignedGaugesWord};
+use keys::{DefaultsKeys, FileKeys, RuleKeys};
 use options::{Options, ttl};
 
 /// With a file, histograms have native buckets too, unless it says otherwise.
 const NATIVE_BUCKET_FACTOR: f64 = 1.1;
 
 /// Settings that rules inherit.
+#[derive(Default)]
 struct Defaults {
     settings: Settings,
     /// `None` when the file does not say: options of either kind are then allowed in a rule.
     observer: Option<Observer>,
     match_type: MatchType,
-    ordered: bool,
+    is_unordered: bool,
 }
 
 /// Reads, checks and compiles a file.
@@ -36,19 +37,14 @@ pub(super) fn parse(file: &Path, text: &str) -> Result<Mapping, ConfigError> {
     let top = Field::top(file, &root);
     let keys: FileKeys = top.deserialize()?;
     let mut warnings = Vec::new();
-    let mut defaults = Defaults {
-        settings: Settings::default(),
-        observer: None,
-        match_type: MatchType::Glob,
-        ordered: true,
-    };
+    let mut defaults = Defaults::default();
     defaults.settings.histogram.native_bucket_factor = NATIVE_BUCKET_FACTOR;
     if let Some(section) = keys.defaults {
         defaults.read(&section.field(&top), &mut warnings)?;
     }
     let mut mapping = Mapping {
         unmapped: defaults.settings.clone(),
-        globs: Globs::new(defaults.ordered),
+        globs: Globs::new(!defaults.is_unordered),
         ..Mapping::default()
     };
     let rules = match keys.mappings {
@@ -75,22 +71,19 @@ pub(super) fn parse(file: &Path, text: &str) -> Result<Mapping, ConfigError> {
 impl Defaults {
     fn read(&mut self, at: &Field<'_>, warnings: &mut Vec<Warning>) -> Result<(), ConfigError> {
         let keys: DefaultsKeys = at.deserialize()?;
-        self.ordered = !keys.glob_disable_ordering;
+        self.is_unordered = keys.glob_disable_ordering;
         self.match_type = keys.match_type.0;
         self.observer = keys.observer_type.or(keys.timer_type).map(|word| word.0);
         self.settings.observer = self.observer.unwrap_or_default();
         self.settings.ttl = ttl(keys.ttl, at, warnings);
-        apply_own_keys(
-            &mut self.settings,
-            keys.signed_gauges,
-            keys.non_ascii_names,
-            keys.drop_labels,
-        );
         let options = Options {
             quantiles: keys.quantiles,
             buckets: keys.buckets,
             summary: keys.summary_options,
             histogram: keys.histogram_options,
+            signed_gauges: keys.signed_gauges,
+            non_ascii_names: keys.non_ascii_names,
+            drop_labels: keys.drop_labels,
         };
         options.apply(at, &mut self.settings)
     }
@@ -104,11 +97,8 @@ fn rule(
     let mut keys: RuleKeys = at.deserialize()?;
     let written = keys.r#match.take().unwrap_or_default();
     let wrong = |expected: &str| Err(at.require("match", expected)?.invalid_value(expected));
-    let matcher = match keys
-        .match_type
-        .as_ref()
-        .map_or(defaults.match_type, |word| word.0)
-    {
+    let match_type = keys.match_type.as_ref().map(|word| word.0);
+    let matcher = match match_type.unwrap_or(defaults.match_type) {
         MatchType::Glob => match Glob::new(&written) {
             Some(glob) => Matcher::Glob(glob),
             None => wrong("parts of letters, digits, `_` and `-`, or `*`, separated by dots")?,
@@ -131,15 +121,11 @@ fn rule(
         if !is_label(label) {
             let expected =
                 "a label of at least two letters, digits or `_` that does not begin with a digit";
-            return Err(at
-                .at("labels")
-                .at(label)
-                .unexpected(format!("`{label}`"), expected));
+            let field = at.at("labels").at(label);
+            return Err(field.unexpected(format!("`{label}`"), expected));
         }
-        labels.push((
-            label.clone(),
-            template(value.as_deref().unwrap_or_default()),
-        ));
+        let value = template(value.as_deref().unwrap_or_default());
+        labels.push((label.clone(), value));
     }
     labels.sort_by(|(a, _), (b, _)| a.cmp(b));
     Ok(Rule {
@@ -167,7 +153,12 @@ fn rule_settings(
         buckets: keys.buckets,
         summary: keys.summary_options,
         histogram: keys.histogram_options,
+        signed_gauges: keys.signed_gauges,
+        non_ascii_names: keys.non_ascii_names,
+        drop_labels: keys.drop_labels,
     };
+    let summary = options.summary.as_ref();
+    let histogram = options.histogram.as_ref();
     let clashes = [
         (
             "summary_options",
@@ -181,18 +172,12 @@ fn rule_settings(
         ),
         (
             "quantiles",
-            options
-                .summary
-                .as_ref()
-                .is_some_and(|summary| summary.quantiles.is_some()),
+            summary.is_some_and(|summary| summary.quantiles.is_some()),
             "the quantiles in summary_options only",
         ),
         (
             "buckets",
-            options
-                .histogram
-                .as_ref()
-                .is_some_and(|histogram| histogram.buckets.is_some()),
+            histogram.is_some_and(|histogram| histogram.buckets.is_some()),
             "the buckets in histogram_options only",
         ),
     ];
@@ -211,42 +196,10 @@ fn rule_settings(
     settings.help = keys.help.filter(|help| !help.is_empty());
     settings.honor_labels = keys.honor_labels;
     settings.scale = keys.scale.map(|scale| scale.0);
-    apply_own_keys(
-        &mut settings,
-        keys.signed_gauges,
-        keys.non_ascii_names,
-        keys.drop_labels,
-    );
     Ok(settings)
-}
-
-/// Applies the keys that `statsd_exporter` does not have. A missing key keeps the inherited setting.
-fn apply_own_keys(
-    settings: &mut Settings,
-    signed_gauges: Option<SignedGaugesWord>,
-    non_ascii_names: Option<NonAsciiNamesWord>,
-    drop_labels: Option<DropLabels>,
-) {
-    if let Some(word) = signed_gauges {
-        settings.signed_gauges = word.0;
-    }
-    if let Some(word) = non_ascii_names {
-        settings.non_ascii_names = word.0;
-    }
-    if let Some(names) = drop_labels {
-        settings.drop_labels = names
-            .0
-            .iter()
-            .map(|name| tag_name(name).into_owned())
-            .collect();
-    }
 }
 
 /// Whether a text is accepted as the name of a label. Names of one letter are refused, as `statsd_exporter` does.
 fn is_label(label: &str) -> bool {
-    label.len() >= 2
-        && label
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
-        && !label.starts_with(|c: char| c.is_ascii_digit())
+    label.len() >= 2 && is_name(label, false)
 }

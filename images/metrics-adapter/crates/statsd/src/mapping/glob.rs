@@ -31,14 +31,14 @@ pub(super) struct Globs {
     nodes: Vec<Node>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Node {
     literals: HashMap<String, usize>,
     parts: Vec<(String, String, usize)>,
     any: Option<usize>,
     /// The first rule that ends here.
     rule: Option<usize>,
-    /// The first rule that ends here or below.
+    /// The first rule that ends here or below, which is the one that added the node. Not used for roots.
     first: usize,
 }
 
@@ -119,17 +119,14 @@ impl Globs {
             if metric_type.is_none_or(|wanted| wanted == *each) {
                 let mut at = root;
                 for segment in &glob.segments {
-                    self.nodes[at].first = self.nodes[at].first.min(rule);
-                    at = self.child(at, segment);
+                    at = self.child(at, segment, rule);
                 }
-                let node = &mut self.nodes[at];
-                node.first = node.first.min(rule);
-                node.rule.get_or_insert(rule);
+                self.nodes[at].rule.get_or_insert(rule);
             }
         }
     }
 
-    fn child(&mut self, at: usize, segment: &Segment) -> usize {
+    fn child(&mut self, at: usize, segment: &Segment, rule: usize) -> usize {
         let new = self.nodes.len();
         let node = &mut self.nodes[at];
         let child = match segment {
@@ -151,6 +148,7 @@ impl Globs {
         };
         if child == new {
             self.nodes.push(Node::default());
+            self.nodes[new].first = rule;
         }
         child
     }
@@ -194,20 +192,6 @@ impl Globs {
             (Some(tail), _) => self.search(child, tail, found),
             (None, Some(rule)) => *found = rule.min(*found),
             (None, None) => {}
-        }
-    }
-}
-
-// === impl Node ===
-
-impl Default for Node {
-    fn default() -> Self {
-        Self {
-            literals: HashMap::new(),
-            parts: Vec::new(),
-            any: None,
-            rule: None,
-            first: NONE,
         }
     }
 }

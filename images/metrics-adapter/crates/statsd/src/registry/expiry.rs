@@ -58,16 +58,12 @@ impl Registry {
 
     /// Drops removed series from the list of a family, and the family itself if it becomes empty.
     pub(super) fn prune_family(&mut self, index: u32) {
-        let Self {
-            families, slots, ..
-        } = self;
-        let family = families.get_mut(index);
-        family
-            .members
-            .retain(|member| !matches!(slots[member as usize].cell, Cell::Free));
+        let family = self.families.get_mut(index);
+        let is_live = |member: u32| !matches!(self.slots[member as usize].cell, Cell::Free);
+        family.members.retain(is_live);
         if family.members.as_slice().is_empty() {
             self.name_bytes -= family.bytes as usize;
-            families.remove(index);
+            self.families.remove(index);
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::saved_format::{Number, Part as SavedPart};
 use super::{Seconds, saturating_add};
 
 /// Estimated bytes of a part in the map, without its name.
@@ -21,17 +22,6 @@ pub enum GaugeChange {
     Set(f64),
     /// Is added to the value, unless it is not finite.
     Shift(f64),
-}
-
-/// A part of a saved sum.
-#[derive(Clone, Debug, PartialEq)]
-pub struct SavedPart {
-    /// The dropped labels, as a page would show them.
-    pub name: String,
-    /// The last value.
-    pub value: f64,
-    /// Seconds that are left of the time to live; 0 if the part never expires.
-    pub expires_in: Seconds,
 }
 
 #[derive(Debug, Default)]
@@ -64,17 +54,18 @@ impl GaugeSum {
     pub(super) fn restore(parts: &[SavedPart], now: Seconds) -> Self {
         let mut sum = Self::default();
         for part in parts {
-            let expires_at = expiry(now, part.expires_in);
-            sum.change(&part.name, GaugeChange::Set(part.value), expires_at);
+            let expires_at = expiry(now, part.expires_in_seconds);
+            let change = GaugeChange::Set(part.value.0);
+            sum.change(&part.dropped_labels, change, expires_at);
         }
         sum
     }
 
     pub(super) fn save(&self, now: Seconds) -> Vec<SavedPart> {
         let saved = |(name, part): (&str, &Part)| SavedPart {
-            name: name.to_owned(),
-            value: part.value,
-            expires_in: match part.expires_at {
+            dropped_labels: name.to_owned(),
+            value: Number(part.value),
+            expires_in_seconds: match part.expires_at {
                 NEVER => 0,
                 expires_at => (expires_at - now - 1).max(1),
             },

@@ -68,13 +68,10 @@ impl Registry {
             return Ok(self.revive(index, spec.ttl, now));
         }
         let members = family.map_or(0, |family| self.family(family).members.as_slice().len());
+        let series_max = self.limits.series_max;
         let full = members >= self.limits.family_series_max
-            || self.counters.series.iter().sum::<u64>() >= self.limits.series_max as u64
-            || self.label_bytes + text.len()
-                > self
-                    .limits
-                    .series_max
-                    .saturating_mul(LABEL_BYTES_PER_SERIES)
+            || self.counters.series.iter().sum::<u64>() >= series_max as u64
+            || self.label_bytes + text.len() > series_max.saturating_mul(LABEL_BYTES_PER_SERIES)
             || !self.has_room(cost(spec, text, family.is_none()), 0);
         if !full {
             let family = family.unwrap_or_else(|| self.make_family(spec, stored));
@@ -103,12 +100,8 @@ impl Registry {
             suffixes.contains(suffix).then_some(family)
         };
         let longer = stored.implied().iter().find_map(with_suffix);
-        longer.or_else(|| {
-            CellKind::Histogram
-                .implied()
-                .iter()
-                .find_map(without_suffix)
-        })
+        let all_suffixes = CellKind::Histogram.implied();
+        longer.or_else(|| all_suffixes.iter().find_map(without_suffix))
     }
 
     fn hash(&self, family: u32, text: &str) -> u64 {
@@ -125,7 +118,6 @@ impl Registry {
 
     /// Removes a family that a new mapping has changed from a summary to a histogram, or the reverse.
     fn forget_outdated(&mut self, name: &str, stored: CellKind) {
-        let observers = [CellKind::Summary, CellKind::Histogram];
         if self.remapped == 0 {
             return;
         }
@@ -133,12 +125,11 @@ impl Registry {
             return;
         };
         let family = self.family(index);
-        if family.serial > self.remapped
-            || family.stored == stored
-            || ![family.stored, stored]
-                .iter()
-                .all(|it| observers.contains(it))
-        {
+        let has_changed = matches!(
+            (family.stored, stored),
+            (CellKind::Summary, CellKind::Histogram) | (CellKind::Histogram, CellKind::Summary)
+        );
+        if family.serial > self.remapped || !has_changed {
             return;
         }
         self.counters.renewed += family.members.as_slice().len() as u64;
@@ -272,15 +263,9 @@ impl Registry {
         self.counters.series[owner.stored.place()] += 1;
         self.label_bytes += text.len();
         let hash = self.hash(family, text);
-        let Self {
-            series,
-            slots,
-            hasher,
-            ..
-        } = self;
-        series.insert_unique(hash, index, |index| {
-            let slot = &slots[*index as usize];
-            hasher.hash_one((slot.family, &*slot.labels))
+        self.series.insert_unique(hash, index, |index| {
+            let slot = &self.slots[*index as usize];
+            self.hasher.hash_one((slot.family, &*slot.labels))
         });
         self.reserved_bytes += self.slots[index as usize].cell.reserved();
         self.recount(index);

@@ -1,6 +1,5 @@
 //! Copies series out of a registry and puts them back, so that they survive a restart.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use exposition::NativeHistogram;
@@ -8,72 +7,11 @@ use exposition::labels::{is_name, pairs};
 
 use super::cell::{Cell, CellKind};
 use super::families::Family;
-use super::gauge_sum::{GaugeSum, SavedPart};
+use super::gauge_sum::GaugeSum;
+use super::saved_format::{Native, Number, SavedSeries, Value};
 use super::{
     HistogramOptions, Overflow, Refused, Registry, Seconds, Shape, Slot, Spec, SummaryOptions,
-    histogram,
 };
-
-/// A series with everything that is needed to create it in another registry.
-#[derive(Clone, Debug, PartialEq)]
-pub struct SavedSeries {
-    /// Name of the metric.
-    pub name: String,
-    /// Help text of the metric.
-    pub help: String,
-    /// Values of the labels, by their names.
-    pub labels: BTreeMap<String, String>,
-    /// Seconds that are left of the time to live; 0 if the series never expires.
-    pub expires_in: Seconds,
-    /// Type and value of the series.
-    pub value: SavedValue,
-}
-
-/// The type and the value of a saved series.
-#[derive(Clone, Debug, PartialEq)]
-pub enum SavedValue {
-    /// The value of a counter.
-    Counter(f64),
-    /// The value of a gauge.
-    Gauge(f64),
-    /// A gauge that is the sum of several whose labels were dropped.
-    GaugeSum(Vec<SavedPart>),
-    /// A set. Its members are not saved.
-    Set,
-    /// A summary. The observations from which its quantiles are computed are not saved.
-    Summary {
-        /// Quantiles and window.
-        options: SummaryOptions,
-        /// Sum of all observations.
-        sum: f64,
-        /// Number of all observations.
-        count: f64,
-    },
-    /// A histogram.
-    Histogram {
-        /// Bounds of the buckets.
-        options: HistogramOptions,
-        /// Observations in each bucket, not cumulative. The last bucket is above the highest bound.
-        counts: Vec<f64>,
-        /// Sum of all observations.
-        sum: f64,
-        /// Present if the options enable a native histogram.
-        native: Option<NativeBuckets>,
-    },
-}
-
-/// The content of a native histogram.
-#[derive(Clone, Debug, PartialEq)]
-pub struct NativeBuckets {
-    /// Resolution: each power of two has `2^schema` buckets.
-    pub schema: i32,
-    /// Observations of zero.
-    pub zero_count: f64,
-    /// Index and observations of each bucket above zero, by rising index.
-    pub positive: Vec<(i32, f64)>,
-    /// Index and observations of each bucket below zero, by rising index.
-    pub negative: Vec<(i32, f64)>,
-}
 
 /// The position at which [`Registry::copy`] continues.
 #[derive(Debug, Default)]
@@ -125,12 +63,49 @@ impl Registry {
     /// # Errors
     /// A limit is reached, or a metric that has received values has the name with another type.
     pub fn restore(&mut self, saved: &SavedSeries, now: Seconds) -> Result<(), Refused> {
-        if let SavedValue::GaugeSum(parts) = &saved.value
-            && !self.has_room(GaugeSum::bytes_for(parts.iter().map(|part| &*part.name)), 0)
-        {
-            return Err(Refused::Limit);
-        }
-        let shape = saved.value.shape();
+        let shape = match &saved.value {
+            Value::Counter(_) => Shape::Counter,
+            Value::Gauge(_) => Shape::Gauge,
+            Value::GaugeSum(parts) => {
+                let names = parts.iter().map(|part| &*part.dropped_labels);
+                if !self.has_room(GaugeSum::bytes_for(names), 0) {
+                    return Err(Refused::Limit);
+                }
+                Shape::Gauge
+            }
+            Value::Set => Shape::Set,
+            Value::Summary {
+                quantiles,
+                max_age,
+                age_buckets,
+                buf_cap,
+                ..
+            } => Shape::Summary(&SummaryOptions {
+                quantiles: convert(quantiles, |(quantile, error)| (quantile.0, error.0)),
+                max_age: *max_age,
+                age_buckets: *age_buckets,
+                buf_cap: *buf_cap,
+            }),
+            Value::Histogram {
+                bounds,
+                native_bucket_factor,
+                native_max_buckets,
+                ..
+            } => Shape::Histogram(&HistogramOptions {
+                buckets: convert(bounds, |bound| bound.0),
+                native_bucket_factor: native_bucket_factor.0,
+                native_max_buckets: *native_max_buckets,
+            }),
+        };
+        self.restore_as(saved, shape, now)
+    }
+
+    fn restore_as(
+        &mut self,
+        saved: &SavedSeries,
+        shape: Shape<'_>,
+        now: Seconds,
+    ) -> Result<(), Refused> {
         let labels: Vec<(&str, &str)> = saved
             .labels
             .iter()
@@ -142,7 +117,7 @@ impl Registry {
             shape,
             labels: &labels,
             // The next line for the series sets the whole time to live again.
-            ttl: Duration::from_secs(saved.expires_in.into()),
+            ttl: Duration::from_secs(saved.expires_in_seconds.into()),
         };
         self.has_restored = true;
         let is_in_use = self
@@ -180,30 +155,31 @@ impl Registry {
     }
 
     /// Puts a saved value into an empty cell of its type.
-    fn fill_cell(&mut self, index: u32, value: &SavedValue, now: Seconds) {
+    fn fill_cell(&mut self, index: u32, value: &Value, now: Seconds) {
         let may_grow = self.has_room(value.native_bytes_max(), 0);
         match (&mut self.slots[index as usize].cell, value) {
-            (Cell::Counter(cell), SavedValue::Counter(value))
-            | (Cell::Gauge(cell), SavedValue::Gauge(value)) => *cell = *value,
-            (cell @ Cell::Gauge(_), SavedValue::GaugeSum(parts)) => {
+            (Cell::Counter(cell), Value::Counter(value))
+            | (Cell::Gauge(cell), Value::Gauge(value)) => *cell = value.0,
+            (cell @ Cell::Gauge(_), Value::GaugeSum(parts)) => {
                 *cell = Cell::GaugeSum(Box::new(GaugeSum::restore(parts, now)));
             }
-            (Cell::Summary(summary), SavedValue::Summary { sum, count, .. }) => {
-                summary.set_totals(*sum, *count);
+            (Cell::Summary(summary), Value::Summary { sum, count, .. }) => {
+                summary.set_totals(sum.0, count.0);
             }
             (
                 Cell::Histogram(histogram),
-                SavedValue::Histogram {
-                    options,
+                Value::Histogram {
                     counts,
                     sum,
                     native,
+                    ..
                 },
             ) => {
+                let buckets_max = histogram.options.native_max_buckets;
                 let native = native
                     .as_ref()
-                    .map(|buckets| buckets.to_histogram(options, may_grow));
-                histogram.set_values(counts, *sum, native);
+                    .map(|buckets| buckets.to_histogram(buckets_max, may_grow));
+                histogram.set_values(&convert(counts, |count| count.0), sum.0, native);
             }
             _ => {}
         }
@@ -238,7 +214,7 @@ impl Registry {
 
 impl SavedSeries {
     fn of(family: &Family, slot: &Slot, now: Seconds) -> Option<Self> {
-        let expires_in = match slot.ttl {
+        let expires_in_seconds = match slot.ttl {
             0 => 0,
             ttl => ttl.saturating_sub(now.saturating_sub(slot.touched)).max(1),
         };
@@ -248,8 +224,8 @@ impl SavedSeries {
             labels: pairs(&slot.labels)
                 .map(|(name, value)| (name.to_owned(), value.into_owned()))
                 .collect(),
-            expires_in,
-            value: SavedValue::of(&slot.cell, now)?,
+            expires_in_seconds,
+            value: Value::of(&slot.cell, now)?,
         })
     }
 
@@ -274,72 +250,72 @@ impl SavedSeries {
             "the name of the metric is invalid",
         )?;
         match &self.value {
-            SavedValue::Gauge(_) | SavedValue::GaugeSum(_) | SavedValue::Set => Ok(()),
-            SavedValue::Counter(value) => check_count(*value),
-            SavedValue::Summary { sum, count, .. } => {
-                require(sum.is_finite(), "the sum is not finite")?;
+            Value::Gauge(_) | Value::GaugeSum(_) | Value::Set => Ok(()),
+            Value::Counter(value) => check_count(*value),
+            Value::Summary { sum, count, .. } => {
+                require(sum.0.is_finite(), "the sum is not finite")?;
                 check_count(*count)
             }
-            SavedValue::Histogram {
-                options,
+            Value::Histogram {
                 counts,
                 sum,
                 native,
+                bounds,
+                native_bucket_factor,
+                native_max_buckets,
             } => {
-                require(sum.is_finite(), "the sum is not finite")?;
+                require(sum.0.is_finite(), "the sum is not finite")?;
+                let is_finite = bounds.iter().all(|bound| bound.0.is_finite());
                 require(
-                    histogram::checked(options).buckets == options.buckets,
+                    is_finite && bounds.is_sorted_by(|lower, upper| lower.0 < upper.0),
                     "the bounds of the buckets must be finite and rising",
                 )?;
                 require(
-                    counts.len() == options.buckets.len() + 1,
+                    counts.len() == bounds.len() + 1,
                     "a histogram must have one count more than it has bounds",
                 )?;
                 counts.iter().copied().try_for_each(check_observations)?;
                 require(
-                    native.is_some() == (options.native_bucket_factor > 1.0),
+                    native.is_some() == (native_bucket_factor.0 > 1.0),
                     "a histogram must have native buckets if, and only if, its bucket factor is above 1",
                 )?;
                 native
                     .as_ref()
-                    .map_or(Ok(()), |buckets| buckets.check(options))
+                    .map_or(Ok(()), |buckets| buckets.check(*native_max_buckets))
             }
         }
     }
 }
 
-// === impl SavedValue ===
+// === impl Value ===
 
-impl SavedValue {
+impl Value {
     fn of(cell: &Cell, now: Seconds) -> Option<Self> {
         Some(match cell {
             Cell::Free => return None,
-            Cell::Counter(value) => Self::Counter(*value),
-            Cell::Gauge(value) => Self::Gauge(*value),
+            Cell::Counter(value) => Self::Counter(Number(*value)),
+            Cell::Gauge(value) => Self::Gauge(Number(*value)),
             Cell::GaugeSum(sum) => Self::GaugeSum(sum.save(now)),
             Cell::Set(_) => Self::Set,
             Cell::Summary(summary) => Self::Summary {
-                options: (*summary.options).clone(),
-                sum: summary.sum(),
-                count: summary.count(),
+                sum: Number(summary.sum()),
+                count: Number(summary.count()),
+                quantiles: convert(&summary.options.quantiles, |(quantile, error)| {
+                    (Number(quantile), Number(error))
+                }),
+                max_age: summary.options.max_age,
+                age_buckets: summary.options.age_buckets,
+                buf_cap: summary.options.buf_cap,
             },
             Cell::Histogram(histogram) => Self::Histogram {
-                options: (*histogram.options).clone(),
-                counts: histogram.counts().to_vec(),
-                sum: histogram.sum(),
-                native: histogram.native().map(NativeBuckets::of),
+                sum: Number(histogram.sum()),
+                counts: convert(histogram.counts(), Number),
+                native: histogram.native().map(Native::of),
+                bounds: convert(histogram.bounds(), Number),
+                native_bucket_factor: Number(histogram.options.native_bucket_factor),
+                native_max_buckets: histogram.options.native_max_buckets,
             },
         })
-    }
-
-    fn shape(&self) -> Shape<'_> {
-        match self {
-            Self::Counter(_) => Shape::Counter,
-            Self::Gauge(_) | Self::GaugeSum(_) => Shape::Gauge,
-            Self::Set => Shape::Set,
-            Self::Summary { options, .. } => Shape::Summary(options),
-            Self::Histogram { options, .. } => Shape::Histogram(options),
-        }
     }
 
     /// Maximum memory that the native buckets need. Their lists may be half empty.
@@ -355,41 +331,41 @@ impl SavedValue {
     }
 }
 
-// === impl NativeBuckets ===
+// === impl Native ===
 
-impl NativeBuckets {
+impl Native {
     fn of(histogram: &NativeHistogram) -> Self {
+        let bucket = |(index, count)| (index, Number(count));
         Self {
             schema: histogram.schema(),
-            zero_count: histogram.zero_count(),
-            positive: histogram.positive().to_vec(),
-            negative: histogram.negative().to_vec(),
+            zero_count: Number(histogram.zero_count()),
+            positive: convert(histogram.positive(), bucket),
+            negative: convert(histogram.negative(), bucket),
         }
     }
 
-    fn check(&self, options: &HistogramOptions) -> Result<(), &'static str> {
+    fn check(&self, buckets_max: u32) -> Result<(), &'static str> {
         check_observations(self.zero_count)?;
         for (_, count) in self.positive.iter().chain(&self.negative) {
             check_observations(*count)?;
         }
         require(
-            Self::of(&self.to_histogram(options, true)) == *self,
+            Self::of(&self.to_histogram(buckets_max, true)) == *self,
             "the native buckets do not fit their schema, are too many, or are not in order",
         )
     }
 
     /// Builds the histogram by observing the middle of each bucket. Without `may_grow`, its resolution is halved until
     /// it fits in the memory that is reserved for it.
-    fn to_histogram(&self, options: &HistogramOptions, may_grow: bool) -> NativeHistogram {
+    fn to_histogram(&self, buckets_max: u32, may_grow: bool) -> NativeHistogram {
         let powers_per_bucket = (-f64::from(self.schema)).exp2();
         // This factor lies between those of two schemas, so that rounding cannot select the wrong one.
         let factor = (1.5 * powers_per_bucket).exp2();
-        let mut histogram =
-            NativeHistogram::new(factor, options.native_max_buckets).unwrap_or_default();
+        let mut histogram = NativeHistogram::new(factor, buckets_max).unwrap_or_default();
 
-        histogram.observe(0.0, self.zero_count);
+        histogram.observe(0.0, self.zero_count.0);
         for (sign, buckets) in [(1.0, &self.positive), (-1.0, &self.negative)] {
-            for &(index, count) in buckets {
+            for &(index, Number(count)) in buckets {
                 let middle = sign * ((f64::from(index) - 0.5) * powers_per_bucket).exp2();
                 if may_grow {
                     histogram.observe(middle, count);
@@ -402,17 +378,21 @@ impl NativeBuckets {
     }
 }
 
-fn check_count(count: f64) -> Result<(), &'static str> {
+fn convert<A: Copy, B>(items: &[A], convert_item: impl Fn(A) -> B) -> Vec<B> {
+    items.iter().copied().map(convert_item).collect()
+}
+
+fn check_count(count: Number) -> Result<(), &'static str> {
     require(
-        (0.0..f64::INFINITY).contains(&count),
+        (0.0..f64::INFINITY).contains(&count.0),
         "a count is negative or not finite",
     )
 }
 
-fn check_observations(count: f64) -> Result<(), &'static str> {
+fn check_observations(count: Number) -> Result<(), &'static str> {
     check_count(count)?;
     require(
-        count.fract() == 0.0,
+        count.0.fract() == 0.0,
         "the count of a bucket is not a whole number",
     )
 }

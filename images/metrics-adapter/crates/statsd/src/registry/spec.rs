@@ -56,8 +56,8 @@ pub struct Spec<'a> {
     pub ttl: Duration,
 }
 
-/// Bounds of a registry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Bounds of a registry. The default allows no series.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
     /// Maximum number of series of one family.
     pub family_series_max: usize,
@@ -72,9 +72,10 @@ pub struct Limits {
 }
 
 /// Treatment of new series when a limit is reached. Both ways are counted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Overflow {
     /// Into the series `overflow="true"` of the family.
+    #[default]
     Fold,
     /// New series are dropped.
     Drop,

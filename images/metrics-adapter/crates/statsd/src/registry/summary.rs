@@ -164,11 +164,7 @@ impl Summary {
     /// Returns each quantile with its value, which is NaN if the window has no observations.
     pub(super) fn quantiles<'a>(&self, now: Seconds, scratch: &'a mut Scratch) -> &'a [(f64, f64)] {
         let targets = &self.options.quantiles;
-        let Scratch {
-            buffer,
-            stream,
-            quantiles,
-        } = scratch;
+        let stream = &mut scratch.stream;
         stream.clear();
         let buckets = u64::from(self.options.age_buckets);
         let expired = self.expired_buckets(now);
@@ -179,10 +175,11 @@ impl Summary {
                 stream.copy(head);
             }
             if self.buffer.len() > 0 {
-                self.buffer.copy_sorted(buffer);
-                stream.merge(buffer, targets, TUPLES_MAX);
+                self.buffer.copy_sorted(&mut scratch.buffer);
+                stream.merge(&scratch.buffer, targets, TUPLES_MAX);
             }
         }
+        let quantiles = &mut scratch.quantiles;
         quantiles.clear();
         quantiles.extend(targets.iter().map(|(q, _)| (*q, stream.query(*q))));
         quantiles

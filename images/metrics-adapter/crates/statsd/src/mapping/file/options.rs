@@ -1,20 +1,26 @@
-//! Applies the options of summaries and histograms, and times to live.
+//! Applies the options that `defaults` and rules have in common.
 
 use std::time::Duration;
 
 use settings::{ConfigError, Field};
 
-use super::keys::{Buckets, HistogramKeys, Quantiles, SummaryKeys};
+use super::keys::{
+    Buckets, DropLabels, HistogramKeys, NonAsciiNamesWord, Quantiles, SignedGaugesWord, SummaryKeys,
+};
 use super::numbers::{Count, GoDuration};
 use crate::mapping::Settings;
 use crate::mapping::lint::Warning;
+use crate::tags::tag_name;
 
-/// The options for summaries and histograms of `defaults` or a rule.
+/// The options of `defaults` or a rule.
 pub(super) struct Options {
     pub(super) quantiles: Option<Quantiles>,
     pub(super) buckets: Option<Buckets>,
     pub(super) summary: Option<SummaryKeys>,
     pub(super) histogram: Option<HistogramKeys>,
+    pub(super) signed_gauges: Option<SignedGaugesWord>,
+    pub(super) non_ascii_names: Option<NonAsciiNamesWord>,
+    pub(super) drop_labels: Option<DropLabels>,
 }
 
 /// The time to live of `parent`, which is `defaults` or a rule. Zero if it has none.
@@ -38,9 +44,19 @@ impl Options {
     /// Missing options, and options that are zero, keep their previous value. An option at its old place counts if the
     /// new place does not have it.
     pub(super) fn apply(self, at: &Field<'_>, settings: &mut Settings) -> Result<(), ConfigError> {
-        let Settings {
-            summary, histogram, ..
-        } = settings;
+        if let Some(word) = self.signed_gauges {
+            settings.signed_gauges = word.0;
+        }
+        if let Some(word) = self.non_ascii_names {
+            settings.non_ascii_names = word.0;
+        }
+        if let Some(list) = self.drop_labels {
+            let names = list.0.iter().map(|name| tag_name(name).into_owned());
+            settings.drop_labels = names.collect();
+        }
+
+        let summary = &mut settings.summary;
+        let histogram = &mut settings.histogram;
         set_quantiles(self.quantiles, &mut summary.quantiles);
         set_buckets(self.buckets, at, &mut histogram.buckets)?;
         if let Some(keys) = self.summary {
@@ -52,14 +68,10 @@ impl Options {
             set_count(keys.buf_cap, &mut summary.buf_cap);
         }
         if let Some(keys) = self.histogram {
-            set_buckets(
-                keys.buckets,
-                &at.at("histogram_options"),
-                &mut histogram.buckets,
-            )?;
-            if let Some(factor) = keys
-                .native_histogram_bucket_factor
-                .filter(|factor| factor.0 > 0.0)
+            let section = at.at("histogram_options");
+            set_buckets(keys.buckets, &section, &mut histogram.buckets)?;
+            if let Some(factor) = keys.native_histogram_bucket_factor
+                && factor.0 > 0.0
             {
                 histogram.native_bucket_factor = factor.0;
             }
