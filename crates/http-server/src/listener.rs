@@ -46,7 +46,6 @@ const DESCRIPTORS_RESERVED: u64 = 32;
 /// A TCP port of an image. Any thread may close and reopen it while one task serves it.
 #[derive(Debug)]
 pub struct Listener {
-    name: &'static str,
     addr: SocketAddr,
     /// The listening socket, or `None` while the listener is closed.
     socket: watch::Sender<Option<Arc<TcpListener>>>,
@@ -57,8 +56,10 @@ pub struct Listener {
 }
 
 /// The open connections of one listener, and their limit.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Slots {
+    /// The name of the listener, for the log.
+    name: &'static str,
     max: usize,
     /// Which part of [`DESCRIPTORS_RESERVED`] this listener leaves free: all with `Some(1)`, half with `Some(2)`, and
     /// none with `None`.
@@ -127,10 +128,9 @@ impl Listener {
     ) -> io::Result<Self> {
         let socket = bind::prepared(socket)?;
         Ok(Self {
-            name,
             addr: socket.local_addr()?,
             socket: watch::Sender::new(Some(Arc::new(socket))),
-            slots: Arc::new(Slots::new(connections_max, Some(1))),
+            slots: Arc::new(Slots::new(name, connections_max, Some(1))),
             refusal: Box::default(),
             tls_failed: Arc::default(),
         })
@@ -164,7 +164,7 @@ impl Listener {
 
     /// The name of a listener, and its requests in progress.
     pub fn requests(&self) -> (&'static str, Arc<Requests>) {
-        (self.name, Arc::clone(&self.slots.requests))
+        self.slots.requests()
     }
 
     /// Number of connections of [`Listener::serve_http`] whose TLS handshake failed or timed out.
@@ -228,20 +228,14 @@ impl Listener {
             let accept = |context: &mut Context<'_>| socket.poll_accept(context);
             let serve = |stream, _, slot| connection(stream, slot);
             tokio::select! {
-                () = accept_all(self.name, accept, &self.slots, &tasks, &self.refusal, serve) => {}
+                () = accept_all(accept, &self.slots, &tasks, &self.refusal, serve) => {}
                 _ = sockets.changed() => {}
             }
 
             // Closing the socket would reset connections that wait to be accepted, with their requests.
             let accept_waiting = |_: &mut Context<'_>| accept_now(&original);
-            let mut accepting = pin!(accept_all(
-                self.name,
-                accept_waiting,
-                &self.slots,
-                &tasks,
-                &self.refusal,
-                serve
-            ));
+            let accepting = accept_all(accept_waiting, &self.slots, &tasks, &self.refusal, serve);
+            let mut accepting = pin!(accepting);
             std::future::poll_fn(|context| {
                 let _ = accepting.as_mut().poll(context);
                 Poll::Ready(())
@@ -268,7 +262,6 @@ fn accept_now(socket: &TcpListener) -> Poll<io::Result<(TcpStream, SocketAddr)>>
 /// Accepts connections forever, and runs `serve` for each in a task of its own. Clients for which there is no slot
 /// get the reply `refusal`.
 pub(crate) async fn accept_all<S, A, F>(
-    name: &'static str,
     accept: impl Fn(&mut Context<'_>) -> Poll<io::Result<(S, A)>>,
     slots: &Arc<Slots>,
     tasks: &TaskTracker,
@@ -286,7 +279,7 @@ pub(crate) async fn accept_all<S, A, F>(
             last_warning = Some(Instant::now());
             tracing::warn!(
                 target: "management",
-                listener = name,
+                listener = slots.name,
                 %error,
                 "new connections are refused"
             );
@@ -346,20 +339,18 @@ fn refuse(stream: impl AsFd, reply: &[u8]) {
 // === impl Slots ===
 
 impl Slots {
-    pub(crate) fn new(max: usize, leaves: Option<u64>) -> Self {
+    pub(crate) fn new(name: &'static str, max: usize, leaves: Option<u64>) -> Self {
         Self {
+            name,
             max,
             leaves,
-            open: Mutex::default(),
-            accepted: AtomicU64::new(0),
-            refused: AtomicU64::new(0),
-            requests: Arc::default(),
+            ..Self::default()
         }
     }
 
     /// The requests of all connections.
-    pub(crate) fn requests(&self) -> &Arc<Requests> {
-        &self.requests
+    pub(crate) fn requests(&self) -> (&'static str, Arc<Requests>) {
+        (self.name, Arc::clone(&self.requests))
     }
 
     /// Whether the limit of connections is reached.

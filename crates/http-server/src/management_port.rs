@@ -24,7 +24,6 @@ const PROBE_LIFE_MAX: Duration = Duration::from_mins(1);
 /// The name and the limits of one socket of the management interface.
 #[derive(Debug)]
 pub struct ManagementPort {
-    name: &'static str,
     slots: Arc<Slots>,
     life_max: Option<Duration>,
 }
@@ -34,8 +33,7 @@ impl ManagementPort {
     #[must_use]
     pub fn probe() -> Self {
         Self {
-            name: "probe",
-            slots: Arc::new(Slots::new(CONNECTIONS_MAX, None)),
+            slots: Arc::new(Slots::new("probe", CONNECTIONS_MAX, None)),
             life_max: Some(PROBE_LIFE_MAX),
         }
     }
@@ -44,8 +42,7 @@ impl ManagementPort {
     #[must_use]
     pub fn admin(name: &'static str) -> Self {
         Self {
-            name,
-            slots: Arc::new(Slots::new(CONNECTIONS_MAX, Some(2))),
+            slots: Arc::new(Slots::new(name, CONNECTIONS_MAX, Some(2))),
             life_max: None,
         }
     }
@@ -53,7 +50,7 @@ impl ManagementPort {
     /// The name of the socket, and its requests in progress.
     #[must_use]
     pub fn requests(&self) -> (&'static str, Arc<Requests>) {
-        (self.name, Arc::clone(self.slots.requests()))
+        self.slots.requests()
     }
 
     /// Accepts TCP connections forever, and serves each in a task of `tasks`.
@@ -63,7 +60,7 @@ impl ManagementPort {
             serve(stream, slot, peer, router.clone(), self.life_max)
         };
         let accept = |context: &mut Context<'_>| socket.poll_accept(context);
-        accept_all(self.name, accept, &self.slots, &tasks, b"", serve).await;
+        accept_all(accept, &self.slots, &tasks, b"", serve).await;
     }
 
     /// Accepts connections to a Unix socket forever, and serves each in a task of `tasks`.
@@ -71,6 +68,6 @@ impl ManagementPort {
         let peer = Some(Peer::Unix);
         let serve = |stream, _, slot| serve(stream, slot, peer, router.clone(), self.life_max);
         let accept = |context: &mut Context<'_>| socket.poll_accept(context);
-        accept_all(self.name, accept, &self.slots, &tasks, b"", serve).await;
+        accept_all(accept, &self.slots, &tasks, b"", serve).await;
     }
 }

@@ -113,6 +113,13 @@ impl Problem {
     }
 }
 
+/// A task that panicked or was cancelled is an internal error.
+impl From<tokio::task::JoinError> for Problem {
+    fn from(error: tokio::task::JoinError) -> Self {
+        Self::internal(error.to_string())
+    }
+}
+
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let body = json!({

@@ -33,6 +33,9 @@ const OPEN_PATHS: &[&str] = &[
 #[derive(Clone, Copy, Debug)]
 pub struct Granted(pub Scope);
 
+/// The status and the reason with which a request is refused.
+pub type Refusal = (StatusCode, &'static str);
+
 /// The middleware that runs before every admin endpoint.
 pub async fn guard(
     State(access): State<Arc<Access>>,
@@ -53,7 +56,7 @@ pub async fn guard(
 }
 
 /// Refuses the requests of all web pages but those of this interface.
-fn check_browser(access: &Access, headers: &HeaderMap) -> Result<(), (StatusCode, &'static str)> {
+fn check_browser(access: &Access, headers: &HeaderMap) -> Result<(), Refusal> {
     let loopback = access.is_loopback;
     // Browsers set these headers themselves, and scripts cannot change them.
     let has = |name: &str, value: &str| headers.get(name).is_some_and(|it| it == value);
@@ -128,10 +131,7 @@ fn check_intent(request: &Request) -> Result<(), Problem> {
 ///
 /// # Errors
 /// Returns the status and the message with which to refuse the request.
-pub fn refuse_browsers(
-    headers: &HeaderMap,
-    loopback: bool,
-) -> Result<(), (StatusCode, &'static str)> {
+pub fn refuse_browsers(headers: &HeaderMap, loopback: bool) -> Result<(), Refusal> {
     if headers.contains_key(header::ORIGIN) {
         return Err((
             StatusCode::FORBIDDEN,
@@ -141,10 +141,7 @@ pub fn refuse_browsers(
     refuse_foreign_hosts(headers, loopback)
 }
 
-fn refuse_foreign_hosts(
-    headers: &HeaderMap,
-    loopback: bool,
-) -> Result<(), (StatusCode, &'static str)> {
+fn refuse_foreign_hosts(headers: &HeaderMap, loopback: bool) -> Result<(), Refusal> {
     if headers.get_all(header::HOST).iter().count() > 1 {
         return Err((
             StatusCode::BAD_REQUEST,

@@ -4,13 +4,13 @@
 //! steps.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use http_server::Requests;
 use serde::{Deserialize, Serialize};
 use telemetry::{NamedMutex, lock, rfc3339};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::sequence::{
@@ -41,7 +41,10 @@ pub struct Lifecycle {
     ready: AtomicBool,
     /// Why the last attempt to accept work again after a drain failed. `/readyz` shows it.
     pub(crate) undrain_error: Mutex<Option<String>>,
-    end: Mutex<End>,
+    /// Why the process exits, once that is known.
+    exit_reason: OnceLock<ExitReason>,
+    /// The exit code after a shutdown that was not forced, if the image has chosen one.
+    exit_code: Mutex<Option<u8>>,
 }
 
 /// The response of `/mgmt/v1/lifecycle` and of each request that changes the state.
@@ -80,15 +83,6 @@ pub struct LifecycleReport {
 /// The name of a listener, and its request counters.
 pub type NamedRequests = (&'static str, Arc<Requests>);
 
-/// The exit reason once it is known, and the callers that are waiting for it.
-#[derive(Default)]
-struct End {
-    reason: Option<ExitReason>,
-    waiting: Vec<oneshot::Sender<ExitReason>>,
-    /// The exit code after a shutdown that was not forced, if the image has chosen one.
-    exit_code: Option<u8>,
-}
-
 // === impl Lifecycle ===
 
 impl Lifecycle {
@@ -109,7 +103,8 @@ impl Lifecycle {
             own_listeners: Mutex::default(),
             ready: AtomicBool::new(false),
             undrain_error: Mutex::default(),
-            end: Mutex::default(),
+            exit_reason: OnceLock::new(),
+            exit_code: Mutex::default(),
         }
     }
 
@@ -298,38 +293,24 @@ impl Lifecycle {
         loads.map(|load| load.in_flight).sum()
     }
 
-    /// Stores the exit reason and sends it to all waiting callers. Only the first call has an effect.
+    /// Stores the exit reason and wakes all waiting threads. Only the first call has an effect.
     pub(crate) fn finish(&self, reason: &ExitReason) {
-        let mut end = lock(&self.end);
-        if end.reason.is_none() {
-            end.reason = Some(reason.clone());
-            for waiting in end.waiting.drain(..) {
-                // Sending fails only if the caller has stopped waiting.
-                let _ = waiting.send(reason.clone());
-            }
-        }
+        self.exit_reason.get_or_init(|| reason.clone());
     }
 
-    /// Returns a receiver that gets the exit reason as soon as it is known.
-    pub fn wait(&self) -> oneshot::Receiver<ExitReason> {
-        let (sender, receiver) = oneshot::channel();
-        let mut end = lock(&self.end);
-        match end.reason.clone() {
-            // Sending cannot fail, because the receiver is still held here.
-            Some(reason) => drop(sender.send(reason)),
-            None => end.waiting.push(sender),
-        }
-        receiver
+    /// Blocks until the exit reason is known.
+    pub fn wait(&self) -> ExitReason {
+        self.exit_reason.wait().clone()
     }
 
     /// Sets the exit code for the case that `main` does not return in time after a shutdown.
     pub fn set_exit_code(&self, exit_code: u8) {
-        lock(&self.end).exit_code = Some(exit_code);
+        *lock(&self.exit_code) = Some(exit_code);
     }
 
     /// The exit code that the image has chosen, if any.
     pub(crate) fn exit_code(&self) -> Option<u8> {
-        lock(&self.end).exit_code
+        *lock(&self.exit_code)
     }
 
     /// Sets or removes the line about lost data in the termination message.

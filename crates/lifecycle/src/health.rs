@@ -208,30 +208,24 @@ impl Check {
                     Err(format!("no response within {waited}"))
                 }
             };
-            self.note(outcomes, result, &mut logged_reasons);
-            moment(start, self.interval).await;
-        }
-    }
 
-    /// Stores a result. Logs when the check begins to pass, and each reason for which it fails.
-    fn note(
-        &self,
-        outcomes: &Outcomes,
-        result: Result<(), String>,
-        logged_reasons: &mut LoggedReasons,
-    ) {
-        let last_result = outcomes.set(&self.name, self.critical, Some(result.clone()));
-        match result {
-            Ok(()) => {
-                logged_reasons.clear();
-                if !matches!(last_result, Some(Ok(()))) {
-                    tracing::info!(target: "management::health", check = self.name, "health check passes");
+            let last_result = outcomes.set(&self.name, self.critical, Some(result.clone()));
+
+            // The log shows when the check begins to pass, and each reason for which it fails.
+            match result {
+                Ok(()) => {
+                    logged_reasons.clear();
+                    if !matches!(last_result, Some(Ok(()))) {
+                        tracing::info!(target: "management::health", check = self.name, "health check passes");
+                    }
                 }
+                Err(error) if logged_reasons.is_new(&error) => {
+                    tracing::warn!(target: "management::health", check = self.name, error, "health check fails");
+                }
+                Err(_) => {}
             }
-            Err(error) if logged_reasons.is_new(&error) => {
-                tracing::warn!(target: "management::health", check = self.name, error, "health check fails");
-            }
-            Err(_) => {}
+
+            moment(start, self.interval).await;
         }
     }
 }

@@ -213,21 +213,18 @@ impl Reloader {
             .map_err(|error| error.to_string())?;
         self.refuse_emptied(&emptied, trigger)?;
 
-        let (effective, reloaded) = applying.await?;
-        let Reloaded {
-            mut report,
-            mut needs_restart,
-        } = reloaded;
+        let (effective, mut reloaded) = applying.await?;
+        let mut needs_restart = reloaded.needs_restart;
         needs_restart.extend(lock(&self.effective).refresh(effective));
         needs_restart.extend(config_files::finish_reload());
         needs_restart.sort();
         self.show_needs_restart(&needs_restart);
         if !needs_restart.is_empty()
-            && let Value::Object(report) = &mut report
+            && let Value::Object(report) = &mut reloaded.report
         {
             report.insert("needs_restart".to_owned(), needs_restart.into());
         }
-        Ok(report)
+        Ok(reloaded.report)
     }
 
     /// Logs and counts the result of a reload.

@@ -110,20 +110,10 @@ pub struct StateStore {
     reason: Mutex<&'static str>,
     /// Held during each save and restore.
     exclusive: Arc<tokio::sync::Mutex<()>>,
-    status: Mutex<Status>,
+    /// The results of the last save and the last restore. [`StateStore::report`] fills in the other members.
+    status: Mutex<StateReport>,
     saves_succeeded: AtomicU64,
     saves_failed: AtomicU64,
-}
-
-/// The results of the last save and the last restore.
-#[derive(Default)]
-struct Status {
-    /// The file that is in the directory.
-    saved: Option<StateFileReport>,
-    /// The file or snapshot that was restored last.
-    restored: Option<StateFileReport>,
-    /// Why the file was refused at the start, or why the last save failed.
-    error: Option<String>,
 }
 
 impl StateStore {
@@ -173,15 +163,11 @@ impl StateStore {
 
     /// The response of `GET /mgmt/v1/state`.
     pub fn report(&self) -> Result<StateReport, Problem> {
-        let version = self.state()?.version();
-        let status = lock(&self.status);
         Ok(StateReport {
             image: self.image.name.to_owned(),
-            version,
+            version: self.state()?.version(),
             file: self.path().map(|path| path.display().to_string()),
-            saved: status.saved.clone(),
-            restored: status.restored.clone(),
-            error: status.error.clone(),
+            ..lock(&self.status).clone()
         })
     }
 
@@ -310,9 +296,7 @@ impl StateStore {
             let _exclusive = exclusive;
             work(&image, &*state)
         });
-        thread
-            .await
-            .map_err(|error| Problem::internal(error.to_string()))
+        Ok(thread.await?)
     }
 
     /// A file that cannot be used does not keep the image from starting.

@@ -128,13 +128,7 @@ pub fn release() {
 }
 
 fn terminating_signals() -> SigSet {
-    [
-        signal::Signal::SIGTERM,
-        signal::Signal::SIGINT,
-        signal::Signal::SIGXFSZ,
-    ]
-    .into_iter()
-    .collect()
+    signal::SIGTERM | signal::SIGINT | signal::SIGXFSZ
 }
 
 /// Installs a handler for every [`Signal`], so that none of them kills the process, and forwards them to a channel.

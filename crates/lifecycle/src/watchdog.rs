@@ -55,11 +55,8 @@ impl Watchdog {
 
     /// Samples the heartbeats and polls the threads at intervals, forever.
     pub async fn run(self: Arc<Self>) {
-        let Health {
-            lifecycle,
-            heartbeats,
-            ..
-        } = &*self.health;
+        let lifecycle = &self.health.lifecycle;
+        let heartbeats = &self.health.heartbeats;
         loop {
             moment(lifecycle.started, heartbeats.interval()).await;
             heartbeats.sample(Instant::now());

@@ -41,7 +41,7 @@ const LIVE_STALL: Duration = Duration::from_secs(10);
 const BLOCKING_THREADS_MAX: usize = 4;
 
 /// Stands for any image where the documentation of shared flags and metrics is generated.
-pub(crate) const PLACEHOLDER_IMAGE: Image = Image {
+pub const PLACEHOLDER_IMAGE: Image = Image {
     name: "IMAGE",
     version: "",
     pattern: "",
@@ -241,7 +241,7 @@ impl Builder {
     /// # Errors
     /// Fails if an address cannot be bound, if the admin address is not loopback and there is no token file, if the
     /// token file cannot be used, or if the thread cannot be started.
-    pub fn start(mut self) -> Result<Handle, StartError> {
+    pub fn start(self) -> Result<Handle, StartError> {
         let role = self.role;
         if role != Role::Wrapper {
             listener::raise_descriptor_limit();
@@ -255,37 +255,27 @@ impl Builder {
         let listen = |flag, address| bind::tcp(flag, address, self.may_replace_port(flag));
         let probe = listen("probe-addr", self.shared.probe_addr)?;
         let admin = listen("admin-addr", self.shared.admin_addr)?;
-        let socket = self
-            .shared
-            .admin_socket
-            .as_deref()
-            .map(bind::unix)
-            .transpose()?;
+        let socket_path = self.shared.admin_socket.as_deref();
+        let socket = socket_path.map(bind::unix).transpose()?;
         let probe_addr = probe.local_addr().map_err(StartError::Thread)?;
         let admin_addr = admin.local_addr().map_err(StartError::Thread)?;
+        let token_file = self.shared.token_files().next();
         let admin_interface = published::Admin {
             address: admin_addr,
             socket: self.shared.admin_socket.clone(),
-            token_file: self
-                .shared
-                .token_files()
-                .next()
-                .map(|(_, _, path)| path.clone()),
+            token_file: token_file.map(|(_, _, path)| path.clone()),
         };
         let published = published::publish(&self.image, probe_addr, admin_interface);
 
         let (runtime, started) =
             blocking::runtime_with_start(BLOCKING_THREADS_MAX).map_err(StartError::Thread)?;
-        let given_signals = self.signals.take();
-        let watch_interval = self.shared.watch_interval;
-        let exits_on_network_loss = self.shared.exit_on_network_loss;
         let is_detached = role == Role::Detached;
         let started = Instant::from_std(started);
-        let parts = Arc::new(Parts::new(self, probe_addr, admin_addr, tokens, started));
+        let parts = Arc::new(Parts::new(&self, probe_addr, admin_addr, tokens, started));
 
         let entered = runtime.enter();
-        let signals = if given_signals.is_some() || is_detached {
-            given_signals
+        let signals = if self.signals.is_some() || is_detached {
+            self.signals
         } else {
             Some(signals::listen(&parts.api.tasks).map_err(StartError::Thread)?)
         };
@@ -294,8 +284,8 @@ impl Builder {
         let thread = ManagementThread {
             sockets,
             signals,
-            watch_interval,
-            exits_on_network_loss,
+            watch_interval: self.shared.watch_interval,
+            exits_on_network_loss: self.shared.exit_on_network_loss,
             is_detached,
         };
 
@@ -342,8 +332,8 @@ pub fn metrics() -> Vec<Metric> {
     let builder = Builder::detached(image, &SharedArgs::defaults(&image));
     let builder = builder.expect("the defaults are valid");
     let unused = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let parts = Parts::new(builder, unused, unused, None, Instant::now());
-    parts.api.metrics.shared_metrics().declared()
+    let parts = Parts::new(&builder, unused, unused, None, Instant::now());
+    operator_tools::shared_metrics(&parts.api).declared()
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Implements the idle timeout of a request.
 
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep};
@@ -40,9 +40,7 @@ impl IdleTimer {
 
     /// Ready after each tick, with the idle time so far.
     pub(crate) fn poll_tick(&mut self, context: &mut Context<'_>) -> Poll<Duration> {
-        if self.next_tick.as_mut().poll(context).is_pending() {
-            return Poll::Pending;
-        }
+        ready!(self.next_tick.as_mut().poll(context));
         self.ticks += 1;
         self.schedule_tick();
         Poll::Ready(self.limit * self.ticks / TICKS)

@@ -172,32 +172,26 @@ fn s3(config: &StoreConfig, service: Service) -> Result<Client> {
     let mut has_checksum = false;
     for (key, value) in options::<AmazonS3ConfigKey>(config) {
         match key {
-            AmazonS3ConfigKey::Bucket => continue,
+            AmazonS3ConfigKey::Bucket => {}
             // The library refuses every other bucket with this option.
-            AmazonS3ConfigKey::S3Express if !bucket.ends_with(EXPRESS_SUFFIX) => continue,
-            AmazonS3ConfigKey::S3Express => is_express = is_true(&value),
-            AmazonS3ConfigKey::Checksum => has_checksum = true,
-            AmazonS3ConfigKey::Endpoint => {
-                general_endpoint = Some(value);
-                continue;
+            AmazonS3ConfigKey::S3Express if !bucket.ends_with(EXPRESS_SUFFIX) => {}
+            AmazonS3ConfigKey::S3Express => {
+                is_express = is_true(&value);
+                builder = builder.with_config(key, value);
             }
-            AmazonS3ConfigKey::S3Endpoint => {
-                s3_endpoint = Some(value);
-                continue;
+            AmazonS3ConfigKey::Checksum => {
+                has_checksum = true;
+                builder = builder.with_config(key, value);
             }
-            AmazonS3ConfigKey::VirtualHostedStyleRequest => {
-                virtual_hosted = is_true(&value);
-                continue;
+            AmazonS3ConfigKey::Endpoint => general_endpoint = Some(value),
+            AmazonS3ConfigKey::S3Endpoint => s3_endpoint = Some(value),
+            AmazonS3ConfigKey::VirtualHostedStyleRequest => virtual_hosted = is_true(&value),
+            AmazonS3ConfigKey::Client(key) if CLIENT_OPTIONS.contains(&key) => {
+                client_options = client_options.with_config(key, value);
             }
-            AmazonS3ConfigKey::Client(key) => {
-                if CLIENT_OPTIONS.contains(&key) {
-                    client_options = client_options.with_config(key, value);
-                }
-                continue;
-            }
-            _ => {}
+            AmazonS3ConfigKey::Client(_) => {}
+            _ => builder = builder.with_config(key, value),
         }
-        builder = builder.with_config(key, value);
     }
 
     if let Some(file) = credentials_file(config) {
@@ -319,26 +313,21 @@ fn with_connection_string(config: &StoreConfig) -> StoreConfig {
     let mut suffix = None;
     for part in text.split(';') {
         let (name, value) = part.split_once('=').unwrap_or_default();
-        let variable = match name {
-            "AccountName" => "AZURE_STORAGE_ACCOUNT_NAME",
-            "AccountKey" => "AZURE_STORAGE_ACCOUNT_KEY",
-            "SharedAccessSignature" => "AZURE_STORAGE_SAS_KEY",
+        let mut set_default = |variable: &str| {
+            let variable = config.environment.entry(variable.to_owned());
+            variable.or_insert_with(|| value.to_owned());
+        };
+        match name {
+            "AccountName" => set_default("AZURE_STORAGE_ACCOUNT_NAME"),
+            "AccountKey" => set_default("AZURE_STORAGE_ACCOUNT_KEY"),
+            "SharedAccessSignature" => set_default("AZURE_STORAGE_SAS_KEY"),
             "BlobEndpoint" if config.endpoint.is_none() => {
                 config.endpoint = Some(value.trim_end_matches('/').to_owned());
-                continue;
             }
-            "DefaultEndpointsProtocol" => {
-                protocol = value;
-                continue;
-            }
-            "EndpointSuffix" => {
-                suffix = Some(value);
-                continue;
-            }
-            _ => continue,
-        };
-        let variable = config.environment.entry(variable.to_owned());
-        variable.or_insert_with(|| value.to_owned());
+            "DefaultEndpointsProtocol" => protocol = value,
+            "EndpointSuffix" => suffix = Some(value),
+            _ => {}
+        }
     }
 
     // Azure China and Azure Government have their own domains.

@@ -19,7 +19,7 @@ use tokio::net::unix::pipe;
 use tokio::sync::Mutex;
 
 use crate::wrapped::WrappedProgram;
-use helper::Job;
+use helper::{Job, ProfileJob};
 pub use helper::{NAME as HELPER_ARGUMENT, main as run_helper};
 
 mod flame_graph;
@@ -102,19 +102,12 @@ impl Inspector {
         }
 
         // Without the helper, all threads are listed, and those that wait have stacks.
-        let dump = tokio::task::spawn_blocking(move || stacks::dump(pid, false)).await;
-        let dump = dump.map_err(|error| Problem::internal(error.to_string()))?;
+        let dump = tokio::task::spawn_blocking(move || stacks::dump(pid, false)).await?;
         dump.map_err(|error| Problem::unsupported(format!("the threads cannot be listed: {error}")))
     }
 
-    /// Records a CPU profile of these processes, and returns it as a file.
-    pub(crate) async fn profile(
-        &self,
-        pids: Vec<u32>,
-        duration: Duration,
-        hz: u32,
-        format: helper::Format,
-    ) -> Result<Vec<u8>, Problem> {
+    /// Records a CPU profile of the processes of `job`, and returns it as a file.
+    pub(crate) async fn profile(&self, job: ProfileJob) -> Result<Vec<u8>, Problem> {
         let dumping = self.dumping.lock().await;
         let Ok(_profiling) = self.profiling.try_lock() else {
             let detail = "another profile is being recorded; try again when it has ended";
@@ -127,13 +120,8 @@ impl Inspector {
             ));
         }
 
-        let job = Job::Profile {
-            pids,
-            duration,
-            hz,
-            format,
-        };
-        let profile = Helper::run(&job, duration).await;
+        let duration = job.duration;
+        let profile = Helper::run(&Job::Profile(job), duration).await;
         profile
             .map_err(|reason| Problem::unsupported(format!("no profile can be recorded: {reason}")))
     }

@@ -1,7 +1,7 @@
 //! Lets operators look into a running process and change it: the admin interface, its web UI, and the command `ctl`.
 //!
 //! Read `tools` first: each tool has one module with its admin calls, its commands of `ctl` and its section of the web
-//! UI. [`api`] serves the calls, and [`ctl`] runs the commands. [`ConfigEndpoint`], [`MetricsEndpoint`],
+//! UI. [`api`] serves the calls, and [`ctl`] runs the commands. [`ConfigEndpoint`], [`shared_metrics`],
 //! [`NetworkEndpoint`], [`inspect`] and [`replicate`] do the work behind the calls. [`published`] lets [`ctl`] and
 //! [`healthcheck`] find the process.
 
@@ -9,6 +9,7 @@
 
 pub mod api;
 mod config_endpoint;
+mod exposition;
 mod fact_sources;
 mod image_calls;
 pub mod inspect;
@@ -32,8 +33,9 @@ mod progress;
 pub mod published;
 
 pub use config_endpoint::ConfigEndpoint;
+pub use exposition::shared_metrics;
 pub use fact_sources::FactSources;
-pub use metrics_endpoint::{MetricSources, MetricsEndpoint};
+pub use metrics_endpoint::MetricsEndpoint;
 pub use network_endpoint::NetworkEndpoint;
 pub use process_info::{API_VERSION, ProcessInfo};
 pub use progress::Progress;

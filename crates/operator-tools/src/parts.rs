@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::FromRef;
 use http_server::Access;
-use lifecycle::{Health, Lifecycle, StateStore};
+use lifecycle::{Health, Lifecycle, Reloader, StateStore};
 use tokio_util::task::TaskTracker;
 
 use crate::config_endpoint::ConfigEndpoint;
@@ -16,6 +16,7 @@ use crate::metrics_endpoint::MetricsEndpoint;
 use crate::network_endpoint::NetworkEndpoint;
 use crate::process_info::ProcessInfo;
 use crate::replicate::Replicator;
+use crate::wrapped::WrappedProgram;
 
 /// The state of the routers: one reference to each part.
 #[derive(Clone)]
@@ -35,11 +36,13 @@ pub struct ApiParts {
     pub metrics: Arc<MetricsEndpoint>,
     pub network: Arc<NetworkEndpoint>,
     pub process: Arc<ProcessInfo>,
+    pub reloader: Arc<Reloader>,
     /// `None` unless `--replicate` is set.
     pub replicator: Option<Arc<Replicator>>,
     pub store: Arc<StateStore>,
     /// Runs the work that continues when its client disconnects.
     pub tasks: TaskTracker,
+    pub wrapped: Arc<WrappedProgram>,
 }
 
 /// The extractor that gives a handler one part.
@@ -64,7 +67,6 @@ extractable! {
     inspector: Arc<Inspector>,
     lifecycle: Arc<Lifecycle>,
     logs: Arc<LogReaders>,
-    metrics: Arc<MetricsEndpoint>,
     network: Arc<NetworkEndpoint>,
     replicator: Option<Arc<Replicator>>,
     store: Arc<StateStore>,

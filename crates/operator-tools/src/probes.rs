@@ -1,5 +1,7 @@
 //! The read-only endpoints `/livez`, `/readyz`, `/pod-readyz`, `/startupz` and `/metrics`.
 
+use std::sync::Arc;
+
 use axum::extract::{Extension, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -13,7 +15,7 @@ use serde_json::{Value, json};
 use telemetry::metrics::Format;
 use tokio::time::Instant;
 
-use crate::metrics_endpoint::MetricsEndpoint;
+use crate::exposition;
 use crate::parts::{ApiParts, Part};
 
 const fn probe(path: &'static str, about: &'static str) -> Endpoint {
@@ -93,12 +95,15 @@ async fn startupz(State(health): Part<Health>) -> Response {
 }
 
 async fn metrics(
-    State(metrics): Part<MetricsEndpoint>,
+    State(parts): State<ApiParts>,
     Extension(slot): Extension<Slot>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let format = Format::of(&headers);
-    let body = metrics.respond(slot, format).await?;
+    let metrics = Arc::clone(&parts.metrics);
+    let render = move || exposition::render(&parts, format).into_bytes();
+    let responses = &metrics.responses[format as usize];
+    let body = responses.render(slot, render).await?;
     Ok(([(header::CONTENT_TYPE, format.content_type())], body).into_response())
 }
 

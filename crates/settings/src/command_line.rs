@@ -255,10 +255,6 @@ fn lenient(command: &Command) -> Command {
 
 fn default_value(command: &Command, id: &str) -> Option<String> {
     let arg = command.get_arguments().find(|arg| arg.get_id() == id)?;
-    Some(
-        arg.get_default_values()
-            .first()?
-            .to_string_lossy()
-            .into_owned(),
-    )
+    let value = arg.get_default_values().first()?;
+    Some(value.to_string_lossy().into_owned())
 }

@@ -175,9 +175,7 @@ impl Effective {
             ..Self::default()
         };
         for arg in settable(command) {
-            let Some(long) = arg.get_long() else {
-                continue;
-            };
+            let long = arg.get_long().unwrap_or_default();
             let id = arg.get_id().as_str();
             let location = layered.locations.get(id);
             let line = match location {

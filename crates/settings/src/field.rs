@@ -269,12 +269,10 @@ impl<'a> Field<'a> {
     pub fn unread(&self) -> Vec<(String, ConfigError)> {
         match &self.node.value {
             Value::Scalar { .. } => Vec::new(),
-            Value::List(_) => self
-                .items()
-                .into_iter()
-                .flatten()
-                .flat_map(|item| item.unread())
-                .collect(),
+            Value::List(_) => {
+                let items = self.items().unwrap_or_default();
+                items.iter().flat_map(Self::unread).collect()
+            }
             Value::Map(map) => {
                 let looked_up = map.looked_up.take();
                 let known: Vec<&str> = looked_up.iter().map(String::as_str).collect();
@@ -417,9 +415,7 @@ impl<'a> Field<'a> {
                 let value = env.get(variable).filter(|value| !value.is_empty());
                 let expected = "the name of an environment variable that is set";
                 let unset = || self.at(name).unexpected(format!("`{text}`"), expected);
-                value
-                    .map(|value| Some(Secret::from(value)))
-                    .ok_or_else(unset)
+                Ok(Some(Secret::from(value.ok_or_else(unset)?)))
             }
         }
     }

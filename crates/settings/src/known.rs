@@ -4,30 +4,28 @@
 //! the file does not have it.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::OnceLock;
 
 use parking_lot::Mutex;
 
-static RECORDING: AtomicBool = AtomicBool::new(false);
-static KEYS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+/// The recorded keys. This is set when the recording starts.
+static KEYS: OnceLock<Mutex<BTreeSet<String>>> = OnceLock::new();
 
 /// Starts to record the keys that the image looks up.
 pub fn record() {
-    RECORDING.store(true, Ordering::Relaxed);
+    KEYS.get_or_init(Mutex::default);
 }
 
 /// Records the full path of a key, such as `pools[2].listen`.
 pub(crate) fn note(key: impl FnOnce() -> String) {
-    if RECORDING.load(Ordering::Relaxed) {
-        KEYS.lock().insert(without_indices(&key()));
+    if let Some(keys) = KEYS.get() {
+        keys.lock().insert(without_indices(&key()));
     }
 }
 
 /// Returns the recorded keys, or `None` if [`record`] was not called.
 pub fn keys() -> Option<BTreeSet<String>> {
-    RECORDING
-        .load(Ordering::Relaxed)
-        .then(|| KEYS.lock().clone())
+    KEYS.get().map(|keys| keys.lock().clone())
 }
 
 /// Removes the indices from the path of a key: `routes[3].merge` becomes `routes[].merge`.

@@ -64,9 +64,7 @@ pub(crate) fn read(
     refuse_unknown(command, file)?;
     let mut layered = Layered::default();
     for arg in settable(command) {
-        let Some(long) = arg.get_long() else {
-            continue;
-        };
+        let long = arg.get_long().unwrap_or_default();
         let id = arg.get_id().as_str();
         if typed.value_source(id) == Some(ValueSource::CommandLine) {
             continue;

@@ -25,11 +25,8 @@ pub(crate) fn within(text: &str, range: RangeInclusive<usize>) -> Result<usize, 
 
 fn scientific(text: &str) -> Option<i128> {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-    let exponent: usize = exponent
-        .strip_prefix('+')
-        .unwrap_or(exponent)
-        .parse()
-        .ok()?;
+    let exponent = exponent.strip_prefix('+').unwrap_or(exponent);
+    let exponent: usize = exponent.parse().ok()?;
     if exponent > EXPONENT_MAX {
         return None;
     }
@@ -45,10 +42,8 @@ fn scientific(text: &str) -> Option<i128> {
     if fraction.is_empty() {
         return Some(whole);
     }
-    let part = fraction
-        .parse::<i128>()
-        .ok()?
-        .checked_mul(shift(exponent - fraction.len())?)?;
+    let scale = shift(exponent - fraction.len())?;
+    let part = fraction.parse::<i128>().ok()?.checked_mul(scale)?;
     if mantissa.starts_with('-') {
         whole.checked_sub(part)
     } else {

@@ -200,19 +200,16 @@ pub fn redact_value(value: Value) -> Value {
     match value {
         Value::String(text) => Value::String(redact_one(&text)),
         Value::Array(items) => Value::Array(items.into_iter().map(redact_value).collect()),
-        Value::Object(members) => Value::Object(
-            members
-                .into_iter()
-                .map(|(name, value)| {
-                    let value = if secret_name(&name) && !value.is_null() {
-                        serde_json::json!({"set": true})
-                    } else {
-                        redact_value(value)
-                    };
-                    (name, value)
-                })
-                .collect(),
-        ),
+        Value::Object(mut members) => {
+            for (name, value) in &mut members {
+                *value = if secret_name(name) && !value.is_null() {
+                    serde_json::json!({"set": true})
+                } else {
+                    redact_value(value.take())
+                };
+            }
+            Value::Object(members)
+        }
         other => other,
     }
 }

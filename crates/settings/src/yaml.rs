@@ -246,13 +246,15 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
                     line: span.start.line() as u64,
                     column: span.start.col() as u64 + 1,
                 };
-                if let Event::Scalar(text, ScalarStyle::Plain, ..) = &mut event
-                    && self.dashes.contains(&span.start.index())
-                    && !span.is_empty()
-                {
-                    *text = "-".into();
+                if let Event::Scalar(text, ScalarStyle::Plain, ..) = &mut event {
+                    if span.is_empty() {
+                        // The parser reports an absent value as `~`, but a `~` that the user wrote may be a password.
+                        *text = "".into();
+                    } else if self.dashes.contains(&span.start.index()) {
+                        *text = "-".into();
+                    }
                 }
-                return Ok((absent(event, &span), place));
+                return Ok((event, place));
             }
             Some(Err(error)) => {
                 let line = error.marker().line().max(1);
@@ -371,10 +373,9 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
         }
         for node in merged {
             let line = node.line;
-            let maps = if let Value::List(items) = node.value {
-                items
-            } else {
-                vec![node]
+            let maps = match node.value {
+                Value::List(items) => items,
+                _ => vec![node],
             };
             for map in maps {
                 let Value::Map(map) = map.value else {
@@ -410,18 +411,5 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
 
     fn location(&self, line: u64) -> Location {
         Location::File(self.file.to_owned(), Some(line))
-    }
-}
-
-/// Turns an absent value into an empty text. The parser reports it as `~`, but a `~` that the user wrote may be a
-/// password. An absent value is recognized by its empty span.
-fn absent<'t>(event: Event<'t>, span: &Span) -> Event<'t> {
-    match event {
-        Event::Scalar(_, ScalarStyle::Plain, anchor, tag)
-            if span.start.index() == span.end.index() =>
-        {
-            Event::Scalar("".into(), ScalarStyle::Plain, anchor, tag)
-        }
-        event => event,
     }
 }

@@ -106,19 +106,14 @@ impl Logging {
     /// # Errors
     /// The thread that writes the log cannot be started.
     pub fn new(options: &Options<'_>, filter: Targets) -> io::Result<Self> {
-        let Options {
-            ring_bytes,
-            has_foreign_lines,
-            ..
-        } = *options;
         let (filter, reload) = reload::Layer::new(filter);
-        let ring = Arc::new(Ring::new(ring_bytes));
+        let ring = Arc::new(Ring::new(options.ring_bytes));
         // This ring always holds JSON, so that clients can follow the log whatever `--log-format` is. If that format
         // is JSON too, the output is written from the same ring, unless that also gets lines of another program.
         let json = fmt::layer().json().flatten_event(true).with_ansi(false);
         let json = json.with_writer(RingSink(Arc::clone(&ring)));
         let lines = match options.format {
-            LogFormat::Json if has_foreign_lines => Arc::new(Ring::new(ring_bytes)),
+            LogFormat::Json if options.has_foreign_lines => Arc::new(Ring::new(options.ring_bytes)),
             LogFormat::Json => Arc::clone(&ring),
             LogFormat::Plain => Arc::new(Ring::new(PLAIN_BYTES_MAX)),
         };
@@ -128,10 +123,11 @@ impl Logging {
                 .with_ansi(colour)
                 .with_writer(RingSink(Arc::clone(&lines)))
         });
-        let json_output = (options.format == LogFormat::Json && has_foreign_lines).then(|| {
-            let layer = fmt::layer().json().flatten_event(true).with_ansi(false);
-            layer.with_writer(RingSink(Arc::clone(&lines)))
-        });
+        let json_output =
+            (options.format == LogFormat::Json && options.has_foreign_lines).then(|| {
+                let layer = fmt::layer().json().flatten_event(true).with_ansi(false);
+                layer.with_writer(RingSink(Arc::clone(&lines)))
+            });
         let layers = Registry::default()
             .with(filter)
             .with(plain)

@@ -27,7 +27,7 @@ fn connect(slots: &Slots) -> DuplexStream {
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_is_kept_until_its_response_is_sent() {
-    let slots = Slots::new(1, None);
+    let slots = Slots::new("test", 1, None);
     let mut client = connect(&slots);
     client.write_all(REQUEST).await.unwrap();
 
@@ -45,7 +45,7 @@ async fn a_connection_is_kept_until_its_response_is_sent() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_does_not_read_its_response_loses_its_slot() {
-    let slots = Slots::new(1, None);
+    let slots = Slots::new("test", 1, None);
     let mut client = connect(&slots);
     client.write_all(REQUEST).await.unwrap();
 
@@ -77,7 +77,7 @@ async fn a_closed_listener_expects_the_first_request_of_each_connection() {
 
 #[test]
 fn the_oldest_idle_connection_is_evicted_and_busy_ones_are_kept() {
-    let slots = Slots::new(2, Some(1));
+    let slots = Slots::new("test", 2, Some(1));
     let first = slots.take(DESCRIPTOR).unwrap();
     let second = slots.take(DESCRIPTOR).unwrap();
     let at_work = first.busy();

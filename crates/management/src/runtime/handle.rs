@@ -55,7 +55,7 @@ impl Handle {
     /// Returns the metrics of [`Handle::set_metrics`], for an image that also serves them on a port of its own.
     #[must_use]
     pub fn image_metrics(&self) -> &ImageMetrics {
-        self.parts.api.metrics.of_image()
+        &self.parts.api.metrics.of_image
     }
 
     /// Registers a health check. `probe` is called every `interval` on the management thread and must not block. The
@@ -315,19 +315,12 @@ impl Handle {
     /// Return the result from `main` as [`std::process::ExitCode`]. If `main` does not return within the margin of the
     /// grace period (at least 1 s), the management thread exits the process.
     ///
-    /// # Panics
-    /// Panics if it is called inside an async context.
+    /// Do not call this inside an async context, because it would block the runtime.
     pub fn run(&self, drain: Arc<dyn Drain>) -> ExitReason {
         self.parts.api.lifecycle.set_drain(drain);
         let _heartbeat = self.parts.api.health.watch_waiting_thread("main");
 
-        let gone = |_| ExitReason::Failed("the management thread ended unexpectedly".to_owned());
-        self.parts
-            .api
-            .lifecycle
-            .wait()
-            .blocking_recv()
-            .unwrap_or_else(gone)
+        self.parts.api.lifecycle.wait()
     }
 }
 

@@ -9,9 +9,7 @@ use lifecycle::{Health, Lifecycle, Reloader, SignalActions, StateStore, Watchdog
 use operator_tools::api::{ApiParts, LogReaders};
 use operator_tools::inspect::Inspector;
 use operator_tools::replicate::Replicator;
-use operator_tools::{
-    ConfigEndpoint, MetricSources, MetricsEndpoint, NetworkEndpoint, ProcessInfo, WrappedProgram,
-};
+use operator_tools::{ConfigEndpoint, NetworkEndpoint, ProcessInfo, WrappedProgram};
 use telemetry::logging::Logging;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
@@ -23,30 +21,22 @@ pub(super) struct Parts {
     /// The parts that the probe port and the admin port use too.
     pub(super) api: ApiParts,
     pub(super) logs: Logging,
-    pub(super) reloader: Arc<Reloader>,
     pub(super) signals: Arc<SignalActions>,
     pub(super) watchdog: Arc<Watchdog>,
-    pub(super) wrapped: Arc<WrappedProgram>,
 }
 
 impl Parts {
     /// `started` is the time just before the runtime of the management thread was built.
     pub(super) fn new(
-        builder: Builder,
+        builder: &Builder,
         probe_addr: SocketAddr,
         admin_addr: SocketAddr,
         tokens: Option<Tokens>,
         started: Instant,
     ) -> Self {
-        let Builder {
-            image,
-            shared,
-            logs,
-            effective,
-            live_stall,
-            role,
-            ..
-        } = builder;
+        let image = builder.image;
+        let shared = &builder.shared;
+        let logs = builder.logs.clone();
         let process = Arc::new(ProcessInfo {
             image,
             git: option_env!("BUILD_GIT_COMMIT").unwrap_or("unknown"),
@@ -65,26 +55,18 @@ impl Parts {
             shared.kubernetes,
             started,
         ));
-        let health = Arc::new(Health::new(Arc::clone(&lifecycle), live_stall));
-        let reloader = Arc::new(Reloader::new(Arc::clone(&health), effective));
-        let store = Arc::new(StateStore::new(image, shared.save_dir));
+        let health = Arc::new(Health::new(Arc::clone(&lifecycle), builder.live_stall));
+        let reloader = Arc::new(Reloader::new(
+            Arc::clone(&health),
+            builder.effective.clone(),
+        ));
+        let store = Arc::new(StateStore::new(image, shared.save_dir.clone()));
 
         let wrapped = Arc::new(WrappedProgram::default());
         let network = Arc::new(NetworkEndpoint::new(Arc::clone(&wrapped)));
-        let inspector = Inspector::new(Arc::clone(&wrapped), role != Role::Detached);
-        let replicator = shared
-            .replicate
-            .map(|settings| Replicator::new(image, settings));
-        let metrics = MetricsEndpoint::new(MetricSources {
-            process: Arc::clone(&process),
-            lifecycle: Arc::clone(&lifecycle),
-            health: Arc::clone(&health),
-            reloader: Arc::clone(&reloader),
-            logs: logs.clone(),
-            store: Arc::clone(&store),
-            network: Arc::clone(&network),
-            wrapped: Arc::clone(&wrapped),
-        });
+        let inspector = Inspector::new(Arc::clone(&wrapped), builder.role != Role::Detached);
+        let replicate = shared.replicate.clone();
+        let replicator = replicate.map(|settings| Replicator::new(image, settings));
 
         Self {
             signals: Arc::new(SignalActions::new(Arc::clone(&lifecycle), logs.clone())),
@@ -98,16 +80,16 @@ impl Parts {
                 inspector: Arc::new(inspector),
                 lifecycle,
                 logs: Arc::new(LogReaders::new(logs.clone())),
-                metrics: Arc::new(metrics),
+                metrics: Arc::default(),
                 network,
                 process,
+                reloader,
                 replicator: replicator.map(Arc::new),
                 store,
                 tasks: TaskTracker::new(),
+                wrapped,
             },
             logs,
-            reloader,
-            wrapped,
         }
     }
 }

@@ -40,7 +40,7 @@ impl Handle {
                 Ok((effective, apply(*loaded, force).await?))
             }
         };
-        let reloader = &self.parts.reloader;
+        let reloader = &self.parts.api.reloader;
         let reloading = reloader.enable(on.limit, load_and_apply);
 
         let handle = self.clone();
@@ -55,13 +55,13 @@ impl Handle {
     /// # Errors
     /// The reload failed, was refused, or could not be queued. The message gives the reason.
     pub async fn reload(&self, cause: &str, force: bool) -> Result<Value, String> {
-        self.parts.reloader.reload(cause, force).await
+        self.parts.api.reloader.reload(cause, force).await
     }
 
     /// The numbers of reloads by outcome: `success` and `failure`.
     #[must_use]
     pub fn reloads(&self) -> [(&'static str, u64); 2] {
-        self.parts.reloader.counts()
+        self.parts.api.reloader.counts()
     }
 
     fn reload_on_signal(&self, signal: Signal) {
@@ -70,7 +70,7 @@ impl Handle {
         {
             tracing::warn!(target: "management", %error, "{}", logging::REOPEN_FAILED);
         }
-        self.parts.reloader.enqueue(signal.to_string());
+        self.parts.api.reloader.enqueue(signal.to_string());
     }
 }
 

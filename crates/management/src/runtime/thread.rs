@@ -82,7 +82,7 @@ impl ManagementThread {
             self.exits_on_network_loss,
         ));
         if !self.watch_interval.is_zero() {
-            tasks.spawn(Arc::clone(&parts.reloader).watch_files(self.watch_interval));
+            tasks.spawn(Arc::clone(&parts.api.reloader).watch_files(self.watch_interval));
         }
         let logs = parts.logs.clone();
         tasks.spawn(async move { logs.expire().await });

@@ -44,7 +44,7 @@ impl Builder {
 impl Handle {
     /// Names the program that this image stands for. Only the first call has an effect.
     pub fn set_wrapped(&self, program: Arc<dyn Wrapped>) {
-        self.parts.wrapped.set(program);
+        self.parts.api.wrapped.set(program);
     }
 
     /// Makes `/startupz` pass, although the process may not be ready yet.

@@ -24,15 +24,17 @@ const FAILURE: &[u8] = b"\n-- failure";
 /// A request to the helper process: a thread dump or a CPU profile.
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) enum Job {
-    Threads {
-        pid: u32,
-    },
-    Profile {
-        pids: Vec<u32>,
-        duration: Duration,
-        hz: u32,
-        format: Format,
-    },
+    Threads { pid: u32 },
+    Profile(ProfileJob),
+}
+
+/// Which processes a CPU profile covers, and how it is recorded.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct ProfileJob {
+    pub(crate) pids: Vec<u32>,
+    pub(crate) duration: Duration,
+    pub(crate) hz: u32,
+    pub(crate) format: Format,
 }
 
 /// The file formats of a CPU profile.
@@ -86,15 +88,10 @@ fn run(image: &Image) -> anyhow::Result<Vec<u8>> {
 
     match job {
         Job::Threads { pid } => Ok(serde_json::to_vec(&stacks::dump(pid, true)?)?),
-        Job::Profile {
-            pids,
-            duration,
-            hz,
-            format,
-        } => {
-            let period = Duration::from_secs(1) / hz.clamp(1, 1000);
-            let profile = stacks::profile(&pids, duration, period)?;
-            Ok(match format {
+        Job::Profile(job) => {
+            let period = Duration::from_secs(1) / job.hz.clamp(1, 1000);
+            let profile = stacks::profile(&job.pids, job.duration, period)?;
+            Ok(match job.format {
                 Format::Pprof => profile.to_pprof(image.name),
                 Format::Flamegraph => flame_graph::page(image.name, &profile).into_bytes(),
                 Format::Folded => text::folded(&profile).into_bytes(),

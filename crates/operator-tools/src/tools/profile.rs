@@ -24,7 +24,7 @@ use crate::client::http::REQUEST_TIMEOUT;
 use crate::client::output::Output;
 use crate::client::text::{row, table};
 use crate::client::{Ctl, CtlCommand, Failure, note};
-use crate::inspect::helper::Format;
+use crate::inspect::helper::{Format, ProfileJob};
 use crate::inspect::report::ProfileReport;
 use crate::inspect::{FLAME_GRAPH_BEGINNING, Inspector};
 use crate::parts::Part;
@@ -112,10 +112,15 @@ async fn profile(
 
     // A shutdown does not wait for the end of a profile, even if the process was drained before.
     let _waiting = slot.mark_long_poll();
-    let duration = Duration::from_secs_f64(seconds);
     let mut pids = inspector.wrapped_processes().await;
     pids.truncate(PROCESSES_MAX);
     pids.push(std::process::id());
+    let job = ProfileJob {
+        pids,
+        duration: Duration::from_secs_f64(seconds),
+        hz,
+        format,
+    };
     let mut states = lifecycle.states();
     let shutdown = states.wait_for(|state| !matches!(state, Running | Paused | Starting));
     let has_begun = async {
@@ -123,7 +128,7 @@ async fn profile(
         is_ok && lifecycle.is_ending()
     };
     let file = tokio::select! {
-        file = inspector.profile(pids, duration, hz, format) => file?,
+        file = inspector.profile(job) => file?,
         true = has_begun => {
             let detail = "the profile was cancelled because the process is shutting down";
             return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail));

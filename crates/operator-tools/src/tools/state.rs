@@ -88,8 +88,7 @@ async fn save(
     // The save has a task of its own, so that its result is recorded even if the client disconnects.
     let task_store = Arc::clone(&store);
     let task = tasks.spawn(async move { task_store.save().await });
-    task.await
-        .map_err(|error| Problem::internal(error.to_string()))??;
+    task.await??;
     Ok(json_response(&store.report()?))
 }
 
@@ -155,8 +154,7 @@ async fn restore(
     let task_store = Arc::clone(&store);
     let task =
         tasks.spawn(async move { restore_file(&task_store, &lifecycle, file, may_pause).await });
-    task.await
-        .map_err(|error| Problem::internal(error.to_string()))??;
+    task.await??;
     Ok(json_response(&store.report()?))
 }
 

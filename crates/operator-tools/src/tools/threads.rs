@@ -97,8 +97,7 @@ async fn dump(
     if with_stacks {
         return inspector.threads(pid).await;
     }
-    let threads = tokio::task::spawn_blocking(move || stacks::threads(pid)).await;
-    let threads = threads.map_err(|error| Problem::internal(error.to_string()))?;
+    let threads = tokio::task::spawn_blocking(move || stacks::threads(pid)).await?;
     let threads = threads.map_err(|error| Problem::unsupported(error.to_string()))?;
     Ok(threads.into_iter().map(ThreadDump::from).collect())
 }

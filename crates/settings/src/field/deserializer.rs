@@ -1,6 +1,6 @@
 //! Lets serde read a [`Field`]. [`Field::deserialize`] states the rules.
 
-use std::fmt::{self, Display};
+use std::fmt::Display;
 use std::os::unix::ffi::OsStringExt;
 
 use serde::de::value::StrDeserializer;
@@ -29,7 +29,8 @@ struct Reader<'a> {
 }
 
 /// An error of serde. The box keeps results small, and so the code that serde derives.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("invalid value in a configuration file")]
 struct Error(Box<Problem>);
 
 #[derive(Debug)]
@@ -451,12 +452,3 @@ impl de::Error for Error {
         Problem::MissingKey(name).into()
     }
 }
-
-/// serde requires this text. Users get the [`ConfigError`] that [`Problem::at`] makes.
-impl Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("invalid value in a configuration file")
-    }
-}
-
-impl std::error::Error for Error {}

@@ -21,13 +21,8 @@ pub(super) fn explain(bytes: &[u8], valid: usize) -> String {
 
     let before = String::from_utf8_lossy(&bytes[..valid]);
     let line = before.matches('\n').count() + 1;
-    let column = before
-        .rsplit('\n')
-        .next()
-        .unwrap_or_default()
-        .chars()
-        .count()
-        + 1;
+    let last_line = before.rsplit('\n').next().unwrap_or_default();
+    let column = last_line.chars().count() + 1;
     let encoding = match &bytes[valid..] {
         // In Western languages, a byte beyond ASCII usually stands alone. In other encodings, such bytes come in
         // groups.

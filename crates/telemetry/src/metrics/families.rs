@@ -67,15 +67,13 @@ impl Families {
         help: &'static str,
         samples: impl IntoIterator<Item = ([impl Into<String>; N], impl Number)>,
     ) {
-        self.put(
-            Metric {
-                name,
-                kind: "counter",
-                labels,
-                help,
-            },
-            samples,
-        );
+        let metric = Metric {
+            name,
+            kind: "counter",
+            labels,
+            help,
+        };
+        self.put(metric, samples);
     }
 
     /// Adds a gauge with one sample for each set of label values.
@@ -86,15 +84,13 @@ impl Families {
         help: &'static str,
         samples: impl IntoIterator<Item = ([impl Into<String>; N], impl Number)>,
     ) {
-        self.put(
-            Metric {
-                name,
-                kind: "gauge",
-                labels,
-                help,
-            },
-            samples,
-        );
+        let metric = Metric {
+            name,
+            kind: "gauge",
+            labels,
+            help,
+        };
+        self.put(metric, samples);
     }
 
     /// Adds a histogram without labels.

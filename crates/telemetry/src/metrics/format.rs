@@ -63,15 +63,8 @@ impl Format {
             return text;
         }
 
-        let mut types = HashMap::new();
-        for line in text.lines() {
-            if let Some((name, kind)) = line
-                .strip_prefix("# TYPE ")
-                .and_then(|line| line.split_once(' '))
-            {
-                types.insert(name, kind);
-            }
-        }
+        let declarations = text.lines().filter_map(|line| line.strip_prefix("# TYPE "));
+        let types: HashMap<&str, &str> = declarations.filter_map(|it| it.split_once(' ')).collect();
 
         let mut exposition = String::with_capacity(text.len() + 16);
         for line in text.lines() {
