@@ -106,7 +106,7 @@ fn run(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
     match subcommand {
         Subcommand::Run => {}
         Subcommand::Check(_) => return Ok(ExitCode::SUCCESS),
-        Subcommand::Other(_, matches) => return docs::run(&matches, docs::management_page),
+        Subcommand::Other(_, matches) => return docs::run(&matches, config_docs::management_page),
     }
     let second = Duration::from_secs(1);
     let handle = Builder::new(IMAGE, &shared)?.effective(effective).start()?;

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use expect_test::expect;
+use operator_tools::api::{PROBES, admin_endpoints};
 
 use super::*;
 
