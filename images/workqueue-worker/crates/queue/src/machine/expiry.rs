@@ -101,6 +101,12 @@ impl Transaction<'_> {
             keys.extend(blob_keys(serde_json::from_slice(value)?));
             Ok(())
         })?;
+        // A rerun returns these files to their join, also after their own items have expired.
+        self.each(b'g', |_, _, value| {
+            let group: Group = serde_json::from_slice(value)?;
+            keys.extend(blob_keys(group.passed_files));
+            Ok(())
+        })?;
         Ok(keys)
     }
 }

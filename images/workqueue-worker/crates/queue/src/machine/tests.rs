@@ -7,7 +7,7 @@ mod requeue;
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::pipeline::{Kind, Need, OnDead, Run as Command, Scope, Stage};
+use crate::pipeline::{Condition, Kind, Need, OnDead, Property, Run as Command, Scope, Stage};
 use crate::records::MemoryRecords;
 
 /// A stage that runs a command on the files of another, or on what is submitted.
@@ -302,6 +302,41 @@ fn a_join_waits_for_all_parts_and_runs_once() {
         }
         bench.agrees();
     }
+}
+
+#[test]
+fn blobs_that_a_rerun_can_return_to_a_join_outlive_their_items() {
+    let mut all = stage("all", &["count"]);
+    all.run = None;
+    all.kind = Kind::Gather {
+        per: Scope::Run,
+        on_dead: OnDead::Wait,
+        fan: None,
+    };
+    // The result of the join is filtered out, so no item has its files.
+    let mut none = stage("none", &["all"]);
+    none.run = None;
+    none.kind = Kind::Filter(Condition {
+        of: Property::Name,
+        not: true,
+        patterns: vec!["*".to_owned()],
+    });
+    let mut bench = Bench::new(&[stage("count", &[]), all, none]);
+    bench.submit(&["early", "late"]);
+    let early = bench.claim(1).remove(0);
+    let output = File {
+        content: Content::Blob("of-early".to_owned()),
+        ..file("output")
+    };
+    assert!(bench.report(&early, Outcome::Done(vec![output])));
+    bench.now += 10_000;
+    let late = bench.claim(1).remove(0);
+    assert!(bench.done(&late, &["output"]));
+
+    bench.ask(Request::Forget(5_000));
+    assert_eq!(bench.item(&early.id), None);
+    let needed = ["of-early".to_owned()].into();
+    assert_eq!(bench.ask(Request::Blobs), Reply::Blobs(needed));
 }
 
 #[test]

@@ -19,7 +19,7 @@ fn pipeline(fan: Option<u64>) -> Vec<Stage> {
     let mut sum = stage("sum", &["join"]);
     sum.kind = gather(Scope::Run, fan);
     let mut left = stage("left", &["split"]);
-    left.key = Some(crate::pipeline::Property::Root);
+    left.key = Some(Property::Root);
     left.concurrency = Some(1);
     vec![
         stage("split", &[]),
