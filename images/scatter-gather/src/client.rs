@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, Request, Response, StatusCode, Uri, Version, header};
 use gathering::gather::Outcome;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use management::NamedMutex;
@@ -174,6 +174,12 @@ impl Peer {
         connect_within: impl FnOnce() -> ConnectLimits,
     ) -> Result<(Response<Incoming>, Lease), Error> {
         self.counters.sent.fetch_add(1, Relaxed);
+        let make = move || {
+            let request = make();
+            let body_bytes = request.body().size_hint().lower();
+            self.counters.bytes_out.fetch_add(body_bytes, Relaxed);
+            request
+        };
         let sent = match self.protocol {
             Protocol::H2c => {
                 let response = Box::pin(self.send_http2(make, connect_within())).await;

@@ -62,6 +62,10 @@ fn the_listener_is_counted_and_there_is_no_state() {
     assert_eq!(listener["messages_in"], 1);
     assert_eq!(listener["bytes_in"], 3);
     assert_eq!(listener["bytes_out"], response.text().len());
+    let upstream = &network["traffic"][1];
+    let requests = upstream["messages_out"].as_u64().unwrap();
+    assert!(requests > 0, "{upstream}");
+    assert_eq!(upstream["bytes_out"], 3 * requests);
 
     let state = http::get(root.admin, "/mgmt/v1/state").unwrap();
     assert_eq!(state.status, 501);
