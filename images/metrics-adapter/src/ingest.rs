@@ -57,7 +57,7 @@ pub struct IngestConfig {
     pub udp: Vec<String>,
     /// host:port each.
     pub tcp: Vec<String>,
-    /// Path of a unix datagram socket; an existing file is refused.
+    /// Path of a unix datagram socket. An abandoned socket is replaced; any other existing file is refused.
     pub unixgram: Option<std::path::PathBuf>,
     /// Permissions of the unix socket, such as 0o755.
     pub unixgram_mode: u32,

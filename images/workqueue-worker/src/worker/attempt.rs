@@ -504,9 +504,10 @@ fn judge_output_error(error: &anyhow::Error) -> AttemptResult {
         AttemptResult::Failed(text, Verdict::Dead)
     } else {
         let cause = format!("saving the outputs failed: {text}");
-        match error.is::<publish::Conflict>() {
-            true => AttemptResult::Failed(cause, Verdict::Dead),
-            false => AttemptResult::Failed(cause, Verdict::Retry),
+        if error.is::<publish::Conflict>() {
+            AttemptResult::Failed(cause, Verdict::Dead)
+        } else {
+            AttemptResult::Failed(cause, Verdict::Retry)
         }
     }
 }

@@ -178,7 +178,13 @@ impl Transaction<'_> {
     pub(super) fn forget_old_publications(&mut self, mut before: u64) -> Result<()> {
         for stage in 0..self.queue.pipeline.stages.len() {
             // These are the unfinished states, and `Done`.
-            for &state in &State::ALL[..=State::Done as usize] {
+            for state in [
+                State::Held,
+                State::Delayed,
+                State::Ready,
+                State::Leased,
+                State::Done,
+            ] {
                 let [from, to] = key::all_items_in_state(self.number(stage), state);
                 for (_, id) in self.records.scan(&from, &to, 1)? {
                     let oldest = self.item(str::from_utf8(&id)?)?;
