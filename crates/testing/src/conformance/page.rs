@@ -88,6 +88,17 @@ fn drains_after_a_question(browser: &mut Browser, instance: &Instance) {
 
     browser.click(&by_id("drain"));
     browser.until(&is_confirming);
+    // The question is opened again before the browser has delivered the event of its closing.
+    browser.run(
+        "(() => {
+            const question = document.getElementById('question');
+            question.addEventListener('close', () => { window.hasClosed = true; });
+            question.close();
+            document.getElementById('drain').click();
+            return true;
+        })()",
+    );
+    browser.until("window.hasClosed === true");
     browser.click("document.querySelector('#question [value=yes]')");
     until_text(browser, "state", "Draining");
     assert_eq!(instance.status("/readyz"), Some(503));
