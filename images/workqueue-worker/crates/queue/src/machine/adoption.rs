@@ -8,10 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
-use super::flow::whole;
-use super::gather::GroupId;
-use super::report::{below, following};
-use super::requeue::Passed;
+use super::gather::{GroupId, Passed};
+use super::report::{below, following, whole};
 use super::{File, Item, Part, State, Transaction, read};
 use crate::item::Group;
 use crate::pipeline::{OnDead, Stage};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
-use super::flow::whole;
+use super::report::whole;
 use super::{Changed, Content, File, Item, Reply, Run, State, Transaction, key, read};
 use crate::item::Group;
 

@@ -4,7 +4,7 @@
 use anyhow::Result;
 
 use super::order::place_below;
-use super::report::{below, following};
+use super::report::{below, following, whole};
 use super::versions::Call;
 use super::{Content, File, Item, Receipt, Reply, Run, State, Submission, Transaction, key};
 use crate::machine::{ID_BYTES_MAX, Submitted};
@@ -284,14 +284,5 @@ impl Transaction<'_> {
         item.epoch = self.queue.summary.epoch_min;
         item.key = at.key.as_ref().map(|key| key.of(&item)).unwrap_or_default();
         Ok(Some(item))
-    }
-}
-
-/// A placeholder item for a whole submission, which groups wait for while it is open.
-pub(super) fn whole(run: &str) -> Item {
-    Item {
-        run: run.to_owned(),
-        root: run.to_owned(),
-        ..Item::default()
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 
-use super::flow::whole;
+use super::report::whole;
 use super::{Checked, Item, Reply, Run, State, Transaction, key};
 use crate::item::Group;
 use crate::pipeline::OnDead;

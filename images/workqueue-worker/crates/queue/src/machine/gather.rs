@@ -7,7 +7,6 @@ use anyhow::Result;
 
 use super::order::{byte_place, sort_by_name};
 use super::report::{below, following};
-use super::requeue::Passed;
 use super::{Failure, File, Item, Part, State, Transaction, Verdict, key, read, write};
 use crate::item::Group;
 use crate::pipeline::{Kind, OnDead, Order, Scope};
@@ -25,6 +24,13 @@ pub(super) struct GroupId {
 
 /// A part that waits in a group, with its files and the key of its record.
 type WaitingPart = (Part, Vec<File>, Vec<u8>);
+
+/// Parts of a group that were passed on, with their files.
+#[derive(Default)]
+pub(super) struct Passed {
+    pub(super) parts: Vec<Part>,
+    pub(super) files: Vec<File>,
+}
 
 impl Transaction<'_> {
     /// The group in which a stage collects an item. Returns `None` if the stage is not a `join` or `reduce`.
@@ -282,4 +288,12 @@ pub(super) fn name_of_root(root: &str) -> &str {
 /// The place of an item that was collected from these parts: that of the first one.
 fn place_of(parts: &[Part]) -> String {
     parts.first().map_or("", |part| &part.place).to_owned()
+}
+
+// === impl Passed ===
+
+impl From<Item> for Passed {
+    fn from(Item { parts, files, .. }: Item) -> Self {
+        Self { parts, files }
+    }
 }

@@ -226,6 +226,15 @@ impl Transaction<'_> {
     }
 }
 
+/// A placeholder item for a whole submission, which groups wait for while it is open.
+pub(super) fn whole(run: &str) -> Item {
+    Item {
+        run: run.to_owned(),
+        root: run.to_owned(),
+        ..Item::default()
+    }
+}
+
 /// A new item with the properties that it inherits from the item before it.
 pub(super) fn following(item: &Item) -> Item {
     Item {

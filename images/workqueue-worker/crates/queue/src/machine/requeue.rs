@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
-use super::gather::GroupId;
+use super::gather::{GroupId, Passed};
 use super::order::place_below;
 use super::report::{below, following};
 use super::{
@@ -21,13 +21,6 @@ use crate::pipeline::{Kind, OnDead};
 struct Withdrawn {
     /// For each item: the id of the submitted item, and the beginning of the ids of all that follows.
     origins: BTreeSet<(String, String)>,
-}
-
-/// Parts of a group that were passed on, with their files.
-#[derive(Default)]
-pub(super) struct Passed {
-    pub(super) parts: Vec<Part>,
-    pub(super) files: Vec<File>,
 }
 
 impl Transaction<'_> {
@@ -503,14 +496,6 @@ impl Transaction<'_> {
         };
         change(&mut group);
         write(self.records, &id.key, &group)
-    }
-}
-
-// === impl Passed ===
-
-impl From<Item> for Passed {
-    fn from(Item { parts, files, .. }: Item) -> Self {
-        Self { parts, files }
     }
 }
 

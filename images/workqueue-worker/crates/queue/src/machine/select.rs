@@ -3,8 +3,8 @@
 use anyhow::Result;
 
 use super::causes::cause_of;
-use super::flow::whole;
 use super::message::unknown_stage_message;
+use super::report::whole;
 use super::{
     Changed, Choice, Content, Item, NamedRun, Page, Pause, Reply, RunList, State, Transaction, key,
 };
