@@ -66,7 +66,7 @@ fn dispatch(mut loaded: Loaded<Args>) -> Result<ExitCode> {
             },
             "install" => {
                 let dir: &PathBuf = matches
-                    .get_one("directory")
+                    .get_one("folder")
                     .context("missing argument DIR: the directory to copy container-init to")?;
                 return Ok(exit_code(install::run(dir).map(|()| 0)));
             }

@@ -108,7 +108,7 @@ pub(crate) fn command() -> Command {
     let install = Command::new("install")
         .about("Copy this binary into a directory, such as a volume shared with another container")
         .arg(
-            Arg::new("directory")
+            Arg::new("folder")
                 .value_name("DIR")
                 .required(true)
                 .value_parser(value_parser!(PathBuf))

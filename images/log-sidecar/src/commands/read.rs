@@ -178,7 +178,7 @@ impl StoreCommand<'_> {
     fn dir(&self) -> Result<&Path> {
         let dir = self
             .matches
-            .get_one::<PathBuf>("dir")
+            .get_one::<PathBuf>("folder")
             .context("missing argument DIR: the directory to write to")?;
         ensure!(
             dir.is_dir() || !dir.exists(),

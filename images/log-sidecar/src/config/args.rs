@@ -34,7 +34,7 @@ pub(crate) fn command() -> Command {
             .value_parser(TimeArg::parse)
     };
     let dir = || {
-        Arg::new("dir")
+        Arg::new("folder")
             .value_name("DIR")
             .required(true)
             .value_parser(clap::value_parser!(PathBuf))
