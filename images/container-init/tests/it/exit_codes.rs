@@ -154,7 +154,7 @@ fn a_script_without_a_first_line_is_run_by_the_shell() {
 }
 
 #[test]
-fn a_binary_for_another_processor_is_not_given_to_the_shell() {
+fn a_binary_for_another_architecture_is_not_given_to_the_shell() {
     let dir = awkward_programs();
     same(&OWN, "exit 126", |init| {
         let outcome = as_process_1(&init.command(&[], &[dir.path().join("foreign")]));

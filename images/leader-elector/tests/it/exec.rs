@@ -211,7 +211,7 @@ fn processes_that_ignore_sigterm_are_killed_before_the_resignation() {
             exec.signal(Signal::SIGUSR1);
             128 + Signal::SIGUSR1 as i32
         };
-        until("the lease is given up", || is_free(address));
+        until("the lease is released", || is_free(address));
         assert!(!pids.iter().any(|pid| is_running(pid)), "{victim}");
         assert_eq!(exec.end().code(), Some(exit_code));
     }

@@ -55,7 +55,7 @@ fn the_sidecar_campaigns_again_when_the_pause_has_ended_by_itself() {
     change_lifecycle(group.member(1), "pause?for=10m");
     until("the sidecar leads", || leads(member));
     change_lifecycle(member, "pause?for=10m");
-    until("the lease is given up", || !leads(member));
+    until("the lease is released", || !leads(member));
 
     change_lifecycle(member, "pause?for=50ms");
     until("the sidecar leads again", || leads(member));

@@ -87,7 +87,7 @@ fn the_error_message_of_a_server_is_reported() {
     for part in [
         "403 Forbidden: no access",
         "Jolokia responded with status 403: no access",
-        "does not speak TLS",
+        "does not seem to speak TLS",
     ] {
         assert!(
             errors.iter().any(|error| error.contains(part)),
