@@ -11,7 +11,7 @@ const FILE: &str = "compose/first/compose.yml";
 const PROJECT: &str = "first";
 
 pub(crate) fn run() -> Result<()> {
-    println!("[1/2] Building two images. The first time, this takes about 6 minutes on two cores.");
+    println!("[1/2] Building two images. The first time, this takes 3 to 6 minutes on two cores.");
     let images = ["container-init", "metrics-adapter"].map(String::from);
     // Optimised binaries would take several times as long to build.
     demo::prepare(&images, &[PYTHON], dist::DEV)?;
