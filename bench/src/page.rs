@@ -17,7 +17,7 @@ Each image and a peer do the same work on the same machine, in alternating round
 Each table has the ordinary case, and the best and the worst ratio of [all comparisons](../bench/results.md).
 
 Figures are medians. The ratio divides the image's figure by the peer's in each round, so that changes of the machine's speed cancel out.
-Its range over the rounds is in parentheses, without the highest and the lowest tenth. A range that includes 1, or a difference below 3 %, is a tie. One MB is 1,000,000 bytes.
+Parentheses give the range of the ratio, without the highest and the lowest 10 % of the rounds. A range that includes 1, or a difference below 3 %, is a tie. One MB is 1,000,000 bytes.
 
 **These replaced tools were not measured:** statsd_exporter, jmx_exporter, Fluent Bit, the Kubernetes leader-elector, dumb-init and catatonit.
 ";

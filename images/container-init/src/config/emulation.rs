@@ -65,7 +65,7 @@ pub(crate) enum Tool {
 pub(crate) enum Message {
     Stdout(&'static str),
     Stderr(&'static str),
-    /// What is wrong with the command line, and the help text of the tool.
+    /// A usage error: the error message, followed by the help text of the emulated tool.
     UsageError(String, &'static str),
 }
 

@@ -9,7 +9,7 @@ use testing::{child, wait};
 
 use crate::harness::{JSON, PROGRAM, Root};
 
-/// What stands behind the host in the configuration, and the URL that the server receives when the client's own
+/// Pairs of a configured path and query, and the URL that the leaf receives when the client's
 /// query is `q=needle`.
 const CALLED: [(&str, &str); 14] = [
     (

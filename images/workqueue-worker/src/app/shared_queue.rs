@@ -24,7 +24,7 @@ pub(super) fn add_checks(handle: &Handle, broker: &Broker, state: &Path) {
     });
 }
 
-/// All problems in one text. Returns `None` if there are none.
+/// Joins the problems into one message. Returns `None` for an empty list.
 fn joined(problems: &[String]) -> Option<String> {
     (!problems.is_empty()).then(|| problems.join(". "))
 }

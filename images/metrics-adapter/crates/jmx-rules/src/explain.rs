@@ -94,7 +94,7 @@ impl Rules {
     }
 }
 
-/// Returns the sample that an outcome makes of a value, or the reason why there is none.
+/// Builds the sample for a value from the outcome of the rules. The error explains why the value is not exported.
 fn sample(outcome: Outcome, scalar: Scalar<'_>, naming: Naming) -> Result<Explained, String> {
     let metric = match outcome {
         Outcome::Metric(metric) => metric,

@@ -139,7 +139,7 @@ fn only_the_worker_with_the_latest_lease_finishes_an_item() {
     let mut bench = Bench::new(&[stage("a", &[])]);
     bench.submit(&["x"]);
     let first = bench.claim(1).remove(0);
-    // Its worker stalls for longer than its lease.
+    // The worker stalls until the lease of the item has expired.
     bench.now += 31_000;
     assert_eq!(bench.claim(1), []);
     bench.now += 2_000;
