@@ -2,12 +2,11 @@
 
 use anyhow::Result;
 use queue::name::hash;
-use queue::pipeline::{Pipeline, Stage};
+use queue::pipeline::Stage;
 use queue::{KnownItem, Run, Version, ask};
 
 use super::QueueCommand;
 use super::inputs::Input;
-use super::sources::flag_meta;
 use crate::protocol::reply::unless_refused;
 
 /// A submission that has some of the files of this call.
@@ -28,8 +27,6 @@ pub(super) struct Versioning {
     pub(super) joins: bool,
     /// Whether results from before a change of the pipeline are computed again.
     pub(super) renews: bool,
-    /// A hash of `--meta`, if all versions with the same source, name and `--meta` have the same output path.
-    slot_seed: Option<u64>,
 }
 
 impl KnownRun {
@@ -58,26 +55,20 @@ impl QueueCommand<'_> {
         // Each submission of `--watch` has only the files that were found together.
         let is_watching = self.matches.get_flag("watch");
         let joins = pipeline.stages.iter().any(Stage::collects_runs) && !is_watching;
-        let has_slots = replaces && !is_watching && names_outputs_after_inputs(&pipeline);
-        let meta = serde_json::to_string(&flag_meta(self.matches))?;
         Ok((replaces || joins).then(|| Versioning {
             replaces,
             joins,
             renews: replaces && self.matches.get_flag("wait"),
-            slot_seed: has_slots.then(|| hash(&meta)),
         }))
     }
 }
 
 impl Versioning {
     pub(super) fn version_of(self, input: &Input) -> Version {
-        let source = format!("{:016x}", hash(&input.source));
-        let seed = self.slot_seed.filter(|_| !input.source.is_empty());
         Version {
-            slot: seed.map_or_else(String::new, |seed| {
-                format!("{source}{seed:016x}{}", input.name)
-            }),
-            source,
+            source: format!("{:016x}", hash(&input.source)),
+            // Only the command knows its output paths, so the queue orders the versions when they are published.
+            slot: String::new(),
             joins: self.joins,
             renews: self.renews,
         }
@@ -97,17 +88,4 @@ impl Versioning {
     pub(super) fn is_stale(self, file: &KnownItem) -> bool {
         file.replaced + file.cancelled > 0 || (self.renews && file.outdated > 0)
     }
-}
-
-/// Whether no command seems to build an output path from the id of its item, or from metadata.
-fn names_outputs_after_inputs(pipeline: &Pipeline) -> bool {
-    let runs = pipeline.stages.iter().flat_map(|stage| &stage.run);
-    let texts = runs.flat_map(|run| run.command.iter().chain(run.env.values()));
-    !texts.flat_map(|text| text.split_whitespace()).any(|word| {
-        let is_output = word.contains("{out") || word.contains("WQ_OUT");
-        let is_unique = ["{id}", "WQ_ITEM_ID", "WQ_RUN"]
-            .iter()
-            .any(|it| word.contains(it));
-        is_unique || (is_output && word.contains("{meta."))
-    })
 }

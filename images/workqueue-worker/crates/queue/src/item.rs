@@ -67,6 +67,10 @@ pub struct Item {
     pub stage: String,
     /// Name of the submission to which the item belongs.
     pub run: String,
+    /// Earlier submissions that named the same input while it was unfinished. They count the item
+    /// too, and their `reduce` stages get its results.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shared_with: Vec<String>,
     /// Id of the submitted item from which this item came.
     pub root: String,
     /// Default name of the output if the item has several input files.
@@ -169,6 +173,15 @@ pub struct Item {
 }
 
 impl Item {
+    /// Names of all submissions to which the item belongs, beginning with the earliest.
+    pub(crate) fn runs(&self) -> impl Iterator<Item = &String> {
+        self.shared_with.iter().chain([&self.run])
+    }
+
+    pub(crate) fn belongs_to(&self, run: &str) -> bool {
+        self.runs().any(|name| name == run)
+    }
+
     /// Encoded name of the first input file. Empty if the item has no file.
     #[must_use]
     pub fn input_name(&self) -> &str {
@@ -288,6 +301,13 @@ pub struct Run {
     /// Whether a later submission has taken over or replaced inputs of this one. Its `reduce` stages are cancelled.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub superseded: bool,
+    /// Whether another submission has named inputs of this one since, in any version. The `reduce`
+    /// stages still run, but do not overwrite the outputs of a later submission.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub overtaken: bool,
+    /// Orders the submissions whose items have a `version`. A later or repeated one has a higher number.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub sequence: u64,
 }
 
 /// State of a `join` or `reduce` that collects the parts of a submitted item or of a submission.

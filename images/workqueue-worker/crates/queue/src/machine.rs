@@ -655,6 +655,16 @@ impl Transaction<'_> {
         Ok(self.queue.runs.get_mut(name))
     }
 
+    /// Changes the records of all submissions to which an item belongs.
+    fn change_runs(&mut self, item: &Item, change: impl Fn(&mut Run)) -> Result<()> {
+        for name in item.runs() {
+            if let Some(run) = self.run(name)? {
+                change(run);
+            }
+        }
+        Ok(())
+    }
+
     /// Stores an item whose state and position have not changed.
     fn update(&mut self, item: &Item) -> Result<()> {
         if let Some(lease) = self.queue.leases.by_id.get_mut(&item.id) {

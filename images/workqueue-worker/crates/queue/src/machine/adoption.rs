@@ -1,7 +1,7 @@
-//! Moves a known input to a later submission, so that the `reduce` stages of that submission cover it.
+//! Adds a known input to a later submission, so that the `reduce` stages of that submission cover it.
 //!
-//! Parts that the input has contributed are copied from the earlier submission. Unfinished items deliver theirs to the
-//! later one, so the earlier `reduce` would be incomplete, and is cancelled.
+//! Parts that the input has contributed are copied from the earlier submission. An unfinished input belongs to both
+//! submissions, and delivers its remaining parts to both. A finished one moves to the later submission.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ use super::gather::{GroupId, Passed};
 use super::report::{below, following, whole};
 use super::{File, Item, Part, State, Transaction, read};
 use crate::item::Group;
-use crate::pipeline::{OnDead, Stage};
+use crate::pipeline::OnDead;
 
 /// The parts of a submission's `reduce` stages, by the id of their submitted item.
 type PartsByRoot = BTreeMap<String, Vec<Contribution>>;
@@ -28,7 +28,7 @@ struct Contribution {
 }
 
 impl Transaction<'_> {
-    /// Moves `root` and its results to the submission of `like`. Returns `false`, and changes nothing, if the
+    /// Adds `root` and its results to the submission of `like`. Returns `false`, and changes nothing, if the
     /// results have expired.
     pub(super) fn adopt_family(
         &mut self,
@@ -44,8 +44,13 @@ impl Transaction<'_> {
             return Ok(false);
         };
 
-        for item in self.family(&root.id)? {
-            self.move_item(item, &like.run)?;
+        let family = self.family(&root.id)?;
+        let is_finished = family.iter().all(has_ended);
+        for item in family {
+            let item = self.enter_run(item, &like.run)?;
+            if is_finished {
+                self.leave_runs(item, |name| name != like.run)?;
+            }
         }
         for Contribution { stage, part, files } in parts.remove(&root.id).unwrap_or_default() {
             let item = Item {
@@ -64,7 +69,12 @@ impl Transaction<'_> {
         let family = self.family(root)?;
         // The move settles the accounts of the earlier submission.
         for item in &family {
-            self.move_item(item.clone(), run)?;
+            let item = self.enter_run(item.clone(), run)?;
+            // A `reduce` that still waits for the item would lack its results.
+            for name in item.runs().filter(|name| *name != run && !has_ended(&item)) {
+                self.supersede_run(name)?;
+            }
+            self.leave_runs(item, |name| name != run)?;
         }
         for item in family.iter().rev() {
             self.remove(&item.id)?;
@@ -77,49 +87,69 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    fn move_item(&mut self, old: Item, run: &str) -> Result<()> {
-        if old.run == run {
-            return Ok(());
+    /// Counts an item in a further submission, whose `reduce` stages wait for it. Returns the changed item.
+    fn enter_run(&mut self, mut item: Item, name: &str) -> Result<Item> {
+        if item.belongs_to(name) {
+            return Ok(item);
         }
-        let pipeline = self.queue.pipeline.clone();
-        let has_ended = matches!(old.state, State::Done | State::Cancelled);
-        if !has_ended || pipeline.stages.iter().any(Stage::replaces) {
-            self.supersede_run(&old.run)?;
-        }
-        let mut moved = old.clone();
-        run.clone_into(&mut moved.run);
-        self.update(&moved)?;
-        self.move_counts(&old, run)?;
+        self.change_runs(&item, |run| run.overtaken = true)?;
+        let earlier = std::mem::replace(&mut item.run, name.to_owned());
+        item.shared_with.push(earlier);
+        self.update(&item)?;
 
-        let Some(stage) = self.stage_of(&old).filter(|_| !has_ended) else {
+        if let Some(run) = self.run(name)? {
+            *run.count(item.state) += 1;
+            run.unrouted += item.unrouted.len() as u64;
+        }
+        for id in self.reduces_that_lack(&item, name) {
+            if is_awaited(&item, &id) {
+                self.enter_group(&id)?;
+            } else {
+                self.change_group(&id, |group| group.dead += 1)?;
+            }
+        }
+        Ok(item)
+    }
+
+    /// Takes an item out of the chosen submissions, unless no other one would remain. They count it as done, or else
+    /// as cancelled.
+    pub(super) fn leave_runs(&mut self, item: Item, leaves: impl Fn(&str) -> bool) -> Result<()> {
+        let (left, mut shared_with): (Vec<String>, Vec<String>) =
+            item.runs().cloned().partition(|name| leaves(name));
+        let Some(run) = shared_with.pop() else {
             return Ok(());
         };
-        let old_groups = self.groups(Some(stage), &old);
-        for (from, to) in old_groups.into_iter().zip(self.groups(Some(stage), &moved)) {
-            if !pipeline.stages[from.stage].collects_runs() {
-                continue;
+        self.update(&Item {
+            run,
+            shared_with,
+            ..item.clone()
+        })?;
+        if has_ended(&item) {
+            return Ok(());
+        }
+
+        for name in left {
+            if let Some(run) = self.run(&name)? {
+                *run.count(item.state) = run.count(item.state).saturating_sub(1);
+                run.cancelled += 1;
             }
-            if old.state == State::Dead && from.on_dead != OnDead::Wait {
-                self.change_group(&to, |group| group.dead += 1)?;
-            } else {
-                self.enter_group(&to)?;
-                self.leave_group(&from, &old, false)?;
+            for id in self.reduces_that_lack(&item, &name) {
+                if is_awaited(&item, &id) {
+                    self.leave_group(&id, &item, false)?;
+                }
             }
         }
         Ok(())
     }
 
-    /// Counts an item in the submission `run`. Its earlier submission keeps it as done, or else as cancelled.
-    fn move_counts(&mut self, item: &Item, run: &str) -> Result<()> {
-        if let Some(new) = self.run(run)? {
-            *new.count(item.state) += 1;
-            new.unrouted += item.unrouted.len() as u64;
-        }
-        if let Some(old) = self.run(&item.run)?.filter(|_| item.state != State::Done) {
-            *old.count(item.state) = old.count(item.state).saturating_sub(1);
-            old.cancelled += 1;
-        }
-        Ok(())
+    /// The groups of a submission's `reduce` stages that have not received the results of an item yet.
+    fn reduces_that_lack(&self, item: &Item, run: &str) -> Vec<GroupId> {
+        let Some(stage) = self.stage_of(item).filter(|_| !has_ended(item)) else {
+            return Vec::new();
+        };
+        let mut groups = self.groups(Some(stage), item);
+        groups.retain(|id| id.scope == run && self.queue.pipeline.stages[id.stage].collects_runs());
+        groups
     }
 
     fn parts_of_run(&mut self, run: &str) -> Result<Option<PartsByRoot>> {
@@ -179,4 +209,14 @@ impl Transaction<'_> {
         }
         Ok(Some(contributions))
     }
+}
+
+/// Whether no further results can come from an item. A dead-lettered one may be retried.
+fn has_ended(item: &Item) -> bool {
+    matches!(item.state, State::Done | State::Cancelled)
+}
+
+/// Whether a group waits for an item that has not ended.
+fn is_awaited(item: &Item, group: &GroupId) -> bool {
+    item.state != State::Dead || group.on_dead == OnDead::Wait
 }

@@ -116,7 +116,9 @@ impl Transaction<'_> {
     ) -> Result<Option<String>> {
         let joins = submitted.version.as_ref().is_some_and(|it| it.joins);
         let item = self.item(&submitted.id)?;
-        let is_added = item.as_ref().is_none_or(|item| joins && item.run != run);
+        let is_added = item
+            .as_ref()
+            .is_none_or(|item| joins && !item.belongs_to(run));
         if is_added && is_closed {
             return Ok(Some(format!(
                 "submission {run} is complete and takes no new files; use another name"
@@ -220,9 +222,7 @@ impl Transaction<'_> {
     /// Counts a file that no route of a `split` stage takes.
     fn count_unrouted(&mut self, stage: usize, item: &Item) -> Result<()> {
         self.stage_record(stage).unrouted += 1;
-        if let Some(run) = self.run(&item.run)? {
-            run.unrouted += 1;
-        }
+        self.change_runs(item, |run| run.unrouted += 1)?;
         let name = self.queue.pipeline.stages[stage].name.clone();
         self.queue.unrouted.push(name);
         Ok(())
@@ -255,9 +255,7 @@ impl Transaction<'_> {
         };
         self.enter_groups(Some(stage), &item)?;
         item.turn = self.next_turn(stage, &item)?;
-        if let Some(run) = self.run(&item.run)? {
-            run.left += 1;
-        }
+        self.change_runs(&item, |run| run.left += 1)?;
         self.enqueue(stage, item)
     }
 
@@ -266,9 +264,7 @@ impl Transaction<'_> {
         let Some(mut item) = self.admit(stage, item)? else {
             return Ok(());
         };
-        if let Some(run) = self.run(&item.run)? {
-            *run.count(state) += 1;
-        }
+        self.change_runs(&item, |run| *run.count(state) += 1)?;
         self.set_state(stage, &mut item, state, self.now)
     }
 

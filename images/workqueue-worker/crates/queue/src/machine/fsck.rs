@@ -88,7 +88,9 @@ impl Fsck {
         }
 
         let is_unfinished = !item.state.is_final();
-        *self.unfinished.entry(item.run.clone()).or_default() += u64::from(is_unfinished);
+        for run in item.runs() {
+            *self.unfinished.entry(run.clone()).or_default() += u64::from(is_unfinished);
+        }
         for join in transaction.groups(Some(stage), &item) {
             let is_awaited =
                 is_unfinished || item.state == State::Dead && join.on_dead == OnDead::Wait;

@@ -33,22 +33,31 @@ pub(super) struct Passed {
 }
 
 impl Transaction<'_> {
-    /// The group in which a stage collects an item. Returns `None` if the stage is not a `join` or `reduce`.
-    fn group_of(&self, stage: usize, item: &Item) -> Option<GroupId> {
+    /// The groups in which a stage collects an item: one for a `join`, and one per submission for a `reduce`.
+    fn groups_in(&self, stage: usize, item: &Item) -> Vec<GroupId> {
         let Kind::Gather { per, on_dead, .. } = self.queue.pipeline.stages[stage].kind else {
-            return None;
+            return Vec::new();
         };
-        let scope = match per {
-            Scope::Run => &item.run,
-            Scope::Root => &item.root,
-        };
-
-        Some(GroupId {
+        let group_of = |scope: &String| GroupId {
             stage,
             scope: scope.clone(),
             key: key::group(self.number(stage), scope),
             on_dead,
-        })
+        };
+        match per {
+            Scope::Run => item.runs().map(group_of).collect(),
+            Scope::Root => vec![group_of(&item.root)],
+        }
+    }
+
+    /// A new item for the parts of a group. It inherits from `last`, the item that has completed those parts.
+    fn collecting(&self, id: &GroupId, last: &Item) -> Item {
+        let mut item = following(last);
+        if self.queue.pipeline.stages[id.stage].collects_runs() {
+            item.run.clone_from(&id.scope);
+            item.shared_with.clear();
+        }
+        item
     }
 
     /// The groups to which more may come from an item: those of later stages, and that of its own stage
@@ -58,13 +67,13 @@ impl Transaction<'_> {
         let Some(stage) = stage else {
             let stages = &self.queue.pipeline.stages;
             let reduces = (0..stages.len()).filter(|&at| stages[at].collects_runs());
-            return reduces.filter_map(|at| self.group_of(at, item)).collect();
+            return reduces.flat_map(|at| self.groups_in(at, item)).collect();
         };
 
         let is_new = item.changed_ms == 0 && item.number == 0;
         let own = (item.partial || is_new).then_some(&stage);
         let stages = own.into_iter().chain(&self.queue.gathers[stage]);
-        stages.filter_map(|&at| self.group_of(at, item)).collect()
+        stages.flat_map(|&at| self.groups_in(at, item)).collect()
     }
 
     /// Makes the groups wait for an item.
@@ -120,27 +129,31 @@ impl Transaction<'_> {
     /// For the record of a file that was submitted straight to a `join` or `reduce`: the id of the item that runs
     /// the command. The record itself has no results.
     pub(super) fn collector_of(&self, item: &Item) -> Option<String> {
-        let group_id = self.group_of(self.stage_of(item)?, item)?;
+        let group_id = self.groups_in(self.stage_of(item)?, item).pop()?;
         let stage = &self.queue.pipeline.stages[group_id.stage];
         let id = below(&group_id.scope, &stage.name);
         (stage.run.is_some() && !item.partial && item.id != id).then_some(id)
     }
 
-    /// Adds the files of an item to its group.
+    /// Adds the files of an item to its groups in a stage.
     pub(super) fn gather(&mut self, at: usize, item: Item) -> Result<()> {
-        let Some(id) = self.group_of(at, &item) else {
-            return Ok(());
-        };
+        for id in self.groups_in(at, &item) {
+            self.add_part(&id, &item)?;
+        }
+        Ok(())
+    }
+
+    fn add_part(&mut self, id: &GroupId, item: &Item) -> Result<()> {
         let mut group: Group = read(self.records, &id.key)?.unwrap_or_default();
         if group.fired {
             // An earlier version has requeued an item for which the group had not waited.
             return Ok(());
         }
 
-        let part = key::part(self.number(at), &id.scope, &item);
+        let part = key::part(self.number(id.stage), &id.scope, item);
         group.parts += u64::from(self.records.get(&part)?.is_none());
         write(self.records, &part, &item.files)?;
-        self.start_rounds(&id, &mut group, &item)?;
+        self.start_rounds(id, &mut group, item)?;
         write(self.records, &id.key, &group)
     }
 
@@ -162,7 +175,7 @@ impl Transaction<'_> {
                 files: taken.files,
                 parts: taken.parts,
                 partial: true,
-                ..following(last)
+                ..self.collecting(id, last)
             };
             self.insert(id.stage, item)?;
             if let Some(stored) = read(self.records, &id.key)? {
@@ -204,7 +217,7 @@ impl Transaction<'_> {
             id: below(&id.scope, &stage.name),
             place: place_of(&taken.parts),
             files: taken.files,
-            ..following(last)
+            ..self.collecting(id, last)
         };
         if stage.collects_runs() {
             item.place.clear();

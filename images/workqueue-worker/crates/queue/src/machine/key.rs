@@ -40,6 +40,11 @@ pub(super) fn slot(slot: &str) -> Vec<u8> {
     text(SLOT, slot)
 }
 
+/// The item that was last submitted from a file, object or table. The record has its id, and expires like a slot.
+pub(super) fn source(source: &str) -> Vec<u8> {
+    text(SLOT, &format!("\0{source}"))
+}
+
 /// Kind of the records of [`event`].
 pub(super) const EVENT: u8 = b'n';
 

@@ -7,6 +7,7 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use super::gather::name_of_root;
+use super::report::below;
 use super::{File, Item, PlannedOutput, State, Transaction, key, read, write};
 use crate::item::Origin;
 use crate::records::key_after;
@@ -28,6 +29,13 @@ struct Publication {
     at_ms: u64,
 }
 
+/// The place of a result among all results for the same path.
+struct Rank {
+    origin: Option<Origin>,
+    /// Whether the result yields to later ones from any source. A `reduce` has many sources.
+    yields_to_any_source: bool,
+}
+
 impl Transaction<'_> {
     /// Records the outputs that a leased item is about to publish, or takes the lease away if it must not.
     pub(super) fn begin_publishing(&mut self, id: &str, outputs: &[PlannedOutput]) -> Result<()> {
@@ -40,6 +48,7 @@ impl Transaction<'_> {
             return Ok(());
         };
 
+        let rank = self.rank_of(&item)?;
         let sequence = self.next_sequence();
         let mut publications = Vec::new();
         for output in outputs {
@@ -49,7 +58,7 @@ impl Transaction<'_> {
                 .as_ref()
                 .map_or(!output.unchanged, |it| it.digest != output.digest);
             let previous = previous.unwrap_or_default();
-            let is_older = precedes(item.origin.as_ref(), previous.origin.as_ref());
+            let is_older = rank.precedes(previous.origin.as_ref());
             if changes && is_older {
                 return self.supersede(&item.root);
             }
@@ -64,7 +73,7 @@ impl Transaction<'_> {
                 origin: if is_older {
                     previous.origin
                 } else {
-                    item.origin.clone()
+                    rank.origin.clone()
                 },
                 at_ms: self.now,
             };
@@ -79,6 +88,27 @@ impl Transaction<'_> {
             lease.item.publication = sequence;
         }
         Ok(())
+    }
+
+    /// A result ranks like its input. That of a `reduce`, and all that follows from it, ranks like its submission.
+    fn rank_of(&mut self, item: &Item) -> Result<Rank> {
+        let mut rank = Rank {
+            origin: item.origin.clone(),
+            yields_to_any_source: false,
+        };
+        let is_of_reduce = (self.queue.pipeline.stages.iter())
+            .any(|stage| stage.collects_runs() && item.root == below(&item.run, &stage.name));
+        if is_of_reduce
+            && let Some(run) = self.run(&item.run)?
+            && (run.sequence > 0 || run.overtaken)
+        {
+            rank.origin = Some(Origin {
+                source: rank.origin.map_or_else(|| item.run.clone(), |it| it.source),
+                sequence: run.sequence,
+            });
+            rank.yields_to_any_source = run.overtaken;
+        }
+        Ok(rank)
     }
 
     /// Notes in an item which files it has published.
@@ -177,14 +207,7 @@ impl Transaction<'_> {
     /// Removes the publications from before this time that no remaining item can depend on.
     pub(super) fn forget_old_publications(&mut self, mut before: u64) -> Result<()> {
         for stage in 0..self.queue.pipeline.stages.len() {
-            // These are the unfinished states, and `Done`.
-            for state in [
-                State::Held,
-                State::Delayed,
-                State::Ready,
-                State::Leased,
-                State::Done,
-            ] {
+            for state in State::ALL.into_iter().filter(|it| *it != State::Cancelled) {
                 let [from, to] = key::all_items_in_state(self.number(stage), state);
                 for (_, id) in self.records.scan(&from, &to, 1)? {
                     let oldest = self.item(str::from_utf8(&id)?)?;
@@ -211,8 +234,14 @@ impl Transaction<'_> {
     }
 }
 
-/// Whether `one` is an earlier version from the same source as `other`.
-fn precedes(one: Option<&Origin>, other: Option<&Origin>) -> bool {
-    let both = one.zip(other);
-    both.is_some_and(|(one, other)| one.source == other.source && one.sequence < other.sequence)
+// === impl Rank ===
+
+impl Rank {
+    /// Whether this result is an earlier version of the one from `other`.
+    fn precedes(&self, other: Option<&Origin>) -> bool {
+        self.origin.as_ref().zip(other).is_some_and(|(own, other)| {
+            own.sequence < other.sequence
+                && (self.yields_to_any_source || own.source == other.source)
+        })
+    }
 }

@@ -215,11 +215,11 @@ impl Transaction<'_> {
         let now = self.now;
         self.set_state(stage, &mut item, state, now)?;
 
-        if let Some(run) = self.run(&item.run)? {
+        self.change_runs(&item, |run| {
             run.left = run.left.saturating_sub(1);
             run.changed_ms = now;
             *run.count(state) += 1;
-        }
+        })?;
 
         let is_dead = state == State::Dead;
         self.leave_groups(stage, &item, |on_dead| !is_dead || on_dead != OnDead::Wait)
@@ -239,6 +239,7 @@ pub(super) fn whole(run: &str) -> Item {
 pub(super) fn following(item: &Item) -> Item {
     Item {
         run: item.run.clone(),
+        shared_with: item.shared_with.clone(),
         root: item.root.clone(),
         place: item.place.clone(),
         name: item.name.clone(),

@@ -98,11 +98,11 @@ impl Transaction<'_> {
             return self.pass_on_again(stage, item);
         }
 
-        if let Some(run) = self.run(&item.run)? {
+        self.change_runs(&item, |run| {
             run.left += 1;
             *run.count(item.state) -= 1;
             run.unrouted = run.unrouted.saturating_sub(item.unrouted.len() as u64);
-        }
+        })?;
         self.forget_unrouted(&item);
         item.unrouted.clear();
         item.outputs.clear();
@@ -444,10 +444,10 @@ impl Transaction<'_> {
         self.queue.summary.epoch_min = self.queue.summary.epoch_min.max(item.epoch);
         self.queue.leases.remove(id);
 
-        if let Some(run) = self.run(&item.run)? {
+        self.change_runs(&item, |run| {
             *run.count(item.state) -= 1;
             run.unrouted = run.unrouted.saturating_sub(item.unrouted.len() as u64);
-        }
+        })?;
         let Some(stage) = self.stage_of(&item) else {
             return self.forget_lost(&item);
         };

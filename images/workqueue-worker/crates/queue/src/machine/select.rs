@@ -1,5 +1,7 @@
 //! Lists and cancels the items that a user has chosen, and pauses stages.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 
 use super::causes::cause_of;
@@ -27,7 +29,7 @@ impl Choice {
         let error = self.error.as_deref();
         self.state.is_none_or(|state| state == item.state)
             && is_equal(&self.stage, &item.stage)
-            && is_equal(&self.run, &item.run)
+            && self.run.as_ref().is_none_or(|run| item.belongs_to(run))
             && error.is_none_or(|text| has_error(item, text))
             && self.name.as_deref().is_none_or(|text| has_name(item, text))
     }
@@ -165,13 +167,23 @@ impl Transaction<'_> {
         Ok(list)
     }
 
-    /// Cancels the chosen items, unless they are done.
+    /// Cancels the chosen items, unless they are done. If a submission is chosen, its shared inputs go on for the others.
     pub(super) fn cancel(&mut self, choice: &Choice) -> Result<Reply> {
         let (items, next) = self.choose(choice, &State::CANCELLABLE)?;
         let changed = items.len() as u64;
+        let mut shared_roots = BTreeSet::new();
         for item in items {
-            if let Some(stage) = self.stage_of(&item) {
+            if choice.run.is_some() && !item.shared_with.is_empty() {
+                shared_roots.insert(item.root);
+            } else if let Some(stage) = self.stage_of(&item) {
                 self.cancel_item(stage, item)?;
+            }
+        }
+        if let Some(run) = &choice.run {
+            for root in shared_roots {
+                for item in self.family(&root)? {
+                    self.leave_runs(item, |name| name == run)?;
+                }
             }
         }
         if let (Some(run), None) = (&choice.run, &next) {
@@ -188,10 +200,10 @@ impl Transaction<'_> {
             return self.finish(stage, item, State::Cancelled);
         }
 
-        if let Some(run) = self.run(&item.run)? {
+        self.change_runs(&item, |run| {
             run.dead = run.dead.saturating_sub(1);
             run.cancelled += 1;
-        }
+        })?;
         self.set_state(stage, &mut item, State::Cancelled, self.now)?;
         // Other joins have continued without the item when it was dead-lettered.
         self.leave_groups(stage, &item, |on_dead| on_dead == OnDead::Wait)

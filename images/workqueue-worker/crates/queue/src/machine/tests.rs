@@ -3,6 +3,7 @@ mod chaos;
 mod order;
 mod replies;
 mod requeue;
+mod sharing;
 
 use std::collections::BTreeMap;
 

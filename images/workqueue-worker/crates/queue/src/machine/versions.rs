@@ -42,11 +42,16 @@ impl Transaction<'_> {
         item: &mut Item,
         version: &Version,
     ) -> Result<()> {
+        let sequence = *call.sequence.get_or_insert_with(|| self.next_sequence());
+        if let Some(run) = self.run(&call.run)? {
+            run.sequence = sequence;
+        }
         if !version.source.is_empty() {
             item.origin = Some(Origin {
                 source: version.source.clone(),
-                sequence: *call.sequence.get_or_insert_with(|| self.next_sequence()),
+                sequence,
             });
+            self.overtake_source(&version.source, item)?;
         }
         self.take_slot(&version.slot, &item.id)?;
 
@@ -61,7 +66,7 @@ impl Transaction<'_> {
 
         let renews = version.renews || version.joins;
         let has_other_entry = renews && self.stage_of(&root) != pipeline.entries().next();
-        if call.is_open && root.run != call.run && (version.joins || has_other_entry) {
+        if call.is_open && !root.belongs_to(&call.run) && (version.joins || has_other_entry) {
             if let Some(run) = self.run(&call.run)? {
                 run.submitted += 1;
             }
@@ -72,13 +77,21 @@ impl Transaction<'_> {
                     ..item.clone()
                 });
             }
-            root.run.clone_from(&call.run);
+            root = self.indexed_item(root.id.as_bytes())?;
         }
 
         let mut items = self.family(&root.id)?;
-        let is_superseded = self.run(&root.run)?.is_some_and(|run| run.superseded);
-        if call.refreshed_runs.insert(root.run.clone()) && !is_superseded {
-            items.extend(self.results_of_run(&root.run)?);
+        let name = if root.belongs_to(&call.run) {
+            &call.run
+        } else {
+            &root.run
+        };
+        let is_superseded = self.run(name)?.is_some_and(|run| run.superseded);
+        if call.refreshed_runs.insert(name.clone()) && !is_superseded {
+            if let Some(run) = self.run(name)? {
+                run.sequence = sequence;
+            }
+            items.extend(self.results_of_run(name)?);
         }
         self.refresh(items, item.origin.as_ref(), renews)?;
         if renews {
@@ -126,6 +139,23 @@ impl Transaction<'_> {
         Ok(())
     }
 
+    /// Marks the submission that has the previous item from the source of `item`.
+    fn overtake_source(&mut self, source: &str, item: &Item) -> Result<()> {
+        let stages = &self.queue.pipeline.stages;
+        if !stages.iter().any(Stage::collects_runs) || !stages.iter().any(Stage::replaces) {
+            return Ok(());
+        }
+        let key = key::source(source);
+        if let Some(id) = self.records.get(&key)?
+            && id != item.id.as_bytes()
+            && let Some(previous) = self.family(str::from_utf8(&id)?)?.pop()
+            && previous.run != item.run
+        {
+            self.change_runs(&previous, |run| run.overtaken = true)?;
+        }
+        self.records.put(&key, item.id.as_bytes())
+    }
+
     fn take_slot(&mut self, slot: &str, id: &str) -> Result<()> {
         if slot.is_empty() {
             return Ok(());
@@ -148,7 +178,9 @@ impl Transaction<'_> {
     /// Cancels all that remains to be done for an old version.
     pub(super) fn supersede(&mut self, root: &str) -> Result<()> {
         if let Some(item) = self.family(root)?.pop() {
-            self.supersede_run(&item.run)?;
+            for run in item.runs() {
+                self.supersede_run(run)?;
+            }
         }
         // To cancel the last part of a join creates the item of that join.
         while self.cancel_unfinished(self.family(root)?)? {}
