@@ -524,6 +524,8 @@ pub(crate) struct ItemPaths<'a> {
 impl ItemPaths<'_> {
     /// Description of the item for a command that keeps running.
     fn described(&self) -> Value {
+        let mut meta = self.item.meta.clone();
+        queue::exact::hide_spelling(&mut meta);
         json!({
             "id": self.item.id,
             "stage": self.item.stage,
@@ -532,7 +534,7 @@ impl ItemPaths<'_> {
             "in_dir": self.input_dir.to_string_lossy(),
             "out": self.output.to_string_lossy(),
             "out_dir": self.output_dir.to_string_lossy(),
-            "meta": self.item.meta,
+            "meta": meta,
         })
     }
 

@@ -12,25 +12,44 @@ use serde_json::value::RawValue;
 
 use crate::Meta;
 
-/// Member of the metadata with the original text of the values that a JSON writer would spell differently.
+/// Member of the metadata with the original text of the values that a JSON writer would spell differently. It travels
+/// from `submit` to our workers; [`hide_spelling`] removes it wherever other programs get the metadata.
 pub const SPELLING: &str = "_spelling";
 
 /// Adds [`SPELLING`] to the metadata that was read from the object `json`, if any value needs it.
 pub fn keep_spelling(meta: &mut Meta, json: &str) {
-    let is_respelled = |number: &[u8]| {
-        let value = serde_json::from_slice::<Value>(number);
-        value.is_ok_and(|value| value.to_string().as_bytes() != number) && !loses_digits(number)
-    };
     let members: BTreeMap<String, &RawValue> = serde_json::from_str(json).unwrap_or_default();
     let mut spelling = Meta::new();
     for (name, raw) in members {
-        if let Cow::Owned(_) = quote_numbers(raw.get().as_bytes(), is_respelled) {
+        if has_own_spelling(raw.get()) {
             spelling.insert(name, raw.get().into());
         }
     }
     if !spelling.is_empty() {
         meta.entry(SPELLING).or_insert(spelling.into());
     }
+}
+
+/// Removes the member that [`keep_spelling`] has added. A user's own member of that name stays.
+pub fn hide_spelling(meta: &mut Meta) {
+    let Some(Value::Object(spelling)) = meta.get(SPELLING) else {
+        return;
+    };
+    let is_ours = |(name, text): (&String, &Value)| {
+        meta.contains_key(name) && text.as_str().is_some_and(has_own_spelling)
+    };
+    if !spelling.is_empty() && spelling.iter().all(is_ours) {
+        meta.retain(|name, _| name != SPELLING);
+    }
+}
+
+/// Whether a JSON writer would spell a number in this text differently.
+fn has_own_spelling(json: &str) -> bool {
+    let is_respelled = |number: &[u8]| {
+        let value = serde_json::from_slice::<Value>(number);
+        value.is_ok_and(|value| value.to_string().as_bytes() != number) && !loses_digits(number)
+    };
+    matches!(quote_numbers(json.as_bytes(), is_respelled), Cow::Owned(_))
 }
 
 /// The original text of a value, unless a later stage has changed the value.

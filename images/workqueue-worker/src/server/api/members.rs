@@ -7,8 +7,9 @@
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
 use queue::Reply;
+use queue::exact::hide_spelling;
 
-use crate::protocol::calls::{INCLUDE_HEADER, USAGE};
+use crate::protocol::calls::{BUCKETS, INCLUDE_HEADER, USAGE};
 
 /// Removes the optional members that the client of a request may refuse.
 pub(super) fn keep_requested(mut reply: Reply, headers: &HeaderMap, is_claim: bool) -> Reply {
@@ -20,6 +21,18 @@ pub(super) fn keep_requested(mut reply: Reply, headers: &HeaderMap, is_claim: bo
         for attempt in page.items.iter_mut().flat_map(|item| &mut item.attempts) {
             attempt.usage = None;
         }
+    }
+
+    // Our workers fill placeholders with the spelling of numbers. All versions that do so send this header.
+    let needs_spelling = is_claim && is_requested(BUCKETS, headers);
+    match &mut reply {
+        Reply::Items(page) if !needs_spelling => {
+            for item in &mut page.items {
+                hide_spelling(&mut item.meta);
+            }
+        }
+        Reply::Item(item) => hide_spelling(&mut item.meta),
+        _ => {}
     }
     reply
 }
