@@ -18,22 +18,26 @@ pub(super) struct Cells {
     pub(super) quoting: Quoting,
 }
 
-#[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+#[derive(Clone, Copy, Eq, PartialEq)]
 pub(super) enum Quoting {
     None,
-    /// Values are quoted although they would not need it.
-    Optional,
-    /// A quoted value has a character for which CSV writers add quotation marks.
-    Needed,
+    /// Each quotation mark that opens a value is closed at the end of that value.
+    WellFormed,
     /// The quotation mark that opens a value on this line is not closed at the end of that value.
     Stray(usize),
+}
+
+impl Cells {
+    fn has_stray_quote(&self) -> bool {
+        matches!(self.quoting, Quoting::Stray(_))
+    }
 }
 
 impl Dialect {
     /// The dialect of a text with this delimiter.
     ///
-    /// TSV has no quoting, but spreadsheets, pandas and R apply that of CSV. A file counts as theirs only if its header
-    /// is quoted, or if it needs quoting and that swallows no complete rows.
+    /// TSV has no quoting, but spreadsheets, pandas and R apply that of CSV. So quoting applies unless a quotation mark is
+    /// stray or swallows complete rows. With a quoted header it always applies.
     pub(super) fn detect(text: &str, delimiter: u8) -> Dialect {
         let [plain, quoted] = [false, true].map(|has_quoting| Dialect {
             delimiter,
@@ -44,12 +48,11 @@ impl Dialect {
         };
         let swallows_rows = || {
             let is_complete = |row: Cells| row.values.len() == header.values.len();
-            plain.rows(text).all(is_complete)
-                && plain.rows(text).count() > quoted.rows(text).count()
+            let spans_lines = |row: Cells| row.values.iter().any(|value| value.contains('\n'));
+            quoted.rows(text).any(spans_lines) && plain.rows(text).all(is_complete)
         };
-        let has_quoting = matches!(header.quoting, Quoting::Optional | Quoting::Needed)
-            || (quoted.rows(text).map(|row| row.quoting).max() == Some(Quoting::Needed)
-                && !swallows_rows());
+        let has_quoting = header.quoting == Quoting::WellFormed
+            || !(quoted.rows(text).any(|row| row.has_stray_quote()) || swallows_rows());
         if has_quoting { quoted } else { plain }
     }
 
@@ -81,7 +84,7 @@ impl Dialect {
             }
         });
         rows.filter(|row| {
-            row.quoting > Quoting::Needed || row.values.iter().any(|value| !value.trim().is_empty())
+            row.has_stray_quote() || row.values.iter().any(|value| !value.trim().is_empty())
         })
     }
 }
@@ -102,12 +105,7 @@ fn quoting_of(record: &StringRecord, mut raw: &str, mut line: usize) -> Quoting 
             }
             length += 2 + value.matches('"').count();
             line += value.matches('\n').count();
-            let is_needed = value.contains(['"', '\t', '\n', ',']);
-            quoting = quoting.max(if is_needed {
-                Quoting::Needed
-            } else {
-                Quoting::Optional
-            });
+            quoting = Quoting::WellFormed;
         } else if opens_quotation_after_space(value) {
             return Quoting::Stray(line);
         }

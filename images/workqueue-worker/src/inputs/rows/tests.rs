@@ -169,7 +169,6 @@ fn a_stray_quotation_mark_is_an_error_in_csv_and_text_in_tsv() {
         ["\"", "b", "c"],
         [" \"open", "b", "c"],
         ["\"open", "middle", "5\""],
-        ["\"Heroes\"", "b", "5\" disk"],
     ] {
         let text = format!("id\tv\n1\t{}\n2\t{}\n3\t{}\n", cells[0], cells[1], cells[2]);
         let rows = read(&["--csv"], &text).unwrap();
@@ -183,6 +182,22 @@ fn a_stray_quotation_mark_is_an_error_in_csv_and_text_in_tsv() {
             !is_valid_csv,
             "{cells:?}"
         );
+    }
+}
+
+#[test]
+fn quoted_values_in_tsv_do_not_depend_on_other_rows() {
+    for other_row in [
+        "",
+        "3\t\"Turing, Alan\"\n",
+        "3\t5\" disk\n",
+        "\"\"\t\"\"\n",
+        "3\t\"a\nb\"\n",
+    ] {
+        let text = format!("id\tname\n1\t\"Ada\"\n2\t\"\"\n{other_row}");
+        let rows = read(&["--csv"], &text).unwrap();
+        assert_eq!(rows[0].meta()["name"], "Ada", "{other_row:?}");
+        assert_eq!(rows[1].meta()["name"], "", "{other_row:?}");
     }
 }
 
