@@ -237,8 +237,12 @@ impl Language {
         self.programs == SED.programs
     }
 
-    /// Whether a placeholder that follows this code is inside a text or part of the code.
-    pub(crate) fn surroundings(&self, code: &[u8]) -> Surroundings {
+    /// Whether a placeholder between `code` and `rest` is inside a text or part of the code.
+    pub(crate) fn surroundings(&self, code: &[u8], rest: &[u8]) -> Surroundings {
+        let is_whole_argument = code.is_empty() && rest.is_empty();
+        if is_whole_argument && matches!(self.program, ProgramArgument::AfterDatabase) {
+            return Surroundings::Sqlite(sqlite::Place::Whole);
+        }
         if self.programs == SQLITE.programs {
             return Surroundings::Sqlite(sqlite::Place::after(code));
         }

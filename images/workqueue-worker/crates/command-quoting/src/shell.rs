@@ -173,7 +173,10 @@ pub(crate) fn placeholders_in_code(
             from,
             to: last.offset + 1,
             name,
-            context: Context::Code(language, language.surroundings(&code[..index])),
+            context: Context::Code(
+                language,
+                language.surroundings(&code[..index], &code[index + length..]),
+            ),
             layers: Vec::new(),
             in_backticks: false,
             word: 0..0,

@@ -25,6 +25,8 @@ const LITERALS: [(&[u8], &[u8]); 6] = [
 /// Where a placeholder stands.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Place {
+    /// The whole argument, so the value is meant to be the SQL.
+    Whole,
     /// In a literal that ends with this character.
     Literal(u8),
     /// In a statement, where only a number or a name is harmless.
@@ -107,6 +109,7 @@ impl Place {
                 .all(|it| it.is_ascii_alphanumeric() || !it.is_ascii() || others.contains(it))
         };
         match self {
+            Place::Whole => true,
             Place::Literal(end) => !value.contains(&end),
             Place::Statement => {
                 has_only(b"_") || str::from_utf8(value).is_ok_and(|it| it.parse::<f64>().is_ok())
@@ -121,6 +124,32 @@ impl Place {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn a_placeholder_that_is_the_whole_argument_may_be_any_sql() {
+        const SQL: &str = "select 'a \"b\"', '$(date)';";
+        let fill = |command: [&str; 3]| {
+            crate::fill(&command.map(String::from), &|name| {
+                (name == "v").then(|| SQL.into())
+            })
+        };
+        assert_eq!(fill(["sqlite3", "db", "{v}"]).unwrap()[2], SQL);
+        assert_eq!(fill(["duckdb", "db", "{v}"]).unwrap()[2], SQL);
+        for argument in ["{v}", "'{v}'", "\"{v}\""] {
+            let script = format!("sqlite3() {{ printf %s \"$2\"; }}; sqlite3 db {argument}");
+            let words = fill(["sh", "-c", &script]).unwrap();
+            let output = std::process::Command::new("sh").args(&words[1..]).output();
+            assert_eq!(output.unwrap().stdout, SQL.as_bytes(), "{argument}");
+        }
+
+        assert!(fill(["sqlite3", "db", "{v} limit 1"]).is_err());
+        for argument in ["\"$START\"{v}", "\"$(cat start){v}\"", "`cat start`{v}"] {
+            assert!(
+                fill(["sh", "-c", &format!("sqlite3 db {argument}")]).is_err(),
+                "{argument}"
+            );
+        }
+    }
+
     #[test]
     fn a_value_that_would_become_sql_is_refused_and_a_harmless_one_is_not() {
         let cases: [(&[&str], &str, &str); 9] = [
