@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use serde_json::json;
 use testing::http::{self, Response};
 use testing::server::{Server, respond};
 use testing::wait::LONGEST;
@@ -119,6 +120,23 @@ fn the_best_of_many_rows_are_found() {
     for merge in [GROUP, TOPK] {
         let (root, _leaf) = start(merge, JSON, rows());
         assert_eq!(get_at_once(&root, 1)[0].text(), expected, "{merge}");
+    }
+}
+
+#[test]
+fn objects_with_many_small_members_are_merged() {
+    for (merge, value) in [("object", json!({"a": 1})), ("{histogram: /all}", json!(1))] {
+        let document = |keys: std::ops::Range<usize>| {
+            let members = keys.map(|key| (format!("k{key}"), value.clone()));
+            json!({"all": serde_json::Map::from_iter(members)})
+        };
+        let bodies = [0, 2000, 4000, 6000]
+            .map(|first| document(first..first + 2000).to_string().into_bytes());
+        let (root, _leaf) = start(merge, JSON, bodies);
+
+        let response = get_at_once(&root, 1).remove(0);
+        assert_eq!(response.status, 200, "{merge}");
+        assert!(response.json() == document(0..8000), "{merge}");
     }
 }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-pub(crate) use self::parts::{entries, member, members, unquoted};
+pub(crate) use self::parts::{entries, member, members, raw_members, unquoted};
 use crate::decimal::Decimal;
 
 /// The byte-order mark that some programs write before a text in UTF-8.

@@ -7,6 +7,7 @@ pub mod differing;
 mod documents;
 pub mod group;
 mod instant;
+mod members;
 mod memory;
 pub mod merged;
 #[cfg(test)]

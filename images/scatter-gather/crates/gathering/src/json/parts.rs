@@ -14,12 +14,16 @@ pub(crate) fn entries(list: &RawValue) -> impl Iterator<Item = &RawValue> {
 
 /// The members of an object, in the order of its text and with repeated names. Other values have none.
 pub(crate) fn members(object: &RawValue) -> impl Iterator<Item = (Cow<'_, str>, &RawValue)> {
+    raw_members(object).filter_map(|(name, value)| Some((unquoted(name)?, value)))
+}
+
+/// Like [`members`], with the names as they are written.
+pub(crate) fn raw_members(object: &RawValue) -> impl Iterator<Item = (&RawValue, &RawValue)> {
     let mut rest = object.get().strip_prefix('{').unwrap_or_default();
-    let pairs = iter::from_fn(move || {
+    iter::from_fn(move || {
         let name = take_value(&mut rest)?;
         Some((name, take_value(&mut rest)?))
-    });
-    pairs.filter_map(|(name, value)| Some((unquoted(name)?, value)))
+    })
 }
 
 /// The member of an object with this name. If the name is repeated, the last member counts.

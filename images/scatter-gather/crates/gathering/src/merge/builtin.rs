@@ -266,17 +266,19 @@ fn text_or_null<'v>(number: Option<&Decimal<'v>>) -> &'v str {
 }
 
 fn histogram(documents: &[Document<'_>], at: &Pointer) -> Result<String, String> {
-    let mut counts = Vec::new();
-    for (_, document) in documents {
-        counts.extend(at.of(document).and_then(object).unwrap_or_default());
-    }
-    counts.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+    let histograms: Vec<Document<'_>> = documents
+        .iter()
+        .filter_map(|(shard, document)| Some((*shard, at.of(document)?)))
+        .collect();
+    let counts = super::members::sorted(&histograms);
 
     let mut text = String::from("{");
-    for same_name in counts.chunk_by(|(one, _), (other, _)| one == other) {
+    for same_name in counts.chunk_by(|one, other| one.name == other.name) {
         let comma = if text.len() == 1 { "" } else { "," };
-        let name = serde_json::Value::from(same_name[0].0.as_ref());
-        let total = sum(same_name.iter().filter_map(|(_, count)| Decimal::of(count)))?;
+        let name = serde_json::Value::from(same_name[0].name.as_ref());
+        let total = sum(same_name
+            .iter()
+            .filter_map(|count| Decimal::of(count.value)))?;
         text.push_str(&format!("{comma}{name}:{total}"));
     }
     text.push('}');

@@ -8,10 +8,11 @@ use serde_json::value::RawValue;
 use super::builtin::Builtin;
 use super::documents::{Document, all_entries, documents};
 use super::group::Group;
+use super::members;
 use super::partition::Partition;
 use super::ranking::candidates_max;
 use super::topk::TopK;
-use crate::json::{Pointer, entries, members};
+use crate::json::{Pointer, entries, raw_members};
 use crate::record::Record;
 
 /// Memory for a value that is sorted, or that is stored in a map.
@@ -70,10 +71,20 @@ impl Builtin {
             Self::First | Self::Concat | Self::Count(_) | Self::Sum(_) | Self::Average { .. } => {
                 Need::default()
             }
-            Self::Min(at) | Self::Max(at) | Self::Vote(at) | Self::Histogram(at) => {
+            Self::Min(at) | Self::Max(at) | Self::Vote(at) => {
+                // One value after the other is taken apart, and only its text is kept.
                 let mut need = Need::default();
                 for value in documents.iter().filter_map(|(_, document)| at.of(document)) {
-                    need.working += parsed_bytes(value);
+                    need.working = need.working.max(parsed_bytes(value));
+                    need.result += value.get().len();
+                }
+                need
+            }
+            Self::Histogram(at) => {
+                let mut need = Need::default();
+                for value in documents.iter().filter_map(|(_, document)| at.of(document)) {
+                    // The text of the result grows, and is copied into its document.
+                    need.working += nested_bytes(value) + value.get().len() * TEXT_COPIES;
                     need.result += value.get().len();
                 }
                 need
@@ -156,11 +167,17 @@ fn parsed_bytes(value: &RawValue) -> usize {
     values * VALUE_BYTES + text.len() * TEXT_COPIES
 }
 
-/// Memory for a value of the merger `object`, which stores the members of objects and compares lists entry by entry.
+/// Memory for a value of the merger `object`. It sorts the members of an object and then joins one member after the
+/// other, and it compares lists entry by entry.
 fn nested_bytes(value: &RawValue) -> usize {
     if value.get().starts_with('{') {
-        let sizes = members(value).map(|(_, member)| VALUE_BYTES + nested_bytes(member));
-        return sizes.sum();
+        let mut sorted = 0;
+        let mut largest = 0;
+        for (name, member) in raw_members(value) {
+            sorted += members::bytes_for(name);
+            largest = largest.max(nested_bytes(member));
+        }
+        return sorted + largest;
     }
     entries(value).map(parsed_bytes).max().unwrap_or(0)
 }

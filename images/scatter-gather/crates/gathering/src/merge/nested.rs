@@ -1,14 +1,14 @@
 //! Makes one JSON object of several: members with different names are all kept, and objects and lists of the same name
 //! are joined.
 
-use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use serde_json::value::RawValue;
 
+use super::documents::Document;
+use super::members;
 use super::warning::MergeWarning;
-use crate::json::{canonical, entries, is_null, is_truthy, object, write_list};
+use crate::json::{canonical, entries, is_null, is_truthy, raw_members, unquoted, write_list};
 
 /// Decides how the merger `object` treats a list that several shards have at the same place.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -21,126 +21,149 @@ pub enum EqualLists {
     Joined,
 }
 
-/// A part of the document that is being built.
-enum Node<'v> {
-    /// A value of one document, as it was written.
-    Raw(&'v RawValue),
-    Object(BTreeMap<Cow<'v, str>, Node<'v>>),
-    /// The lists of several documents.
-    Lists(Vec<&'v RawValue>),
+/// Writes the joined object.
+struct Joiner {
+    equal_lists: EqualLists,
+    text: String,
+    /// The place of the values that are being joined.
+    pointer: String,
+    /// Where a shard has another value than a shard before it.
+    conflict: Finding,
+    /// Where a list with entries was left out, because a shard before has the same list.
+    dropped_list: Finding,
 }
+
+/// The lowest shard of which something was noted, with the first such place in that shard.
+#[derive(Default)]
+struct Finding(Option<(usize, String)>);
 
 /// Joins the objects of several shards. `null` counts as absent, so any other value takes its place.
 ///
 /// # Errors
 /// Two shards have different values at the same place.
 pub(super) fn nest(
-    documents: &[(usize, &RawValue)],
+    documents: &[Document<'_>],
     equal_lists: EqualLists,
     warnings: &mut Vec<MergeWarning>,
 ) -> Result<String, String> {
-    let mut all = Node::Object(BTreeMap::new());
-    let mut dropped_at = None;
-    for (shard, document) in documents {
-        all.add(document, "", equal_lists, &mut dropped_at)
-            .map_err(|pointer| {
-                let pointer = if pointer.is_empty() {
-                    "the top level"
-                } else {
-                    &pointer
-                };
-                format!("shard {shard} and a shard before it have different values at {pointer}")
-            })?;
-    }
-    if equal_lists == EqualLists::Unspecified {
-        warnings.extend(dropped_at.map(|pointer| MergeWarning::DroppedList { pointer }));
-    }
-
     let bytes = documents.iter().map(|(_, document)| document.get().len());
-    let mut text = String::with_capacity(bytes.sum());
-    all.write(&mut text);
-    Ok(text)
+    let mut joiner = Joiner {
+        equal_lists,
+        text: String::with_capacity(bytes.sum()),
+        pointer: String::new(),
+        conflict: Finding::default(),
+        dropped_list: Finding::default(),
+    };
+    let mut objects = documents.to_vec();
+    objects.retain(|(_, document)| !is_null(document));
+    joiner.join_objects(&objects);
+
+    if let Some((shard, pointer)) = joiner.conflict.0 {
+        let pointer = if pointer.is_empty() {
+            "the top level"
+        } else {
+            &pointer
+        };
+        return Err(format!(
+            "shard {shard} and a shard before it have different values at {pointer}"
+        ));
+    }
+    if equal_lists == EqualLists::Unspecified
+        && let Some((_, pointer)) = joiner.dropped_list.0
+    {
+        warnings.push(MergeWarning::DroppedList { pointer });
+    }
+    Ok(joiner.text)
 }
 
-// === impl Node ===
+// === impl Joiner ===
 
-impl<'v> Node<'v> {
-    /// Adds a value. Fails with the place at which two documents have different values. `dropped_at` gets the place
-    /// of the first list with entries that is dropped.
-    fn add(
-        &mut self,
-        value: &'v RawValue,
-        pointer: &str,
-        equal_lists: EqualLists,
-        dropped_at: &mut Option<String>,
-    ) -> Result<(), String> {
-        if is_null(value) {
-            return Ok(());
-        }
-        if let Self::Raw(known) = *self {
-            if is_null(known) {
-                *self = Self::Raw(value);
-                return Ok(());
-            }
-            if known.get().starts_with('{') {
-                let members = object(known).ok_or_else(|| pointer.to_owned())?;
-                let members = members.into_iter();
-                *self = Self::Object(members.map(|(name, it)| (name, Self::Raw(it))).collect());
-            } else if known.get().starts_with('[') {
-                *self = Self::Lists(vec![known]);
-            } else if canonical(known) == canonical(value) {
-                return Ok(());
-            } else {
-                return Err(pointer.to_owned());
+impl Joiner {
+    /// Writes the values that the shards have at one place, none of which is `null`.
+    fn join(&mut self, values: &[Document<'_>]) {
+        match values {
+            [] => self.text.push_str("null"),
+            [(_, only)] => self.text.push_str(only.get()),
+            [(_, first), ..] if first.get().starts_with('{') => self.join_objects(values),
+            [(_, first), ..] if first.get().starts_with('[') => self.join_lists(values),
+            [(_, first), others @ ..] => {
+                let expected = canonical(first);
+                self.require(others, |other| canonical(other) == expected);
+                self.text.push_str(first.get());
             }
         }
-        match self {
-            Self::Object(members) => {
-                for (name, value) in object(value).ok_or_else(|| pointer.to_owned())? {
-                    let pointer = format!("{pointer}/{name}");
-                    match members.get_mut(&name) {
-                        Some(known) => known.add(value, &pointer, equal_lists, dropped_at)?,
-                        None => {
-                            members.insert(name, Self::Raw(value));
-                        }
-                    }
-                }
-            }
-            Self::Lists(lists) => {
-                if !value.get().starts_with('[') {
-                    return Err(pointer.to_owned());
-                }
-                let is_known = |known: &&RawValue| {
-                    let known_entries = entries(known).map(canonical);
-                    known_entries.eq(entries(value).map(canonical))
-                };
-                if equal_lists == EqualLists::Joined || !lists.iter().any(is_known) {
-                    lists.push(value);
-                } else if dropped_at.is_none() && is_truthy(value) {
-                    *dropped_at = Some(pointer.to_owned());
-                }
-            }
-            Self::Raw(_) => {}
-        }
-        Ok(())
     }
 
-    fn write(&self, out: &mut String) {
-        match self {
-            Self::Raw(value) => out.push_str(value.get()),
-            // A list that stands alone keeps its text.
-            Self::Lists(lists) if lists.len() == 1 => out.push_str(lists[0].get()),
-            Self::Lists(lists) => write_list(out, lists.iter().flat_map(|list| entries(list))),
-            Self::Object(members) => {
-                out.push('{');
-                for (nth, (name, value)) in members.iter().enumerate() {
-                    let comma = if nth == 0 { "" } else { "," };
-                    // Writing to memory does not fail.
-                    let _ = write!(out, "{comma}{}:", serde_json::Value::from(name.as_ref()));
-                    value.write(out);
-                }
-                out.push('}');
+    fn join_objects(&mut self, objects: &[Document<'_>]) {
+        self.require(objects, |value| {
+            value.get().starts_with('{')
+                && raw_members(value).all(|(name, _)| unquoted(name).is_some())
+        });
+
+        let members = members::sorted(objects);
+        let parent_length = self.pointer.len();
+        let mut values = Vec::new();
+        self.text.push('{');
+        for (nth, same_name) in members
+            .chunk_by(|one, other| one.name == other.name)
+            .enumerate()
+        {
+            let name = same_name[0].name.as_ref();
+            let comma = if nth == 0 { "" } else { "," };
+            // Writing to memory does not fail.
+            let _ = write!(self.text, "{comma}{}:", serde_json::Value::from(name));
+
+            values.clear();
+            values.extend(
+                same_name
+                    .iter()
+                    .filter(|it| !is_null(it.value))
+                    .map(|it| (it.shard, it.value)),
+            );
+            self.pointer.extend(["/", name]);
+            self.join(&values);
+            self.pointer.truncate(parent_length);
+        }
+        self.text.push('}');
+    }
+
+    fn join_lists(&mut self, lists: &[Document<'_>]) {
+        self.require(lists, |value| value.get().starts_with('['));
+
+        let mut kept = Vec::new();
+        for &(shard, list) in lists {
+            let is_equal = |other: &&RawValue| {
+                entries(other)
+                    .map(canonical)
+                    .eq(entries(list).map(canonical))
+            };
+            if self.equal_lists == EqualLists::Joined || !kept.iter().any(is_equal) {
+                kept.push(list);
+            } else if is_truthy(list) {
+                self.dropped_list.note(shard, &self.pointer);
             }
+        }
+        match kept[..] {
+            // A list that stands alone keeps its text.
+            [only] => self.text.push_str(only.get()),
+            _ => write_list(&mut self.text, kept.into_iter().flat_map(entries)),
+        }
+    }
+
+    /// Notes a conflict unless all values fit.
+    fn require(&mut self, values: &[Document<'_>], fits: impl Fn(&RawValue) -> bool) {
+        if let Some((shard, _)) = values.iter().find(|(_, value)| !fits(value)) {
+            self.conflict.note(*shard, &self.pointer);
+        }
+    }
+}
+
+// === impl Finding ===
+
+impl Finding {
+    fn note(&mut self, shard: usize, pointer: &str) {
+        if self.0.as_ref().is_none_or(|(lowest, _)| shard < *lowest) {
+            self.0 = Some((shard, pointer.to_owned()));
         }
     }
 }
