@@ -225,13 +225,19 @@ impl LineTimes {
     }
 }
 
-/// The first timestamp of a line that is not part of its message.
+/// The first timestamp of a line that is not part of its message, or else the time of its event.
 fn own_stamp(line: &[u8]) -> Option<(Stamp, Position)> {
     let beginning = &line[..line.len().min(TIMESTAMP_AT_MAX)];
-    stamps(beginning).find_map(|stamp| {
-        let position = position::of(&stamp, line)?;
-        Some((stamp, position))
-    })
+    let mut of_event = None;
+    for stamp in stamps(beginning) {
+        if let Some(position) = position::of(&stamp, line) {
+            return Some((stamp, position));
+        }
+        if of_event.is_none() {
+            of_event = position::of_event(&stamp, line).map(|position| (stamp, position));
+        }
+    }
+    of_event
 }
 
 /// Reads the time in a cursor of the systemd journal, such as `s=…;i=…;b=…;m=…;t=5f3a8c2d1e0f7;x=…`:

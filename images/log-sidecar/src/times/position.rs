@@ -21,6 +21,18 @@ const TIME_NAME_PATTERN: &str = r#"(?x-u) (?: \A | [\s,;|\[({] ) @?
     (?i: t|ts|time|timestamp|date|datetime|asctime|time_local|time_iso8601 ) = ["'\[]?
     \z"#;
 
+/// Pattern of other names that say when the event of the line happened: `at=`, `start_time=`, `loggedAt=` or
+/// `time_utc=`. Names such as `expires_at=` and `from=` are about other events.
+const EVENT_NAME_PATTERN: &str = r#"(?xi-u) (?: \A | [\s,;|\[({] ) [@_]*
+    (?: (?: t|ts|time|timestamp|date|datetime|dt|at|when|now|utc|gmt|local|iso|iso8601|rfc3339
+          | start|started|begin|end|ended|finish|finished|completed|created|occurred|received|sent|generated
+          | event|log|logged|record|recorded|msg|message|access|http|req|request|requested|response|server|current
+        ) [_.-]? )+ = ["'\[]?
+    \z"#;
+
+/// Pattern of the text with which Rails logs a request, up to its time.
+const RAILS_PATTERN: &str = r#"(?-u)(?:\A|\s)Started [A-Z]+ ".*" for \S* at \z"#;
+
 /// Pattern of the text before a date that is part of a URL, of a path or of another field's value.
 const VALUE_PATTERN: &str = r"(?x-u) [=?/] [^\s\]|,;]* (?: , \x20 )? \z";
 
@@ -31,6 +43,8 @@ const SENTENCE_PATTERN: &str = r#"(?x-u) (?: \A | \s ) [A-Za-z][a-z]+ \x20 [a-z]
 
 static LINE_START: LazyLock<Regex> = LazyLock::new(|| compile(LINE_START_PATTERN));
 static TIME_NAME: LazyLock<Regex> = LazyLock::new(|| compile(TIME_NAME_PATTERN));
+static EVENT_NAME: LazyLock<Regex> = LazyLock::new(|| compile(EVENT_NAME_PATTERN));
+static RAILS: LazyLock<Regex> = LazyLock::new(|| compile(RAILS_PATTERN));
 static VALUE: LazyLock<Regex> = LazyLock::new(|| compile(VALUE_PATTERN));
 static SENTENCE: LazyLock<Regex> = LazyLock::new(|| compile(SENTENCE_PATTERN));
 
@@ -69,6 +83,15 @@ pub(super) fn of(stamp: &Stamp, line: &[u8]) -> Option<Position> {
 
     let is_before_message = !SENTENCE.is_match(before) && has_text(&line[stamp.end..]);
     is_before_message.then_some(Position::Possible)
+}
+
+/// The position of a timestamp that [`of`] rejects, if it says when the event of the line happened.
+pub(super) fn of_event(stamp: &Stamp, line: &[u8]) -> Option<Position> {
+    let before = &line[..stamp.start];
+    if RAILS.is_match(before) {
+        return Some(Position::Usual);
+    }
+    (EVENT_NAME.is_match(before) && !ends_in_quoted_text(before)).then_some(Position::Possible)
 }
 
 /// Whether a quotation is open at the end of the text. A quote at the very end only encloses the timestamp.

@@ -262,6 +262,9 @@ fn dates_in_messages_are_not_timestamps_even_if_every_line_has_one() {
         "< Last-Modified: Fri, 01 Jan 2021 00:00:00 GMT\r",
         "Set-Cookie: id=; Expires=Thu, 01 Jan 1970 00:00:01 GMT; Path=/",
         "level=info from=2021-01-01T00:00:00Z rows=5",
+        "level=info expires_at=2021-01-01T00:00:00Z",
+        "GET /orders?start_time=2021-01-01T00:00:00Z 200",
+        "the job has started at 2021-01-01 00:00:00 +0000",
         r#"level=info msg="retry with time=2021-01-01T00:00:00Z failed""#,
         "restored the backup of 2020-01-01 00:00:00 in 5 s",
         "the cookie expired on Thu, 01 Jan 1970 00:00:01 GMT and was dropped",
@@ -290,10 +293,25 @@ fn timestamps_may_follow_other_fields() {
         r#"status=200 time_local="22/Dec/2026:07:00:00 +0000""#,
         r#"msg="hello" from=2021-01-01T00:00:00Z time=2026-12-22T07:00:00Z"#,
         r#"msg="hello" ts=1797922800"#,
+        "method=GET start_time=2026-12-22T07:00:00Z end_time=2026-12-22T07:00:09Z status=200",
+        "at=2026-12-22T07:00:00Z status=200",
+        r#"status=200 loggedAt="2026-12-22 07:00:00""#,
+        "start_time=2021-01-01T00:00:00Z ts=2026-12-22T07:00:00Z",
     ] {
         let found = times_of(&[line], times(TimeFormat::Auto, "UTC"));
         assert_eq!(found, [time("2026-12-22T07:00:00Z")], "{line}");
     }
+}
+
+#[test]
+fn the_lines_of_a_rails_request_have_the_time_of_its_start() {
+    let lines = [
+        r#"[7f3a] Started GET "/?from=2021-01-01T00:00:00Z" for ::1 at 2026-12-22 08:00:00 +0100"#,
+        "[7f3a] Processing by OrdersController#index as HTML",
+        "[7f3a] Completed 200 OK in 5ms",
+    ];
+    let found = times_of(&lines, times(TimeFormat::Auto, "UTC"));
+    assert_eq!(found, [time("2026-12-22T07:00:00Z"); 3]);
 }
 
 #[test]
