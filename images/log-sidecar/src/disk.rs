@@ -8,6 +8,7 @@ pub(crate) mod local;
 mod metadata;
 pub(crate) mod mounts;
 mod offset_reader;
+mod saved_holes;
 mod text_end;
 mod writers;
 

@@ -145,29 +145,34 @@ impl StoreCommand<'_> {
         let mut encoder = Encoder::new(&config.redaction, config.policy.raw, &|_| ());
         for path in files(dir)? {
             let file = match LocalFile::open(&path) {
-                Ok(file) => Source::File(file.into()),
+                Ok(file) => file,
                 Err(error) => {
                     findings.report_bad(&format!("{}: {error}", path.display()));
                     continue;
                 }
             };
-            let mut digests = BTreeMap::new();
-            let mut file_matches = |label: &Option<Label>| {
-                let Some(label) = label else { return false };
-                let digest = digests.entry((label.start, label.end));
-                *digest.or_insert_with(|| encoder.digest(&file, label)) == Some(label.sha256)
-            };
+            let with_hole = file.with_hole(&path);
             let mut is_saved = false;
-            for (first, (objects, end)) in first_labels.iter().zip(&archived) {
-                if is_saved || !file_matches(first) {
-                    continue;
+            for view in [file].into_iter().chain(with_hole) {
+                let file = Source::File(view.into());
+                let mut digests = BTreeMap::new();
+                let mut file_matches = |label: &Option<Label>| {
+                    let Some(label) = label else { return false };
+                    let digest = digests.entry((label.start, label.end));
+                    *digest.or_insert_with(|| encoder.digest(&file, label)) == Some(label.sha256)
+                };
+                for (first, (objects, end)) in first_labels.iter().zip(&archived) {
+                    if is_saved || !file_matches(first) {
+                        continue;
+                    }
+                    let labels = stream::iter(objects.clone()).map(label).buffered(REQUESTS);
+                    let labels: Vec<_> = labels.try_collect().await?;
+                    // A file may have grown since.
+                    is_saved = labels.iter().all(&mut file_matches) && file.stat()?.size <= *end;
                 }
-                let labels = stream::iter(objects.clone()).map(label).buffered(REQUESTS);
-                let labels: Vec<_> = labels.try_collect().await?;
-                // A file may have grown since.
-                is_saved = labels.iter().all(&mut file_matches) && file.stat()?.size <= *end;
+                is_saved = is_saved || self.has_lines(&mut encoder, &file, &archived).await?;
             }
-            if !is_saved && !self.has_lines(&mut encoder, &file, &archived).await? {
+            if !is_saved {
                 findings.report_bad(&format!(
                     "{}: this file is not in the store, or not all of it",
                     path.display()

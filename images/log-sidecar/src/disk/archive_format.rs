@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use tailing::generation::Compression;
 
-use super::hole;
 use super::offset_reader::OffsetReader;
 
 /// How a file is compressed.
@@ -60,10 +59,10 @@ impl Format {
             let whole = io::Cursor::new(first_bytes).chain(reader);
             reader = match format {
                 Some(format) if format != Self::Zip => format.decompress(whole)?,
-                _ => return hole::skip(whole),
+                _ => return Ok(Box::new(whole)),
             };
         }
-        hole::skip(reader)
+        Ok(reader)
     }
 
     fn decompress(

@@ -12,6 +12,8 @@ use tailing::disk::{Inode, Stat, WINDOW_BYTES, Window};
 use tailing::object::PIECE_BYTES;
 
 use super::archive_format::Format;
+use super::hole;
+use super::saved_holes::{Revision, SavedHoles};
 use crate::spare;
 
 /// A compressed file counts as complete when it has not changed for this long. When a program like gzip has
@@ -32,7 +34,11 @@ pub(super) struct Compressed {
 /// The uncompressed sizes of all compressed files. A thread with idle priority reads each file once to find
 /// them out, which may take minutes.
 #[derive(Default)]
-pub(super) struct Contents(Mutex<State>);
+pub(super) struct Contents {
+    state: Mutex<State>,
+    /// Decides where the content of a file with a leading hole begins.
+    pub(super) holes: SavedHoles,
+}
 
 #[derive(Default)]
 struct State {
@@ -60,6 +66,8 @@ struct Content {
     head: Window,
     edge: Window,
     is_damaged: bool,
+    /// See [`Reading::hole`].
+    hole: Option<Revision>,
 }
 
 /// A reader of compressed content, which can only go forward. It keeps the last bytes, because callers that
@@ -68,6 +76,8 @@ struct Reading {
     reader: Box<dyn Read + Send>,
     /// Size and modification time of the compressed file when the reading began.
     written: (u64, SystemTime),
+    /// If the content has a leading hole: the revision of [`SavedHoles`] that has decided about it.
+    hole: Option<Revision>,
     recent: Vec<u8>,
     /// Position after the last byte of `recent`.
     end: u64,
@@ -140,27 +150,26 @@ impl Compressed {
 
     /// Reads the uncompressed content from its beginning, independently of other readers.
     pub(super) fn reader(&self) -> io::Result<Box<dyn Read + Send>> {
-        self.format.reader(&self.file)
+        Ok(Reading::new(self.format, &self.file, &self.contents.holes)?.reader)
     }
 
     pub(super) fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut last_reading = lock(&self.reading);
         // The file may have been overwritten, as by `gzip -c app.log > app.log.1.gz`.
         let written = last_write(&self.file)?;
-        let mut reading = match last_reading.take() {
-            Some(reading) if reading.written == written && reading.start() <= offset => reading,
-            _ => Reading::new(self.format, &self.file)?,
+        let can_continue = |reading: &Reading| {
+            reading.written == written
+                && reading.start() <= offset
+                && !self.contents.is_stale(reading.hole)
         };
-        let end = offset + buffer.len() as u64;
-        while reading.end < end && reading.advance()? > 0 {}
-
-        let from = usize::try_from(offset - reading.start()).unwrap_or(usize::MAX);
-        let available = reading.recent.get(from..).unwrap_or_default();
-        let length = available.len().min(buffer.len());
-        buffer[..length].copy_from_slice(&available[..length]);
+        let mut reading = match last_reading.take().filter(can_continue) {
+            Some(reading) => reading,
+            None => Reading::new(self.format, &self.file, &self.contents.holes)?,
+        };
+        let length = reading.read_at(buffer, offset)?;
 
         // A reader at the end of the file is of no use for the next call.
-        if reading.end >= end {
+        if reading.end >= offset + buffer.len() as u64 {
             *last_reading = Some(reading);
         }
         Ok(length)
@@ -170,6 +179,17 @@ impl Compressed {
 // === impl Contents ===
 
 impl Contents {
+    pub(super) fn new(holes: SavedHoles) -> Self {
+        Self {
+            state: Mutex::default(),
+            holes,
+        }
+    }
+
+    fn is_stale(&self, hole: Option<Revision>) -> bool {
+        hole.is_some_and(|revision| revision != self.holes.revision())
+    }
+
     /// Returns the facts about a file's content. If the file was not read yet, queues it and returns `None`.
     fn find(
         self: &Arc<Self>,
@@ -177,8 +197,10 @@ impl Contents {
         file: &Arc<fs::File>,
         format: Format,
     ) -> Option<Content> {
-        let mut state = lock(&self.0);
-        if let Some(entry) = state.entries.get_mut(&version) {
+        let mut state = lock(&self.state);
+        if let Some(entry) = state.entries.get_mut(&version)
+            && !self.is_stale(entry.content.and_then(|content| content.hole))
+        {
             entry.used = Instant::now();
             return entry.content;
         }
@@ -203,7 +225,7 @@ impl Contents {
     fn read_queued(&self) {
         spare::set_idle_priority();
         loop {
-            let mut state = lock(&self.0);
+            let mut state = lock(&self.state);
             let Some((version, file, format)) = state.queue.pop_front() else {
                 state.has_thread = false;
                 return;
@@ -214,8 +236,8 @@ impl Contents {
                 is_damaged: true,
                 ..Content::default()
             };
-            let content = Content::read(format, &file).unwrap_or(damaged);
-            let mut state = lock(&self.0);
+            let content = Content::read(format, &file, &self.holes).unwrap_or(damaged);
+            let mut state = lock(&self.state);
             state.entries.insert(version, Entry::new(Some(content)));
         }
     }
@@ -235,8 +257,8 @@ impl Entry {
 // === impl Content ===
 
 impl Content {
-    fn read(format: Format, file: &Arc<fs::File>) -> io::Result<Self> {
-        let mut reading = Reading::new(format, file)?;
+    fn read(format: Format, file: &Arc<fs::File>, holes: &SavedHoles) -> io::Result<Self> {
+        let mut reading = Reading::new(format, file, holes)?;
         let mut head = Window::default();
         while reading.advance()? > 0 {
             if head.end < WINDOW_BYTES {
@@ -250,6 +272,7 @@ impl Content {
             head,
             edge,
             is_damaged: false,
+            hole: reading.hole,
         })
     }
 }
@@ -257,15 +280,39 @@ impl Content {
 // === impl Reading ===
 
 impl Reading {
-    fn new(format: Format, file: &Arc<fs::File>) -> io::Result<Self> {
+    /// Begins to read the log in a file, which may follow a hole.
+    fn new(format: Format, file: &Arc<fs::File>, holes: &SavedHoles) -> io::Result<Self> {
+        let mut reading = Self::with_zeros(format, file)?;
+        reading.reader = hole::skip(reading.reader, |hole| {
+            reading.hole = Some(holes.revision());
+            let mut whole = Self::with_zeros(format, file)?;
+            holes.includes(hole, |buffer, offset| whole.read_at(buffer, offset))
+        })?;
+        Ok(reading)
+    }
+
+    fn with_zeros(format: Format, file: &Arc<fs::File>) -> io::Result<Self> {
         let written = last_write(file)?;
         let reader = format.reader(file)?;
         Ok(Self {
             reader,
             written,
+            hole: None,
             recent: Vec::new(),
             end: 0,
         })
+    }
+
+    /// Reads at an offset that is not before [`Reading::start`].
+    fn read_at(&mut self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        let end = offset + buffer.len() as u64;
+        while self.end < end && self.advance()? > 0 {}
+
+        let from = usize::try_from(offset - self.start()).unwrap_or(usize::MAX);
+        let available = self.recent.get(from..).unwrap_or_default();
+        let length = available.len().min(buffer.len());
+        buffer[..length].copy_from_slice(&available[..length]);
+        Ok(length)
     }
 
     /// Position of the first byte of `recent`.

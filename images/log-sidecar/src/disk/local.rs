@@ -17,12 +17,14 @@ use tailing::disk::{
     Beginning, Disk, File, Found, Inode, Neighbour, Stat, Window, Writers, beginning_now,
     has_compressed_extension,
 };
+use tailing::generation::Generation;
 
 use super::archive_format::Format;
 use super::compare::Comparisons;
 use super::compressed::{Compressed, Contents, may_be_incomplete};
-use super::hole::LeadingHole;
+use super::hole::{HOLE_BYTES_MIN, LeadingHole};
 use super::offset_reader::OffsetReader;
+use super::saved_holes::{SavedHoles, SavedPart};
 use super::text_end::TextEnd;
 use super::writers::{Departure, WatchedFile, WriterWatch};
 use super::{metadata, mounts};
@@ -70,8 +72,8 @@ pub(crate) struct LocalFile {
     /// Whether the file was opened by a name with an ending such as `.zip`.
     has_compressed_name: bool,
     text_end: Mutex<TextEnd>,
-    /// Offsets in an uncompressed file count from the end of this hole.
-    hole: LeadingHole,
+    /// Decides from where the offsets in an uncompressed file count.
+    hole: Mutex<LeadingHole>,
     contents: Arc<Contents>,
     comparisons: Arc<Comparisons>,
     watched: Option<WatchedFile>,
@@ -108,11 +110,12 @@ impl Local {
         }
     }
 
-    /// Creates a disk for other patterns, which keeps what this one has observed of writers.
+    /// Creates a disk for other patterns, which keeps what this one has observed of writers and contents.
     #[must_use]
     pub(crate) fn with_patterns(&self, logs: Vec<Logs>) -> Self {
         Self {
             writer_watch: self.writer_watch.clone(),
+            contents: Arc::clone(&self.contents),
             removal_failures: Arc::clone(&self.removal_failures),
             ..Self::new(logs)
         }
@@ -336,6 +339,26 @@ impl Disk for Local {
         })
     }
 
+    fn open_with_hole(&self, path: &Path) -> Option<LocalFile> {
+        self.open(path).ok()?.with_hole(path)
+    }
+
+    fn recall(&self, generation: &Generation) {
+        let Generation {
+            head, tail, seen, ..
+        } = *generation;
+        let sent = generation.intent.as_ref().map(|intent| intent.tail);
+        // The journal has no window for lines that were only seen. In the other form, they would count as lost.
+        let unsaved = (seen > tail.end)
+            .then(|| self.open_with_hole(&generation.path)?.window(seen).ok()?)
+            .flatten();
+        for tail in [Some(tail), sent, unsaved].into_iter().flatten() {
+            if head.end > 0 && tail.end > 0 {
+                self.contents.holes.add(SavedPart { head, tail });
+            }
+        }
+    }
+
     fn remove(&self, path: &Path, inode: Inode) -> io::Result<bool> {
         let result = remove_file(path, inode);
         let mut failures = lock(&self.removal_failures);
@@ -418,13 +441,24 @@ impl LocalFile {
         Ok(Self::new(path, Arc::new(fs::File::open(path)?)))
     }
 
+    /// The same file with offsets that include its leading zeros. `None` if it has no such zeros.
+    pub(crate) fn with_hole(&self, path: &Path) -> Option<Self> {
+        let whole = Self {
+            contents: Arc::new(Contents::new(SavedHoles::all())),
+            ..Self::new(path, Arc::clone(&self.file))
+        };
+        let mut first_bytes = [1; HOLE_BYTES_MIN as usize];
+        whole.read_at(&mut first_bytes, 0).ok()?;
+        first_bytes.iter().all(|byte| *byte == 0).then_some(whole)
+    }
+
     fn new(path: &Path, file: Arc<fs::File>) -> Self {
         Self {
             file,
             compressed: OnceLock::new(),
             has_compressed_name: has_compressed_extension(path.as_os_str().as_encoded_bytes()),
             text_end: Mutex::default(),
-            hole: LeadingHole::default(),
+            hole: Mutex::default(),
             contents: Arc::default(),
             comparisons: Arc::default(),
             watched: None,
@@ -480,11 +514,12 @@ impl File for LocalFile {
         let mut text_end = lock(&self.text_end);
         let previous = *text_end;
         let end = text_end.find(&self.file, raw_stat.size, raw_stat.modified_ns)?;
-        if *text_end != previous {
-            self.hole.update(&self.file, end)?;
+        let mut hole = lock(&self.hole);
+        if *text_end != previous || hole.is_stale(&self.contents.holes) {
+            hole.update(&self.file, end, &self.contents.holes)?;
         }
         Ok(Stat {
-            size: end.saturating_sub(self.hole.length()),
+            size: end.saturating_sub(hole.skipped()),
             has_padding: end < raw_stat.size,
             ..raw_stat
         })
@@ -506,7 +541,10 @@ impl File for LocalFile {
         let stat = metadata::of_file(&self.file)?;
         let open = || match self.compressed() {
             Some(compressed) => compressed.reader(),
-            None => Ok(Box::new(OffsetReader(Arc::clone(&self.file), self.hole.length())) as _),
+            None => Ok(Box::new(OffsetReader(
+                Arc::clone(&self.file),
+                lock(&self.hole).skipped(),
+            )) as _),
         };
         self.comparisons.request(&stat, end, open)
     }
@@ -532,7 +570,7 @@ impl File for LocalFile {
         if let Some(compressed) = self.compressed() {
             return compressed.read_at(buffer, offset);
         }
-        let offset = offset + self.hole.length();
+        let offset = offset + lock(&self.hole).skipped();
         let mut length = 0;
         while length < buffer.len() {
             let position = offset + length as u64;

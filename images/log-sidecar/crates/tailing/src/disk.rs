@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use self::chunks::Chunks;
 use crate::digest::Digest;
+use crate::generation::Generation;
 use crate::prefix::Prefix;
 
 /// Maximum number of bytes in a [`Window`].
@@ -232,6 +233,16 @@ pub trait Disk {
     /// # Errors
     /// The file cannot be read.
     fn open(&self, path: &Path) -> io::Result<Self::File>;
+
+    /// Opens a file so that its offsets include the zeros at its beginning, which earlier versions saved. `None` if the
+    /// file does not begin with zeros.
+    fn open_with_hole(&self, _path: &Path) -> Option<Self::File> {
+        None
+    }
+
+    /// Takes note of a log that an earlier process has saved. From now on, each file with the content of that log has
+    /// the offsets with which it was saved.
+    fn recall(&self, _generation: &Generation) {}
 
     /// Deletes a file, unless another file has its path by now. Returns whether it was deleted.
     ///

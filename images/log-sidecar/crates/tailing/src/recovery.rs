@@ -119,19 +119,19 @@ pub async fn recover(
         found.sort_by_key(|found| found.stat.modified_ns);
         let mut may_be_copies = Vec::new();
         for found in found {
-            let Some(file) = open(disk, &found) else {
+            let Some(views) = open(disk, &found) else {
                 continue;
             };
-            if recovery.find(&found, &file, Relation::Own).await? {
+            if recovery.find(&found, &views, Relation::Own).await? {
                 decided_inodes.insert(found.stat.inode);
             } else {
                 may_be_copies.push(found);
             }
         }
         for found in may_be_copies {
-            if let Some(file) = open(disk, &found) {
+            if let Some(views) = open(disk, &found) {
                 decided_inodes.insert(found.stat.inode);
-                recovery.find(&found, &file, Relation::Copy).await?;
+                recovery.find(&found, &views, Relation::Copy).await?;
             }
         }
     }
@@ -139,10 +139,18 @@ pub async fn recover(
     Ok(recovery.recovered)
 }
 
-/// Opens a file that was found, unless another has its name by now.
-fn open<D: Disk>(disk: &D, found: &Found) -> Option<Source<D::File>> {
-    let file = disk.open(&found.path).ok()?;
-    (file.stat().ok()?.inode == found.stat.inode).then(|| Source::File(file.into()))
+/// Opens a file that was found, unless another has its name by now. Returns each view of the file that may have been
+/// saved: without and with a leading hole.
+fn open<D: Disk>(disk: &D, found: &Found) -> Option<Vec<Source<D::File>>> {
+    let mut views = Vec::new();
+    let usual = disk.open(&found.path).ok()?;
+    for file in [usual].into_iter().chain(disk.open_with_hole(&found.path)) {
+        if file.stat().ok()?.inode != found.stat.inode {
+            return None;
+        }
+        views.push(Source::File(file.into()));
+    }
+    Some(views)
 }
 
 /// Returns the directories in the store that may have objects of these files. Listing only these directories saves
@@ -186,15 +194,19 @@ impl<R: Reader> Recovery<'_, R> {
     async fn find(
         &mut self,
         found: &Found,
-        file: &Source<impl File>,
+        views: &[Source<impl File>],
         relation: Relation,
     ) -> Result<bool, Failure> {
         let candidates = match relation {
             Relation::Own => self.named_after(found),
             Relation::Copy => self.last_of_stream(&found.stream),
         };
-        let stat = file.stat().unwrap_or_default();
-        for key in candidates {
+        let pairs: Vec<_> = candidates
+            .iter()
+            .flat_map(|key| views.iter().map(move |file| (key.clone(), file)))
+            .collect();
+        for (key, file) in pairs {
+            let stat = file.stat().unwrap_or_default();
             // If the file of a generation still exists and has other content, it was emptied.
             let is_emptied = self.existing_files.contains(&(key.1.file, key.1.born_ns));
             let is_related = |name: &str| {

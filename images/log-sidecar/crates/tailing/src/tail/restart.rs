@@ -58,6 +58,7 @@ impl<D: Disk> Tail<D> {
         if generation.head.end == 0 && generation.inode.born_ns == 0 {
             return None;
         }
+        self.disk.recall(&generation);
 
         let last_sequence = self
             .sequences
