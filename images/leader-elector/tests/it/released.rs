@@ -15,4 +15,6 @@ testing::released!(
     single_killed_high_tokens_in_7fc959d: "7fc959d/single-killed-high-tokens",
     etcd_killed_in_224771a: "224771a/etcd-killed",
     members_changed_killed_in_224771a: "224771a/members-changed-killed",
+    named_group_killed_in_5078ef1: "5078ef1/named-group-killed",
+    recovered_killed_in_5078ef1: "5078ef1/recovered-killed",
 );

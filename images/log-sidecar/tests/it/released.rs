@@ -22,4 +22,6 @@ testing::released!(
     dates_killed_in_224771a: "224771a/dates-killed",
     dates_no_journal_in_224771a: "224771a/dates-no-journal",
     lines_killed_in_224771a: "224771a/lines-killed",
+    hole_killed_in_5078ef1: "5078ef1/hole-killed",
+    hole_no_journal_in_5078ef1: "5078ef1/hole-no-journal",
 );

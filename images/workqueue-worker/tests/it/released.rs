@@ -18,4 +18,8 @@ testing::released!(
     redis_large_item_in_224771a: "224771a/redis-large-item",
     rows_killed_in_224771a: "224771a/rows-killed",
     rows_saved_state_in_224771a: "224771a/rows-saved-state",
+    each_reruns_killed_in_5078ef1: "5078ef1/each-reruns-killed",
+    reruns_export_in_5078ef1: "5078ef1/reruns-export",
+    reruns_killed_in_5078ef1: "5078ef1/reruns-killed",
+    reruns_redis_killed_in_5078ef1: "5078ef1/reruns-redis-killed",
 );
