@@ -70,6 +70,11 @@ pub fn command<A: Args>(image: &Image) -> Command {
         .help("Probe to query: live (liveness) or ready (readiness)");
     shared::add_flags(A::augment_args(Command::new(image.name)), image)
         .version(image.version)
+        .long_version(format!(
+            "{}\ncommit {}",
+            image.version,
+            crate::commit::get()
+        ))
         .about(image.about)
         .mut_args(|arg| {
             let anywhere = arg.get_long().is_some() && !arg.is_required_set();

@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod command_line;
+pub mod commit;
 pub mod docs;
 mod program;
 mod runtime;

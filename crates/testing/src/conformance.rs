@@ -69,7 +69,9 @@ pub use neighbours::{
 };
 pub use offered::interface_offered_by_released_versions;
 pub use page::page_in_a_browser;
-pub use pages::{invalid_log_filter, metrics_as_prometheus_wants_them, readme_is_fresh};
+pub use pages::{
+    invalid_log_filter, metrics_as_prometheus_wants_them, readme_is_fresh, version_names_the_commit,
+};
 pub use pause::{pause_that_ends_by_itself, preemption_shortens_the_grace};
 pub use reload::configuration_that_is_read_again;
 pub use replicate::{replicas_from_a_webhook, replicas_from_kubernetes};
@@ -220,7 +222,7 @@ macro_rules! conformance {
     };
     ($subject:expr) => {
         $crate::conformance! { @every_program $subject }
-        $crate::conformance! { $subject; interface_offered_by_released_versions }
+        $crate::conformance! { $subject; interface_offered_by_released_versions version_names_the_commit }
     };
     ($subject:expr; $($case:ident)+) => {
         $(

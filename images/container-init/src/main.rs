@@ -4,6 +4,9 @@
 
 use std::process::ExitCode;
 
+use management::commit;
+
 fn main() -> ExitCode {
+    commit::set(commit::of_build!());
     container_init::app::main()
 }

@@ -39,7 +39,7 @@ impl Parts {
         let logs = builder.logs.clone();
         let process = Arc::new(ProcessInfo {
             image,
-            git: option_env!("BUILD_GIT_COMMIT").unwrap_or("unknown"),
+            git: crate::commit::get(),
             probe_addr,
             admin_addr,
         });

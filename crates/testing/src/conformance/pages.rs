@@ -94,3 +94,26 @@ pub fn invalid_log_filter(subject: &Subject) {
     let response = http::get(instance.admin, "/mgmt/v1/logs?filter=%%").unwrap();
     assert_eq!(response.status, 400);
 }
+
+/// The second line of `--version` has the commit of the build, as the metric `build_info` does.
+///
+/// # Panics
+/// The commit is missing, or is not in this repository.
+pub fn version_names_the_commit(subject: &Subject) {
+    let output = python::checked(&mut child::command(&subject.program, &["--version"])).unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
+    let commit = text
+        .lines()
+        .nth(1)
+        .and_then(|line| line.strip_prefix("commit "))
+        .expect(&text);
+
+    let git = |arguments: &[&str]| python::checked(Command::new("git").args(arguments));
+    if git(&["ls-files", "--error-unmatch", "Cargo.toml"]).is_ok() {
+        git(&["cat-file", "-e", commit]).unwrap();
+    }
+    let instance = subject.instance();
+    let _child = instance.start();
+    let metrics = http::get(instance.probe, "/metrics").unwrap().text();
+    assert!(metrics.contains(&format!("git=\"{commit}\"")), "{metrics}");
+}

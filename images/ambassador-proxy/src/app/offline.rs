@@ -10,7 +10,7 @@ use clap::ArgMatches;
 use serde::Serialize;
 
 use crate::config::Config;
-use crate::config::args::Args;
+use crate::config::args::{Args, asks_for_commit};
 use crate::config::lint::lint;
 use crate::{IMAGE, NUTCRACKER_VERSION, locate, stats_port};
 
@@ -18,6 +18,9 @@ use crate::{IMAGE, NUTCRACKER_VERSION, locate, stats_port};
 pub(super) fn describe(args: &Args) -> anyhow::Result<ExitCode> {
     let mut out = std::io::stdout().lock();
     writeln!(out, "This is nutcracker-{NUTCRACKER_VERSION}")?;
+    if asks_for_commit() {
+        writeln!(out, "commit {}", management::commit::get())?;
+    }
     writeln!(out, "{} {}", IMAGE.name, IMAGE.version)?;
     if args.describe_stats {
         writeln!(out, "\n{}", stats_port::describe())?;

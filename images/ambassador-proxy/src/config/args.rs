@@ -156,6 +156,15 @@ pub(crate) fn tests_conf() -> bool {
     matches.is_ok_and(|matches| matches.get_flag("test_conf"))
 }
 
+/// Whether the command line has `--version` under our own name. `-V` and a link named `nutcracker` print no commit.
+pub(crate) fn asks_for_commit() -> bool {
+    let mut words = std::env::args_os();
+    let is_nutcracker = words
+        .next()
+        .is_some_and(|name| PathBuf::from(name).ends_with("nutcracker"));
+    !is_nutcracker && words.any(|word| word == "--version")
+}
+
 impl Args {
     /// Number of worker threads.
     pub(crate) fn worker_count(&self) -> usize {
