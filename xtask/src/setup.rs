@@ -53,6 +53,19 @@ const STAND_INS: [Need; 1] = [Need {
     is_installed: || on_path("mmdebstrap"),
 }];
 
+const VIRTUAL_MACHINE: [Need; 2] = [
+    Need {
+        package: "qemu-system-x86",
+        purpose: "a virtual machine with cgroup v2",
+        is_installed: || on_path("qemu-system-x86_64"),
+    },
+    Need {
+        package: "busybox-static",
+        purpose: "the shell of the virtual machine",
+        is_installed: || on_path("busybox"),
+    },
+];
+
 const PYTHON: [Need; 2] = [
     Need {
         package: "python3",
@@ -296,6 +309,7 @@ pub(crate) fn for_building_tests() -> Result<()> {
 pub(crate) fn for_running_tests() -> Result<()> {
     install(&[&PEERS, &PYTHON])?;
     install_programs()?;
+    kubernetes::install_kubectl();
 
     // A test would install these too, but within its own time limit.
     for package in [
@@ -356,6 +370,11 @@ pub(crate) fn for_containers() -> Result<()> {
 /// do not need them.
 pub(crate) fn for_stand_ins() -> Result<()> {
     install(&[&STAND_INS])
+}
+
+/// Installs the packages for `tests/vm/run.sh`.
+pub(crate) fn for_virtual_machine() -> Result<()> {
+    install_with(&[&VIRTUAL_MACHINE], &["--no-install-recommends"])
 }
 
 fn install(needs: &[&[Need]]) -> Result<()> {

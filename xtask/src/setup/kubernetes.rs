@@ -9,11 +9,12 @@ use anyhow::{Context, Result};
 
 use super::{Need, conda, install_with, on_path};
 
+const CLIENT: &str = "kubernetes-client=1.34";
 /// Packages of conda-forge, and a program of each.
 const FROM_CONDA: [(&str, &str); 5] = [
     ("kubernetes-server=1.34", "kube-apiserver"),
     ("kubernetes-node=1.34", "kubelet"),
-    ("kubernetes-client=1.34", "kubectl"),
+    (CLIENT, "kubectl"),
     ("etcd=3.4", "etcd"),
     ("coredns=1.8", "coredns"),
 ];
@@ -64,6 +65,19 @@ pub(super) fn install() {
         .flatten()
     {
         println!("setup: the tests on a Kubernetes node will be skipped: {error:#}");
+    }
+}
+
+/// Installs kubectl alone, with which tests build the manifests. Without micromamba, the machine's own kubectl serves.
+pub(super) fn install_kubectl() {
+    let prefix = testing::cache_dir().join("kubectl");
+    if !prefix.join("bin/kubectl").exists()
+        && let Err(error) = conda::create(&prefix, &[CLIENT])
+        && !on_path("kubectl")
+    {
+        println!(
+            "setup: kubectl is missing, so the tests of the Kubernetes manifests cannot run: {error:#}"
+        );
     }
 }
 

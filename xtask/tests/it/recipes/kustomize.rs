@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
-use testing::skip::{self, Equipment};
+use testing::skip;
 
 /// Whether kubectl is installed. Without it, the running test is counted as skipped.
 pub(super) fn has_kubectl() -> bool {
@@ -12,7 +12,7 @@ pub(super) fn has_kubectl() -> bool {
         .args(["version", "--client"])
         .output();
     if version.is_err() {
-        skip::for_lack_of(Equipment::KubernetesNode);
+        skip::because("kubectl is not installed; `cargo xtask setup` installs it with micromamba");
     }
     version.is_ok()
 }
@@ -54,7 +54,7 @@ pub(super) fn containers(pod: &Value) -> Vec<Value> {
 
 /// The kubectl that `cargo xtask setup` installs, or else that of the machine.
 fn kubectl() -> PathBuf {
-    let installed = testing::cache_dir().join("kubernetes/bin/kubectl");
+    let installed = testing::cache_dir().join("kubectl/bin/kubectl");
     if installed.exists() {
         installed
     } else {

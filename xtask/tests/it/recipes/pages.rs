@@ -65,7 +65,7 @@ fn logrotate_accepts_the_log_volume_with_the_configuration_of_the_page_on_compos
     // logrotate checks the directory only when it runs as root.
     let is_root = dir.metadata().expect("a directory").uid() == 0;
     if !is_root || !Path::new(LOGROTATE).exists() {
-        return;
+        return testing::skip::because("the test needs logrotate, and must run as root");
     }
 
     let volume = dir.join("logs");
