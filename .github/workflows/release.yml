@@ -1,6 +1,6 @@
-# Builds and publishes a release when a tag such as v0.1.0 is pushed. Nothing is pushed before CI and a dry run have
-# passed, and the tag must match the version in Cargo.toml. To try it locally without publishing, run:
-# cargo xtask release --dry-run
+# Builds and publishes a release when a tag such as v0.1.0 is pushed. Nothing is pushed before CI, the nightly tests
+# and a dry run have passed, and the tag must match the version in Cargo.toml. To try it locally without publishing,
+# run: cargo xtask release --dry-run
 name: release
 on:
   push:
@@ -12,6 +12,9 @@ permissions:
 jobs:
   gate:
     uses: ./.github/workflows/check.yml
+
+  soak:
+    uses: ./.github/workflows/nightly.yml
 
   dry-run:
     runs-on: ubuntu-24.04
@@ -26,7 +29,7 @@ jobs:
       - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" cargo xtask release --dry-run --tag "$GITHUB_REF_NAME"
 
   publish:
-    needs: [gate, dry-run]
+    needs: [gate, soak, dry-run]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     permissions:

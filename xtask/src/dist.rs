@@ -26,7 +26,7 @@ use crate::process::{
 };
 use crate::release::target::Target;
 
-/// Variable that gives `management` the commit of the build.
+/// Variable that gives the binaries the commit of the build.
 const COMMIT: &str = "BUILD_GIT_COMMIT";
 /// Profile of releases and measurements.
 pub(crate) const DIST: &str = "dist";
@@ -109,6 +109,13 @@ pub(crate) fn build_for(
         println!("{shown}: static, {megabytes:.1} MB ({profile})");
     }
     Ok(missing)
+}
+
+/// Builds the binaries that the tests run, and returns their directory.
+pub(crate) fn test_binaries(images: &[String]) -> Result<PathBuf> {
+    let target = Target::of_this_machine()?;
+    compile(images, TEST, &target)?;
+    Ok(built(TEST, &target.triple()))
 }
 
 fn compile(images: &[String], profile: &str, target: &Target) -> Result<()> {

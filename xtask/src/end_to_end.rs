@@ -8,14 +8,30 @@ use crate::process::{Selection, chosen_images, recipes_of};
 use crate::steps::Steps;
 use crate::{dist, images, setup, stand_ins};
 
+/// Filters for the tests that belong to no recipe, with the images that each runs. The tests that run all images
+/// together are not listed, so no selection of images includes them.
+const OTHER_TESTS: [(&str, &[&str]); 10] = [
+    (
+        "applications::flask",
+        &["ambassador-proxy", "log-sidecar", "metrics-adapter"],
+    ),
+    ("applications::jvm", &["container-init", "metrics-adapter"]),
+    ("applications::nginx", &["log-sidecar"]),
+    ("applications::shell_script", &["leader-elector"]),
+    (
+        "applications::standard_output",
+        &["container-init", "log-sidecar"],
+    ),
+    ("applications::the_first_example", &["metrics-adapter"]),
+    ("copies::", &["workqueue-worker"]),
+    ("lost_network::", &["ambassador-proxy"]),
+    ("management::", &["leader-elector"]),
+    ("workqueue_bucket::", &["workqueue-worker"]),
+];
+
 /// Runs the tests, and prints the totals on the last line. Returns whether all passed.
 pub(crate) fn run(selection: &Selection) -> Result<bool> {
-    let mut images = chosen_images(&selection.images)?;
-    // The service `pod` of the recipes is container-init.
-    images.push("container-init".to_owned());
-    images.sort();
-    images.dedup();
-    let nextest = nextest(modules(&selection.images)?);
+    let (nextest, images) = tests_of(&selection.images)?;
 
     let mut steps = Steps::default();
     // The images get the binaries of `cargo xtask test`. No test measures speed, and optimised ones take long to build.
@@ -31,17 +47,33 @@ pub(crate) fn run(selection: &Selection) -> Result<bool> {
     Ok(is_success)
 }
 
+/// The tests of the selected images, or all tests if none is selected, and the images that those tests need.
+pub(crate) fn tests_of(selected: &[String]) -> Result<(Nextest, Vec<String>)> {
+    let mut images = chosen_images(selected)?;
+    // The service `pod` of the recipes is container-init.
+    images.push("container-init".to_owned());
+    let mut filters = modules(selected)?;
+    for (filter, needed) in OTHER_TESTS {
+        if selected
+            .iter()
+            .any(|image| needed.contains(&image.as_str()))
+        {
+            filters.push(filter.to_owned());
+            images.extend(needed.iter().map(ToString::to_string));
+        }
+    }
+    images.sort();
+    images.dedup();
+    Ok((nextest(filters), images))
+}
+
 /// The tests in containers, with further arguments of nextest.
 pub(crate) fn nextest(further: Vec<String>) -> Nextest {
     let mut arguments = ["--package", "e2e", "--test", "it"]
         .map(String::from)
         .to_vec();
     arguments.extend(further);
-    Nextest {
-        profile: "e2e",
-        arguments,
-        variables: Vec::new(),
-    }
+    Nextest::new("e2e", arguments)
 }
 
 /// Installs the tools, and provides the images of other projects.
@@ -65,4 +97,38 @@ fn modules(images: &[String]) -> Result<Vec<String>> {
         modules.extend(recipes.map(|recipe| format!("{}::", recipe.replace('-', "_"))));
     }
     Ok(modules)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Modules whose tests run all images together.
+    const OF_ALL_IMAGES: [&str; 5] = [
+        "document_search::",
+        "monitoring::",
+        "overload::",
+        "release::",
+        "restricted::",
+    ];
+
+    #[test]
+    fn each_test_is_selected_by_an_image_or_needs_all() {
+        let mut filters = modules(&chosen_images(&[]).unwrap()).unwrap();
+        filters.extend(OTHER_TESTS.map(|(filter, _)| filter.to_owned()));
+        filters.extend(OF_ALL_IMAGES.map(String::from));
+
+        let mut tests = Vec::new();
+        for entry in std::fs::read_dir(e2e::root().join("tests/e2e/tests/it")).unwrap() {
+            let path = entry.unwrap().path();
+            let module = path.file_stem().unwrap().display();
+            let source = std::fs::read_to_string(&path).unwrap_or_default();
+            for rest in source.split("#[test]\nfn ").skip(1) {
+                tests.push(format!("{module}::{}", rest.split_once('(').unwrap().0));
+            }
+        }
+        assert!(!tests.is_empty());
+        tests.retain(|test| !filters.iter().any(|filter| test.starts_with(filter)));
+        assert!(tests.is_empty(), "add these to OTHER_TESTS: {tests:?}");
+    }
 }

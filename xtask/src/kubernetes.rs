@@ -18,14 +18,6 @@ pub(crate) struct Args {
     filters: Vec<String>,
 }
 
-impl Args {
-    /// The subset that CI runs.
-    pub(crate) const SHORT: Self = Self {
-        short: true,
-        filters: Vec::new(),
-    };
-}
-
 /// Runs the tests, and prints the totals on the last line. Returns whether none has failed.
 pub(crate) fn run(args: &Args) -> Result<bool> {
     let mut steps = Steps::default();
@@ -88,13 +80,13 @@ fn nextest(args: &Args, node: Option<&Started>) -> Nextest {
     arguments.extend(args.filters.clone());
     let dir = node.map(|node| (Node::VARIABLE, node.dir().display().to_string()));
 
+    let profile = if args.short {
+        "kubernetes-short"
+    } else {
+        "kubernetes"
+    };
     Nextest {
-        profile: if args.short {
-            "kubernetes-short"
-        } else {
-            "kubernetes"
-        },
-        arguments,
         variables: dir.into_iter().collect(),
+        ..Nextest::new(profile, arguments)
     }
 }

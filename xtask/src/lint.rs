@@ -6,17 +6,25 @@ use anyhow::Result;
 
 use crate::process::{Selection, cargo, chosen_images, run as run_command};
 use crate::steps::Steps;
-use crate::{setup, site};
+use crate::{compat, setup, site};
 
 /// Runs every check, even after a failure. Returns whether all passed.
 pub(crate) fn run(selection: &Selection) -> Result<bool> {
-    chosen_images(&selection.images)?;
+    let images = chosen_images(&selection.images)?;
     let mut clippy = cargo(&["clippy", "--quiet", "--keep-going", "--all-targets"]);
     let mut doc = cargo(&["doc", "--quiet", "--no-deps"]);
     if selection.images.is_empty() {
         // The workspace has the fuzz targets too.
         clippy.args(["--workspace", "--features", "e2e/release"]);
         doc.args(["--workspace", "--exclude", "*-fuzz"]);
+    }
+    if images.iter().any(|image| image == "leader-elector") {
+        clippy.args(["--features", compat::UPGRADE_FEATURE]);
+    }
+    for image in &selection.images {
+        if e2e::root().join(format!("images/{image}/fuzz")).exists() {
+            clippy.arg(format!("--package={image}-fuzz"));
+        }
     }
     clippy
         .args(selection.packages())

@@ -9,6 +9,7 @@
 )]
 
 mod ci;
+mod compat;
 mod demo;
 mod dist;
 mod docs;
@@ -62,13 +63,7 @@ enum Task {
     /// Start an example, break it, and show how it recovers.
     Demo(demo::Args),
     /// Run the unit and integration tests, which need no containers.
-    Test {
-        #[command(flatten)]
-        selection: Selection,
-        /// Has no effect. Scripts may still have this flag.
-        #[arg(long, hide = true)]
-        no_e2e: bool,
-    },
+    Test(test::Args),
     /// Build the images, and run the end-to-end tests in containers.
     E2e(Selection),
     /// Start a local Kubernetes node, and test the recipes and components on it.
@@ -76,7 +71,9 @@ enum Task {
     /// Check formatting, licences, Rust and Python lints, links in the manual, and rustdoc.
     Lint(Selection),
     /// Run all pre-merge checks: test, lint, e2e and kubernetes --short.
-    Ci(Selection),
+    Ci(ci::Args),
+    /// Run the integration tests of the last released commit against today's binaries.
+    Compat(compat::Args),
     /// Run the long tests that `ci` leaves out, with many seeds and under load.
     Soak(soak::Args),
     /// Benchmark an image against the tool that it replaces, and write docs/benchmarks.md.
@@ -108,11 +105,12 @@ fn main() -> ExitCode {
         Task::Try => first_example::run().map(done),
         Task::Demo(args) => demo::run(&args).map(done),
         // These commands print what failed in their last lines.
-        Task::Test { selection, .. } => test::run(&selection),
+        Task::Test(args) => test::run(&args),
         Task::E2e(selection) => end_to_end::run(&selection),
         Task::Kubernetes(args) => kubernetes::run(&args),
         Task::Lint(selection) => lint::run(&selection),
-        Task::Ci(selection) => ci::run(&selection),
+        Task::Ci(args) => ci::run(&args),
+        Task::Compat(args) => compat::run(&args),
         Task::Soak(args) => soak::run(&args),
         Task::Bench { arguments } => bench(&arguments).map(done),
         Task::NewImage(args) => new_image::run(&args).map(done),

@@ -3,6 +3,7 @@
 mod leftovers;
 mod report;
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -19,9 +20,21 @@ pub(crate) struct Nextest {
     pub(crate) arguments: Vec<String>,
     /// Environment variables of the tests.
     pub(crate) variables: Vec<(&'static str, String)>,
+    /// Root directory of the workspace that has the tests.
+    pub(crate) workspace: PathBuf,
 }
 
 impl Nextest {
+    /// Tests of this workspace.
+    pub(crate) fn new(profile: &'static str, arguments: Vec<String>) -> Self {
+        Self {
+            profile,
+            arguments,
+            variables: Vec::new(),
+            workspace: e2e::root(),
+        }
+    }
+
     /// Builds the tests and runs them, as two steps. Returns the report, unless no test has run.
     pub(crate) fn run(&self, steps: &mut Steps) -> Option<Report> {
         steps.run("build", || self.build())?;
@@ -34,7 +47,14 @@ impl Nextest {
 
     /// Runs the tests after [`Nextest::build`]. Returns the report, unless no test has run.
     pub(crate) fn run_built(&self, steps: &mut Steps) -> Option<Report> {
-        let path = e2e::root().join(format!("target/nextest/{}/junit.xml", self.profile));
+        self.run_allowing(steps, &[])
+    }
+
+    /// Like [`Nextest::run_built`], but the tests with these [names](Report::failed) may fail.
+    pub(crate) fn run_allowing(&self, steps: &mut Steps, may_fail: &[&str]) -> Option<Report> {
+        let path = self
+            .workspace
+            .join(format!("target/nextest/{}/junit.xml", self.profile));
         // The report of an earlier run must not be taken for that of this one. There may be none.
         let _ = std::fs::remove_file(&path);
         let mut report = None;
@@ -45,7 +65,8 @@ impl Nextest {
 
             let junit = std::fs::read_to_string(&path)
                 .context("nextest has written no report; see its output for the reason")?;
-            print!("{}", report.insert(Report::parse(&junit)?).details());
+            let report = report.insert(Report::parse(&junit)?);
+            print!("{}", report.details());
             println!(
                 "The time and the output of each test are in {}",
                 path.display()
@@ -55,7 +76,17 @@ impl Nextest {
                 "tests have left processes behind, which were killed:\n{}",
                 leftovers.join("\n")
             );
-            ensure!(is_success, "tests have failed");
+            let mut failed = report.failed();
+            ensure!(
+                is_success || !failed.is_empty(),
+                "nextest has failed; see its output for the reason"
+            );
+            failed.retain(|name| !may_fail.contains(&name.as_str()));
+            ensure!(
+                failed.is_empty(),
+                "these tests have failed:\n{}",
+                failed.join("\n")
+            );
             Ok(())
         });
         report
@@ -63,7 +94,10 @@ impl Nextest {
 
     fn command(&self) -> Command {
         let mut command = cargo(&["nextest", "run", "--profile", self.profile]);
-        command.args(&self.arguments).envs(self.variables.clone());
+        command
+            .current_dir(&self.workspace)
+            .args(&self.arguments)
+            .envs(self.variables.clone());
         command
     }
 }

@@ -1,11 +1,16 @@
 //! `soak`: runs the tests that take too long for `ci`. Each run prints its first seed, which is random.
+//!
+//! The tests in containers and in the virtual machine, the compatibility records and the conformance tests run the
+//! binaries that a release ships.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
-use std::time::Instant;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 
+use crate::nextest::Nextest;
 use crate::process::{cargo, chosen_images, command, run as run_command};
+use crate::steps::Steps;
+use crate::{dist, end_to_end, setup};
 
 /// Tests that take long, and how many times they run.
 struct Run {
@@ -18,17 +23,12 @@ struct Run {
     cargo: &'static str,
 }
 
-/// The results of the tests that have run.
-#[derive(Default)]
-struct Report {
-    lines: Vec<String>,
-    has_failure: bool,
-}
-
+/// The integration tests that run the binaries in `TEST_BINARIES`.
+const OF_ANY_BUILD: &str = "--filterset=test(/^(behaviour|management|offered|released)::/)";
 /// The script that boots a virtual machine and tests binaries in it.
 const VIRTUAL_MACHINE: &str = "tests/vm/run.sh";
 
-const RUNS: [Run; 25] = [
+const RUNS: [Run; 22] = [
     Run {
         image: "ambassador-proxy",
         repetitions: 3,
@@ -40,12 +40,6 @@ const RUNS: [Run; 25] = [
         repetitions: 1,
         amount: CASES,
         cargo: "test --release -p ambassador-proxy -p cache-pools -p cache-protocol -p routing --lib",
-    },
-    Run {
-        image: "ambassador-proxy",
-        repetitions: 1,
-        amount: CASES,
-        cargo: "xtask dist --profile release ambassador-proxy",
     },
     Run {
         image: "ambassador-proxy",
@@ -160,18 +154,6 @@ const RUNS: [Run; 25] = [
         image: "container-init",
         repetitions: 1,
         amount: CHAOS,
-        cargo: "xtask images --main-containers",
-    },
-    Run {
-        image: "container-init",
-        repetitions: 1,
-        amount: CHAOS,
-        cargo: "xtask images --profile release",
-    },
-    Run {
-        image: "container-init",
-        repetitions: 1,
-        amount: CHAOS,
         cargo: "test -p e2e --test it document_search::soak -- --nocapture",
     },
     Run {
@@ -207,52 +189,62 @@ pub(crate) struct Args {
 /// Runs the tests of the chosen images, even after a failure. An image takes half an hour to two hours.
 pub(crate) fn run(args: &Args) -> Result<bool> {
     let images = chosen_images(&args.images)?;
-    let runs: Vec<&Run> = RUNS
+    let mut steps = Steps::default();
+    if steps.run("setup", end_to_end::prepare).is_none() {
+        return Ok(steps.finish());
+    }
+    steps.run("slow tests", || {
+        let flags = args.images.iter().map(|image| format!("--image={image}"));
+        run_command(cargo(&["xtask", "test", "--slow"]).args(flags))
+    });
+    steps.run("compat", || {
+        run_command(cargo(&["xtask", "compat"]).args(&images))
+    });
+
+    // The tests of all images together count for container-init.
+    let tests_all = images.iter().any(|image| image == "container-init");
+    let (in_containers, needed) = end_to_end::tests_of(if tests_all { &[] } else { &images })?;
+    if steps
+        .run("shipped images", || {
+            crate::images::build(&needed, dist::DIST)
+        })
+        .is_none()
+    {
+        return Ok(steps.finish());
+    }
+    in_containers.run(&mut steps);
+    test_shipped_binaries(&mut steps, &images);
+
+    for run in RUNS
         .iter()
         .filter(|run| images.iter().any(|image| image == run.image))
-        .collect();
-    ensure!(
-        !runs.is_empty(),
-        "no long tests exist for {}",
-        images.join(", ")
-    );
-
-    let mut report = Report::default();
-    for run in runs {
+    {
         for _ in 0..run.repetitions {
             // The shift leaves room for the seeds that follow the first one.
             let seed = RandomState::new().build_hasher().finish() >> 16;
-            let name = format!("TEST_SEED={seed} {}", run.cargo);
-            report.record(&name, || run.start(seed));
+            let (variable, value) = run.amount;
+            let name = format!("TEST_SEED={seed} {variable}={value} cargo {}", run.cargo);
+            steps.run(&name, || run.start(seed));
         }
     }
+    Ok(steps.finish())
+}
+
+/// Tests the binaries in `dist/` on loopback, and on Debian's kernel with cgroup v2.
+fn test_shipped_binaries(steps: &mut Steps, images: &[String]) {
+    let mut arguments = ["--test=it", "--ignore-default-filter", OF_ANY_BUILD]
+        .map(String::from)
+        .to_vec();
+    arguments.extend(images.iter().map(|image| format!("--package={image}")));
+    let mut on_loopback = Nextest::new("default", arguments);
+    on_loopback.variables = vec![("TEST_BINARIES", "dist".to_owned())];
+    on_loopback.run(steps);
+
     if cfg!(target_arch = "x86_64") {
-        report.record(VIRTUAL_MACHINE, || run_in_virtual_machine(&images));
-    }
-
-    println!("\n{}", report.lines.join("\n"));
-    Ok(!report.has_failure)
-}
-
-/// Tests the images on Debian's kernel with cgroup v2, whatever this machine has.
-fn run_in_virtual_machine(images: &[String]) -> Result<()> {
-    run_command(cargo(&["xtask", "dist", "--profile", "release"]).args(images))?;
-    run_command(command("bash", &[VIRTUAL_MACHINE, "dist"]).args(images))
-}
-
-// === impl Report ===
-
-impl Report {
-    /// Runs a test, and adds a line with its result and its duration.
-    fn record(&mut self, name: &str, test: impl FnOnce() -> Result<()>) {
-        let start = Instant::now();
-        let is_ok = test().is_ok();
-        let minutes = start.elapsed().as_secs_f64() / 60.0;
-
-        let verdict = if is_ok { "ok" } else { "FAILED" };
-        self.lines
-            .push(format!("{verdict:<8}{minutes:>6.1} min  {name}"));
-        self.has_failure |= !is_ok;
+        steps.run(VIRTUAL_MACHINE, || {
+            setup::for_virtual_machine()?;
+            run_command(command("bash", &[VIRTUAL_MACHINE, "dist"]).args(images))
+        });
     }
 }
 
@@ -262,7 +254,6 @@ impl Run {
     /// Runs the tests once, with this seed as the first one.
     fn start(&self, seed: u64) -> Result<()> {
         let (variable, value) = self.amount;
-        println!("\n== TEST_SEED={seed} {variable}={value}");
         let arguments: Vec<&str> = self.cargo.split(' ').collect();
         let mut test = cargo(&arguments);
         test.env("TEST_SEED", seed.to_string()).env(variable, value);

@@ -20,7 +20,7 @@ pub(crate) fn concurrently(
 /// The steps that have run so far.
 #[derive(Default)]
 pub(crate) struct Steps {
-    /// One line for each step: name, result and duration.
+    /// One line for each step: result, duration and name.
     lines: Vec<String>,
     has_failure: bool,
 }
@@ -35,7 +35,7 @@ impl Steps {
 
         let verdict = if result.is_ok() { "ok" } else { "FAILED" };
         self.lines
-            .push(format!("{name:<10}{verdict:<8}{seconds:>6.1} s"));
+            .push(format!("{verdict:<8}{seconds:>7.1} s  {name}"));
         if let Err(error) = &result {
             println!("{name}: {error:#}");
             self.has_failure = true;

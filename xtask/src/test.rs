@@ -1,4 +1,4 @@
-//! `test`: runs all tests that need no containers.
+//! `test`: runs the tests that need no containers.
 
 use anyhow::Result;
 
@@ -7,14 +7,43 @@ use crate::process::{Selection, chosen_images};
 use crate::setup;
 use crate::steps::{Steps, concurrently};
 
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    selection: Selection,
+    /// Run only the slow tests, which otherwise run with --image and in `soak`.
+    #[arg(long)]
+    slow: bool,
+    /// Run only the rules for the whole repository, such as those for documents and manifests.
+    #[arg(long, conflicts_with_all = ["images", "slow"])]
+    repository: bool,
+    /// Has no effect. Scripts may still have this flag.
+    #[arg(long, hide = true)]
+    no_e2e: bool,
+}
+
+impl Args {
+    /// Arguments of nextest. Its default filter leaves out the slow tests.
+    fn choice(&self) -> Vec<String> {
+        let flags: &[&str] = if self.repository {
+            &["--package=xtask"]
+        } else if self.slow {
+            &["--ignore-default-filter", "--filterset=not default()"]
+        } else if self.selection.images.is_empty() {
+            &[]
+        } else {
+            &["--ignore-default-filter"]
+        };
+        let mut arguments = self.selection.packages();
+        arguments.extend(flags.iter().map(ToString::to_string));
+        arguments
+    }
+}
+
 /// Runs the tests, and prints the totals on the last line. Returns whether all passed.
-pub(crate) fn run(selection: &Selection) -> Result<bool> {
-    chosen_images(&selection.images)?;
-    let nextest = Nextest {
-        profile: "default",
-        arguments: selection.packages(),
-        variables: Vec::new(),
-    };
+pub(crate) fn run(args: &Args) -> Result<bool> {
+    chosen_images(&args.selection.images)?;
+    let nextest = Nextest::new("default", args.choice());
 
     let install_and_build = || concurrently(setup::for_running_tests, || nextest.build());
 

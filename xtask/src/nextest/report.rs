@@ -61,7 +61,7 @@ impl Report {
         Ok(Self(cases))
     }
 
-    /// Lines with the slowest tests, and with each test that was skipped or has failed.
+    /// Lines with the slowest tests, and with each test that was skipped.
     pub(super) fn details(&self) -> String {
         let mut text = "\nThe slowest tests:\n".to_owned();
         // Writing to a string cannot fail.
@@ -74,13 +74,20 @@ impl Report {
         }
         for case in &self.0 {
             let Case { binary, name, .. } = case;
-            let _ = match case.outcome() {
-                Outcome::Passed => Ok(()),
-                Outcome::Failed => writeln!(text, "failed: {binary} {name}"),
-                Outcome::Skipped { reason } => writeln!(text, "skipped: {binary} {name}: {reason}"),
-            };
+            if let Outcome::Skipped { reason } = case.outcome() {
+                let _ = writeln!(text, "skipped: {binary} {name}: {reason}");
+            }
         }
         text
+    }
+
+    /// The names of the failed tests, such as `log-sidecar::it rotation::a_test`.
+    pub(crate) fn failed(&self) -> Vec<String> {
+        self.0
+            .iter()
+            .filter(|case| case.outcome() == Outcome::Failed)
+            .map(|case| format!("{} {}", case.binary, case.name))
+            .collect()
     }
 
     /// The numbers of passed, failed and skipped tests in one line.
@@ -140,7 +147,7 @@ ok</system-out><system-err/></testcase>
             details.contains("slowest tests:\n    2.0 s  a::it red\n"),
             "{details}"
         );
-        assert!(details.contains("failed: a::it red\n"), "{details}");
+        assert_eq!(report.failed(), ["a::it red"]);
         assert!(
             details.contains("skipped: a::it browser: chromium & fonts are missing\n"),
             "{details}"

@@ -1,11 +1,7 @@
-//! Upgrades from the first released version, commit e882618, and back to it.
+//! Upgrades from a released version, and back to it.
 //!
-//! These tests need the old binary, so they exist only with the feature `old-binary`. Build the binary with
-//! `cargo build -p leader-elector` in a work tree of that commit, and run the tests with its path:
-//!
-//! ```sh
-//! OLD_LEADER_ELECTOR=PATH cargo test -p leader-elector --features old-binary --test it upgrade::
-//! ```
+//! These tests need the old binary, so they exist only with the feature `old-binary`. `cargo xtask compat` builds the
+//! first and the last released commit, and runs the tests with each binary in `OLD_LEADER_ELECTOR`.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -26,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// How long the leases last. A client that gets no response for this time has lost its lease.
 const TTL: Duration = Duration::from_secs(4);
 
-/// The binary of the first released version.
+/// The binary of the released version.
 fn old_binary() -> PathBuf {
     let path = std::env::var_os("OLD_LEADER_ELECTOR");
     path.expect("OLD_LEADER_ELECTOR must be the path of the old binary")

@@ -1,0 +1,47 @@
+# Runs the long tests each night, with the binaries that a release ships. To run them locally: cargo xtask soak IMAGE
+name: nightly
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+  # The `release` workflow calls this one for the tagged commit.
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  images:
+    runs-on: ubuntu-24.04
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        working-directory: images
+        run: echo "names=$(jq -cn '$ARGS.positional' --args -- *)" >> "$GITHUB_OUTPUT"
+
+  soak:
+    needs: images
+    strategy:
+      fail-fast: false
+      matrix:
+        image: ${{ fromJSON(needs.images.outputs.names) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    env:
+      IMAGE: ${{ matrix.image }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # `compat` builds released commits.
+          fetch-depth: 0
+      - run: rustup toolchain install
+      - name: Download Debian's kernel for the virtual machine
+        run: |
+          docker run --rm -i -v "$RUNNER_TEMP:/out" debian:12 sh -e <<'END'
+          apt-get update
+          apt-get download $(apt-cache depends linux-image-cloud-amd64 | awk '/Depends:/ {print $2; exit}')
+          mv linux-image-*.deb /out/kernel.deb
+          END
+      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" "KERNEL=$RUNNER_TEMP/kernel.deb" cargo xtask soak "$IMAGE"
