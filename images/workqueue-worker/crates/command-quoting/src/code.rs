@@ -237,9 +237,8 @@ impl Language {
         self.programs == SED.programs
     }
 
-    /// Whether a placeholder between `code` and `rest` is inside a text or part of the code.
-    pub(crate) fn surroundings(&self, code: &[u8], rest: &[u8]) -> Surroundings {
-        let is_whole_argument = code.is_empty() && rest.is_empty();
+    /// Whether a placeholder that follows this code is inside a text or part of the code.
+    pub(crate) fn surroundings(&self, code: &[u8], is_whole_argument: bool) -> Surroundings {
         if is_whole_argument && matches!(self.program, ProgramArgument::AfterDatabase) {
             return Surroundings::Sqlite(sqlite::Place::Whole);
         }

@@ -118,7 +118,7 @@ fn placeholders_in(program: &str, reader: Reader, values: Values<'_>) -> Vec<Pla
     let text = text_bytes(program);
     let is_known = |name: &str| values(name).is_some();
     let found = match reader {
-        Reader::Code(language) => shell::placeholders_in_code(&text, &is_known, language),
+        Reader::Code(language) => shell::placeholders_in_code(&text, &is_known, language, true),
         // Variables are set at the beginning of a shell text, so a part of such a text has none.
         Reader::ShellPart => shell::placeholders(&text, &is_known, false, 0),
         _ => shell::placeholders(&text, &is_known, true, 0),

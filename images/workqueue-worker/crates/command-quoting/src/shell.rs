@@ -154,10 +154,12 @@ pub(crate) fn placeholders(
 }
 
 /// Finds all placeholders of a program in another language.
+/// `is_argument` says that the text is an entire argument, to which nothing is added when the command runs.
 pub(crate) fn placeholders_in_code(
     text: &[TextByte],
     is_known: IsKnown<'_>,
     language: &'static Language,
+    is_argument: bool,
 ) -> Placeholders {
     let code: Vec<u8> = text.iter().map(|it| it.byte).collect();
     let mut placeholders = Placeholders::new();
@@ -175,7 +177,7 @@ pub(crate) fn placeholders_in_code(
             name,
             context: Context::Code(
                 language,
-                language.surroundings(&code[..index], &code[index + length..]),
+                language.surroundings(&code[..index], is_argument && length == code.len()),
             ),
             layers: Vec::new(),
             in_backticks: false,
@@ -333,13 +335,17 @@ impl Scanner<'_> {
         }
 
         for (reader, word) in readers(&texts).into_iter().zip(&words) {
-            self.read_program(word, reader);
+            let has_expansion = self
+                .text
+                .iter()
+                .any(|it| (word.from..word.to).contains(&it.offset) && b"$`".contains(&it.byte));
+            self.read_program(word, reader, !has_expansion);
         }
 
         let printed = std::mem::take(&mut command.printed);
         if let Some(reader) = reader_of_input(&texts) {
             for word in printed.iter().chain(&here_strings) {
-                self.read_program(word, reader);
+                self.read_program(word, reader, false);
             }
             for document in &mut self.documents {
                 document.reader = Some(reader);
@@ -352,7 +358,7 @@ impl Scanner<'_> {
     }
 
     /// Reads a word that is a program for another interpreter.
-    fn read_program(&mut self, word: &Word, reader: Reader) {
+    fn read_program(&mut self, word: &Word, reader: Reader, is_argument: bool) {
         let mut in_word = self.placeholders.range(word.from..word.to);
         if matches!(reader, Reader::Program) || in_word.next().is_none() {
             return;
@@ -366,7 +372,9 @@ impl Scanner<'_> {
             Reader::ShellWithoutVariables | Reader::ShellPart if !is_too_deep => {
                 placeholders(&word.bytes, self.is_known, false, self.depth)
             }
-            Reader::Code(language) => placeholders_in_code(&word.bytes, self.is_known, language),
+            Reader::Code(language) => {
+                placeholders_in_code(&word.bytes, self.is_known, language, is_argument)
+            }
             _ => Placeholders::new(),
         };
 
@@ -478,7 +486,7 @@ impl Scanner<'_> {
         self.skip_to(b'\n');
         self.next += 1;
         if let Some(reader) = document.reader {
-            self.read_program(&body, reader);
+            self.read_program(&body, reader, false);
         }
     }
 

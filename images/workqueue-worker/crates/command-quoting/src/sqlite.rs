@@ -142,6 +142,12 @@ mod tests {
         }
 
         assert!(fill(["sqlite3", "db", "{v} limit 1"]).is_err());
+        for script in [
+            "echo 'select 1 where 1 =' {v} | sqlite3 db",
+            "printf 'select %s' {v} | sqlite3 db",
+        ] {
+            assert!(fill(["sh", "-c", script]).is_err(), "{script}");
+        }
         for argument in ["\"$START\"{v}", "\"$(cat start){v}\"", "`cat start`{v}"] {
             assert!(
                 fill(["sh", "-c", &format!("sqlite3 db {argument}")]).is_err(),
