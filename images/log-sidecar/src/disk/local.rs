@@ -14,10 +14,9 @@ use management::{LoggedReasons, lock};
 use rustix::fs::OFlags;
 use rustix::process::{Resource, getrlimit};
 use tailing::disk::{
-    Beginning, Disk, File, Found, Inode, Neighbour, Stat, Window, Writers, beginning_now,
+    Beginning, Disk, File, Found, Inode, Neighbour, Recalled, Stat, Window, Writers, beginning_now,
     has_compressed_extension,
 };
-use tailing::generation::Generation;
 
 use super::archive_format::Format;
 use super::compare::Comparisons;
@@ -343,14 +342,17 @@ impl Disk for Local {
         self.open(path).ok()?.with_hole(path)
     }
 
-    fn recall(&self, generation: &Generation) {
-        let Generation {
-            head, tail, seen, ..
-        } = *generation;
-        let sent = generation.intent.as_ref().map(|intent| intent.tail);
+    fn recall(&self, log: Recalled<'_>) {
+        let Recalled {
+            path,
+            head,
+            tail,
+            sent,
+            seen,
+        } = log;
         // The journal has no window for lines that were only seen. In the other form, they would count as lost.
         let unsaved = (seen > tail.end)
-            .then(|| self.open_with_hole(&generation.path)?.window(seen).ok()?)
+            .then(|| self.open_with_hole(path)?.window(seen).ok()?)
             .flatten();
         for tail in [Some(tail), sent, unsaved].into_iter().flatten() {
             if head.end > 0 && tail.end > 0 {

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use self::chunks::Chunks;
 use crate::digest::Digest;
-use crate::generation::Generation;
 use crate::prefix::Prefix;
 
 /// Maximum number of bytes in a [`Window`].
@@ -242,13 +241,28 @@ pub trait Disk {
 
     /// Takes note of a log that an earlier process has saved. From now on, each file with the content of that log has
     /// the offsets with which it was saved.
-    fn recall(&self, _generation: &Generation) {}
+    fn recall(&self, _log: Recalled<'_>) {}
 
     /// Deletes a file, unless another file has its path by now. Returns whether it was deleted.
     ///
     /// # Errors
     /// The system call fails. The disk reports the error to the user, and the caller tries again later.
     fn remove(&self, path: &Path, inode: Inode) -> io::Result<bool>;
+}
+
+/// What the journal knows about the content of a log.
+#[derive(Clone, Copy, Debug)]
+pub struct Recalled<'a> {
+    /// The last known path.
+    pub path: &'a Path,
+    /// The beginning of the log.
+    pub head: Window,
+    /// The end of the saved part.
+    pub tail: Window,
+    /// The end of an interrupted upload.
+    pub sent: Option<Window>,
+    /// The offset up to which lines were seen.
+    pub seen: u64,
 }
 
 /// A short hash of the bytes before an offset. Files that differ there can be distinguished without reading them whole.

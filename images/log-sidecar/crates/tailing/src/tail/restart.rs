@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::log::{Ended, Log, State};
 use super::{Now, Tail};
-use crate::disk::{Disk, Inode};
+use crate::disk::{Disk, Inode, Recalled};
 use crate::generation::{Cause, Generation, GenerationId, Phase};
 use crate::journal::{Entry, JournalState};
 
@@ -58,7 +58,13 @@ impl<D: Disk> Tail<D> {
         if generation.head.end == 0 && generation.inode.born_ns == 0 {
             return None;
         }
-        self.disk.recall(&generation);
+        self.disk.recall(Recalled {
+            path: &generation.path,
+            head: generation.head,
+            tail: generation.tail,
+            sent: generation.intent.as_ref().map(|intent| intent.tail),
+            seen: generation.seen,
+        });
 
         let last_sequence = self
             .sequences
