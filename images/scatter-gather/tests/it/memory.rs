@@ -125,7 +125,10 @@ fn the_best_of_many_rows_are_found() {
 
 #[test]
 fn objects_with_many_small_members_are_merged() {
-    for (merge, value) in [("object", json!({"a": 1})), ("{histogram: /all}", json!(1))] {
+    for (merge, value) in [
+        ("object", json!({"a": 1})),
+        ("{histogram: {at: /all}}", json!(1)),
+    ] {
         let document = |keys: std::ops::Range<usize>| {
             let members = keys.map(|key| (format!("k{key}"), value.clone()));
             json!({"all": serde_json::Map::from_iter(members)})

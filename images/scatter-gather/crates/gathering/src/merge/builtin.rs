@@ -20,7 +20,7 @@ use super::topk::TopK;
 use super::total::Total;
 use super::warning::MergeWarning;
 use crate::decimal::{Decimal, average, sum};
-use crate::json::{Pointer, canonical, describe, entries, is_null, members, object, write_list};
+use crate::json::{Pointer, canonical, describe, entries, is_null, members, write_list};
 use crate::policy::Status;
 use crate::record::Record;
 
