@@ -22,6 +22,7 @@ testing::released!(
     dates_killed_in_224771a: "224771a/dates-killed",
     dates_no_journal_in_224771a: "224771a/dates-no-journal",
     lines_killed_in_224771a: "224771a/lines-killed",
+    holes_killed_in_224771a: "224771a/holes-killed",
     hole_killed_in_5078ef1: "5078ef1/hole-killed",
     hole_no_journal_in_5078ef1: "5078ef1/hole-no-journal",
 );
