@@ -237,7 +237,10 @@ fn test_shipped_binaries(steps: &mut Steps, images: &[String]) {
         .to_vec();
     arguments.extend(images.iter().map(|image| format!("--package={image}")));
     let mut on_loopback = Nextest::new("default", arguments);
-    on_loopback.variables = vec![("TEST_BINARIES", "dist".to_owned())];
+    on_loopback.variables = vec![
+        ("TEST_BINARIES", "dist".to_owned()),
+        (THOROUGH.0, THOROUGH.1.to_owned()),
+    ];
     on_loopback.run(steps);
 
     if cfg!(target_arch = "x86_64") {

@@ -1,6 +1,7 @@
 //! `test`: runs the tests that need no containers.
 
 use anyhow::Result;
+use testing::seaweed;
 
 use crate::nextest::Nextest;
 use crate::process::{Selection, chosen_images};
@@ -43,15 +44,24 @@ impl Args {
 /// Runs the tests, and prints the totals on the last line. Returns whether all passed.
 pub(crate) fn run(args: &Args) -> Result<bool> {
     chosen_images(&args.selection.images)?;
-    let nextest = Nextest::new("default", args.choice());
+    let mut nextest = Nextest::new("default", args.choice());
 
     let install_and_build = || concurrently(setup::for_running_tests, || nextest.build());
 
     let mut steps = Steps::default();
+    let store_dir = tempfile::tempdir()?;
     let report = steps
         .run("setup", setup::for_building_tests)
         .and_then(|()| steps.run("build", install_and_build))
-        .and_then(|()| nextest.run_built(&mut steps));
+        .and_then(|()| {
+            let store = seaweed::start_shared(store_dir.path());
+            nextest.variables.extend(
+                store
+                    .iter()
+                    .map(|(_, ports)| (seaweed::SHARED, ports.clone())),
+            );
+            nextest.run_built(&mut steps)
+        });
     let is_success = steps.finish();
 
     if let Some(report) = report {

@@ -18,17 +18,23 @@ pub(super) fn run_and_clean_up(command: &mut Command) -> Result<(bool, Vec<Strin
     // Orphans become children of this process, whatever process group or session they have.
     prctl::set_child_subreaper(true)
         .context("cannot become a subreaper, to find processes that tests leave behind")?;
+    let shared_servers = running_children();
+    let orphans = || {
+        let mut children = running_children();
+        children.retain(|child| !shared_servers.contains(child));
+        children
+    };
     let child = command.spawn().context("cannot start cargo nextest")?;
     let is_success = reap_until_end_of(Pid::from_raw(child.id().cast_signed()))?;
 
     let start = Instant::now();
-    let _ = wait::came(|| running_children().is_empty() || start.elapsed() > ENDS_WITHIN);
+    let _ = wait::came(|| orphans().is_empty() || start.elapsed() > ENDS_WITHIN);
     let mut leftovers = Vec::new();
-    for orphan in running_children() {
+    for orphan in orphans() {
         leftovers.push(describe(orphan));
         process_tree::kill_all(orphan);
     }
-    let _ = wait::came(|| running_children().is_empty());
+    let _ = wait::came(|| orphans().is_empty());
 
     // Daemons that later steps start, such as Docker's, must not count as leftovers.
     prctl::set_child_subreaper(false).context("cannot stop being a subreaper after the tests")?;

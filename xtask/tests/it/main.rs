@@ -11,6 +11,7 @@ mod text;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 /// The root directory of the workspace.
 fn root() -> PathBuf {
@@ -24,6 +25,11 @@ fn read(path: &str) -> String {
 
 /// Paths of all files that are, or would be, under version control.
 fn files() -> Vec<String> {
+    static FILES: LazyLock<Vec<String>> = LazyLock::new(list_files);
+    FILES.clone()
+}
+
+fn list_files() -> Vec<String> {
     let output = Command::new("git")
         .args(["ls-files", "--cached", "--others", "--exclude-standard"])
         .current_dir(root())

@@ -12,9 +12,6 @@ const SIGNALS: [Signal; 2] = [Signal::SIGTERM, Signal::SIGINT];
 /// Shell script that replaces `/etc/resolv.conf` by the file in its first argument, and runs the command
 /// in the others.
 const WITH_RESOLV_CONF: &str = "mount --bind \"$0\" /etc/resolv.conf && exec \"$@\"";
-/// How many processes get a signal at a random time during their start.
-const RANDOM_TIMES: u32 = 20;
-
 /// SIGTERM and SIGINT end the process with exit code 0 at any time during its start: after each line of
 /// the log, and at random times. Afterwards the image can be started again with the same configuration.
 ///
@@ -47,7 +44,7 @@ pub fn signal_at_any_stage_of_the_start(subject: &Subject) {
         );
     }
 
-    for _ in 0..RANDOM_TIMES {
+    for _ in 0..crate::rng::amount(5, 20) {
         let part = rng.below(1000) as u32;
         let signal = *rng.pick(&SIGNALS);
         let mut child = Child::start(instance.command());

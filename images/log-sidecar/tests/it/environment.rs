@@ -49,11 +49,15 @@ fn start(rig: &Rig, variables: &[(&str, &str)]) -> Child {
 #[test]
 fn logs_go_to_the_configured_bucket() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(dir.path()) else {
+    let Some((_store, port)) = seaweed::share(dir.path()) else {
         return;
     };
     let endpoint = format!("http://127.0.0.1:{port}");
-    let rig = Rig::s3(&endpoint, "bucket", "cut: {raw: 1KiB, age: 100ms}");
+    let rig = Rig::s3(
+        &endpoint,
+        &seaweed::own_bucket(),
+        "cut: {raw: 1KiB, age: 100ms}",
+    );
     rig.write("a.log", &lines(0..300));
     let child = start(&rig, &FOREIGN);
     // The checks run without these variables, so they look into the configured bucket.

@@ -53,7 +53,12 @@ impl Outage {
     fn rig(&self, dir: &str) -> Rig {
         let endpoint = format!("http://{}", self.proxy.address);
         let settings = "cut: {age: 100ms}\ngrace: 20s";
-        Rig::s3(&endpoint, &format!("bucket/{dir}"), settings).with_store_keys("timeout: 10m")
+        Rig::s3(
+            &endpoint,
+            &format!("{}/{dir}", seaweed::own_bucket()),
+            settings,
+        )
+        .with_store_keys("timeout: 10m")
     }
 
     fn begin(&self, failure: Failure) {
@@ -71,7 +76,7 @@ impl Outage {
 #[test]
 fn no_line_is_lost_at_a_start_or_a_stop_around_an_outage() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(dir.path()) else {
+    let Some((_store, port)) = seaweed::share(dir.path()) else {
         return;
     };
     let store = SocketAddr::from(([127, 0, 0, 1], port));

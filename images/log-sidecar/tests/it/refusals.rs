@@ -95,7 +95,7 @@ fn a_missing_permission_is_named() {
 #[test]
 fn a_store_without_conditional_writes_is_used() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(dir.path()) else {
+    let Some((_store, port)) = seaweed::share(dir.path()) else {
         return;
     };
     for (status, code) in [(400, "InvalidArgument"), (501, "NotImplemented")] {
@@ -103,7 +103,11 @@ fn a_store_without_conditional_writes_is_used() {
             let is_conditional = request.header("if-none-match").is_some();
             is_conditional.then_some((status, code))
         });
-        let rig = Rig::s3(&endpoint(&way), &format!("bucket/{status}"), SMALL);
+        let rig = Rig::s3(
+            &endpoint(&way),
+            &format!("{}/{status}", seaweed::own_bucket()),
+            SMALL,
+        );
         let output = rig.run(&["probe"]);
         assert_eq!(output.stdout, b"fencing=none\n", "{}", error(&output));
 
@@ -117,7 +121,7 @@ fn a_store_without_conditional_writes_is_used() {
 #[test]
 fn a_busy_store_is_not_taken_for_one_without_conditional_writes() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(dir.path()) else {
+    let Some((_store, port)) = seaweed::share(dir.path()) else {
         return;
     };
     let written = Mutex::new(BTreeMap::<String, Instant>::new());
@@ -133,7 +137,7 @@ fn a_busy_store_is_not_taken_for_one_without_conditional_writes() {
         written.insert(request.path.clone(), Instant::now());
         None
     });
-    let rig = Rig::s3(&endpoint(&way), "bucket", "");
+    let rig = Rig::s3(&endpoint(&way), &seaweed::own_bucket(), "");
     let output = rig.run(&["probe"]);
     assert_eq!(output.stdout, b"fencing=atomic\n", "{}", error(&output));
 }
@@ -142,7 +146,7 @@ fn a_busy_store_is_not_taken_for_one_without_conditional_writes() {
 #[test]
 fn a_store_that_starts_later_is_tested_then() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(dir.path()) else {
+    let Some((_store, port)) = seaweed::share(dir.path()) else {
         return;
     };
     let is_up = Arc::new(AtomicBool::new(false));
@@ -160,7 +164,7 @@ fn a_store_that_starts_later_is_tested_then() {
             None
         })
     };
-    let rig = Rig::s3(&endpoint(&way), "bucket", SMALL);
+    let rig = Rig::s3(&endpoint(&way), &seaweed::own_bucket(), SMALL);
     rig.write("a.log", &lines(0..60));
     let child = rig.start();
     child.logged("testing the store failed; it is tested again before the first upload");
@@ -173,7 +177,7 @@ fn a_store_that_starts_later_is_tested_then() {
 #[test]
 fn objects_are_deleted_one_by_one() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(dir.path()) else {
+    let Some((_store, port)) = seaweed::share(dir.path()) else {
         return;
     };
     let way = behind(port, |request| {
@@ -181,7 +185,11 @@ fn objects_are_deleted_one_by_one() {
         is_bulk.then_some((501, "NotImplemented"))
     });
     // Logs are deleted only after they have been quiet for some time.
-    let rig = Rig::s3(&endpoint(&way), "bucket", "cut: {raw: 1KiB, idle: 100ms}");
+    let rig = Rig::s3(
+        &endpoint(&way),
+        &seaweed::own_bucket(),
+        "cut: {raw: 1KiB, idle: 100ms}",
+    );
     rig.write("a.log", &lines(0..60));
     assert!(rig.run(&["drain"]).status.success());
     assert_ne!(rig.run(&["ls"]).stdout, b"");

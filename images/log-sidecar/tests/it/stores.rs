@@ -19,10 +19,14 @@ const AWAY_S: u64 = 2;
 #[test]
 fn lines_are_saved_once_despite_network_faults() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(dir.path()) else {
+    let Some((_store, port)) = seaweed::share(dir.path()) else {
         return;
     };
-    let rig = Rig::s3(&format!("http://127.0.0.1:{port}"), "bucket", "");
+    let rig = Rig::s3(
+        &format!("http://127.0.0.1:{port}"),
+        &seaweed::own_bucket(),
+        "",
+    );
     assert_eq!(rig.run(&["probe"]).stdout, b"fencing=atomic\n");
     on_a_bad_way(port);
     while_it_is_away(port);
@@ -32,13 +36,13 @@ fn lines_are_saved_once_despite_network_faults() {
 #[test]
 fn rotations_during_an_outage_lose_no_line() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(dir.path()) else {
+    let Some((_store, port)) = seaweed::share(dir.path()) else {
         return;
     };
     let way = FaultProxy::start(([127, 0, 0, 1], port).into(), |_, _| Fault::Close);
     let rig = Rig::s3(
         &format!("http://{}", way.address),
-        "bucket",
+        &seaweed::own_bucket(),
         "cut: {raw: 1MiB, age: 1s}",
     );
     rig.configure("*.log*");
@@ -67,14 +71,14 @@ fn rotations_during_an_outage_lose_no_line() {
 #[test]
 fn lines_are_saved_once_after_a_start_without_journal_and_store() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(dir.path()) else {
+    let Some((_store, port)) = seaweed::share(dir.path()) else {
         return;
     };
     let way = FaultProxy::start(([127, 0, 0, 1], port).into(), |_, _| Fault::Close);
     way.set_bad(false);
     let rig = Rig::s3(
         &format!("http://{}", way.address),
-        "bucket",
+        &seaweed::own_bucket(),
         "cut: {age: 100ms}",
     );
     rig.configure("*.log*");
@@ -178,7 +182,7 @@ fn two_processes_with_the_same_files_save_each_line_once() {
 #[test]
 fn a_kill_at_any_step_of_an_upload_loses_no_line() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(dir.path()) else {
+    let Some((_store, port)) = seaweed::share(dir.path()) else {
         return;
     };
     let store = ([127, 0, 0, 1], port).into();
@@ -207,7 +211,11 @@ fn a_kill_at_any_step_of_an_upload_loses_no_line() {
         io::copy(client, &mut io::sink()).map(drop)
     });
     let more = "cut: {raw: 1KiB, age: 100ms, idle: 300ms}";
-    let rig = Rig::s3(&format!("http://{}", way.address), "bucket", more);
+    let rig = Rig::s3(
+        &format!("http://{}", way.address),
+        &seaweed::own_bucket(),
+        more,
+    );
     let mut written = 0;
     for object in objects {
         for step in 0..3 {
@@ -241,7 +249,7 @@ fn refused_uploads_are_retried() {
         ),
     ];
     let dir = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(dir.path()) else {
+    let Some((_store, port)) = seaweed::share(dir.path()) else {
         return;
     };
     let refused = Mutex::new(BTreeSet::new());
@@ -264,7 +272,7 @@ fn refused_uploads_are_retried() {
     });
     let rig = Rig::s3(
         &format!("http://{}", way.address),
-        "bucket",
+        &seaweed::own_bucket(),
         "cut: {raw: 1KiB, age: 100ms}",
     );
     rig.write("a.log", &lines(0..300));
@@ -280,7 +288,7 @@ fn refused_uploads_are_retried() {
 #[test]
 fn each_reason_of_failing_uploads_is_logged_once() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((_store, port)) = seaweed::start(dir.path()) else {
+    let Some((_store, port)) = seaweed::share(dir.path()) else {
         return;
     };
     let uploads = Mutex::new(0);
@@ -303,7 +311,7 @@ fn each_reason_of_failing_uploads_is_logged_once() {
     });
     let rig = Rig::s3(
         &format!("http://{}", way.address),
-        "bucket",
+        &seaweed::own_bucket(),
         "cut: {age: 100ms}",
     );
     rig.write("a.log", &lines(0..10));
@@ -331,7 +339,7 @@ fn on_a_bad_way(port: u16) {
     });
     let rig = Rig::s3(
         &format!("http://{}", way.address),
-        "bucket",
+        &seaweed::own_bucket(),
         "cut: {raw: 1KiB, age: 100ms}",
     );
     let child = rig.start();

@@ -32,7 +32,7 @@ struct Store {
     way: Server,
     requests: Arc<Mutex<Vec<String>>>,
     _dir: tempfile::TempDir,
-    _store: Child,
+    _store: Option<Child>,
 }
 
 impl Store {
@@ -41,7 +41,7 @@ impl Store {
         refuse: impl Fn(&Request, usize) -> Option<Refusal> + Send + Sync + 'static,
     ) -> Option<Self> {
         let dir = tempfile::tempdir().unwrap();
-        let (store, port) = seaweed::start(dir.path())?;
+        let (store, port) = seaweed::share(dir.path())?;
         let requests = Arc::new(Mutex::new(Vec::new()));
         let noted = Arc::clone(&requests);
         let way = Server::streaming(move |request, client| {
@@ -68,7 +68,11 @@ impl Store {
     /// Starts a queue whose command writes so many bytes.
     fn serve(&self, size: usize) -> (Served, Child) {
         let endpoint = format!("http://{}", self.way.address);
-        serve("s3://bucket/shared", &endpoint, size)
+        serve(
+            &format!("s3://{}/shared", seaweed::own_bucket()),
+            &endpoint,
+            size,
+        )
     }
 
     /// How many requests had this method and this text in their path.
