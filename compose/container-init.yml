@@ -61,6 +61,10 @@ services:
       - --metrics-from=http://127.0.0.1:8000/metrics
       - --
     command: ["python3", "/app/web.py"]
+    depends_on:
+      container-init: {condition: service_completed_successfully}
+      # Redis stops last, so that requests in flight can finish.
+      redis: {condition: service_started}
     volumes: ["init:/init:ro", "./container-init:/app:ro"]
     mem_limit: 96m
     cpus: 0.5

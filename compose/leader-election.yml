@@ -56,6 +56,7 @@ services:
   app-0:
     <<: *app
     network_mode: service:pod-0
+    depends_on: [leader-elector-0, store]
 
   pod-1: *pod
 
@@ -68,6 +69,7 @@ services:
   app-1:
     <<: *app
     network_mode: service:pod-1
+    depends_on: [leader-elector-1, store]
 
   pod-2: *pod
 
@@ -80,6 +82,7 @@ services:
   app-2:
     <<: *app
     network_mode: service:pod-2
+    depends_on: [leader-elector-2, store]
 
   store:
     <<: *python

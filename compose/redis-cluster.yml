@@ -38,6 +38,13 @@ services:
     volumes: ["./redis-cluster:/etc/ambassador-proxy:ro", *certificates]
     depends_on:
       certificates: {condition: service_completed_successfully}
+      # The servers stop last, so that requests in flight can finish.
+      redis-0: {condition: service_started}
+      redis-1: {condition: service_started}
+      redis-2: {condition: service_started}
+      redis-3: {condition: service_started}
+      redis-4: {condition: service_started}
+      redis-5: {condition: service_started}
 
   # The application of the recipe sharded-cache, without any change.
   app:

@@ -33,6 +33,8 @@ services:
     extends: {file: sidecars/scatter-gather.yml, service: scatter-gather}
     volumes: ["./scatter-gather:/etc/scatter-gather:ro"]
     mem_limit: 32m
+    # The servers stop last, so that requests in flight can finish.
+    depends_on: [leaf-0, leaf-1, leaf-2, leaf-3, merge]
 
   leaf-0:
     <<: *python

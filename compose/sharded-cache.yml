@@ -61,6 +61,8 @@ services:
   ambassador-proxy:
     extends: {file: sidecars/ambassador-proxy.yml, service: ambassador-proxy}
     volumes: ["./sharded-cache:/etc/ambassador-proxy:ro"]
+    # The servers stop last, so that requests in flight can finish.
+    depends_on: [memcached-0, memcached-1, memcached-2, redis-0, redis-1, redis-2]
 
   app:
     <<: *hardened

@@ -41,7 +41,7 @@ services:
     extends: {file: ../sidecars/leader-elector-install.yml, service: leader-elector-install}
     volumes: ["tools:/tools"]
 
-  # The web server finds its sidecars on localhost.
+  # The web server finds its sidecars on localhost. Each service stops before those in its `depends_on`.
   pod:
     extends: &pod {file: ../sidecars/pod.yml, service: pod}
     ports: ["127.0.0.1::8000", "127.0.0.1::9102"]
@@ -55,9 +55,11 @@ services:
   search:
     extends: {file: ../sidecars/scatter-gather.yml, service: scatter-gather}
     volumes: ["./config:/etc/scatter-gather:ro"]
+    depends_on: [shard-0, shard-1]
   proxy:
     extends: {file: ../sidecars/ambassador-proxy.yml, service: ambassador-proxy}
     volumes: ["./config:/etc/ambassador-proxy:ro"]
+    depends_on: [cache-0, cache-1]
   metrics:
     extends: {file: ../sidecars/metrics-adapter.yml, service: metrics-adapter}
   logs:
@@ -88,7 +90,7 @@ services:
     <<: *queue
     command: [submit, --watch, --include=*.json, /workqueue/uploads]
     healthcheck: {disable: true}
-    # The new volume `data` gets its owner from this directory of the image.
+    # User 65532 owns /workqueue in this image. Docker gives the empty volume `data` that owner, so `web` can write to it.
     volumes: ["./config:/etc/workqueue-worker:ro", "data:/workqueue:ro"]
     depends_on: {queue: *started, web: {condition: service_healthy}}
   worker:
@@ -98,7 +100,7 @@ services:
     environment: *queue-settings
     tmpfs: [/tmp]
     volumes: ["tools:/tools:ro", "./app:/app:ro", "./config:/etc/workqueue-worker:ro"]
-    depends_on: {install-worker: *installed, queue: *started}
+    depends_on: {install-worker: *installed, queue: *started, shard-0: *started, shard-1: *started}
 
   # One of two replicas runs the periodic job. The witness has the third vote.
   pod-0: {extends: *pod}
@@ -107,6 +109,7 @@ services:
     command: [--id=report-0]
     network_mode: service:pod-0
     volumes: ["./config:/config:ro", "elector-0:/var/lib/leader-elector"]
+    depends_on: [witness]
   report-0: &report
     <<: *program
     entrypoint: [/tools/leader-elector, exec, --]
@@ -115,17 +118,18 @@ services:
     environment: {LEADER_ELECTOR_EXIT_ON_NETWORK_LOSS: "true"}
     volumes: ["tools:/tools:ro", "./app:/app:ro", "data:/data", "logs:/logs"]
     network_mode: service:pod-0
-    depends_on: {install-elector: *installed, elector-0: *started}
+    depends_on: {install-elector: *installed, elector-0: *started, logs: *started, shard-0: *started, shard-1: *started}
   pod-1: {extends: *pod}
   elector-1:
     <<: *elector
     command: [--id=report-1]
     network_mode: service:pod-1
     volumes: ["./config:/config:ro", "elector-1:/var/lib/leader-elector"]
+    depends_on: [witness]
   report-1:
     <<: *report
     network_mode: service:pod-1
-    depends_on: {install-elector: *installed, elector-1: *started}
+    depends_on: {install-elector: *installed, elector-1: *started, logs: *started, shard-0: *started, shard-1: *started}
   witness:
     <<: *elector
     command: [--id=witness, --witness]

@@ -176,6 +176,30 @@ fn services_of_recipes_stop_in_order_and_recover_from_a_lost_network() {
     }
 }
 
+/// Compose stops a service before its dependencies. If a server stops first, requests in flight fail.
+#[test]
+fn sidecars_of_recipes_stop_before_their_servers() {
+    for recipe in examples() {
+        let services = services(&recipe);
+        for (name, service) in &services {
+            let prefixes = match service["extends"]["service"].as_str() {
+                Some("ambassador-proxy") => ["redis-", "memcached-", "cache-"],
+                Some("scatter-gather") => ["leaf-", "shard-", "merge"],
+                _ => continue,
+            };
+            let is_server = |name: &&String| prefixes.iter().any(|it| name.starts_with(it));
+
+            for server in services.keys().filter(is_server) {
+                let depends = match &service["depends_on"] {
+                    Value::Array(names) => names.contains(&json!(server)),
+                    conditions => conditions.get(server).is_some(),
+                };
+                assert!(depends, "{recipe}: {name} does not depend on {server}");
+            }
+        }
+    }
+}
+
 /// Checks the services that run one of our binaries in another image.
 fn assert_lifecycle(file: &str, services: &BTreeMap<String, Value>) {
     let is_queue = |name: &str| {
