@@ -15,6 +15,7 @@ from serving import Handler, serve
 
 BACKEND = "http://127.0.0.1:8080/search"
 PAGE = Path(__file__).with_name("page.html")
+SAMPLES = Path(__file__).with_name("samples.json")
 
 
 def count(metric: str) -> None:
@@ -46,8 +47,9 @@ def store(upload: object) -> str:
 
     # The same content gets the same id, so a client can safely repeat an upload.
     document_id = hashlib.sha256(content).hexdigest()[:32]
-    write_atomically(UPLOADS / f"{document_id}.json", content)
-    count("uploads")
+    file = UPLOADS / f"{document_id}.json"
+    if not file.exists():
+        write_atomically(file, content)
     return document_id
 
 
@@ -75,6 +77,8 @@ class Web(Handler):
             self.send_json(202, {"id": store(json.loads(self.body()))})
         except ValueError as error:
             self.send_json(400, {"error": str(error)})
+        else:
+            count("uploads")
 
     def log_request(self, code: int | str = "-", size: int | str = "-") -> None:
         logging.info("%s %r", code, self.requestline)
@@ -82,5 +86,7 @@ class Web(Handler):
 
 if __name__ == "__main__":
     UPLOADS.mkdir(exist_ok=True)
+    for sample in json.loads(SAMPLES.read_bytes()):
+        store(sample)
     log_to("/logs/web.log")
     serve(Web)

@@ -13,6 +13,9 @@ use crate::compose::Compose;
 use crate::docker::docker;
 use crate::{response, root, wait};
 
+/// Number of documents in `app/samples.json`. All have the word "container", and both shards get some of them.
+pub const SAMPLES: usize = 6;
+
 /// Longest wait until the effect of a request can be seen.
 const SEEN_WITHIN: Duration = Duration::from_secs(180);
 /// Pause between two checks.
@@ -110,6 +113,18 @@ impl DocumentSearch {
         eventually(&format!("a search for {words} to find {ids:?}"), || {
             let results = self.search(words)?;
             ensure!(results.complete && results.are(ids), "{results:?}");
+            Ok(results)
+        })
+    }
+
+    /// Waits until a search finds all documents with which the application starts.
+    ///
+    /// # Errors
+    /// See [`eventually`].
+    pub fn wait_for_samples(&self) -> Result<Results> {
+        eventually("a search to find the sample documents", || {
+            let results = self.search("container")?;
+            ensure!(results.hits.len() == SAMPLES, "{results:?}");
             Ok(results)
         })
     }

@@ -5,34 +5,6 @@ use e2e::document_search::{DocumentSearch, Results, eventually};
 
 use super::{Args, hint, show, step};
 
-/// Titles and texts. All have the word "container", and both shards get some of them.
-const DOCUMENTS: [(&str, &str); 6] = [
-    (
-        "Sidecar",
-        "A container that extends the application, for example by saving its logs.",
-    ),
-    (
-        "Ambassador",
-        "A container that makes many servers look like one on localhost.",
-    ),
-    (
-        "Adapter",
-        "A container that presents the metrics of any application in one format.",
-    ),
-    (
-        "Leader election",
-        "One container of a group holds a lease, and another takes over when it fails.",
-    ),
-    (
-        "Work queue",
-        "A container turns one file into another, and a queue retries it.",
-    ),
-    (
-        "Scatter/gather",
-        "A root container queries all shards at once, and merges their responses.",
-    ),
-];
-
 pub(super) fn run(args: &Args) -> Result<()> {
     step("Start a document search that uses all seven images.");
     println!("Waiting until the containers of compose/document-search/compose.yml are healthy …");
@@ -55,11 +27,15 @@ pub(super) fn run(args: &Args) -> Result<()> {
 fn steps(application: &DocumentSearch) -> Result<()> {
     let compose = &application.compose;
 
-    step("Upload six documents. The queue distributes them over two shards.");
-    let mut ids = Vec::new();
-    for (title, text) in DOCUMENTS {
-        ids.push(eventually("an upload", || application.upload(title, text))?);
-    }
+    step("Search the sample documents, which the queue distributes over two shards.");
+    let samples = application.wait_for_samples()?;
+    print_results(&samples);
+
+    step("Upload another document.");
+    let mut ids: Vec<String> = samples.hits.into_iter().map(|hit| hit.id).collect();
+    ids.push(eventually("an upload", || {
+        application.upload("Init", "PID 1 of a container forwards signals.")
+    })?);
     print_results(&application.wait_found("container", &ids)?);
 
     step("Stop a shard. The search still works, and marks its result as incomplete.");

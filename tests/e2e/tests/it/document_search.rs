@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use e2e::compose::Compose;
-use e2e::document_search::{DocumentSearch, eventually};
+use e2e::document_search::{DocumentSearch, SAMPLES, eventually};
 use e2e::metrics::value_of;
 
 #[test]
@@ -35,24 +35,24 @@ fn the_command_that_a_demo_prints_selects_the_same_project_and_images() -> Resul
 fn use_once(application: &DocumentSearch) -> Result<()> {
     let page = eventually("the page", || application.page("/?q=lease"))?;
     ensure!(page.contains("<h1>Document search</h1>"), "{page}");
+    application.wait_for_samples()?;
 
     let id = eventually("an upload", || {
-        application.upload("Leases", "A lease expires.")
+        application.upload("Raft", "A quorum is a majority.")
     })?;
     let ids = [id];
-    application.wait_found("lease", &ids)?;
+    application.wait_found("quorum", &ids)?;
 
     eventually("a result from the cache", || {
-        let results = application.search("lease")?;
+        let results = application.search("quorum")?;
         ensure!(results.cached && results.are(&ids), "{results:?}");
         Ok(())
     })?;
     eventually("the periodic job to count the document", || {
-        let report = application.page("/report")?;
-        ensure!(
-            report.contains("[1, 0]") || report.contains("[0, 1]"),
-            "{report}"
-        );
+        let report: serde_json::Value = serde_json::from_str(&application.page("/report")?)?;
+        let counts: [usize; 2] = serde_json::from_value(report["shards"].clone())?;
+        ensure!(counts.iter().sum::<usize>() == SAMPLES + 1, "{report}");
+        ensure!(!counts.contains(&0), "a shard is empty: {report}");
         Ok(())
     })?;
     eventually("the upload in the metrics", || {
