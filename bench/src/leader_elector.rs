@@ -20,7 +20,7 @@ pub(crate) const IMAGE: Image = Image {
     programs: &[("etcd", "--version")],
     packages: &[],
     pinned: false,
-    ordinary: "CPU time per renewal: one per request, sent to the Raft leader",
+    ordinary: "CPU time per renewal: without batches, sent to the Raft leader",
     method: "Each program runs three members on loopback, with state on disk and its default Raft \
              election timeout: 450 ms for leader-elector and 1,000 ms for etcd. leader-elector \
              replicates each lease renewal; etcd keeps it only in its leader's memory. After a \
