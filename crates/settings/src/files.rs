@@ -8,7 +8,10 @@ use std::path::Path;
 
 use rustix::fs::{Access, OFlags};
 
+mod denied;
 mod encoding;
+
+pub use denied::explain_denied;
 
 /// Reads a text file of at most `bytes_max` bytes. Only a regular file is accepted, because reading a named pipe, for
 /// example, could block forever.
@@ -21,7 +24,8 @@ pub fn read_text(path: &Path, bytes_max: u64) -> io::Result<String> {
     let file = File::options()
         .read(true)
         .custom_flags(nonblocking)
-        .open(path)?;
+        .open(path)
+        .map_err(|error| explain_denied(path, error))?;
     if !file.metadata()?.is_file() {
         return Err(io::Error::new(ErrorKind::InvalidData, "not a regular file"));
     }

@@ -52,7 +52,7 @@ pub use field::{Field, key_names};
 pub use file_settings::{
     FileSettings, FileValue, yaml_settings, yaml_settings_beside, yaml_settings_file,
 };
-pub use files::{ensure_writable, file_in_place_of_dir, read_text};
+pub use files::{ensure_writable, explain_denied, file_in_place_of_dir, read_text};
 pub use image::Image;
 pub use known::{keys as known_keys, record as record_known_keys};
 pub use layers::{flag_value, settable};

@@ -79,7 +79,10 @@ pub struct Key {
 pub fn read_file(path: &Path) -> Result<String, ConfigError> {
     crate::reload_on_change(path);
     let location = || Location::File(path.to_owned(), None);
-    let failed = |error| ConfigError::message(location(), format!("reading the file: {error}"));
+    let failed = |error| {
+        let error = crate::explain_denied(path, error);
+        ConfigError::message(location(), format!("reading the file: {error}"))
+    };
     let length = std::fs::metadata(path).map_err(failed)?.len();
     if length > FILE_BYTES_MAX {
         return Err(too_long(path, length));

@@ -287,7 +287,9 @@ fn url_of_pod(env: &dyn Environment) -> Option<String> {
 
 /// Checks that a file can be read.
 fn check_readable(flags: &Flags<'_>, flag: &str, path: &PathBuf) -> Result<(), ConfigError> {
-    match std::fs::File::open(path) {
+    match std::fs::File::open(path)
+        .map_err(|error| management::settings::explain_denied(path, error))
+    {
         Ok(_) => Ok(()),
         Err(error) => Err(flags.error(flag, format!("reading {} failed: {error}", path.display()))),
     }
