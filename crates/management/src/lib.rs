@@ -17,12 +17,14 @@ pub mod commit;
 pub mod docs;
 mod program;
 mod runtime;
+mod usual_file;
 
 pub use command_line::{
     Invocation, Loaded, SharedArgs, Subcommand, command, help, load, load_with_ctl,
 };
 pub use program::main;
 pub use runtime::{Builder, Handle, StartError, metrics};
+pub use usual_file::UsualFile;
 
 pub use http_server::page::Chart;
 pub use http_server::security::{bearer, refuse_browsers};

@@ -74,6 +74,10 @@ fn dispatch(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
         .clone()
         .context("missing argument --config FILE: the file that describes the pools")?;
     if !path.exists() {
+        if management::UsualFile(args::CONFIG_FILE_OF_IMAGE).may_exist() {
+            // The mounted directory is unreadable, and this error explains why.
+            Config::load(args::CONFIG_FILE_OF_IMAGE.as_ref())?;
+        }
         // `config::load` has accepted a missing file at the default path, because some commands need none.
         let expected = "the configuration file does not exist; mount it at /etc/ambassador-proxy/nutcracker.yml, or set its path with --config";
         return Err(ConfigError::message(Location::File(path, None), expected).into());

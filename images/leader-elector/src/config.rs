@@ -24,7 +24,8 @@ use clap::Command;
 use management::duration::format as in_units;
 use management::settings::{ProcessEnvironment, Source, yaml_settings_file};
 use management::{
-    ConfigError, Effective, Environment, Invocation, LoadError, Location, Secret, WatchedFile,
+    ConfigError, Effective, Environment, Invocation, LoadError, Loaded, Location, Secret,
+    Subcommand, UsualFile, WatchedFile,
 };
 
 use crate::IMAGE;
@@ -57,15 +58,28 @@ pub const TOKEN_END: u64 = 1 << 53;
 /// # Errors
 /// A value is invalid.
 pub fn load() -> Result<Invocation<Args>, LoadError> {
-    let argv = translate(std::env::args_os(), &ProcessEnvironment);
-    management::load_with_ctl(
-        &IMAGE,
-        crate::ctl::COMMANDS,
-        command(),
-        argv,
-        &ProcessEnvironment,
-        yaml_settings_file,
-    )
+    UsualFile("/etc/leader-elector/leader-elector.yml").load(command, needs_file, |command| {
+        let argv = translate(std::env::args_os(), &ProcessEnvironment);
+        management::load_with_ctl(
+            &IMAGE,
+            crate::ctl::COMMANDS,
+            command,
+            argv,
+            &ProcessEnvironment,
+            yaml_settings_file,
+        )
+    })
+}
+
+/// A sidecar cannot start with the default backend unless it knows how to find the other members.
+fn needs_file(loaded: &Loaded<Args>) -> bool {
+    let args = &loaded.args;
+    let finds_members = !args.peers.is_empty()
+        || args.peers_template.is_some()
+        || args.peers_dns.is_some()
+        || args.peers_file.is_some();
+    let is_sidecar = matches!(loaded.subcommand, Subcommand::Run | Subcommand::Check(_));
+    is_sidecar && args.backend == BackendKind::Raft && !finds_members
 }
 
 /// The configuration of the process.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use management::settings::ProcessEnvironment;
-use management::{ConfigError, Environment, Invocation, LoadError, Loaded};
+use management::{ConfigError, Environment, Invocation, LoadError, Loaded, Subcommand, UsualFile};
 use redaction::Redaction;
 use tailing::generation::Compression;
 use tailing::seal::Layout;
@@ -161,8 +161,17 @@ impl Config {
 /// # Errors
 /// A value is invalid, or the user requested the help text.
 pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {
-    let argv = std::env::args_os();
-    management::load(&IMAGE, command(), argv, &ProcessEnvironment, read_settings)
+    UsualFile("/etc/log-sidecar/log-sidecar.yml").load(command, needs_file, |command| {
+        let argv = std::env::args_os();
+        management::load(&IMAGE, command, argv, &ProcessEnvironment, read_settings)
+    })
+}
+
+fn needs_file(loaded: &Loaded<Args>) -> bool {
+    match &loaded.subcommand {
+        Subcommand::Run | Subcommand::Check(_) => true,
+        Subcommand::Other(name, _) => name != "docs",
+    }
 }
 
 /// Reads the value of a placeholder such as `{pod}` from the environment.

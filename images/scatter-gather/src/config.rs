@@ -18,7 +18,9 @@ use clap::{Arg, Command};
 use management::settings::values::Deferred;
 use management::settings::yaml::{Node, read_file};
 use management::settings::{Field, ProcessEnvironment, key_names, yaml_settings_beside};
-use management::{ConfigError, FileSettings, Invocation, LoadError, Location, docs};
+use management::{
+    ConfigError, FileSettings, Invocation, LoadError, Loaded, Location, Subcommand, UsualFile, docs,
+};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -74,8 +76,17 @@ fn latency_flag(name: &'static str, help: &'static str) -> Arg {
 
 /// Reads the flags, the environment variables and the flags in the configuration file.
 pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {
-    let argv = std::env::args_os();
-    management::load(&IMAGE, command(), argv, &ProcessEnvironment, read_settings)
+    UsualFile("/etc/scatter-gather/routes.yml").load(command, needs_file, |command| {
+        let argv = std::env::args_os();
+        management::load(&IMAGE, command, argv, &ProcessEnvironment, read_settings)
+    })
+}
+
+fn needs_file(loaded: &Loaded<Args>) -> bool {
+    match &loaded.subcommand {
+        Subcommand::Run | Subcommand::Check(_) => true,
+        Subcommand::Other(name, _) => name == "run",
+    }
 }
 
 fn read_settings(path: &Path) -> Result<FileSettings, ConfigError> {
@@ -98,7 +109,7 @@ impl Config {
     /// There is no configuration file, or a route in it is invalid. The error names the line.
     pub(crate) fn load(path: Option<&Path>) -> Result<Self, ConfigError> {
         let Some(path) = path else {
-            let message = "no routes are configured; pass a file with routes as --config FILE";
+            let message = "no routes are configured; pass a file with routes as --config FILE, or mount it at /etc/scatter-gather/routes.yml";
             return Err(ConfigError::message(Location::Start, message));
         };
         read(path, &read_file(path)?)

@@ -89,7 +89,7 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
             "scale" => scaling::run(&loaded, matches),
             "shim" => shim(&loaded, matches),
             "docs" => document(matches),
-            name => cli::run(name, matches, &loaded.args),
+            name => cli::run(name, matches, &config::client_args(&loaded)),
         },
     }
 }

@@ -13,7 +13,7 @@ use crate::{IMAGE, NUTCRACKER_VERSION};
 /// Default path of the configuration file, as for nutcracker in Debian.
 pub(crate) const CONFIG_FILE: &str = "/etc/nutcracker/nutcracker.yml";
 /// The place of the configuration file that the manual names for a container. If the file exists, it is the default.
-const CONFIG_FILE_OF_IMAGE: &str = "/etc/ambassador-proxy/nutcracker.yml";
+pub(crate) const CONFIG_FILE_OF_IMAGE: &str = "/etc/ambassador-proxy/nutcracker.yml";
 /// Maximum number of worker threads if `--workers` is not set. A sidecar should need few resources.
 const WORKERS_DEFAULT_MAX: usize = 4;
 /// Largest value of `--workers`.

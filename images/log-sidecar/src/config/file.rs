@@ -37,8 +37,7 @@ pub(crate) fn read_settings(path: &Path) -> Result<FileSettings, ConfigError> {
 
 pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config, ConfigError> {
     let Some(path) = path else {
-        let message =
-            "no configuration: name a configuration file with `logs` and `store`: --config FILE";
+        let message = "no configuration: name a configuration file with `logs` and `store`: --config FILE, or mount it at /etc/log-sidecar/log-sidecar.yml";
         return Err(ConfigError::message(Location::Start, message));
     };
     let root = Node::parse(path, &read_file(path)?)?;

@@ -87,7 +87,8 @@ impl Config {
     pub(crate) fn load(path: Option<&Path>) -> Result<Self, ConfigError> {
         let Some(path) = path else {
             let message = "no pipeline given; use `--config FILE`, or `run --each IN OUT -- \
-                           COMMAND` for the files of one directory";
+                           COMMAND` for the files of one directory. In a container, mount the file at \
+                           /etc/workqueue-worker/pipeline.yml";
             return Err(ConfigError::message(Location::Start, message));
         };
         let root = Node::parse(path, &read_file(path)?)?;
