@@ -23,6 +23,7 @@ mod nextest;
 mod offered;
 mod pictures;
 mod process;
+mod recipes;
 mod release;
 mod setup;
 mod site;
@@ -56,6 +57,8 @@ enum Task {
     Dist(dist::Args),
     /// Build the Docker images.
     Images(images::Args),
+    /// Write the Compose fragments and kustomize components into a directory of your project.
+    Recipes(recipes::Args),
     /// Build all files of a release, and publish them.
     Release(release::Args),
     /// Build and start the README's first example: an application with a sidecar.
@@ -101,6 +104,7 @@ fn main() -> ExitCode {
         Task::Setup => setup::run().map(done),
         Task::Dist(args) => dist::run(&args).map(done),
         Task::Images(args) => images::run(&args).map(done),
+        Task::Recipes(args) => recipes::run(&args).map(done),
         Task::Release(args) => release::run(&args).map(done),
         Task::Try => first_example::run().map(done),
         Task::Demo(args) => demo::run(&args).map(done),

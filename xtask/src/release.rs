@@ -11,7 +11,7 @@ mod checks;
 mod image;
 mod notes;
 mod publish;
-mod recipes;
+pub(crate) mod recipes;
 mod rust_image;
 pub(crate) mod target;
 mod trial;

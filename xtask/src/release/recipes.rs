@@ -29,8 +29,18 @@ const PATHS: [&str; 11] = [
 /// An archive with the recipes, the alerts and the manual. With a registry, `docker compose up` pulls the images from
 /// there.
 pub(super) fn archive(registry: Option<&str>, modified: u64) -> Result<Vec<u8>> {
+    let mut archive = tar::Builder::new(Vec::new());
+    for (path, bytes) in files(&PATHS, registry)? {
+        let name = format!("container-patterns-{VERSION}/{path}");
+        append(&mut archive, &name, &bytes, 0o644, modified)?;
+    }
+    Ok(archive.into_inner()?)
+}
+
+/// The path and the content of each tracked file below `paths`, with the registry before the names of our images.
+pub(crate) fn files(paths: &[&str], registry: Option<&str>) -> Result<Vec<(String, Vec<u8>)>> {
     let mut list = command("git", &["ls-files", "-z"]);
-    list.args(PATHS);
+    list.args(paths);
     let output = list
         .output()
         .context("cannot start git to list the recipes")?;
@@ -40,19 +50,18 @@ pub(super) fn archive(registry: Option<&str>, modified: u64) -> Result<Vec<u8>> 
     );
     let paths = String::from_utf8(output.stdout).context("the name of a recipe is not UTF-8")?;
 
-    let mut archive = tar::Builder::new(Vec::new());
+    let mut files = Vec::new();
     for path in paths.split_terminator('\0') {
-        let bytes = fs::read(e2e::root().join(path))
-            .with_context(|| format!("cannot read {path} for the archive of recipes"))?;
+        let bytes =
+            fs::read(e2e::root().join(path)).with_context(|| format!("cannot read {path}"))?;
         let bytes = match String::from_utf8(bytes) {
             Ok(text) => with_published_names(&text, registry)?.into_bytes(),
             // Screenshots are not text.
             Err(error) => error.into_bytes(),
         };
-        let name = format!("container-patterns-{VERSION}/{path}");
-        append(&mut archive, &name, &bytes, 0o644, modified)?;
+        files.push((path.to_owned(), bytes));
     }
-    Ok(archive.into_inner()?)
+    Ok(files)
 }
 
 /// Puts the registry before the name of each of our images: `leader-elector:0.1.0` becomes
