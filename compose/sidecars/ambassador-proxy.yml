@@ -1,5 +1,5 @@
 # ambassador-proxy in the network namespace of `pod`. Mount the directory with nutcracker.yml at /etc/ambassador-proxy.
-# See images/ambassador-proxy/README.md for an example, and docs/compose.md for details.
+# docs/fragments.md shows how to use this fragment.
 services:
   ambassador-proxy:
     image: ${AMBASSADOR_PROXY_IMAGE:-ambassador-proxy:0.1.0}

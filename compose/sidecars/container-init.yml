@@ -1,5 +1,5 @@
 # Copies container-init into a volume and exits, so that any image can use it as its entrypoint.
-# images/container-init/README.md shows how to use this fragment; docs/compose.md has the details.
+# docs/fragments.md shows how to use this fragment.
 services:
   container-init:
     image: ${CONTAINER_INIT_IMAGE:-container-init:0.1.0}

@@ -1,5 +1,5 @@
 # Runs leader-elector in the network of the `pod` service, at localhost:4040. Each instance needs a unique --id.
-# See images/leader-elector/README.md for an example, and docs/compose.md for details.
+# docs/fragments.md shows how to use this fragment.
 services:
   leader-elector:
     image: ${LEADER_ELECTOR_IMAGE:-leader-elector:0.1.0}

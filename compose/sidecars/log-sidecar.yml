@@ -1,5 +1,5 @@
 # log-sidecar in the network of the service `pod`. Mount the directory with log-sidecar.yml at /etc/log-sidecar.
-# images/log-sidecar/README.md shows how to use this fragment; docs/compose.md has the details.
+# docs/fragments.md shows how to use this fragment.
 services:
   log-sidecar:
     image: ${LOG_SIDECAR_IMAGE:-log-sidecar:0.1.0}

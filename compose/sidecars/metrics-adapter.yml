@@ -1,6 +1,6 @@
 # metrics-adapter in the network of the service `pod`. It receives statsd at localhost:8125 and localhost:9125, and
 # Prometheus scrapes port 9102 of the pod.
-# images/metrics-adapter/README.md shows how to use this fragment; docs/compose.md has the details.
+# docs/fragments.md shows how to use this fragment.
 services:
   metrics-adapter:
     image: ${METRICS_ADAPTER_IMAGE:-metrics-adapter:0.1.0}

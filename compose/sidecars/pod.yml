@@ -1,5 +1,5 @@
 # Holds the network namespace that an application and its sidecars share, like a Kubernetes pod. Publish the ports of
-# all these containers here. Other services reach them by this service's name. See docs/compose.md for an example.
+# all these containers here. Other services reach them by this service's name. See docs/fragments.md for an example.
 services:
   pod:
     image: ${CONTAINER_INIT_IMAGE:-container-init:0.1.0}

@@ -1,6 +1,6 @@
 # Runs scatter-gather on port 8080 in the network of the `pod` service. Mount the directory that contains routes.yml
 # at /etc/scatter-gather.
-# See images/scatter-gather/README.md for an example, and docs/compose.md for details.
+# docs/fragments.md shows how to use this fragment.
 services:
   scatter-gather:
     image: ${SCATTER_GATHER_IMAGE:-scatter-gather:0.1.0}

@@ -1,5 +1,5 @@
 # Copies workqueue-worker into a volume and exits, so that any image can be a worker.
-# See images/workqueue-worker/README.md for an example, and docs/compose.md for details.
+# docs/fragments.md shows how to use this fragment.
 services:
   workqueue-install:
     image: ${WORKQUEUE_WORKER_IMAGE:-workqueue-worker:0.1.0}

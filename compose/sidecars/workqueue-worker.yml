@@ -1,6 +1,6 @@
 # The queue of workqueue-worker in the network of the service `pod`, at localhost:8650. Mount the directory with
 # pipeline.yml at /etc/workqueue-worker.
-# See images/workqueue-worker/README.md for an example, and docs/compose.md for details.
+# docs/fragments.md shows how to use this fragment.
 services:
   workqueue-worker:
     image: ${WORKQUEUE_WORKER_IMAGE:-workqueue-worker:0.1.0}

@@ -10,7 +10,7 @@ use crate::{dist, images, setup, stand_ins};
 
 /// Filters for the tests that belong to no recipe, with the images that each runs. The tests that run all images
 /// together are not listed, so no selection of images includes them.
-const OTHER_TESTS: [(&str, &[&str]); 10] = [
+const OTHER_TESTS: [(&str, &[&str]); 11] = [
     (
         "applications::flask",
         &["ambassador-proxy", "log-sidecar", "metrics-adapter"],
@@ -26,6 +26,15 @@ const OTHER_TESTS: [(&str, &[&str]); 10] = [
     ("copies::", &["workqueue-worker"]),
     ("lost_network::", &["ambassador-proxy"]),
     ("management::", &["leader-elector"]),
+    (
+        "manual::django",
+        &[
+            "ambassador-proxy",
+            "container-init",
+            "log-sidecar",
+            "metrics-adapter",
+        ],
+    ),
     ("workqueue_bucket::", &["workqueue-worker"]),
 ];
 
@@ -93,6 +102,7 @@ fn modules(images: &[String]) -> Result<Vec<String>> {
     let mut modules = Vec::new();
     for image in images {
         modules.push(format!("images::{}", image.replace('-', "_")));
+        modules.push(format!("manual::{}", image.replace('-', "_")));
         let recipes = recipes_of(image)?.into_iter();
         modules.extend(recipes.map(|recipe| format!("{}::", recipe.replace('-', "_"))));
     }
@@ -104,12 +114,13 @@ mod tests {
     use super::*;
 
     /// Modules whose tests run all images together.
-    const OF_ALL_IMAGES: [&str; 5] = [
+    const OF_ALL_IMAGES: [&str; 6] = [
         "document_search::",
         "monitoring::",
         "overload::",
         "release::",
         "restricted::",
+        "usual_file::",
     ];
 
     #[test]

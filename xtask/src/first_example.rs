@@ -11,8 +11,8 @@ const FILE: &str = "compose/first/compose.yml";
 const PROJECT: &str = "first";
 
 pub(crate) fn run() -> Result<()> {
-    println!("[1/2] Building two images. The first time, this takes 3 to 6 minutes on two cores.");
-    let images = ["container-init", "metrics-adapter"].map(String::from);
+    println!("[1/2] Building metrics-adapter. The first time, this takes a few minutes.");
+    let images = ["metrics-adapter".to_owned()];
     // Optimised binaries would take several times as long to build.
     demo::prepare(&images, &[PYTHON], dist::DEV)?;
 
@@ -23,13 +23,13 @@ pub(crate) fn run() -> Result<()> {
     compose.keep();
 
     println!("\nThe application sends statsd, and its sidecar exposes it to Prometheus:\n");
-    let page = compose.address("pod", 9102)?;
+    let page = compose.address("metrics", 9102)?;
     println!("    $ curl -s http://{page}/metrics | grep ^orders");
     println!("    {orders}\n");
     println!("To stop the example: docker compose -f {FILE} down\n");
     let tag = demo::tag(dist::DEV);
-    println!("The example runs unoptimised images with the tag {tag}.");
-    println!("To build optimised images for your own application:\n");
+    println!("The example runs an unoptimised image with the tag {tag}.");
+    println!("To build an optimised image for your own application:\n");
     println!("    cargo xtask images {}", images.join(" "));
     Ok(())
 }

@@ -66,6 +66,24 @@ const VIRTUAL_MACHINE: [Need; 2] = [
     },
 ];
 
+const PODMAN: [Need; 3] = [
+    Need {
+        package: "podman",
+        purpose: "the manual's blocks under Podman",
+        is_installed: || on_path("podman"),
+    },
+    Need {
+        package: "netavark",
+        purpose: "Podman's networks",
+        is_installed: || Path::new("/usr/lib/podman/netavark").exists(),
+    },
+    Need {
+        package: "aardvark-dns",
+        purpose: "name resolution in Podman's networks",
+        is_installed: || Path::new("/usr/lib/podman/aardvark-dns").exists(),
+    },
+];
+
 const PYTHON: [Need; 2] = [
     Need {
         package: "python3",
@@ -370,6 +388,11 @@ pub(crate) fn for_containers() -> Result<()> {
 /// do not need them.
 pub(crate) fn for_stand_ins() -> Result<()> {
     install(&[&STAND_INS])
+}
+
+/// Installs Podman, with name resolution between containers.
+pub(crate) fn for_podman() -> Result<()> {
+    install_with(&[&PODMAN], &["--no-install-recommends"])
 }
 
 /// Installs the packages for `tests/vm/run.sh`.

@@ -213,6 +213,9 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         return Ok(steps.finish());
     }
     in_containers.run(&mut steps);
+    if tests_all {
+        test_manual(&mut steps);
+    }
     test_shipped_binaries(&mut steps, &images);
 
     for run in RUNS
@@ -228,6 +231,18 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         }
     }
     Ok(steps.finish())
+}
+
+/// Runs all blocks of the READMEs, quickstarts and guides with Docker, and then with Podman.
+fn test_manual(steps: &mut Steps) {
+    let arguments = ["--ignore-default-filter", "manual::"];
+    let mut nextest = end_to_end::nextest(arguments.map(String::from).into());
+    nextest.run(steps);
+
+    if steps.run("install Podman", setup::for_podman).is_some() {
+        nextest.variables = vec![("TEST_PODMAN", "1".to_owned())];
+        nextest.run(steps);
+    }
 }
 
 /// Tests the binaries in `dist/` on loopback, and on Debian's kernel with cgroup v2.

@@ -23,8 +23,8 @@ pub struct Example {
     pub output: Option<String>,
 }
 
-/// The pages of an image's manual, as paths from the root of the repository: the README, `quickstart.md`, and then the
-/// other pages in `docs/IMAGE/` by name.
+/// The pages in `docs/IMAGE/` whose commands run on the host, as paths from the root of the repository: `binary.md`, and
+/// then the others by name. `tests/e2e/tests/it/manual.rs` runs the quickstart and the README.
 ///
 /// # Panics
 /// The image has no directory in `docs/`.
@@ -35,19 +35,20 @@ pub fn pages(image: &str) -> Vec<String> {
     for entry in std::fs::read_dir(in_repository(&dir)).unwrap() {
         pages.push(format!("{dir}/{}", entry.unwrap().file_name().display()));
     }
-    pages.retain(|page| page.ends_with(".md"));
-    pages.sort_by_key(|page| (!page.ends_with("/quickstart.md"), page.clone()));
-    pages.insert(0, format!("images/{image}/README.md"));
+    pages.retain(|page| page.ends_with(".md") && !page.ends_with("/quickstart.md"));
+    pages.sort_by_key(|page| (!page.ends_with("/binary.md"), page.clone()));
     pages
 }
 
-/// The text of all [`pages`] of an image, one after the other.
+/// The text of the README and of all [`pages`] of an image, one after the other.
 ///
 /// # Panics
 /// A page cannot be read.
 #[must_use]
 pub fn manual(image: &str) -> String {
-    pages(image).iter().map(|page| read(page)).collect()
+    let mut text = read(&format!("images/{image}/README.md"));
+    text.extend(pages(image).iter().map(|page| read(page)));
+    text
 }
 
 /// The text of a page, whose path begins at the root of the repository.

@@ -15,7 +15,7 @@ const COUNTED_WITHIN: Duration = Duration::from_secs(60);
 /// # Errors
 /// The line does not appear in time.
 pub fn orders(compose: &Compose) -> Result<String> {
-    let page = compose.address("pod", 9102)?;
+    let page = compose.address("metrics", 9102)?;
     wait::until("an order in /metrics", COUNTED_WITHIN, || {
         let text = http::get(page, "/metrics")?.text();
         let line = text.lines().find(|line| line.starts_with("orders "));

@@ -17,23 +17,6 @@ fn run(example: &Example, replacements: &[(&str, String)]) -> Result<(), String>
     example.run(BINARY, directory.path())
 }
 
-/// The arguments of leader-elector in the first `docker run` line.
-fn arguments_in_container(examples: &[Example]) -> Vec<String> {
-    let in_container = examples
-        .iter()
-        .find(|example| example.commands.starts_with("docker run "))
-        .unwrap();
-    let (_, arguments) = in_container
-        .commands
-        .split_once(" leader-elector:")
-        .unwrap();
-    arguments
-        .split_whitespace()
-        .skip(1)
-        .map(str::to_owned)
-        .collect()
-}
-
 /// The examples of each page. A page either starts the binary itself, or needs a running sidecar.
 fn pages() -> Vec<Vec<Example>> {
     examples(BINARY)
@@ -45,7 +28,7 @@ fn pages() -> Vec<Vec<Example>> {
 #[test]
 fn commands_for_one_sidecar() {
     let [api, probe, admin] = std::array::from_fn(|_| free_address());
-    let mut arguments = arguments_in_container(&examples(BINARY));
+    let mut arguments = vec!["--backend=single".to_owned()];
     arguments.push(format!("--http={api}"));
     arguments.push(format!("--probe-addr={probe}"));
     arguments.push(format!("--admin-addr={admin}"));

@@ -60,7 +60,7 @@ impl Addresses {
 }
 
 /// The pages run in one directory and in their order, because later ones use the files and the queue of
-/// `quickstart.md`.
+/// `binary.md`.
 #[test]
 fn commands_of_the_manual_print_what_it_shows() {
     let dir = tempfile::tempdir().unwrap();

@@ -151,9 +151,7 @@ fn the_first_example_of_the_readme_counts_orders() -> Result<()> {
     let example = fs::read_to_string(&file)?;
     let (_comment, services) = example.split_once('\n').context("a first line")?;
     let readme = fs::read_to_string(root().join("README.md"))?;
-    // The README has the paths of a user's project.
-    let services = services.replace("../sidecars/", "patterns/compose/sidecars/");
-    ensure!(readme.contains(&services), "the README shows another file");
+    ensure!(readme.contains(services), "the README shows another file");
 
     // The port of the README may be taken.
     let compose = Compose::of_file(&file, "first")?

@@ -18,16 +18,6 @@ use crate::images::{Container, main_container, python_image, stop, wait_healthy}
 const IMAGE: &str = concat!("container-init:", env!("CARGO_PKG_VERSION"));
 const SEEN_WITHIN: Duration = Duration::from_secs(60);
 
-/// A named volume, which is removed when the value is dropped.
-struct Volume(String);
-
-impl Drop for Volume {
-    fn drop(&mut self) {
-        // The test may have failed before the volume was created.
-        let _ = docker(&["volume", "rm", &self.0]);
-    }
-}
-
 /// Installs the binary of the image, with its links, into a new directory.
 fn install() -> Result<TempDir> {
     let dir = tempfile::tempdir()?;
@@ -46,7 +36,7 @@ fn install() -> Result<TempDir> {
     Ok(dir)
 }
 
-/// The lines of the manual that begin with `docker`, without that word. Those of the README come first.
+/// The lines of the manual that begin with `docker`, without that word.
 fn manual_commands() -> Vec<String> {
     let manual = testing::readme::manual("container-init");
     let commands = manual
@@ -123,27 +113,6 @@ fn operate(recipe: &ContainerInit) -> Result<()> {
         );
     }
     Ok(())
-}
-
-#[test]
-fn the_quick_start_of_the_readme_runs_redis() -> Result<()> {
-    // The names of the README may be taken by the user.
-    let name = format!("quick-start-{}", std::process::id());
-    let _volume = Volume(name.clone());
-    let redis = main_container("REDIS_IMAGE", "redis:7.2");
-    let mut commands = manual_commands();
-    for command in &mut commands {
-        *command = command
-            .replace(" init:", &format!(" {name}:"))
-            .replace(" cache ", &format!(" {name} "))
-            .replace("redis:7.2", &redis);
-    }
-
-    docker(&words(&commands[0]))?;
-    let container = run_detached(&commands[1])?;
-    wait_for_output(&words(&commands[2]), "running")?;
-    wait_for_output(&["exec", &name, "redis-cli", "ping"], "PONG")?;
-    stop(&container)
 }
 
 #[test]

@@ -27,14 +27,17 @@ const HEALTHY_WITHIN: Duration = Duration::from_secs(90);
 /// Pause between two checks. Each check starts a process, and many containers are checked at once.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Files that the commands mount, by their names in the READMEs. The recipes have most of them.
-const FILES: [(&str, &str); 7] = [
+const FILES: [(&str, &str); 10] = [
     ("admin-token", "tests/e2e/admin-token"),
-    ("log-sidecar.yml", "compose/log-saver/log-sidecar.yml"),
+    ("elector", "tests/e2e/elector"),
+    ("log-sidecar", "compose/log-saver"),
     ("mapping.yml", "compose/metrics/mapping.yml"),
-    ("nutcracker.yml", "compose/sharded-cache/nutcracker.yml"),
     ("pipeline.yml", "compose/workqueue/pipeline.yml"),
+    ("proxy", "compose/sharded-cache"),
+    ("queue", "compose/workqueue"),
     ("routes.yml", "compose/scatter-gather/routes.yml"),
     ("rules.yml", "compose/metrics/rules.yml"),
+    ("search", "compose/scatter-gather"),
 ];
 
 /// A container, which is removed when the value is dropped.
@@ -105,7 +108,9 @@ pub(crate) fn start(engine: &Engine, command: &str, user: &str) -> Result<Contai
         match word.trim_matches('"') {
             // The exit code is read after the container has stopped.
             "--rm" | "-d" => {}
-            "--network" => drop(words.next()),
+            "--network" | "--name" | "-p" => drop(words.next()),
+            // The recipe keeps its journal among the logs.
+            "$PWD/logs:/logs:ro" => arguments.push("/logs".to_owned()),
             word => arguments.push(on_this_machine(word)?),
         }
     }

@@ -230,7 +230,7 @@ fn runs_a_program(engine: &Engine, readme: &str, registry: &str) -> Result<()> {
     ensure!(install.contains(&image), "{install}");
     engine.docker(&install.split(' ').collect::<Vec<_>>())?;
 
-    let options = ["--network=none", "--volume=init:/init:ro", &image];
+    let options = ["--network=none", "--volume=demo-init:/init:ro", &image];
     let container = Container::run(
         engine,
         &[&options[..], &["--", "/init/catatonit", "-P"]].concat(),

@@ -1,0 +1,173 @@
+//! Runs the `docker run` and Compose blocks of the manual as printed, without a clone.
+
+mod page;
+mod placeholders;
+mod reader;
+
+use anyhow::{Result, ensure};
+
+use self::reader::Reader;
+
+const GUIDE: &str = "docs/compose.md";
+/// A restart uploads the pending lines at once.
+const SAVED_LOGS: &str = "logs=$(docker ps -q --filter 'name=demo.logs'); docker restart $logs; docker exec $logs /log-sidecar cat";
+
+fn after(page: &str) -> Result<Reader> {
+    let reader = Reader::new()?;
+    reader.follow(page)?;
+    Ok(reader)
+}
+
+/// A command that prints a page as the service `app` gets it.
+fn get_in_app(url: &str) -> String {
+    format!(
+        "docker compose exec -T app python3 -c \
+         \"from urllib.request import urlopen; print(urlopen('http://{url}').read().decode())\""
+    )
+}
+
+/// Each page must work at the first request, and be counted and logged.
+fn check_django(reader: &Reader) -> Result<()> {
+    reader.wait_for("curl -si localhost:8000/missing", "HTTP/1.1 404 ...")?;
+    let pages = reader.run("curl -s localhost:8000/session localhost:8000/prices")?;
+    ensure!(pages == "saved\n6 None\n", "{pages}");
+    reader.wait_for(
+        "curl -s localhost:9102/metrics",
+        "gunicorn_request_status_200 2",
+    )?;
+    reader.wait_for(SAVED_LOGS, "...GET /session ...\n...GET /prices ...")
+}
+
+#[test]
+fn django_in_compose() -> Result<()> {
+    let reader = after(GUIDE)?;
+    check_django(&reader)?;
+    if reader.uses_podman() {
+        // podman-compose stops all services at once.
+        return Ok(());
+    }
+
+    let in_flight = reader.run(
+        "curl -s localhost:8000/slow &
+         until docker compose exec -T app test -e /tmp/slow; do sleep 0.1; done
+         docker compose stop > /dev/null 2>&1
+         wait",
+    )?;
+    ensure!(in_flight == "6 None\n", "{in_flight}");
+    Ok(())
+}
+
+#[test]
+fn django_in_plain_docker() -> Result<()> {
+    let reader = Reader::new()?;
+    reader.save_files_of(GUIDE)?;
+    reader.follow("docs/docker.md")?;
+    check_django(&reader)
+}
+
+#[test]
+fn django_in_a_pod() -> Result<()> {
+    let reader = Reader::new()?;
+    std::os::unix::fs::symlink(e2e::root(), reader.project.join("patterns"))?;
+    reader.save_files_of(GUIDE)?;
+    reader.follow("docs/fragments.md")?;
+    check_django(&reader)
+}
+
+#[test]
+fn ambassador_proxy_readme() -> Result<()> {
+    let reader = after("images/ambassador-proxy/README.md")?;
+    reader.run("docker compose up -d")?;
+    reader.wait_for(&get_in_app("127.0.0.1:8000/prices"), "6 None")
+}
+
+#[test]
+fn ambassador_proxy_quickstart() -> Result<()> {
+    after("docs/ambassador-proxy/quickstart.md").map(drop)
+}
+
+#[test]
+fn container_init_readme() -> Result<()> {
+    let reader = after("images/container-init/README.md")?;
+    reader.run("docker compose up -d")?;
+    reader.wait_for(&get_in_app("127.0.0.1:8000/session"), "saved")
+}
+
+#[test]
+fn container_init_quickstart() -> Result<()> {
+    after("docs/container-init/quickstart.md").map(drop)
+}
+
+#[test]
+fn leader_elector_readme() -> Result<()> {
+    let reader = after("images/leader-elector/README.md")?;
+    let acquire = r#"COMPOSE_PROJECT_NAME=demo-2 docker compose exec -T app python3 -c "
+from urllib.request import Request, urlopen
+headers = {'Authorization': 'Bearer ' + open('/token').read().strip()}
+print(urlopen(Request('http://elector:4040/becomeLeader', b'', headers)).read().decode())""#;
+    reader.wait_for(acquire, r#"{"leader":true,..."holder":"demo-2"..."#)
+}
+
+#[test]
+fn leader_elector_quickstart() -> Result<()> {
+    after("docs/leader-elector/quickstart.md").map(drop)
+}
+
+#[test]
+fn log_sidecar_readme() -> Result<()> {
+    let reader = after("images/log-sidecar/README.md")?;
+    reader.run(
+        "docker compose up -d; docker compose exec -T app sh -c 'echo order > /logs/app.log'",
+    )?;
+    reader.wait_for(SAVED_LOGS, "order")
+}
+
+#[test]
+fn log_sidecar_quickstart() -> Result<()> {
+    after("docs/log-sidecar/quickstart.md").map(drop)
+}
+
+#[test]
+fn metrics_adapter_readme() -> Result<()> {
+    let reader = after("images/metrics-adapter/README.md")?;
+    reader.run("docker compose up -d")?;
+    let send = "docker compose exec -T app bash -c 'echo \"carts:2|g\" > /dev/udp/metrics/8125'";
+    reader.wait_for(
+        &format!("{send}; curl -s localhost:9102/metrics"),
+        "carts 2",
+    )
+}
+
+#[test]
+fn metrics_adapter_quickstart() -> Result<()> {
+    after("docs/metrics-adapter/quickstart.md").map(drop)
+}
+
+#[test]
+fn scatter_gather_readme() -> Result<()> {
+    let reader = after("images/scatter-gather/README.md")?;
+    reader.run("docker compose up -d")?;
+    reader.wait_for(
+        &get_in_app("search:8080/search"),
+        r#"{"hits":[{"score":5},{"score":5}]}"#,
+    )
+}
+
+#[test]
+fn scatter_gather_quickstart() -> Result<()> {
+    after("docs/scatter-gather/quickstart.md").map(drop)
+}
+
+#[test]
+fn workqueue_worker_readme() -> Result<()> {
+    let reader = after("images/workqueue-worker/README.md")?;
+    reader.wait_for(
+        "docker compose exec -T queue /workqueue-worker check",
+        "1 pack ...",
+    )
+}
+
+#[test]
+fn workqueue_worker_quickstart() -> Result<()> {
+    after("docs/workqueue-worker/quickstart.md").map(drop)
+}

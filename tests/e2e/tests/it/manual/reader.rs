@@ -1,0 +1,196 @@
+//! Pastes the blocks of a page into a shell in an empty directory.
+//!
+//! Only three things differ from the page: names that begin with `demo` become unique, published ports become free
+//! ones, and other projects' images become [`placeholders`].
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Error, Result, ensure};
+use e2e::guide::has_lines;
+use e2e::wait;
+use tempfile::TempDir;
+use testing::readme::{read, replace_texts};
+use testing::{free_port, python};
+
+use super::page::{Step, steps};
+use super::placeholders;
+
+/// The ports of the host that the pages publish.
+const PORTS: [u16; 11] = [
+    4040, 4050, 4051, 4052, 8000, 8080, 8125, 8650, 9102, 9125, 9671,
+];
+const OUTPUT_WITHIN: Duration = Duration::from_secs(90);
+const REPEAT_EVERY: Duration = Duration::from_secs(1);
+const PODMAN_COMPOSE: &str = "podman-compose==1.6.0";
+const REMOVE_ALL: &str = "
+for id in $(docker ps -aq --filter name=demo); do docker rm -fv $id || true; done
+docker volume ls -q --filter name=demo | xargs -r docker volume rm
+docker network ls -q --filter name=demo | xargs -r docker network rm";
+
+pub(super) struct Reader {
+    /// Holds the project's directory, and with Podman the program `docker`.
+    home: TempDir,
+    pub(super) project: PathBuf,
+    replacements: Vec<(String, String)>,
+}
+
+impl Reader {
+    /// With the variable `TEST_PODMAN`, the commands use Podman.
+    pub(super) fn new() -> Result<Self> {
+        let home = tempfile::tempdir()?;
+        let name = format!("demo{}x", free_port());
+        // Compose names a project after its directory.
+        let project = home.path().join(&name);
+        fs::create_dir(&project)?;
+
+        let mut replacements = vec![("demo".to_owned(), name)];
+        for port in PORTS {
+            let free = free_port();
+            for form in ["127.0.0.1:PORT:", "localhost:PORT/", "127.0.0.1/PORT"] {
+                let with = |port: u16| form.replace("PORT", &port.to_string());
+                replacements.push((with(port), with(free)));
+            }
+        }
+        let mut images = Vec::new();
+        for (name, image) in placeholders::images()? {
+            replacements.push((name.to_owned(), image.clone()));
+            images.push(image);
+        }
+
+        let reader = Self {
+            home,
+            project,
+            replacements,
+        };
+        if std::env::var_os("TEST_PODMAN").is_some() {
+            reader.switch_to_podman(&images)?;
+        }
+        Ok(reader)
+    }
+
+    /// Copies the images to Podman, and makes `docker` run Podman.
+    fn switch_to_podman(&self, images: &[String]) -> Result<()> {
+        let lock = fs::File::create(testing::cache_dir().join("podman-images.lock"))?;
+        lock.lock()?;
+        let version = env!("CARGO_PKG_VERSION");
+        self.run(&format!(
+            "for image in {} $(docker images --format '{{{{.Repository}}}}:{version}' '*:{version}'); do
+               id=$(docker inspect -f '{{{{.Id}}}}' $image)
+               podman image exists $id || docker save $image | podman load
+             done",
+            images.join(" ")
+        ))?;
+
+        let programs = python::install(PODMAN_COMPOSE).map_err(Error::msg)?;
+        let script = format!(
+            "#!/bin/sh\n[ \"$1\" = compose ] || exec podman \"$@\"\nshift\nexec {}/podman-compose \"$@\"\n",
+            programs.display()
+        );
+        let docker = self.home.path().join("docker");
+        fs::write(&docker, script)?;
+        Ok(fs::set_permissions(
+            docker,
+            fs::Permissions::from_mode(0o755),
+        )?)
+    }
+
+    pub(super) fn uses_podman(&self) -> bool {
+        self.home.path().join("docker").exists()
+    }
+
+    /// Takes all steps of a page.
+    pub(super) fn follow(&self, page: &str) -> Result<()> {
+        let steps = steps(&read(page));
+        ensure!(!steps.is_empty(), "{page} has no steps");
+        steps
+            .iter()
+            .try_for_each(|step| self.take(step))
+            .context(page.to_owned())
+    }
+
+    /// Saves the files of a page, and runs none of its commands.
+    pub(super) fn save_files_of(&self, page: &str) -> Result<()> {
+        let mut steps = steps(&read(page));
+        steps.retain(|step| matches!(step, Step::Save { .. }));
+        steps.iter().try_for_each(|step| self.take(step))
+    }
+
+    fn take(&self, step: &Step) -> Result<()> {
+        match step {
+            Step::Save { path, content } => {
+                let path = self.project.join(path);
+                fs::create_dir_all(path.parent().context("a directory")?)?;
+                Ok(fs::write(path, self.adapted(content))?)
+            }
+            Step::Run { commands, output } if output.is_empty() => self.run(commands).map(drop),
+            Step::Run { commands, output } => self.wait_for(commands, &output.join("\n")),
+        }
+    }
+
+    /// Repeats commands until they print these lines, because a test pastes the next block sooner than a person does.
+    pub(super) fn wait_for(&self, commands: &str, lines: &str) -> Result<()> {
+        let lines: Vec<String> = self.adapted(lines).lines().map(str::to_owned).collect();
+        let mut last = String::new();
+        wait::until_every(REPEAT_EVERY, "the output", OUTPUT_WITHIN, || {
+            let result = self.run(commands);
+            let is_right = result
+                .as_ref()
+                .is_ok_and(|output| has_lines(output, &lines));
+            last = result.unwrap_or_else(|error| error.to_string());
+            Ok(is_right.then_some(()))
+        })
+        .with_context(|| {
+            format!(
+                "{commands}\nexpected {lines:?}, but got:\n{last}\n{}",
+                self.logs()
+            )
+        })
+    }
+
+    /// Runs commands once. All must succeed.
+    pub(super) fn run(&self, commands: &str) -> Result<String> {
+        let script = format!(
+            "exec 2>&1\nPATH={}:$PATH\n{}",
+            self.home.path().display(),
+            self.adapted(commands)
+        );
+        let mut shell = Command::new("timeout");
+        shell.args(["180", "sh", "-ec", &script]);
+        let output = shell.current_dir(&self.project).output()?;
+        let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+        ensure!(
+            output.status.success(),
+            "{commands}\n{}:\n{printed}",
+            output.status
+        );
+        Ok(printed)
+    }
+
+    fn logs(&self) -> String {
+        let commands = "docker ps -aq --filter name=demo | xargs -rn1 docker logs --tail 15";
+        self.run(commands).unwrap_or_default()
+    }
+
+    fn adapted(&self, text: &str) -> String {
+        let replacements = self.replacements.iter();
+        let replacements: Vec<_> = replacements
+            .map(|(from, to)| (from.as_str(), to.clone()))
+            .collect();
+        replace_texts(text, &replacements)
+    }
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        // A failure here must not hide the result of the test.
+        if self.uses_podman() {
+            let _ =
+                self.run("podman pod ps -q --filter name=demo | xargs -r podman pod rm -f -t 0");
+        }
+        let _ = self.run(REMOVE_ALL);
+    }
+}
