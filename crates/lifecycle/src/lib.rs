@@ -24,7 +24,7 @@ mod saved_state;
 pub use control::{Lifecycle, LifecycleReport, NamedRequests};
 pub use health::{Check, CheckFuture, CheckReport, Critical, Heartbeat, moment};
 pub use probes::{Health, PodReadiness, ReadinessReport};
-pub use reload::{ReloadOn, Reloaded, Reloader};
+pub use reload::{CONFIGURATION_CHECK, ReloadOn, Reloaded, Reloader};
 pub use saved_state::{
     RestoreInterrupted, SavedState, StateFileReport, StateReport, StateStore, verify_saved_state,
 };

@@ -26,7 +26,7 @@ const QUEUE: usize = 16;
 
 /// The health check that fails while the files differ from the configuration in use. It appears with the
 /// first change.
-const CHECK: &str = "configuration";
+pub const CONFIGURATION_CHECK: &str = "configuration";
 const NEEDS_RESTART: &str = "changed settings are not in use yet: they need a restart";
 /// The error of the health check. It lacks the reason, which may quote a file, because everyone can read `/readyz`.
 const FAILED: &str = "the last reload failed, and the old configuration stays in use; the log and `ctl reload` give the reason";
@@ -68,6 +68,7 @@ pub struct Reloader {
     effective: Mutex<Effective>,
     succeeded: AtomicU64,
     failed: AtomicU64,
+    last_failure: Mutex<Option<String>>,
     /// The queue of the task that runs the reloads, once the image has enabled them.
     requests: OnceLock<mpsc::Sender<Request>>,
 }
@@ -102,6 +103,7 @@ impl Reloader {
             effective: Mutex::new(effective),
             succeeded: AtomicU64::new(0),
             failed: AtomicU64::new(0),
+            last_failure: Mutex::default(),
             requests: OnceLock::new(),
         }
     }
@@ -174,6 +176,11 @@ impl Reloader {
         ]
     }
 
+    /// Why the last reload failed, if it did. The reason may quote a file, so the probes must not show it.
+    pub fn last_failure(&self) -> Option<String> {
+        lock(&self.last_failure).clone()
+    }
+
     /// Whether the image has enabled reloads.
     fn is_enabled(&self) -> bool {
         self.requests.get().is_some()
@@ -229,6 +236,7 @@ impl Reloader {
 
     /// Logs and counts the result of a reload.
     fn record(&self, cause: &str, result: &Result<Value, String>) {
+        *lock(&self.last_failure) = result.as_ref().err().cloned();
         match result {
             Ok(report) => {
                 info!(target: "management", cause, %report, "configuration reloaded");
@@ -236,7 +244,9 @@ impl Reloader {
             }
             Err(reason) => {
                 let failed = Some(Err(FAILED.to_owned()));
-                self.health.outcomes.set(CHECK, Critical::No, failed);
+                self.health
+                    .outcomes
+                    .set(CONFIGURATION_CHECK, Critical::No, failed);
                 error!(
                     target: "management",
                     cause,
@@ -266,7 +276,9 @@ impl Reloader {
     /// Logs the settings and files whose changes need a restart, and lets the health check fail while there are any.
     fn show_needs_restart(&self, names: &[String]) {
         if names.is_empty() {
-            self.health.outcomes.set(CHECK, Critical::No, Some(Ok(())));
+            self.health
+                .outcomes
+                .set(CONFIGURATION_CHECK, Critical::No, Some(Ok(())));
             return;
         }
 
@@ -274,7 +286,7 @@ impl Reloader {
         let error = format!("{NEEDS_RESTART}: {changed}");
         self.health
             .outcomes
-            .set(CHECK, Critical::No, Some(Err(error)));
+            .set(CONFIGURATION_CHECK, Critical::No, Some(Err(error)));
         warn!(target: "management", changed, "{NEEDS_RESTART}");
     }
 }

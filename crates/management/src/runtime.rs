@@ -283,6 +283,7 @@ impl Builder {
         drop(entered);
         let thread = ManagementThread {
             sockets,
+            started,
             signals,
             watch_interval: self.shared.watch_interval,
             exits_on_network_loss: self.shared.exit_on_network_loss,

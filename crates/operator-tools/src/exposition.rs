@@ -17,6 +17,7 @@ pub fn shared_metrics(parts: &ApiParts) -> Families {
     add_build_info(&parts.process, &mut all);
     add_process(parts.lifecycle.started_at(), &mut all);
     parts.health.add_metrics(&mut all);
+    parts.verdict.add_metric(&mut all);
     add_log_and_requests(parts, &mut all);
     locks::add_metrics(&mut all);
     parts.store.add_metrics(&mut all);

@@ -36,9 +36,13 @@ impl FactSources {
             return facts;
         }
         let mut facts = Facts::default();
-        let reason =
-            "not known, because the process hangs or is overloaded; `ctl threads` shows where";
-        facts.add(Level::Warning, "service", reason);
+        let cause = "not known, because the process hangs or is overloaded";
+        facts.report(
+            Level::Warning,
+            "service",
+            cause,
+            crate::verdict::FIND_THE_HANG,
+        );
         facts
     }
 
@@ -74,7 +78,7 @@ mod tests {
         sources.add(Arc::new(move |facts| {
             counter.fetch_add(1, Ordering::SeqCst);
             drop(lock(&awaited));
-            facts.add(Level::Ok, "servers", "3");
+            facts.note("servers", "3");
         }));
         let runtime = resource_limits::blocking::runtime(4).unwrap();
 

@@ -33,12 +33,28 @@ pub struct Facts {
     /// The name that distinguishes this service from others of the same image, such as the name of a program. May be
     /// empty.
     pub subject: String,
-    /// The most urgent level of all facts and rows.
+    /// The most urgent level of all findings and rows.
     pub level: Level,
+    /// The problems that need attention, with the most urgent ones first.
+    pub findings: Vec<Finding>,
     /// Single facts, in the order in which they are shown.
     pub facts: Vec<Fact>,
     /// Tables, which are shown after the single facts.
     pub tables: Vec<Table>,
+}
+
+/// A problem of the service, and what an operator can do about it.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Finding {
+    /// Never [`Level::Ok`].
+    pub level: Level,
+    /// The part that has the problem, in a few words in lower case.
+    pub name: String,
+    /// What is wrong.
+    pub cause: String,
+    /// What to do.
+    pub remedy: String,
 }
 
 /// A named value, such as `restarts: 3`.
@@ -90,6 +106,16 @@ pub struct Row {
 // === impl Level ===
 
 impl Level {
+    /// The name in JSON and in the log.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Trouble => "trouble",
+            Self::Warning => "warning",
+            Self::Ok => "ok",
+        }
+    }
+
     /// This level if the condition holds, and [`Level::Ok`] otherwise.
     #[must_use]
     pub fn when(self, condition: bool) -> Self {
@@ -105,6 +131,27 @@ impl Facts {
         self.subject = presentable(subject);
     }
 
+    /// Adds a fact that needs no attention.
+    pub fn note(&mut self, name: &str, value: &str) {
+        self.add(Level::Ok, name, value);
+    }
+
+    /// Adds a fact, which is also a finding unless its level is [`Level::Ok`].
+    pub fn report(&mut self, level: Level, name: &str, cause: &str, remedy: &str) {
+        self.add(level, name, cause);
+        if level == Level::Ok {
+            return;
+        }
+        let finding = Finding {
+            level,
+            name: name.to_owned(),
+            cause: presentable(cause),
+            remedy: presentable(remedy),
+        };
+        let position = self.findings.partition_point(|other| other.level <= level);
+        self.findings.insert(position, finding);
+    }
+
     /// Adds a fact. Passwords in URLs are hidden, and a long value is cut.
     pub fn add(&mut self, level: Level, name: &str, value: &str) {
         self.level = self.level.min(level);
@@ -116,6 +163,7 @@ impl Facts {
     }
 
     /// Adds the most urgent rows of a table, unless it has none. Its cells are treated like the value of a fact.
+    /// If a row needs attention, the caller must also [`report`](Self::report) a finding that sums up such rows.
     pub fn add_table(&mut self, mut table: Table) {
         // Three passes keep the order within a level, and need less code in each binary than a stable sort.
         let mut rows = Vec::new();
@@ -169,6 +217,12 @@ impl Table {
     pub fn count(&self, level: Level) -> usize {
         self.rows.iter().filter(|row| row.level == level).count()
     }
+}
+
+/// How long a past event, such as a rejected command, stays a finding.
+#[must_use]
+pub fn event_lifetime() -> Duration {
+    settings::for_tests::fixed_time("EVENT_LIFETIME", Duration::from_mins(5))
 }
 
 /// Hides the passwords in a text, puts it on one line and limits its length.

@@ -25,6 +25,7 @@ mod wrapped;
 
 pub mod facts;
 mod tools;
+pub mod verdict;
 
 mod client;
 pub mod ctl;

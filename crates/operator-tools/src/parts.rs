@@ -16,6 +16,7 @@ use crate::metrics_endpoint::MetricsEndpoint;
 use crate::network_endpoint::NetworkEndpoint;
 use crate::process_info::ProcessInfo;
 use crate::replicate::Replicator;
+use crate::verdict::Verdict;
 use crate::wrapped::WrappedProgram;
 
 /// The state of the routers: one reference to each part.
@@ -42,6 +43,7 @@ pub struct ApiParts {
     pub store: Arc<StateStore>,
     /// Runs the work that continues when its client disconnects.
     pub tasks: TaskTracker,
+    pub verdict: Arc<Verdict>,
     pub wrapped: Arc<WrappedProgram>,
 }
 

@@ -85,6 +85,11 @@ impl Handle {
         self.parts.api.tasks.spawn_on(running, &self.runtime);
     }
 
+    /// Sets the remedy that the status shows while a health check fails.
+    pub fn set_remedy(&self, check: &str, remedy: &str) {
+        self.parts.api.verdict.set_remedy(check, remedy);
+    }
+
     /// Sets the callback that reads the image's metrics each time `/metrics` is rendered. Only the first call has an
     /// effect.
     pub fn set_metrics(&self, read: impl Fn(&mut Families) + Send + Sync + 'static) {
@@ -115,8 +120,8 @@ impl Handle {
         self.parts.api.image_calls.set_trouble_charts(charts);
     }
 
-    /// Adds facts about the image's service to the top of `ctl status` and of the web UI. `describe` is called only for
-    /// requests to the admin port, on a thread that may block. It must hide secrets other than those in URLs.
+    /// Adds facts about the image's service to the top of `ctl status` and of the web UI. `describe` is called for each
+    /// status request and every few seconds, on a thread that may block. It must hide secrets other than those in URLs.
     pub fn add_facts(&self, describe: impl Fn(&mut Facts) + Send + Sync + 'static) {
         self.parts.api.facts.add(Arc::new(describe));
     }

@@ -87,6 +87,7 @@ impl Parts {
                 replicator: replicator.map(Arc::new),
                 store,
                 tasks: TaskTracker::new(),
+                verdict: Arc::default(),
                 wrapped,
             },
             logs,

@@ -23,6 +23,8 @@ pub(super) struct Sockets {
 /// The input and the settings of the management thread.
 pub(super) struct ManagementThread {
     pub(super) sockets: Sockets,
+    /// The time from which periodic tasks count.
+    pub(super) started: tokio::time::Instant,
     /// `None` in tests that send no signals.
     pub(super) signals: Option<mpsc::UnboundedReceiver<Signal>>,
     /// How often the files of the configuration are checked for changes. Zero turns the check off.
@@ -77,6 +79,10 @@ impl ManagementThread {
         let tasks = &parts.api.tasks;
         self.sockets.serve(&parts.api);
         tasks.spawn(Arc::clone(&parts.watchdog).run());
+        tasks.spawn(operator_tools::verdict::watch(
+            parts.api.clone(),
+            self.started,
+        ));
         tasks.spawn(network_loss::watch(
             Arc::clone(&parts.api.health),
             self.exits_on_network_loss,

@@ -17,3 +17,4 @@ mod requests;
 mod security;
 mod support;
 mod termination;
+mod verdict;

@@ -6,8 +6,13 @@ import { number } from './format.js';
 /** Colour alone must not be the sign of a level. */
 const PREFIXES = { trouble: 'Trouble: ', warning: 'Warning: ' };
 
-export function showFacts({ facts, tables }) {
-  showList(byId('facts'), facts, (fact) => fact.name, createFact, updateFact);
+export function showFacts({ facts, tables, findings = [] }) {
+  const explained = facts.map((fact, index) => {
+    const finding = findings.find(({ name, cause }) => name === fact.name && cause === fact.value);
+    const value = finding ? `${fact.value}. Remedy: ${finding.remedy}` : fact.value;
+    return { ...fact, value, key: `${index} ${fact.name}` };
+  });
+  showList(byId('facts'), explained, (fact) => fact.key, createFact, updateFact);
   showList(byId('fact-tables'), tables, (table) => table.title, createTable, updateTable);
 }
 

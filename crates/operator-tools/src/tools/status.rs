@@ -102,7 +102,7 @@ async fn status(
     State(parts): State<ApiParts>,
     Extension(Granted(scope)): Extension<Granted>,
 ) -> Json<Value> {
-    let service = parts.facts.gather().await;
+    let service = crate::verdict::assess(&parts).await;
     let errors = parts.health.stalled(tokio::time::Instant::now());
     let live_status = if errors.is_empty() { "pass" } else { "fail" };
     json_response(&Status {
@@ -183,6 +183,13 @@ fn status_text(status: &Status) -> String {
             level => format!("{}: {}", level_name(level), fact.value),
         };
         facts.push(row([&fact.name, &value]));
+        let findings = &status.service.findings;
+        if let Some(finding) = findings
+            .iter()
+            .find(|it| it.name == fact.name && it.cause == fact.value)
+        {
+            facts.push(row(["", &format!("remedy: {}", finding.remedy)]));
+        }
     }
 
     let mut sections = vec![table(&facts)];
