@@ -133,7 +133,10 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
             tokens.ensure_protects(args.listen)?;
             if args.token_file.is_some() {
                 let tokens = tokens.clone();
-                add_check(&handle, "token", Critical::Yes, move || tokens.error());
+                let remedy = "correct the file of --token-file";
+                add_check(&handle, "token", Critical::Yes, remedy, move || {
+                    tokens.error()
+                });
             }
             if args.is_shared() {
                 warn_of_local_blobs(&config, &state);
@@ -141,6 +144,8 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
             let (broker, blobs) = open_queue(args, &config, &tokens, &saved_queue, &handle)?;
             work.queue = Some(broker.clone());
             observe(&handle, &broker, &state);
+            let described = blobs.clone();
+            handle.add_facts(move |facts| status::describe_blobs(&described, facts));
             if args.is_shared() {
                 shared_queue::add_checks(&handle, &broker, &state);
             }
@@ -165,10 +170,13 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
             let client = Client::new(&args.url, &tokens, runtime.clone())?;
             let client = client.waiting_for_valid_token();
             let checked = client.clone();
-            add_check(&handle, "token", Critical::Yes, move || {
+            let remedy = "put a token that the queue accepts into the file of --token-file";
+            add_check(&handle, "token", Critical::Yes, remedy, move || {
                 checked.token_refusal()
             });
             observe_client(&handle, &client);
+            let described = client.clone();
+            handle.add_facts(move |facts| status::describe_client(&described, facts));
             pipeline = runtime.block_on(cli::pipeline(&client));
             source = Arc::new(client);
         }
@@ -389,11 +397,13 @@ fn add_check(
     handle: &Handle,
     name: &'static str,
     critical: Critical,
+    remedy: &str,
     problem: impl Fn() -> Option<String> + Send + Sync + 'static,
 ) {
     let second = Duration::from_secs(1);
     let check = move || std::future::ready(problem().map_or(Ok(()), Err));
     handle.check(name, critical, second, second, check);
+    handle.set_remedy(name, remedy);
 }
 
 /// Shows the worker in the status, and reports the process as not ready while the worker cannot run commands.
@@ -402,7 +412,13 @@ fn watch(handle: &Handle, worker: &Arc<Worker>) {
     handle.add_facts(move |facts| status::describe_worker(&shown_worker, facts));
 
     let worker = Arc::clone(worker);
-    add_check(handle, "worker", Critical::Yes, move || worker.error());
+    add_check(
+        handle,
+        "worker",
+        Critical::Yes,
+        status::REPAIR_WORKER,
+        move || worker.error(),
+    );
 }
 
 /// The CPUs and the memory that commands may use: all of this machine, unless `--jobs` sets a lower limit.
@@ -443,17 +459,23 @@ fn observe(handle: &Handle, broker: &Broker, state: &Path) {
     let state = state.to_owned();
     let identity = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
     let identity_at_start = identity(&state);
-    add_check(handle, "queue", Critical::Yes, move || {
-        // Changes that are written to deleted files are lost when the process exits.
-        let is_replaced = identity(&state) != identity_at_start;
-        let replaced = is_replaced.then(|| {
+    add_check(
+        handle,
+        "queue",
+        Critical::Yes,
+        status::REPAIR_QUEUE,
+        move || {
+            // Changes that are written to deleted files are lost when the process exits.
+            let is_replaced = identity(&state) != identity_at_start;
+            let replaced = is_replaced.then(|| {
             format!(
                 "the state directory {} was removed or replaced; restart this process, because new \
                  changes go to the removed directory and will be lost",
                 state.display()
             )
         });
-        let error = queue.error().or_else(|| queue.forwarding_error());
-        error.or(replaced)
-    });
+            let error = queue.error().or_else(|| queue.forwarding_error());
+            error.or(replaced)
+        },
+    );
 }

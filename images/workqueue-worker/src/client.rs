@@ -41,6 +41,7 @@ pub(crate) struct Client {
     tokens: Tokens,
     /// Why the queue has refused the token in its last response. Only set in a client that waits for a valid token.
     token_refusal: Option<Arc<Mutex<Option<String>>>>,
+    last_failure: Arc<Mutex<Option<String>>>,
     /// Whether the queue has ever accepted a request of this client.
     was_accepted: Arc<AtomicBool>,
     claim_timeouts: Arc<ClaimTimeouts>,
@@ -60,6 +61,7 @@ impl Client {
             routes: Arc::new(routes),
             tokens: tokens.clone(),
             token_refusal: None,
+            last_failure: Arc::default(),
             was_accepted: Arc::default(),
             claim_timeouts: Arc::default(),
             queue_name: None,
@@ -84,6 +86,11 @@ impl Client {
     /// Why the queue has refused the token in its last response.
     pub(crate) fn token_refusal(&self) -> Option<String> {
         lock(self.token_refusal.as_ref()?).clone()
+    }
+
+    /// Why the last request has failed at all addresses of the queue. `None` if it got a reply.
+    pub(crate) fn last_failure(&self) -> Option<String> {
+        lock(&self.last_failure).clone()
     }
 
     fn request(
@@ -158,8 +165,9 @@ impl Client {
             }
             _ => None,
         };
-        let reply = self.call_any(request).await?;
-        match (reply, without_usage) {
+        let reply = self.call_any(request).await;
+        *lock(&self.last_failure) = reply.as_ref().err().map(ToString::to_string);
+        match (reply?, without_usage) {
             // The queue was replaced by an earlier version while the command was running.
             (Reply::Refused(reason), Some(request)) if reason.contains("`usage`") => {
                 self.call_any(request).await

@@ -89,8 +89,8 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
 
     let mut shared = loaded.shared.clone();
     if is_default(loaded, "log") {
-        // Users want to see the output of their commands.
-        "warn".clone_into(&mut shared.log);
+        // Users want to see the output of their commands. A backlog is normal here, and failures are printed anyway.
+        "warn,management::status=error".clone_into(&mut shared.log);
     }
     let builder = Builder::new(IMAGE, &shared)?.effective(loaded.effective.clone());
     // Variables may have been set for a queue or a worker in the same container, and flags are meant for this command.

@@ -45,7 +45,8 @@ pub(super) fn run(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCod
     handle.spawn("scale", Arc::clone(&scaling).repeat(scaler, config.every));
 
     let checked = Arc::clone(&scaling);
-    add_check(&handle, "scale", Critical::Yes, move || {
+    let remedy = "check --url, and that this process may scale the workers";
+    add_check(&handle, "scale", Critical::Yes, remedy, move || {
         lock(&checked.error).clone()
     });
     handle.set_ready(true);

@@ -12,12 +12,14 @@ use crate::server::broker::Broker;
 /// stays ready in both cases: the queue works, and a rolling change must be able to go on.
 pub(super) fn add_checks(handle: &Handle, broker: &Broker, state: &Path) {
     let broker = broker.clone();
-    add_check(handle, "settings", Critical::No, move || {
+    let remedy = "give all processes of the queue the same pipeline and flags";
+    add_check(handle, "settings", Critical::No, remedy, move || {
         joined(&broker.statistics().differences)
     });
 
     let state = state.to_owned();
-    add_check(handle, "kept-copies", Critical::No, move || {
+    let remedy = "import the copy if you need its items, and then delete it";
+    add_check(handle, "kept-copies", Critical::No, remedy, move || {
         let files = kept_copies::files(&state);
         let problems: Vec<String> = files.iter().map(|file| kept_copies::advice(file)).collect();
         joined(&problems)

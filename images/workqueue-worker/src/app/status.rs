@@ -3,20 +3,29 @@
 use std::time::Duration;
 
 use management::duration;
-use management::facts::{Facts, Level, Table, rough_duration};
+use management::facts::{Facts, Level, Table, event_lifetime, rough_duration};
 use management::secret::{hide_in_words, redact_value};
 use queue::pipeline::{Pipeline, Stage};
 use queue::{StageStatus, State, Status, ask};
 use serde_json::{Value, json};
 
+use crate::client::Client;
 use crate::protocol::reply::AskError;
 use crate::server::broker::{Broker, WorkerList};
+use crate::storage::blobs::Blobs;
 use crate::worker::Worker;
 
 /// How long the queue may take to list its workers and stages.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A ready item should start at once. After this time, there are too few workers, or none.
 const WAITED_LONG: Duration = Duration::from_secs(30);
+/// A worker is not listed between two items, so an empty list means nothing for this long after an attempt.
+const BETWEEN_ITEMS_MAX: Duration = Duration::from_secs(2);
+
+pub(super) const REPAIR_QUEUE: &str =
+    "check the free space and permissions of --state, and the server of --store";
+pub(super) const REPAIR_WORKER: &str =
+    "check this worker's disk, limits and access to the blob store; it retries by itself";
 
 /// Adds the facts of the queue. Must be called on a thread for blocking calls of the management interface.
 pub(super) fn describe_queue(broker: &Broker, facts: &mut Facts) {
@@ -26,10 +35,53 @@ pub(super) fn describe_queue(broker: &Broker, facts: &mut Facts) {
         Ok::<_, AskError>((status, workers))
     };
     let runtime = tokio::runtime::Handle::current();
-    match runtime.block_on(tokio::time::timeout(RESPONSE_TIMEOUT, query)) {
-        Ok(Ok((status, workers))) => add_queue(&status, &workers, facts),
-        Ok(Err(error)) => facts.add(Level::Trouble, "queue", &error.to_string()),
-        Err(_) => facts.add(Level::Trouble, "queue", "does not respond in time"),
+    let response = runtime.block_on(tokio::time::timeout(RESPONSE_TIMEOUT, query));
+
+    let statistics = broker.statistics();
+    let is_progressing = statistics
+        .attempt_ended_at
+        .is_some_and(|at| at.elapsed() < BETWEEN_ITEMS_MAX);
+    match response {
+        Ok(Ok((status, workers))) => add_queue(&status, &workers, is_progressing, facts),
+        Ok(Err(error)) => facts.report(Level::Trouble, "queue", &error.to_string(), REPAIR_QUEUE),
+        Err(_) => facts.report(
+            Level::Trouble,
+            "queue",
+            "does not respond in time",
+            REPAIR_QUEUE,
+        ),
+    }
+    if statistics
+        .full_at
+        .is_some_and(|at| at.elapsed() < event_lifetime())
+    {
+        let cause = "refused, because the memory of the Redis server is full";
+        let remedy = "raise the server's `maxmemory`, or shorten `retention`";
+        facts.report(Level::Trouble, "submissions", cause, remedy);
+    }
+}
+
+/// Reports that the files of items cannot be stored or read.
+pub(super) fn describe_blobs(blobs: &Blobs, facts: &mut Facts) {
+    if let Some(reason) = blobs.last_failure.recent() {
+        let remedy =
+            "check the address, permissions and free space of the store in `blobs`, or of --state";
+        facts.report(Level::Trouble, "blob store", &reason, remedy);
+    }
+}
+
+/// Reports that a worker cannot reach the queue of another process.
+pub(super) fn describe_client(client: &Client, facts: &mut Facts) {
+    // A refused token has its own health check.
+    if let Some(failure) = client.last_failure()
+        && client.token_refusal().is_none()
+    {
+        facts.report(
+            Level::Trouble,
+            "queue",
+            &failure,
+            "start the queue, or correct --url",
+        );
     }
 }
 
@@ -38,32 +90,72 @@ pub(super) fn describe_worker(worker: &Worker, facts: &mut Facts) {
     let name = worker.name();
     if let Some(error) = worker.error() {
         let text = format!("{name} cannot run commands: {error}");
-        return facts.add(Level::Trouble, "this worker", &text);
+        return facts.report(Level::Trouble, "this worker", &text, REPAIR_WORKER);
     }
     let running = worker.load().in_flight;
     let text = format!("{name}, {running} of {} slots in use", worker.slots());
-    facts.add(Level::Ok, "this worker", &text);
+    facts.note("this worker", &text);
 }
 
-fn add_queue(status: &Status, list: &WorkerList, facts: &mut Facts) {
+fn add_queue(status: &Status, list: &WorkerList, is_progressing: bool, facts: &mut Facts) {
     facts.set_subject(&status.pipeline);
     let can_start = |stage: &StageStatus| stage.paused.is_none() && stage.count(State::Ready) > 0;
     let known = list.workers.len();
     if !list.complete {
         let text = format!("{known} known; further ones may exist");
-        facts.add(Level::Ok, "workers", &text);
-    } else if known == 0 && status.stages.iter().any(can_start) {
-        facts.add(Level::Trouble, "workers", "none, although items are ready");
+        facts.note("workers", &text);
+    } else if known == 0 && !is_progressing && status.stages.iter().any(can_start) {
+        let remedy = "start a worker with `work --url`, or read the workers' own status";
+        facts.report(
+            Level::Trouble,
+            "workers",
+            "none, although items are ready",
+            remedy,
+        );
     } else {
-        facts.add(Level::Ok, "workers", &known.to_string());
+        facts.note("workers", &known.to_string());
     }
     let stages = status.stages.iter();
     let failed: u64 = stages.map(|stage| stage.count(State::Dead)).sum();
     let level = Level::Trouble.when(failed > 0);
-    facts.add(level, "dead-lettered items", &failed.to_string());
+    let remedy = "read their errors with `logs`, then `requeue` or `cancel` them";
+    facts.report(level, "dead-lettered items", &failed.to_string(), remedy);
+    add_stalled_stages(&status.stages, facts);
 
     facts.add_table(worker_table(list));
     facts.add_table(stage_table(&status.stages));
+}
+
+/// Reports the first stage that is paused, and the first one that lacks workers.
+fn add_stalled_stages(stages: &[StageStatus], facts: &mut Facts) {
+    let paused = stages
+        .iter()
+        .find_map(|stage| Some((&stage.name, stage.paused.as_ref()?)));
+    if let Some((name, reason)) = paused {
+        let remedy = "remove the cause, and run `resume`";
+        facts.report(
+            Level::Warning,
+            "paused stage",
+            &format!("{name}: {reason}"),
+            remedy,
+        );
+    }
+
+    let waited = |stage: &StageStatus| Duration::from_millis(stage.waited_ms);
+    let mut active = stages.iter().filter(|stage| stage.paused.is_none());
+    if let Some(stage) = active.find(|stage| waited(stage) > WAITED_LONG) {
+        let cause = format!(
+            "an item of stage {} has waited for {}",
+            stage.name,
+            rough_duration(waited(stage))
+        );
+        facts.report(
+            Level::Warning,
+            "backlog",
+            &cause,
+            "add workers for this stage, or raise --jobs",
+        );
+    }
 }
 
 fn worker_table(list: &WorkerList) -> Table {
@@ -151,13 +243,17 @@ mod tests {
             stages: vec![stage],
             ..Status::default()
         };
-        for (complete, level) in [(true, Level::Trouble), (false, Level::Ok)] {
+        for (complete, is_progressing, level) in [
+            (true, false, Level::Trouble),
+            (true, true, Level::Ok),
+            (false, false, Level::Ok),
+        ] {
             let list = WorkerList {
                 workers: Vec::new(),
                 complete,
             };
             let mut facts = Facts::default();
-            add_queue(&status, &list, &mut facts);
+            add_queue(&status, &list, is_progressing, &mut facts);
             assert_eq!(facts.level, level);
         }
     }

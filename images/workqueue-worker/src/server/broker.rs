@@ -12,7 +12,7 @@ use std::io::{self, PipeWriter, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use management::{Handle, NamedMutex, lock};
@@ -51,6 +51,10 @@ pub(crate) struct Statistics {
     pub(crate) status: Status,
     pub(crate) counters: Counters,
     pub(crate) latencies: Latencies,
+    /// When the last attempt succeeded or failed.
+    pub(crate) attempt_ended_at: Option<Instant>,
+    /// When the last submission arrived, if it was refused because the Redis server had no free memory.
+    pub(crate) full_at: Option<Instant>,
     /// Confirmed transactions that the Redis server has lost.
     pub(crate) lost_transactions: u64,
     /// How the settings of this process differ from those with which a queue on Redis is served.

@@ -28,7 +28,7 @@ use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio_util::io::ReaderStream;
 
-use self::failure::{explained, was_silent};
+use self::failure::{LastFailure, explained, was_silent};
 pub(crate) use self::location::location;
 use self::namespace::{Namespace, is_named_by_queue};
 pub(crate) use self::upload::upload;
@@ -62,6 +62,7 @@ pub(crate) struct Blobs {
     queue_dir: Arc<Mutex<QueueDir>>,
     /// Shows whether the process that serves the queue has another store.
     differences: Arc<Mutex<Differences>>,
+    pub(crate) last_failure: Arc<LastFailure>,
     runtime: Handle,
 }
 
@@ -124,6 +125,7 @@ impl Blobs {
             shared,
             queue_dir,
             differences: records.differences(),
+            last_failure: Arc::default(),
             runtime: runtime.clone(),
         })
     }
@@ -152,7 +154,8 @@ impl Blobs {
         &self,
         key: &str,
     ) -> Result<Option<(u64, impl Stream<Item = object_store::Result<Bytes>> + use<>)>> {
-        let found = self.find(key).await.map_err(explained)?;
+        let found = self.find(key).await.map_err(explained);
+        let found = found.inspect_err(|error| self.last_failure.note(error))?;
         if found.is_none() {
             self.ensure_same_store()?;
         }
@@ -214,6 +217,10 @@ impl Blobs {
         self.ensure_same_store()?;
         let object = object_below(&self.own(), key);
         let uploaded = upload(&self.store, &object, PutOptions::default(), length, content).await;
+        match &uploaded {
+            Ok(()) => self.last_failure.clear(),
+            Err(error) => self.last_failure.note(error),
+        }
         uploaded.map_err(explained)
     }
 

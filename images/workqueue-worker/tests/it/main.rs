@@ -37,4 +37,5 @@ mod shared;
 mod submissions;
 mod tokens;
 mod uploads;
+mod verdict;
 mod waiting;

@@ -363,6 +363,7 @@ impl QueueThread {
         if batch.iter().any(adds_items) {
             let was_full = self.is_full;
             self.is_full = !self.store.has_free_memory()?;
+            self.latest.statistics.lock().full_at = self.is_full.then(Instant::now);
             if self.is_full && !was_full {
                 warn!(target: LOG_TARGET, "{MEMORY_FULL}");
             }
@@ -390,6 +391,10 @@ impl QueueThread {
             .latencies
             .record(&status, self.queue.timings.drain(..));
         statistics.status = status;
+        let ended = |counters: Counters| counters.done + counters.failed;
+        if ended(statistics.counters) != ended(self.queue.counters) {
+            statistics.attempt_ended_at = Some(Instant::now());
+        }
         statistics.counters = self.queue.counters;
         drop(statistics);
         self.latest.transactions.send_modify(|number| *number += 1);

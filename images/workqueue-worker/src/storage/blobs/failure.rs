@@ -4,8 +4,12 @@
 //! same request would fail again.
 
 use std::io;
+use std::sync::Mutex;
+use std::time::Instant;
 
 use anyhow::Error;
+use management::facts::event_lifetime;
+use management::lock;
 use object_storage::{Problem, ProblemKind};
 
 use crate::protocol::reply::Unavailable;
@@ -19,6 +23,30 @@ const NAME_ERRORS: [io::ErrorKind; 6] = [
     io::ErrorKind::PermissionDenied,
     io::ErrorKind::FileTooLarge,
 ];
+
+/// The last failure of the store, unless a blob was stored since.
+#[derive(Default)]
+pub(crate) struct LastFailure(Mutex<Option<(Instant, String)>>);
+
+impl LastFailure {
+    /// Keeps an error, unless a client has caused it with a name or an interrupted upload.
+    pub(super) fn note(&self, error: &Error) {
+        let Some(error) = of_store(error) else { return };
+        if !is_about_name(error) || system_error(error) == Some(io::ErrorKind::PermissionDenied) {
+            *lock(&self.0) = Some((Instant::now(), Problem::new(error).reason));
+        }
+    }
+
+    pub(super) fn clear(&self) {
+        *lock(&self.0) = None;
+    }
+
+    /// The reason, if the failure is recent enough for the status.
+    pub(crate) fn recent(&self) -> Option<String> {
+        let (at, reason) = lock(&self.0).clone()?;
+        (at.elapsed() < event_lifetime()).then_some(reason)
+    }
+}
 
 /// Adds [`Unavailable`] to the error of a store that may respond later, and a readable reason to all errors of a
 /// store. Other errors, such as those of a local file, stay as they are.
@@ -49,7 +77,11 @@ fn of_store(error: &Error) -> Option<&object_store::Error> {
 
 /// Whether a directory refuses a file because of its name or its permissions, which does not change by itself.
 fn is_about_name(error: &object_store::Error) -> bool {
+    system_error(error).is_some_and(|kind| NAME_ERRORS.contains(&kind))
+}
+
+fn system_error(error: &object_store::Error) -> Option<io::ErrorKind> {
     let mut causes = anyhow::Chain::new(error);
     let of_system = causes.find_map(|cause| cause.downcast_ref::<io::Error>());
-    of_system.is_some_and(|error| NAME_ERRORS.contains(&error.kind()))
+    of_system.map(io::Error::kind)
 }
