@@ -13,14 +13,13 @@ use axum::http::header::{
     REFERRER_POLICY, SET_COOKIE, WWW_AUTHENTICATE,
 };
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
-use axum::response::{IntoResponse, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use serde::Deserialize;
 
 use crate::html::escape_html;
 use crate::page::BASE_STYLE;
 use crate::problem::Problem;
-use crate::token::Access;
-use crate::token::Scope;
+use crate::token::{Access, Scope, Tokens};
 
 /// The path to which the login form is posted.
 pub const PATH: &str = "/mgmt/v1/login";
@@ -29,6 +28,10 @@ pub const PATH: &str = "/mgmt/v1/login";
 const PAGES: &str = "/mgmt/v1";
 
 const PAGE: &str = include_str!("login/page.html");
+const TOKEN_IN_FILE: &str = "This page needs the access token of the admin interface. Use the token from \
+    <code>--read-token-file</code>, <code>--operate-token-file</code> or <code>--admin-token-file</code>.";
+const TOKEN_IN_LOG: &str = "This page needs the token from the last link in the pod's log: run \
+    <code>docker compose logs pod</code>, and copy the text after <code>token=</code>.";
 
 /// The content security policy of the login page: it runs no scripts, and no other page may frame it.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; form-action 'self'; \
@@ -40,6 +43,12 @@ struct Login {
     token: String,
     /// Path and query of the page that the user wanted to open.
     page: String,
+}
+
+/// The query of a link that logs in.
+#[derive(Deserialize)]
+struct Link {
+    token: String,
 }
 
 /// Whether the request is a `GET` that accepts HTML, as when a user opens a page in a browser.
@@ -60,7 +69,14 @@ pub(crate) fn form(access: &Access, page: &Uri, problem: &str) -> Response {
         .map(|page| page.as_str())
         .filter(|page| own_page(page).is_some());
     let page = own.unwrap_or("/mgmt/v1/ui/");
+    let is_generated = access.tokens.as_ref().is_some_and(Tokens::are_generated);
+    let hint = if is_generated {
+        TOKEN_IN_LOG
+    } else {
+        TOKEN_IN_FILE
+    };
     let text = PAGE
+        .replace("{hint}", hint)
         .replace("{style}", BASE_STYLE)
         .replace("{image}", access.image)
         .replace("{problem}", problem)
@@ -109,9 +125,9 @@ pub async fn log_in(
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
-    let Some(tokens) = &access.tokens else {
+    if access.tokens.is_none() {
         return Problem::conflict("this admin interface needs no token").into_response();
-    };
+    }
     let Some(Login { token: given, page }) = parse(&body) else {
         return Problem::bad_request("expected a form with the fields token and page")
             .into_response();
@@ -120,16 +136,29 @@ pub async fn log_in(
         return Problem::bad_request(format!("page: expected a path that begins with {PAGES}"))
             .into_response();
     };
-    let given = given.trim();
-    let Some(code) = tokens.code_of(given) else {
-        return form(&access, &page, "This token is not valid. Please try again.");
-    };
-
     let is_encrypted = headers
         .get(ORIGIN)
         .is_some_and(|origin| origin.as_bytes().starts_with(b"https://"));
+    admit(&access, &given, &page, is_encrypted)
+}
+
+/// Exchanges `?token=…` for a cookie. The redirect to `page` removes the token from the browser's address bar.
+pub fn follow_link(State(access): State<Arc<Access>>, link: &Uri, page: &'static str) -> Response {
+    match Query::try_from_uri(link) {
+        Ok(Query(Link { token })) => admit(&access, &token, &Uri::from_static(page), false),
+        Err(_) => Redirect::temporary(page).into_response(),
+    }
+}
+
+/// Redirects to `page` with a cookie if the token is valid, and shows the form otherwise.
+fn admit(access: &Access, token: &str, page: &Uri, is_encrypted: bool) -> Response {
+    let tokens = access.tokens.as_ref();
+    let Some(code) = tokens.and_then(|tokens| tokens.code_of(token.trim())) else {
+        return form(access, page, "This token is not valid. Please try again.");
+    };
+
     let secure = if is_encrypted { "; Secure" } else { "" };
-    let name = cookie_name(&access);
+    let name = cookie_name(access);
     let cookie = format!("{name}={code}; Path={PAGES}; HttpOnly; SameSite=Strict{secure}");
     let headers = [
         (LOCATION, page.to_string()),

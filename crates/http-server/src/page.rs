@@ -47,6 +47,12 @@ impl File {
         Self { name, text }
     }
 
+    /// The name of the file, without a directory.
+    #[must_use]
+    pub const fn name(&self) -> &'static str {
+        self.name
+    }
+
     /// The response with this file.
     #[must_use]
     pub fn response(&self) -> Response {

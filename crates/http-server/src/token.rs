@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ring::hmac;
+use ring::rand::{SecureRandom, SystemRandom};
 use settings::WatchedFile;
 use settings::secret::Secret;
 
@@ -33,11 +34,17 @@ pub struct Access {
 
 /// The token of each scope that has one.
 #[derive(Debug, Default)]
-pub struct Tokens(Vec<(Scope, TokenFile)>);
+pub struct Tokens(Vec<(Scope, Token)>);
 
 /// The token of the admin interface, which is read again when its file changes.
 #[derive(Debug)]
 pub struct TokenFile(WatchedFile<Secret>);
+
+#[derive(Debug)]
+enum Token {
+    File(Box<TokenFile>),
+    Generated(Arc<Secret>),
+}
 
 // === impl Scope ===
 
@@ -62,31 +69,47 @@ impl fmt::Display for Scope {
 // === impl Tokens ===
 
 impl Tokens {
+    /// Generates one random token with the scope `read`, and also returns it for the user.
+    pub fn generate_for_reading() -> std::io::Result<(Self, Arc<Secret>)> {
+        let mut bytes = [0; 24];
+        let filled = SystemRandom::new().fill(&mut bytes);
+        filled
+            .map_err(|_| std::io::Error::other("the kernel gives no random numbers for a token"))?;
+        let token = Arc::new(Secret::from(hex::encode(bytes)));
+        let tokens = Self(vec![(Scope::Read, Token::Generated(Arc::clone(&token)))]);
+        Ok((tokens, token))
+    }
+
+    /// Whether users find the token in the log, and not in a file.
+    pub(crate) fn are_generated(&self) -> bool {
+        matches!(self.0[..], [(_, Token::Generated(_))])
+    }
+
     /// Adds a token. Fails with the other scope if that has the same token.
     pub fn add(&mut self, scope: Scope, file: TokenFile) -> Result<(), Scope> {
-        if let Some(other) = file.current().and_then(|it| self.scope_of(it.expose())) {
+        if let Some(other) = file.0.current().and_then(|it| self.scope_of(it.expose())) {
             return Err(other);
         }
-        self.0.push((scope, file));
+        self.0.push((scope, Token::File(Box::new(file))));
         Ok(())
     }
 
     /// The scope of a token. If a change of the files gives two scopes the same token, the lower one counts.
     pub(crate) fn scope_of(&self, token: &str) -> Option<Scope> {
-        let matching = self.0.iter().filter(|(_, file)| file.admits(token));
+        let matching = self.0.iter().filter(|(_, known)| known.admits(token));
         matching.map(|(scope, _)| *scope).min()
     }
 
     /// The scope of the code in a browser's cookie.
     pub(crate) fn scope_of_code(&self, code: &str) -> Option<Scope> {
-        let matching = self.0.iter().filter(|(_, file)| file.admits_code(code));
+        let matching = self.0.iter().filter(|(_, known)| known.admits_code(code));
         matching.map(|(scope, _)| *scope).min()
     }
 
     /// The code for the cookie of a browser that has submitted this token; `None` if the token is not valid.
     pub(crate) fn code_of(&self, token: &str) -> Option<String> {
-        let (_, file) = self.0.iter().find(|(_, file)| file.admits(token))?;
-        file.code()
+        let (_, known) = self.0.iter().find(|(_, known)| known.admits(token))?;
+        known.code()
     }
 }
 
@@ -97,7 +120,11 @@ impl TokenFile {
     pub fn open(path: &Path) -> std::io::Result<Self> {
         WatchedFile::open(path, Secret::read_token).map(Self)
     }
+}
 
+// === impl Token ===
+
+impl Token {
     /// Whether `given` is the token. While the file cannot be read, no token is accepted.
     fn admits(&self, given: &str) -> bool {
         self.current().is_some_and(|token| token.matches(given))
@@ -118,6 +145,9 @@ impl TokenFile {
 
     /// The token, read again if its file has changed.
     fn current(&self) -> Option<Arc<Secret>> {
-        self.0.current()
+        match self {
+            Self::File(file) => file.0.current(),
+            Self::Generated(token) => Some(Arc::clone(token)),
+        }
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use http_server::listener;
 use lifecycle::{Signal, signals, termination};
-use operator_tools::published;
+use operator_tools::{pod, published};
 use resource_limits::blocking;
 use settings::{ConfigError, Effective, Image, Location, Source};
 use telemetry::Metric;
@@ -302,11 +302,16 @@ impl Builder {
             admin = %admin_addr,
             "the management interface is listening"
         );
+        let announcement = pod::announce(parts.api.process.image.name, admin_addr);
+        if let Err(error) = &announcement {
+            tracing::warn!(target: "management", %error, "announcing this process failed; `ctl pod` will not show it");
+        }
         let thread_parts = Arc::clone(&parts);
         let runtime_handle = runtime.handle().clone();
         blocking::spawn_thread("management", move || {
             // The `healthcheck` subcommand can find the probe address as long as this file stays open.
             let _published = published;
+            let _announcement = announcement;
             let serve = || runtime.block_on(thread.run(&thread_parts));
             if is_detached {
                 tracing::dispatcher::with_default(&thread_parts.logs.dispatch(), serve);

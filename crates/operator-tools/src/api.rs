@@ -25,9 +25,9 @@ pub use crate::probes::PROBES;
 use crate::tools::TOOLS;
 pub use crate::tools::admin_endpoints;
 pub use crate::tools::reload::{RELOAD, RELOAD_CALL};
-use crate::{image_calls, page, probes};
+use crate::{image_calls, page, pod, probes, tools};
 
-const BODY_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const BODY_BYTES_MAX: usize = 64 * 1024;
 /// How long a handler may take to begin its response. A body that is streamed afterwards has no time limit.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -40,15 +40,15 @@ pub fn probe(parts: &ApiParts) -> Router {
 /// Builds the router of the admin listener, which also serves the endpoints that the image adds.
 pub fn admin(parts: &ApiParts) -> Router {
     let mut calls = Vec::new();
-    let mut sections = Vec::new();
     for tool in TOOLS {
         calls.extend_from_slice(tool.calls);
-        sections.extend(tool.section);
     }
+    let files = page::files(&tools::sections());
 
     let router = probes::routes()
         .merge(calls::router(&calls))
-        .merge(page::routes(&sections))
+        .merge(page::routes(&files))
+        .merge(pod::view::routes(&files))
         .fallback(image_calls::serve)
         .with_state(parts.clone())
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX));

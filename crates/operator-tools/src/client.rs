@@ -61,6 +61,20 @@ pub(crate) fn note(text: &str) {
     let _ = writeln!(std::io::stderr(), "{}", printable(text));
 }
 
+/// Does the work of [`Ctl::print`], which needs no client.
+pub(crate) fn print_response<T: DeserializeOwned>(
+    response: Value,
+    as_json: bool,
+    render: fn(&T) -> String,
+) -> Result<(), Failure> {
+    let json = response.to_string();
+    if as_json {
+        return print(&json);
+    }
+    let text = serde_json::from_value(response).map_or(json, |typed| render(&typed));
+    print(&printable(text.trim_end()))
+}
+
 impl Ctl<'_> {
     /// Sends `GET`, and returns the response.
     ///
@@ -111,12 +125,7 @@ impl Ctl<'_> {
         response: Value,
         render: fn(&T) -> String,
     ) -> Result<(), Failure> {
-        let json = response.to_string();
-        if self.json {
-            return print(&json);
-        }
-        let text = serde_json::from_value(response).map_or(json, |typed| render(&typed));
-        print(&printable(text.trim_end()))
+        print_response(response, self.json, render)
     }
 
     /// Writes a response to a file. A response with another beginning, such as the login page of a proxy, must not

@@ -13,6 +13,7 @@ use crate::client::http::Client;
 use crate::client::note;
 pub use crate::client::text::{row, table};
 pub use crate::client::{CommandFuture, Ctl, CtlCommand, Failure};
+use crate::tools::pod;
 pub use arguments::{Request, command, full_command};
 
 /// Runs the command, and returns its exit code. 69 and 77 have the meanings of sysexits.h.
@@ -55,6 +56,12 @@ async fn run_until_interrupted(image: &Image, request: &Request) -> Result<(), F
 }
 
 async fn run(image: &Image, request: &Request) -> Result<(), Failure> {
+    let args = &request.options.args;
+    let names_interface = args.url.is_some() || args.socket.is_some() || args.token_file.is_some();
+    if request.command.name == pod::COMMAND && !names_interface {
+        return pod::run_here(args.json).await;
+    }
+
     let ctl = Ctl {
         image,
         client: Client::new(image, &request.options)?,

@@ -18,6 +18,8 @@ mod metrics_endpoint;
 mod network_endpoint;
 mod page;
 mod parts;
+pub mod pod;
+pub mod pod_page;
 mod probes;
 mod process_info;
 pub mod replicate;

@@ -8,8 +8,11 @@ use http_server::page::{self, File};
 use crate::parts::ApiParts;
 
 const INDEX: File = File::new("index.html", include_str!("page/index.html"));
+pub(crate) const POD: File = File::new("pod.html", include_str!("page/pod.html"));
 
-const FILES: [File; 12] = [
+const FILES: [File; 15] = [
+    INDEX,
+    POD,
     File::new("style.css", include_str!("page/style.css")),
     File::new("actions.js", include_str!("page/actions.js")),
     File::new("api.js", include_str!("page/api.js")),
@@ -20,15 +23,15 @@ const FILES: [File; 12] = [
     File::new("log.js", include_str!("page/log.js")),
     File::new("main.js", include_str!("page/main.js")),
     File::new("metrics.js", include_str!("page/metrics.js")),
+    File::new("pod.js", include_str!("page/pod.js")),
     File::new("section.js", include_str!("page/section.js")),
     File::new("status.js", include_str!("page/status.js")),
 ];
 
-/// The styles and scripts of the web UI, and the paths that lead to it. The targets are relative, so that they also
-/// work behind a proxy that adds a prefix.
+/// The pages, styles and scripts of the web UI.
 ///
 /// `sections` has the name and the text of the script of each tool. The web UI loads them through `tools.js`.
-pub(crate) fn routes(sections: &[(&'static str, &'static str)]) -> Router<ApiParts> {
+pub(crate) fn files(sections: &[(&'static str, &'static str)]) -> Vec<File> {
     let mut files = FILES.to_vec();
     let mut imports = String::new();
     for (name, script) in sections {
@@ -37,8 +40,13 @@ pub(crate) fn routes(sections: &[(&'static str, &'static str)]) -> Router<ApiPar
     }
     // A file lives as long as the process, which builds these routes once.
     files.push(File::new("tools.js", imports.leak()));
+    files
+}
 
-    page::router("/mgmt/v1/ui", &files)
+/// The styles and scripts of the web UI, and the paths that lead to it. The targets are relative, so that they also
+/// work behind a proxy that adds a prefix.
+pub(crate) fn routes(files: &[File]) -> Router<ApiParts> {
+    page::router("/mgmt/v1/ui", files)
         .route("/", get(async || Redirect::temporary("mgmt/v1/ui/")))
         .route("/mgmt/v1/", get(async || Redirect::temporary("../v1")))
         .route("/debug/pprof", get(async || Redirect::temporary("pprof/")))

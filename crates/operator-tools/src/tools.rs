@@ -24,6 +24,7 @@ mod locks;
 mod log;
 mod login;
 mod network;
+pub(crate) mod pod;
 mod profile;
 mod quit;
 pub(crate) mod reload;
@@ -37,6 +38,7 @@ mod threads;
 pub(crate) const TOOLS: &[Tool] = &[
     index::TOOL,
     status::TOOL,
+    pod::TOOL,
     config::TOOL,
     charts::TOOL,
     log::TOOL,
@@ -80,6 +82,11 @@ impl Tool {
 pub fn admin_endpoints() -> Vec<Endpoint> {
     let calls = TOOLS.iter().flat_map(|tool| tool.calls);
     calls.map(Call::endpoint).collect()
+}
+
+/// The file name and the text of each script that adds a section to the web UI.
+pub(crate) fn sections() -> Vec<(&'static str, &'static str)> {
+    TOOLS.iter().filter_map(|tool| tool.section).collect()
 }
 
 /// The capabilities of every image, in alphabetical order.

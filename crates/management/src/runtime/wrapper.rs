@@ -68,6 +68,12 @@ impl Handle {
         driver::save_before_exit(&self.parts.api.lifecycle, &self.parts.api.store).await
     }
 
+    /// Why the saved state was refused at the start, or why the last save failed.
+    #[must_use]
+    pub fn state_error(&self) -> Option<String> {
+        self.parts.api.store.report().ok()?.error
+    }
+
     /// Whether a shutdown has begun.
     #[must_use]
     pub fn is_shutting_down(&self) -> bool {

@@ -77,6 +77,10 @@ fn no_endpoint_shows_a_secret_and_every_value_has_its_source() {
     );
     let list = get(addr, "/mgmt/v1").json();
     for endpoint in list["endpoints"].as_array().unwrap() {
+        // The overview would query the processes of other tests.
+        if endpoint["path"] == "/mgmt/v1/pod" {
+            continue;
+        }
         let path = endpoint["path"].as_str().unwrap();
         for addr in [addr, handle.probe_addr()] {
             let response = get(addr, path);

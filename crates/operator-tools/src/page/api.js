@@ -2,6 +2,8 @@
 
 /** The address of `/mgmt/v1/`. It follows from that of this script, so that the own pages of images can use it too. */
 const BASE = new URL('../', import.meta.url);
+/** Whether another process of the pod serves this page, as a read-only view. */
+export const IS_NEIGHBOUR = /\/mgmt\/v1\/pod\/[^/]+\/mgmt\/v1\/$/.test(BASE.pathname);
 /** A process that needs longer than this for a simple response counts as unresponsive. */
 const TIMEOUT_MS = 8000;
 

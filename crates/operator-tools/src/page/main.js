@@ -1,7 +1,7 @@
 // Starts the parts of the page, and keeps them up to date.
 
 import { offerActions, startActions } from './actions.js';
-import { read } from './api.js';
+import { IS_NEIGHBOUR, read } from './api.js';
 import { refreshCharts } from './charts.js';
 import { showConnected, showDisconnected } from './connection.js';
 import { byId } from './elements.js';
@@ -26,7 +26,7 @@ async function refreshStatus() {
     showStatus(status);
     offerActions(status);
     showConnected();
-    if (!hasLookedForOwnPage) await linkToOwnPage();
+    if (!hasLookedForOwnPage && !IS_NEIGHBOUR) await linkToOwnPage();
   } catch (error) {
     if (request !== statusRequests) return;
     showUnknownState();
@@ -41,6 +41,11 @@ async function linkToOwnPage() {
   hasLookedForOwnPage = true;
 }
 
+if (IS_NEIGHBOUR) {
+  byId('pod').href = '../../../../../ui/pod.html';
+  byId('neighbour').hidden = false;
+  byId('actions').closest('section').hidden = true;
+}
 startActions(refreshStatus);
 repeatWhileVisible(REFRESH_MS, refreshStatus);
 repeatWhileVisible(REFRESH_MS, refreshCharts);

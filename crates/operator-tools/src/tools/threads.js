@@ -1,6 +1,6 @@
 // Shows the threads of the process, and on request their stacks.
 
-import { explain, read } from './api.js';
+import { explain, IS_NEIGHBOUR, read } from './api.js';
 import { button, byId, element, setText, showTable } from './elements.js';
 import { duration, time } from './format.js';
 import { addSection, tableFrame } from './section.js';
@@ -31,7 +31,7 @@ addSection({
   title: 'Threads and CPU profile',
   content: [
     tableFrame('threads-table', 'Threads'),
-    element('div', { className: 'actions' }, stacksButton, flameGraphLink),
+    element('div', { className: 'actions' }, stacksButton, IS_NEIGHBOUR ? null : flameGraphLink),
     stacksNote,
     element('div', { id: 'stacks' }),
   ],

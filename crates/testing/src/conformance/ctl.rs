@@ -159,6 +159,10 @@ pub fn tokens_have_scopes(subject: &Subject) {
                 "{method} {path} with {lower}"
             );
         }
+        // The overview would query the processes of other tests.
+        if path == "/mgmt/v1/pod" {
+            continue;
+        }
         let status = send("GET", &format!("{path}?seconds=0.01"), SCOPES[needed]).status;
         assert!(![401, 403].contains(&status), "GET {path}: {status}");
     }

@@ -127,7 +127,8 @@ fn routes(instance: &Instance) -> Vec<(String, String)> {
     for endpoint in index["endpoints"].as_array().unwrap() {
         let method = endpoint["method"].as_str().unwrap();
         let path = endpoint["path"].as_str().unwrap().replace(['{', '}'], "");
-        if !ENDING.iter().any(|ending| path.ends_with(ending)) {
+        // The overview would query the processes of other tests.
+        if path != "/mgmt/v1/pod" && !ENDING.iter().any(|ending| path.ends_with(ending)) {
             routes.push((method.to_owned(), path));
         }
     }

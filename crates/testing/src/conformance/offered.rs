@@ -23,8 +23,8 @@ const MARKERS: [&str; 8] = [
 /// The stored list of the command line and of the management interface.
 const LIST: &str = "interface.txt";
 
-/// Endings of the paths whose responses differ in each run, or take long.
-const UNSTEADY: [&str; 3] = ["/logs", "/profile", "/snapshot"];
+/// Endings of the paths whose responses differ in each run, take long, or depend on the processes of other tests.
+const UNSTEADY: [&str; 4] = ["/logs", "/pod", "/profile", "/snapshot"];
 
 /// Commands of `ctl` in an order in which they can run. The last one ends the process.
 const CTL_COMMANDS: [&str; 21] = [

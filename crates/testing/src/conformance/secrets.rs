@@ -29,6 +29,10 @@ pub fn secrets_in_force_are_not_shown(subject: &Subject) {
     let child = instance.start();
     let list = http::get(instance.admin, "/mgmt/v1").unwrap().json();
     for endpoint in list["endpoints"].as_array().unwrap() {
+        // The overview would query the processes of other tests.
+        if endpoint["path"] == "/mgmt/v1/pod" {
+            continue;
+        }
         // A profile would take 10 seconds by default.
         let path = &format!("{}?seconds=0.01", endpoint["path"].as_str().unwrap());
         for at in [instance.admin, instance.probe] {
