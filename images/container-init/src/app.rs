@@ -23,7 +23,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::ArgMatches;
-use management::{Builder, ConfigError, Loaded, Location, Subcommand, docs, duration, published};
+use management::{
+    Builder, ConfigError, Loaded, Location, Subcommand, docs, duration, pod_page, published,
+};
 use rustix::process::{Pid, getpid};
 
 use crate::config::emulation::{self, Message};
@@ -98,6 +100,11 @@ fn idle(mut loaded: Loaded<Args>) -> Result<ExitCode> {
 fn run_idle(loaded: &Loaded<Args>) -> Result<u8> {
     let mut supervisor = Supervisor::new(Config::plain(Target::Nothing), Signals::block()?)?;
     apply_shared_flags(loaded, &mut supervisor);
+    if let Some(address) = loaded.args.pod_page {
+        let link = pod_page::start(address)
+            .with_context(|| format!("--pod-page: cannot serve the page at {address}"))?;
+        warn(&format!("open the pod's page at {link}"));
+    }
     let _announcement = published::idle(&IMAGE);
     Ok(supervisor.run())
 }

@@ -3,11 +3,12 @@
 mod container;
 mod merge;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
-use management::{Chart, Families, LoggedReasons, Metric, NamedMutex, Wrapped};
+use management::facts::{Facts, Level, event_lifetime};
+use management::{Chart, Families, LoggedReasons, Metric, NamedMutex, Wrapped, lock};
 use rustix::process::{Pid, getpid};
 
 use crate::probe;
@@ -36,6 +37,8 @@ pub(crate) struct Metrics {
     /// The program of a sidecar to which `cpu_ticks` belongs.
     counted_pid: AtomicI32,
     fetch_errors: NamedMutex<LoggedReasons>,
+    /// When and why the last scrape of `--metrics-from` has failed, if it has.
+    last_failure: Mutex<Option<(Instant, String)>>,
 }
 
 /// Sums over the processes of the program.
@@ -138,6 +141,18 @@ impl Metrics {
             cpu_ticks: AtomicU64::new(0),
             counted_pid: AtomicI32::new(0),
             fetch_errors: NamedMutex::new("metrics-from", LoggedReasons::default()),
+            last_failure: Mutex::default(),
+        }
+    }
+
+    /// Reports that the last scrape lacked the program's own metrics.
+    pub(crate) fn describe(&self, facts: &mut Facts) {
+        if let Some((at, error)) = &*lock(&self.last_failure)
+            && at.elapsed() < event_lifetime()
+        {
+            let cause = format!("reading --metrics-from failed: {error}");
+            let remedy = "check that the URL serves the Prometheus text format";
+            facts.report(Level::Warning, "metrics", &cause, remedy);
         }
     }
 
@@ -201,6 +216,8 @@ impl Wrapped for Metrics {
         };
         let fetched = self.runtime.block_on(self.fetch(url));
         let merged = fetched.and_then(|own| merge::join(&text, &own));
+        let failure = merged.as_ref().err().filter(|_| !self.program.is_paused());
+        *lock(&self.last_failure) = failure.map(|error| (Instant::now(), error.clone()));
 
         let mut families = Families::default();
         add_fetch_result(merged.is_ok(), &mut families);

@@ -54,6 +54,8 @@ pub(crate) trait Observer {
     fn set_running(&self, is_running: bool);
     /// The first process of the program has exited with this exit code.
     fn exited(&self, exit_code: u8);
+    /// The program has exited outside a stop, soon after this signal was passed on to it.
+    fn exited_after_signal(&self, signal: Signal, has_succeeded: bool);
     /// A sidecar has not found its program.
     fn explain_missing_program(&self, reason: &str);
     /// The program is about to be restarted. Returns true if that must wait for [`Event::Start`].
@@ -90,6 +92,8 @@ pub(crate) struct Supervisor {
     stop: Option<Stop>,
     /// The last stop signal that was sent to the whole process group of the program.
     group_stop_signal: Option<Signal>,
+    /// The last signal that was passed on to the running program, as it was received, and when.
+    last_forwarded: Option<(Signal, Instant)>,
     restart_backoff: Backoff,
 }
 
@@ -162,6 +166,7 @@ impl Supervisor {
             stop_signal: None,
             stop: None,
             group_stop_signal: None,
+            last_forwarded: None,
             restart_backoff: RESTARTS.backoff(),
         })
     }
@@ -377,6 +382,10 @@ impl Supervisor {
         };
         if self.config.begins_stop(signal) && self.on_stop_signal(signal) {
             return;
+        }
+        let is_forwarded = !self.program.is_external() && self.program.pid().is_some();
+        if is_forwarded && !is_resize && signal != Signal::CONT {
+            self.last_forwarded = Some((signal, Instant::now()));
         }
         let has_reached_group = !self.program.is_external() && self.send(passed_on);
         if has_reached_group && self.config.begins_stop(signal) {

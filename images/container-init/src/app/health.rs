@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use management::facts::{Facts, Level};
 use management::{Critical, LoggedReasons, PodReadiness, lock};
 use rustix::io::Errno;
 use tokio::sync::watch;
@@ -58,15 +59,27 @@ impl Health {
         let limit = 2 * (args.check_timeout + every);
         if let Some(probe) = args.ready.clone() {
             let health = Arc::clone(&health);
+            handle.set_remedy(
+                "ready",
+                "read the program's log, and check that --ready fits the program",
+            );
             handle.check("ready", Critical::Yes, every, limit, move || {
                 Arc::clone(&health).ready(probe.clone())
             });
         }
         if let Some(probe) = args.live.clone() {
             let health = Arc::clone(&health);
+            handle.set_remedy(
+                "live",
+                "read the program's log, and check that --live fits the program",
+            );
             handle.check("live", Critical::No, every, limit, move || {
                 Arc::clone(&health).live(probe.clone())
             });
+        }
+        if args.startup.is_some() || state.is_some() {
+            let health = Arc::clone(&health);
+            handle.add_facts(move |facts| health.describe_start(facts));
         }
         let liveness_health = Arc::clone(&health);
         handle.set_liveness(move || liveness_health.liveness());
@@ -131,6 +144,30 @@ impl Health {
             };
             handle.explain_not_ready(reason.to_owned());
         }
+    }
+
+    /// Reports a program that runs but has not finished its start, also after a restart.
+    fn describe_start(&self, facts: &mut Facts) {
+        let Context { program, args, .. } = &*self.context;
+        if program.pid().is_none() || *self.has_started.borrow() {
+            return;
+        }
+        let flag = if args.startup.is_some() && !program.has_passed_check.load(Ordering::Relaxed) {
+            "--startup"
+        } else if args.restore.is_some() {
+            "--restore"
+        } else {
+            return;
+        };
+        let remedy = format!(
+            "if this lasts, read the program's log, and check that {flag} fits the program"
+        );
+        facts.report(
+            Level::Warning,
+            "start",
+            &format!("{flag} has not succeeded yet"),
+            &remedy,
+        );
     }
 
     fn set_started(&self, has_started: bool) {

@@ -106,6 +106,10 @@ impl Interface {
             handle.runtime().clone(),
         ));
         handle.set_wrapped(Arc::<Metrics>::clone(&metrics) as Arc<dyn Wrapped>);
+        if args.metrics_from.is_some() {
+            let metrics = Arc::clone(&metrics);
+            handle.add_facts(move |facts| metrics.describe(facts));
+        }
         let measured_state = state.clone();
         handle.set_metrics(move |families| {
             metrics::read(&metrics, families);
@@ -130,7 +134,7 @@ impl Interface {
         handle.add_admin_calls(send_signal::CALLS, Arc::clone(&context));
         handle.add_admin_calls(dump::CALLS, dumper);
 
-        let is_restored_first = is_command(&args.restore) && !program.is_external();
+        let is_restored_first = args.restores_first() && !program.is_external();
         let restored_first = state.clone().filter(|_| is_restored_first);
         let restored_later = state.clone().filter(|_| !is_restored_first);
 
@@ -325,6 +329,31 @@ impl Observer for InterfaceObserver {
 
     fn exited(&self, exit_code: u8) {
         self.status.exited(exit_code);
+    }
+
+    fn exited_after_signal(&self, signal: signal::Signal, has_succeeded: bool) {
+        let args = &self.context.args;
+        let hooks = [
+            ("--drain", args.drain.is_some()),
+            ("--save", args.save.is_some()),
+            (
+                "--save-after-exit",
+                args.save_after_exit.is_some() && !has_succeeded,
+            ),
+        ];
+        let skipped: Vec<&str> = hooks
+            .into_iter()
+            .filter_map(|(flag, is_skipped)| is_skipped.then_some(flag))
+            .collect();
+        if skipped.is_empty() {
+            return;
+        }
+        let name = signal::name(signal);
+        tracing::warn!(
+            skipped = skipped.join(", "),
+            remedy = format!("if {name} is the image's STOPSIGNAL, set --stop {name}"),
+            "the program exited after a forwarded signal, without its shutdown hooks"
+        );
     }
 
     fn explain_missing_program(&self, reason: &str) {

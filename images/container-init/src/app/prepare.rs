@@ -8,7 +8,6 @@ use management::{Handle, Loaded, LoggedReasons, blocking, duration};
 
 use super::state::State;
 use crate::config::{Args, combinations};
-use crate::hook::Hook;
 use crate::program::Program;
 use crate::supervisor::{Event, Supervisor};
 
@@ -19,7 +18,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Whether the program must wait.
 pub(super) fn is_needed(args: &Args) -> bool {
-    !args.wait_for.is_empty() || matches!(args.restore, Some(Hook::Command(_)))
+    !args.wait_for.is_empty() || args.restores_first()
 }
 
 /// The time between two tries of `--wait-for`. A long time that is meant for the health checks must not delay the

@@ -1,6 +1,7 @@
 //! Saves and restores the state of the program through the hooks `--save`, `--save-after-exit` and `--restore`.
 
 mod failure;
+mod refusal;
 mod slow_start;
 
 use std::fs::{self, File};
@@ -20,6 +21,7 @@ use crate::hook::Hook;
 use crate::scratch;
 use crate::supervisor::Event;
 use failure::SaveFailure;
+use refusal::Refusals;
 
 /// Time within which the supervisor notices the exit of a program whose connection has just broken.
 const EXIT_NOTICED_WITHIN: Duration = Duration::from_millis(500);
@@ -51,6 +53,7 @@ pub(super) struct State {
     has_begun_save: AtomicBool,
     failure: SaveFailure,
     failure_loaded: Once,
+    refusals: Mutex<Refusals>,
 }
 
 /// Where the data of the running program comes from.
@@ -87,6 +90,7 @@ impl State {
             has_begun_save: AtomicBool::new(false),
             failure: SaveFailure::new(shared.save_dir.as_deref()),
             failure_loaded: Once::new(),
+            refusals: Mutex::default(),
         }))
     }
 
@@ -130,9 +134,14 @@ impl State {
         }
 
         if self.context.args.saves() {
+            let earlier_error = self.context.handle.state_error();
             self.is_starting.store(true, Ordering::Relaxed);
             self.context.handle.keep_state(Arc::<Self>::clone(self));
             self.is_starting.store(false, Ordering::Relaxed);
+            let error = self.context.handle.state_error();
+            if error != earlier_error {
+                lock(&self.refusals).at_start = error;
+            }
         }
         let is_restored = !self.was_interrupted.load(Ordering::Relaxed);
         if is_restored && origin == Origin::Restore {
@@ -167,11 +176,20 @@ impl State {
     /// Adds what an operator must know about the state to `ctl status`.
     pub(super) fn describe(&self, facts: &mut Facts) {
         if let Some(failure) = self.failure.text() {
-            facts.add(Level::Warning, "last save", &format!("failed at {failure}"));
+            let remedy = "correct the save hook or --save-dir, then run `ctl state save`";
+            facts.report(
+                Level::Warning,
+                "last save",
+                &format!("failed at {failure}"),
+                remedy,
+            );
         }
+        lock(&self.refusals).describe(facts);
         if self.context.args.restore.is_some() && *lock(&self.origin) == Origin::Unknown {
             let reason = "not restored, because the program started long before this sidecar";
-            facts.add(Level::Warning, "saved state", reason);
+            let remedy =
+                "run `ctl state restore FILE`, or `ctl state save` to keep the present data";
+            facts.report(Level::Warning, "saved state", reason, remedy);
         }
     }
 
@@ -400,6 +418,7 @@ impl SavedState for State {
             Some(error) => self.failure.set(&format!("{error:#}")),
             None => {
                 self.failure.clear();
+                lock(&self.refusals).at_start = None;
                 self.set_continued(&self.context.marks());
             }
         }
@@ -416,8 +435,7 @@ impl SavedState for State {
 
         let pid = program.pid();
         let is_starting = self.is_starting.load(Ordering::Relaxed);
-        // A command runs before the program, except in a sidecar.
-        let needs_program = matches!(hook, Hook::Http(_)) || program.is_external();
+        let needs_program = !args.restores_first() || program.is_external();
         let marks = self.context.marks();
         let result = if is_starting && needs_program {
             self.block_on(self.restore_when_started(hook, &saved))
@@ -425,6 +443,7 @@ impl SavedState for State {
             self.block_on(program.run_hook_with_retries(hook, &saved, args.hook_timeout))
         };
         let Err(failure) = result else {
+            *lock(&self.refusals) = Refusals::default();
             self.set_continued(&marks);
             return Ok(());
         };
@@ -434,6 +453,9 @@ impl SavedState for State {
         }
         let has_exited = program.pid() != pid || (needs_program && pid.is_none());
         if !has_exited && !self.context.handle.is_shutting_down() {
+            if !is_starting {
+                lock(&self.refusals).on_request = Some((Instant::now(), failure.to_string()));
+            }
             return Err(failure.into());
         }
         self.was_interrupted.store(true, Ordering::Relaxed);

@@ -3,9 +3,9 @@
 use std::ffi::OsString;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use management::facts::{Facts, Level, rough_duration};
+use management::facts::{Facts, Level, event_lifetime, rough_duration};
 use management::{lock, secret};
 use processes::oom_kills;
 use rustix::process::Pid;
@@ -15,8 +15,7 @@ use crate::program::Program;
 
 /// The exit code of a program that was killed with SIGKILL.
 pub(super) const KILLED: u8 = 137;
-/// For this time after a failure, a program that runs again still gets a warning.
-const FAILURE_RECENT: Duration = Duration::from_mins(5);
+const READ_OUTPUT: &str = "read the program's last output in the log of its container";
 
 /// The command of the program, and what has happened to the program so far.
 pub(super) struct ProgramStatus {
@@ -98,40 +97,64 @@ impl ProgramStatus {
             let path = path.split(' ').next().unwrap_or_default();
             facts.set_subject(path.rsplit('/').next().unwrap_or_default());
             let words = command.iter().map(String::as_str);
-            facts.add(Level::Ok, "command", &secret::hide_in_words(words));
+            facts.note("command", &secret::hide_in_words(words));
         }
 
-        let (level, state) = self.state(pid, &history);
-        facts.add(level, "program", &state);
+        self.describe_process(pid, &history, facts);
         let restarts = if self.program.is_external() {
             history.starts.saturating_sub(1)
         } else {
             self.program.restarts.load(Ordering::Relaxed)
         };
-        facts.add(Level::Ok, "restarts", &restarts.to_string());
+        facts.note("restarts", &restarts.to_string());
         if let Some(exit) = history.last_exit {
-            let is_recent_failure = exit.code != 0 && exit.at.elapsed() < FAILURE_RECENT;
-            facts.add(
+            let is_recent_failure = exit.code != 0 && exit.at.elapsed() < event_lifetime();
+            let remedy = if exit.is_out_of_memory {
+                "raise the container's memory limit"
+            } else {
+                READ_OUTPUT
+            };
+            facts.report(
                 Level::Warning.when(is_recent_failure),
                 "last exit",
                 &exit.describe(),
+                remedy,
             );
         }
     }
 
-    fn state(&self, pid: Option<Pid>, history: &History) -> (Level, String) {
+    fn describe_process(&self, pid: Option<Pid>, history: &History, facts: &mut Facts) {
         let Some(last_start) = history.last_start else {
-            return (Level::Warning, "not running yet".to_owned());
+            let remedy = if self.program.is_external() {
+                "check that the program runs in the sidecar's PID namespace, and name it with --process"
+            } else {
+                "read in `ctl logs` whether --wait-for or --restore delays it"
+            };
+            return facts.report(Level::Warning, "program", "not running yet", remedy);
         };
         let Some(pid) = pid else {
             let has_succeeded = history.last_exit.is_some_and(|exit| exit.code == 0);
-            return (
+            return facts.report(
                 Level::Trouble.when(!has_succeeded),
-                "not running".to_owned(),
+                "program",
+                "not running",
+                READ_OUTPUT,
             );
         };
         if self.program.is_paused() {
-            return (Level::Warning, format!("process {pid}, frozen by a pause"));
+            let state = if self.program.runs_for_hook() {
+                format!(
+                    "process {pid}, paused, but running and serving requests until a hook has finished"
+                )
+            } else {
+                format!("process {pid}, frozen by a pause")
+            };
+            return facts.report(
+                Level::Warning,
+                "program",
+                &state,
+                "`ctl resume` ends the pause",
+            );
         }
         let verb = if self.program.is_external() {
             "found"
@@ -139,7 +162,7 @@ impl ProgramStatus {
             "started"
         };
         let age = rough_duration(last_start.elapsed());
-        (Level::Ok, format!("process {pid}, {verb} {age} ago"))
+        facts.note("program", &format!("process {pid}, {verb} {age} ago"));
     }
 }
 

@@ -70,6 +70,10 @@ impl Work {
             // After a failed undrain, the program takes no work, and so is not ready.
             let status = Arc::clone(&status);
             let last_result = move || std::future::ready(lock(&status).last_result.clone());
+            handle.set_remedy(
+                "hooks",
+                "correct the hook, then run `ctl drain` and `ctl undrain`",
+            );
             handle.check(
                 "hooks",
                 Critical::Yes,
@@ -259,6 +263,11 @@ impl Drain for Work {
     }
 
     fn pause_effect(&self) -> Option<&'static str> {
+        if self.state.is_some() {
+            return Some(
+                "a pause freezes the program with SIGSTOP, but it runs and serves requests during a --save or --restore hook",
+            );
+        }
         Some(
             "a pause freezes the program with SIGSTOP, so it serves no requests until it is resumed",
         )

@@ -1,6 +1,7 @@
 //! Flags that only this image has.
 
 use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -17,9 +18,12 @@ type Checks = Vec<Probe>;
 /// Flags that only this image has.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
-    /// Run no program and open no ports; only wait for SIGTERM or SIGINT, like a pod's pause container
+    /// Run no program; only wait for SIGTERM or SIGINT, like a pod's pause container
     #[arg(long)]
     pub(crate) idle: bool,
+    /// With --idle: serve the pod's overview at this address, such as 0.0.0.0:9600, and log a link with a token
+    #[arg(long, value_name = "ADDR", value_parser = values::address)]
+    pub(crate) pod_page: Option<SocketAddr>,
     /// For `sidecar`: process name to attach to, such as nginx. Default: the main process of the pod's only application
     /// container
     #[arg(long, value_name = "NAME")]
@@ -83,6 +87,9 @@ pub(crate) struct Args {
     /// responds
     #[arg(long, value_name = "HOOK", value_parser = Hook::parse)]
     pub(crate) restore: Option<Hook>,
+    /// Run a --restore command once --startup has passed, not before the program starts
+    #[arg(long)]
+    pub(crate) restore_after_startup: bool,
     /// Timeout for each hook
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = values::positive_duration)]
     pub(crate) hook_timeout: Duration,
@@ -112,6 +119,11 @@ impl Args {
     /// Whether a hook saves the state of the program.
     pub(crate) fn saves(&self) -> bool {
         self.save.is_some() || self.save_after_exit.is_some()
+    }
+
+    /// Whether `--restore` runs before the program is started. A sidecar cannot keep this order.
+    pub(crate) fn restores_first(&self) -> bool {
+        matches!(self.restore, Some(Hook::Command(_))) && !self.restore_after_startup
     }
 
     /// How much of the last `time` of a stop the program gets. The rest is for `--save-after-exit`.

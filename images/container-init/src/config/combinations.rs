@@ -37,8 +37,9 @@ const ADJUST_INTERFACE: [&str; 7] = [
 ];
 
 /// Flags that have an effect with `--idle`.
-const USED_WHEN_IDLE: [&str; 5] = [
+const USED_WHEN_IDLE: [&str; 6] = [
     "idle",
+    "pod-page",
     "config",
     "log",
     "log-format",
@@ -62,7 +63,8 @@ const NEED_NAMED_PROGRAM: [&str; 3] = ["stop", "save", "restore"];
 /// Flags that add a periodic check.
 const WITH_CHECK: &[&str] = &["wait-for", "startup", "live", "ready", "drain", "undrain"];
 /// Flags that have an effect only together with one of the flags beside them.
-const ADJUST_OTHERS: [(&str, &[&str]); 7] = [
+const ADJUST_OTHERS: [(&str, &[&str]); 8] = [
+    ("pod-page", &["idle"]),
     ("replicate-max", &["replicate"]),
     ("replicate-api", &["replicate"]),
     ("replicate-secret-file", &["replicate"]),
@@ -117,6 +119,10 @@ pub(super) fn check(loaded: &Loaded<Args>, target: &Target) -> Result<(), Config
         let message = "this directory needs both --save (or --save-after-exit) and --restore; add the missing hook";
         return Err(error(loaded, "save-dir", message));
     }
+    if args.restore_after_startup && (args.restore.is_none() || args.startup.is_none()) {
+        let message = "this setting needs both --restore and --startup; add the missing one";
+        return Err(error(loaded, "restore-after-startup", message));
+    }
 
     let steps = args.stop.iter().flat_map(|steps| &steps.0);
     let waits: Duration = steps.filter_map(|step| step.wait).sum();
@@ -155,7 +161,7 @@ pub(crate) fn idle_warnings(loaded: &Loaded<Args>) -> Vec<String> {
     flags
         .filter(|flag| is_set(loaded, flag) && !USED_WHEN_IDLE.contains(flag))
         .map(|flag| {
-            format!("--{flag} has no effect with --idle, which runs no program and opens no port")
+            format!("--{flag} has no effect with --idle, which runs no program and has no admin interface")
         })
         .collect()
 }

@@ -1,5 +1,6 @@
 //! Reads the values of flags. An error describes what was expected.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use management::duration;
@@ -96,6 +97,12 @@ pub(super) fn positive_duration(text: &str) -> Result<Duration, String> {
         return Err("expected a duration from 10ms to 24h".to_owned());
     }
     Ok(duration)
+}
+
+/// Parses a listen address.
+pub(crate) fn address(text: &str) -> Result<SocketAddr, &'static str> {
+    text.parse()
+        .map_err(|_| "expected an IP address and a port, such as 0.0.0.0:9600")
 }
 
 #[cfg(test)]

@@ -23,6 +23,11 @@ impl Program {
         self.pause.lock().is_wanted
     }
 
+    /// Whether a hook lets the program run, even if it is paused.
+    pub(crate) fn runs_for_hook(&self) -> bool {
+        self.pause.lock().exceptions > 0
+    }
+
     /// Stops or continues all processes.
     pub(crate) fn set_paused(&self, is_paused: bool) {
         self.change_pause(|pause| pause.is_wanted = is_paused);

@@ -12,6 +12,8 @@ use crate::warn;
 
 /// How long processes that the program has left behind get to exit, if no stop sets a time.
 const LEFTOVER_TIME: Duration = Duration::from_secs(2);
+/// A signal that is older than this, and than `--grace`, is not taken for the cause of an exit.
+const SIGNAL_EFFECT_TIME: Duration = Duration::from_mins(5);
 /// Signals that terminate a program in the middle of its work.
 const CRASH_SIGNALS: [Signal; 7] = [
     Signal::KILL,
@@ -61,6 +63,7 @@ impl Supervisor {
         if let Some(observer) = &self.observer {
             observer.exited(exit_code);
         }
+        self.report_exit_after_signal(exit_code);
         self.set_pid(None);
         // After `bg`, the terminal belongs to the shell. The replaced tools never take it back.
         if let Some(terminal) = self.terminal.take()
@@ -86,6 +89,18 @@ impl Supervisor {
             self.phase = Phase::Finished(exit_code);
         } else {
             self.stop_leftovers(pid, exit_code);
+        }
+    }
+
+    /// An image's own `STOPSIGNAL` begins no stop unless `--stop` names it, so the program exits without its hooks.
+    fn report_exit_after_signal(&mut self, exit_code: u8) {
+        let effect_time = SIGNAL_EFFECT_TIME.max(self.config.grace.unwrap_or_default());
+        if let Some((signal, at)) = self.last_forwarded.take()
+            && at.elapsed() <= effect_time
+            && !self.is_stopping()
+            && let Some(observer) = &self.observer
+        {
+            observer.exited_after_signal(signal, self.config.mapped(exit_code) == 0);
         }
     }
 
