@@ -44,7 +44,8 @@ services:
   # The web server finds its sidecars on localhost. Each service stops before those in its `depends_on`.
   pod:
     extends: &pod {file: ../sidecars/pod.yml, service: pod}
-    ports: ["127.0.0.1::8000", "127.0.0.1::9102"]
+    environment: {CONTAINER_INIT_POD_PAGE: "0.0.0.0:9600"}
+    ports: ["127.0.0.1::8000", "127.0.0.1::9102", "127.0.0.1::9600"]
   web:
     <<: *program
     command: [python3, /app/web.py]

@@ -10,6 +10,7 @@ from urllib.parse import urlencode, urlsplit
 from urllib.request import urlopen
 
 import cache
+import pod_page
 from files import REPORT, UPLOADS, log_to, write_atomically
 from serving import Handler, serve
 
@@ -58,6 +59,8 @@ class Web(Handler):
         path = urlsplit(self.path).path
         if path == "/":
             self.send(200, PAGE.read_bytes(), "text/html; charset=utf-8")
+        elif path.startswith("/mgmt/"):
+            pod_page.relay(self)
         elif path == "/report" and REPORT.exists():
             self.send(200, REPORT.read_bytes())
         elif path == "/search":
@@ -71,6 +74,8 @@ class Web(Handler):
             self.send_json(404, {"error": "not found"})
 
     def do_POST(self) -> None:
+        if self.path == "/mgmt/v1/login":
+            return pod_page.relay(self)
         if self.path != "/documents":
             return self.send_json(404, {"error": "not found"})
         try:

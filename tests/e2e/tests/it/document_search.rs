@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use e2e::compose::Compose;
 use e2e::document_search::{DocumentSearch, SAMPLES, eventually};
 use e2e::metrics::value_of;
+use testing::http;
 
 #[test]
 fn an_upload_is_found_cached_counted_and_archived() -> Result<()> {
@@ -32,10 +33,30 @@ fn the_command_that_a_demo_prints_selects_the_same_project_and_images() -> Resul
     Ok(())
 }
 
+fn check_pod_page(compose: &Compose) -> Result<()> {
+    let log = compose.run(&["logs", "pod"])?;
+    let (_, rest) = log.rsplit_once("?token=").context("the log has no link")?;
+    let bearer = format!("Bearer {}", rest.lines().next().unwrap_or_default());
+    for port in [8000, 9600] {
+        let address = compose.address("pod", port)?;
+        ensure!(http::get(address, "/mgmt/v1/pod")?.status == 401);
+
+        let headers = [("Authorization", bearer.as_str())];
+        let overview = http::call(address, "GET", "/mgmt/v1/pod", &headers, "")?.json();
+        let count = overview["processes"].as_array().map(Vec::len);
+        ensure!(overview["level"] == "ok" && count == Some(5), "{overview}");
+    }
+    Ok(())
+}
+
 fn use_once(application: &DocumentSearch) -> Result<()> {
     let page = eventually("the page", || application.page("/?q=lease"))?;
     ensure!(page.contains("<h1>Document search</h1>"), "{page}");
     application.wait_for_samples()?;
+    ensure!(page.contains(r#"href="/mgmt/v1/ui/""#), "{page}");
+    eventually("five healthy processes on the pod's page", || {
+        check_pod_page(&application.compose)
+    })?;
 
     let id = eventually("an upload", || {
         application.upload("Raft", "A quorum is a majority.")
