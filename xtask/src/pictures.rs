@@ -1,64 +1,94 @@
 //! `pictures`: takes the screenshots of the manual.
 //!
-//! Each image has a scene in `pictures/`: a shell script that starts the binary and gives it work. The script gets two
-//! free ports as `$PORT` and `$OTHER_PORT`, and the address of the web UI as `$PAGE`.
+//! Each image has a scene in `pictures/`: a shell script that starts the binary and gives it work. The scene and the
+//! browser run in namespaces that `pictures/stage.sh` prepares, so a page shows ordinary names, ports and paths.
 
-use std::fs;
+use std::net::SocketAddr;
 use std::time::Duration;
+use std::{env, fs};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::json;
 use testing::chromium::Browser;
-use testing::{Child, child, free_address, free_port, http, wait};
+use testing::{Child, child, http, wait};
 
-use crate::process::{Selection, chosen_images};
+use crate::process::{Selection, chosen_images, command};
 use crate::{dist, setup};
 
-/// The charts of a web UI start empty, and need this long to show something.
-const CHARTS_FILLED_AFTER: Duration = Duration::from_secs(40);
+/// The variable that `stage.sh` sets.
+const ON_STAGE: &str = "PICTURES_ON_STAGE";
+/// The port of the web UI. A scene gets the whole address as `$PAGE`.
+const PAGE_PORT: u16 = 9000;
+/// How long a scene runs before its screenshot is taken.
+const SCENE_DURATION: Duration = Duration::from_secs(30);
+const WIDTH: u32 = 1100;
+/// Space below the last element of a picture, in pixels.
+const MARGIN: u32 = 14;
 
 /// Rewrites `docs/pictures/IMAGE.png` for the chosen images.
 pub(crate) fn run(selection: &Selection) -> Result<()> {
     let images = chosen_images(&selection.images)?;
+    if env::var_os(ON_STAGE).is_some() {
+        return images.iter().try_for_each(|image| take_screenshot(image));
+    }
+
     setup::for_tests()?;
     dist::build(&images, dist::TEST)?;
-    images.iter().try_for_each(|image| take_screenshot(image))
+    images.iter().try_for_each(|image| run_on_stage(image))
+}
+
+/// Runs this task again for one image, in new namespaces.
+fn run_on_stage(image: &str) -> Result<()> {
+    let status = command("bash", &["xtask/src/pictures/stage.sh"])
+        .arg(e2e::root().join("dist"))
+        .arg(env::current_exe().context("cannot find the binary of xtask")?)
+        .args(["pictures", "--image", image])
+        .status()
+        .context("cannot start bash for the scene")?;
+    ensure!(status.success(), "the scene of {image} failed: {status}");
+    Ok(())
+}
+
+/// The path of the page to show, and the selector of the element with which the picture ends.
+fn view_of(image: &str) -> (&'static str, &'static str) {
+    match image {
+        "scatter-gather" => ("/mgmt/v1/page", "#routes + .note"),
+        "workqueue-worker" => ("/", "#failures-section"),
+        _ => ("/", ".overview"),
+    }
 }
 
 fn take_screenshot(image: &str) -> Result<()> {
     let root = e2e::root();
     let dir = tempfile::tempdir().context("cannot create a temporary directory for the scene")?;
-    let scene = root.join(format!("xtask/src/pictures/{image}.sh"));
-    let page = free_address();
+    let page = SocketAddr::from(([127, 0, 0, 1], PAGE_PORT));
     let prefix = image.replace('-', "_").to_uppercase();
-    let path = std::env::var_os("PATH").unwrap_or_default();
 
-    // With a namespace of its own, the page does not show the name of this machine.
-    let name_host = "hostname shop-0 && exec bash -e \"$0\"";
-    let mut command = child::command("unshare", &["-r", "--uts", "sh", "-c", name_host]);
-    command
-        .arg(scene)
+    let mut scene = child::command("bash", &["-e"]);
+    scene
+        .arg(root.join(format!("xtask/src/pictures/{image}.sh")))
         .current_dir(dir.path())
-        .env(
-            "PATH",
-            format!("{}:{}", root.join("dist").display(), path.display()),
-        )
+        .env("PATH", env::var_os("PATH").unwrap_or_default())
         .env("PAGE", page.to_string())
-        .env("PORT", free_port().to_string())
-        .env("OTHER_PORT", free_port().to_string())
-        .env(format!("{prefix}_PROBE_ADDR"), free_address().to_string())
         .env(format!("{prefix}_ADMIN_ADDR"), page.to_string());
-    let _scene = Child::start(command);
+    let _scene = Child::start(scene);
     wait::until("the web UI responds", || http::get(page, "/").is_ok());
 
-    let mut browser = Browser::open(&format!("http://{page}/"))
+    let (path, last_element) = view_of(image);
+    let mut browser = Browser::open(&format!("http://{page}{path}"))
         .context("chromium is not installed; run `cargo xtask setup`")?;
     browser.prefer("light");
-    browser.resize(1100, 620);
-    #[expect(clippy::disallowed_methods, reason = "the charts show this time")]
-    std::thread::sleep(CHARTS_FILLED_AFTER);
-    let screenshot = browser.command("Page.captureScreenshot", json!({}));
+    browser.command("Emulation.setScrollbarsHidden", json!({"hidden": true}));
+    browser.resize(WIDTH, 1600);
+    #[expect(clippy::disallowed_methods, reason = "the page shows this time")]
+    std::thread::sleep(SCENE_DURATION);
+
+    let height = browser.run(&format!(
+        "document.querySelector('{last_element}').getBoundingClientRect().bottom + {MARGIN}"
+    ));
+    let clip = json!({"x": 0, "y": 0, "width": WIDTH, "height": height, "scale": 1});
+    let screenshot = browser.command("Page.captureScreenshot", json!({"clip": clip}));
     let png = BASE64_STANDARD
         .decode(screenshot["data"].as_str().unwrap_or_default())
         .context("the screenshot from Chromium is not valid base64")?;

@@ -1,5 +1,11 @@
-# A web server with a health check and a client.
-container-init --ready "http://127.0.0.1:$PORT/" -- python3 -m http.server "$PORT" --bind 127.0.0.1 &
-while sleep 0.2; do
-    curl -s "127.0.0.1:$PORT/?[0-$((RANDOM % 20))]" > /dev/null || true
-done
+# A web server with health checks is killed once, and container-init restarts it.
+cat > shop.py <<END
+import http.server, os, pathlib
+pathlib.Path("pid").write_text(str(os.getpid()))
+http.server.HTTPServer(("", 8000), http.server.SimpleHTTPRequestHandler).serve_forever()
+END
+touch health
+container-init --restart on-failure --live tcp://localhost:8000 --ready http://localhost:8000/health -- python3 shop.py &
+sleep 8
+kill -KILL "$(cat pid)"
+wait
