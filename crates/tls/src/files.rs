@@ -190,6 +190,9 @@ impl Pem {
             Err(error) if error.kind() == ErrorKind::InvalidData && path.is_file() => {
                 fs::read(path)
             }
+            Err(error) if error.kind() == ErrorKind::InvalidData => Err(std::io::Error::other(
+                format!("{error}; save the PEM text in a file, and name that file"),
+            )),
             text => text.map(String::into_bytes),
         };
         let bytes = bytes.map_err(|error| FileError {
@@ -207,7 +210,9 @@ impl Pem {
         let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&self.bytes).collect();
         match found {
             Ok(certificates) if !certificates.is_empty() => Ok(certificates),
-            Ok(_) => Err(self.error("has no certificate in PEM format")),
+            Ok(_) => Err(self.error(
+                "has no certificate in PEM format; name a file that has one, or remove the setting",
+            )),
             Err(_) => Err(self.error("has a damaged or incomplete certificate")),
         }
     }

@@ -25,6 +25,10 @@ pub(super) fn tcp(
             );
             bind_address(SocketAddr::new(addr.ip(), 0))
         }
+        Err(error) if error.kind() == ErrorKind::AddrInUse => {
+            let message = format!("{error}; give each process its own port with --{flag}");
+            Err(std::io::Error::new(error.kind(), message))
+        }
         result => result,
     };
     socket.map_err(|source| StartError::Bind {

@@ -222,6 +222,8 @@ fn a_port_in_use_fails_before_anything_runs() {
     let error = builder(&shared).start().err().unwrap();
     let start = format!("--probe-addr: cannot listen on {}", shared.probe_addr);
     assert!(error.to_string().starts_with(&start), "{error}");
+    let cause = std::error::Error::source(&error).unwrap().to_string();
+    assert!(cause.ends_with("its own port with --probe-addr"), "{cause}");
 }
 
 #[test]
