@@ -159,7 +159,12 @@ impl Exchanges {
         if self.open.load(Ordering::Relaxed) <= self.waiting.load(Ordering::Relaxed) {
             return false;
         }
-        lock(&self.blocked_since).is_none_or(|since| since.elapsed() < STALL_TIME)
+        self.stalled_for() < STALL_TIME
+    }
+
+    /// How long the socket has taken no bytes of a response.
+    pub(crate) fn stalled_for(&self) -> Duration {
+        lock(&self.blocked_since).map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Counts a request whose head has been read.

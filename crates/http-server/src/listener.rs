@@ -441,8 +441,14 @@ impl Slot {
         self.0.busy.load(Ordering::Relaxed) == 0 && !self.0.exchanges.is_responding()
     }
 
-    /// Ends the connection.
-    pub(crate) fn evict(&self) {
+    /// How long the client's socket has taken no bytes of a response. Zero if no write is waiting.
+    #[must_use]
+    pub fn stalled_for(&self) -> Duration {
+        self.0.exchanges.stalled_for()
+    }
+
+    /// Ends the connection, even in the middle of a response.
+    pub fn evict(&self) {
         self.0.evicted.notify_one();
     }
 }

@@ -31,6 +31,9 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a TLS handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HEADER_BYTES_MAX: usize = 16 * 1024;
+/// Limit for the unsent bytes in a socket. With the kernel's megabytes, a write would wait for so long that a client
+/// that reads slowly would look stalled.
+const UNSENT_BYTES_MAX: u32 = 256 * 1024;
 /// Extra time to finish the current response when a connection has reached its maximum age.
 const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -60,6 +63,7 @@ impl Listener {
                 // `TCP_NODELAY` sends the last, short packet of a response at once. The connection also works without
                 // it.
                 let _ = stream.set_nodelay(true);
+                let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
                 let Some(tls) = tls else {
                     return serve_connection(stream, slot, router, life_max).await;
                 };
