@@ -10,7 +10,7 @@ services:
       SCATTER_GATHER_WATCH_INTERVAL: 2s
       SCATTER_GATHER_CONFIG: /etc/scatter-gather/routes.yml
     restart: unless-stopped
-    # Longer than the process's own grace period of 25 seconds.
+    # Longer than the process's own grace period (--grace).
     stop_grace_period: 30s
     healthcheck:
       test: ["CMD", "/scatter-gather", "healthcheck"]

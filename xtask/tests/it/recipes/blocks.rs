@@ -52,7 +52,26 @@ fn the_manual_lists_every_fragment() {
     let page = read("docs/fragments.md");
     for path in files().iter().filter(|path| path.ends_with(".yml")) {
         if let Some(name) = path.strip_prefix("compose/sidecars/") {
-            assert!(page.contains(name), "{name}");
+            assert!(
+                page.contains(name.trim_start_matches("no-volume/")),
+                "{name}"
+            );
+        }
+    }
+}
+
+#[test]
+fn each_fragment_with_a_volume_has_an_equal_one_without() {
+    for image in images() {
+        let mut service = services_in(&format!("compose/sidecars/{image}.yml"))[&image].clone();
+        if service
+            .as_object_mut()
+            .expect("a map")
+            .remove("volumes")
+            .is_some()
+        {
+            let copy = services_in(&format!("compose/sidecars/no-volume/{image}.yml"));
+            assert_eq!(copy[&image], service, "{image}");
         }
     }
 }
@@ -71,7 +90,7 @@ fn compose_files() -> Vec<(String, Value)> {
     for page in pages {
         for block in blocks(&page) {
             if block.lines().any(|line| line == "services:") {
-                let block = block.replace("!reset ", "").replace("!override ", "");
+                let block = block.replace("!reset ", "");
                 found.push((page.clone(), serde_saphyr::from_str(&block).expect(&page)));
             }
         }

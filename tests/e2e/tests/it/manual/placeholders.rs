@@ -23,7 +23,7 @@ RUN printf '#!/bin/sh\nexec python3 -m gunicorn "$@"\n' > /usr/bin/gunicorn && c
 ENTRYPOINT ["/entrypoint.sh"]
 CMD ["gunicorn", "--bind", ":8000", "shop"]"#;
 const SEARCH_SERVER: &str = r#"
-RUN echo '{"hits":[{"score":5}]}' > /search
+RUN echo '{"hits":[{"score":5}]}' > /search.json
 CMD ["python3", "-m", "http.server"]"#;
 /// The stand-in has no command.
 const REDIS: &str = r#"CMD ["redis-server", "--protected-mode", "no"]"#;

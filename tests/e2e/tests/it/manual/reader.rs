@@ -26,6 +26,9 @@ const PORTS: [u16; 11] = [
 const OUTPUT_WITHIN: Duration = Duration::from_secs(90);
 const REPEAT_EVERY: Duration = Duration::from_secs(1);
 const PODMAN_COMPOSE: &str = "podman-compose==1.6.0";
+/// Podman's default limits exceed those of many build machines.
+const PODMAN_SETTINGS: &str =
+    "[containers]\ndefault_ulimits = ['nofile=4096:4096', 'nproc=4096:4096']\n";
 const REMOVE_ALL: &str = "
 for id in $(docker ps -aq --filter name=demo); do docker rm -fv $id || true; done
 docker volume ls -q --filter name=demo | xargs -r docker volume rm
@@ -85,9 +88,12 @@ impl Reader {
             images.join(" ")
         ))?;
 
+        let settings = self.home.path().join("containers.conf");
+        fs::write(&settings, PODMAN_SETTINGS)?;
         let programs = python::install(PODMAN_COMPOSE).map_err(Error::msg)?;
         let script = format!(
-            "#!/bin/sh\n[ \"$1\" = compose ] || exec podman \"$@\"\nshift\nexec {}/podman-compose \"$@\"\n",
+            "#!/bin/sh\nexport CONTAINERS_CONF={}\n[ \"$1\" = compose ] || exec podman \"$@\"\nshift\nexec {}/podman-compose \"$@\"\n",
+            settings.display(),
             programs.display()
         );
         let docker = self.home.path().join("docker");
