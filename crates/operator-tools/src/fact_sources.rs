@@ -10,6 +10,9 @@ use crate::facts::{Facts, Level};
 /// How long the status waits for the facts.
 const GATHERED_WITHIN: Duration = Duration::from_secs(3);
 
+pub(crate) const FIND_THE_HANG: &str =
+    "`ctl threads` shows where the process hangs; restart it if that does not end";
+
 type Source = Arc<dyn Fn(&mut Facts) + Send + Sync>;
 
 /// The functions with which the parts of an image add their facts to the status.
@@ -37,12 +40,7 @@ impl FactSources {
         }
         let mut facts = Facts::default();
         let cause = "not known, because the process hangs or is overloaded";
-        facts.report(
-            Level::Warning,
-            "service",
-            cause,
-            crate::verdict::FIND_THE_HANG,
-        );
+        facts.report(Level::Warning, "service", cause, FIND_THE_HANG);
         facts
     }
 

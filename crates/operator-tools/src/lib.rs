@@ -13,6 +13,7 @@ mod exposition;
 mod fact_sources;
 mod image_calls;
 pub mod inspect;
+mod last_verdict;
 mod log_readers;
 mod metrics_endpoint;
 mod network_endpoint;

@@ -11,12 +11,12 @@ use crate::config_endpoint::ConfigEndpoint;
 use crate::fact_sources::FactSources;
 use crate::image_calls::ImageCalls;
 use crate::inspect::Inspector;
+use crate::last_verdict::LastVerdict;
 use crate::log_readers::LogReaders;
 use crate::metrics_endpoint::MetricsEndpoint;
 use crate::network_endpoint::NetworkEndpoint;
 use crate::process_info::ProcessInfo;
 use crate::replicate::Replicator;
-use crate::verdict::Verdict;
 use crate::wrapped::WrappedProgram;
 
 /// The state of the routers: one reference to each part.
@@ -43,7 +43,7 @@ pub struct ApiParts {
     pub store: Arc<StateStore>,
     /// Runs the work that continues when its client disconnects.
     pub tasks: TaskTracker,
-    pub verdict: Arc<Verdict>,
+    pub verdict: Arc<LastVerdict>,
     pub wrapped: Arc<WrappedProgram>,
 }
 

@@ -2,15 +2,12 @@
 //!
 //! The probes do not use it, because a sidecar in trouble must not take its application out of service.
 
-use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use lifecycle::{State, moment};
-use telemetry::lock;
-use telemetry::metrics::Families;
 use tokio::time::Instant;
 
+use crate::fact_sources::FIND_THE_HANG;
 use crate::facts::{Facts, Level};
 use crate::parts::ApiParts;
 
@@ -19,59 +16,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// A process that takes longer to start is probably waiting for another service.
 const USUAL_START_MAX: Duration = Duration::from_secs(15);
 
-pub(crate) const FIND_THE_HANG: &str =
-    "`ctl threads` shows where the process hangs; restart it if that does not end";
 const READ_THE_LOG: &str =
     "read `ctl logs`, and look up the message on the image's troubleshooting page";
-
-/// The last level, and the remedies for failing health checks.
-#[derive(Default)]
-pub struct Verdict {
-    level: Mutex<Level>,
-    remedies: Mutex<BTreeMap<String, String>>,
-}
-
-impl Verdict {
-    /// Sets what an operator can do when a health check fails.
-    pub fn set_remedy(&self, check: &str, remedy: &str) {
-        lock(&self.remedies).insert(check.to_owned(), remedy.to_owned());
-    }
-
-    pub(crate) fn add_metric(&self, all: &mut Families) {
-        let value: u64 = match *lock(&self.level) {
-            Level::Ok => 0,
-            Level::Warning => 1,
-            Level::Trouble => 2,
-        };
-        all.gauge(
-            "mgmt_service_level",
-            "Level of the service's status: 0 ok, 1 warning, 2 trouble",
-            value,
-        );
-    }
-
-    /// Stores the level, and logs a change with the most urgent finding.
-    fn record(&self, facts: &Facts) {
-        let previous = std::mem::replace(&mut *lock(&self.level), facts.level);
-        if previous == facts.level {
-            return;
-        }
-        let status = facts.level.as_str();
-        match facts.findings.first() {
-            Some(finding) => tracing::warn!(
-                target: "management::status",
-                status,
-                finding = finding.name,
-                cause = finding.cause,
-                remedy = finding.remedy,
-                "the service's status has changed"
-            ),
-            None => {
-                tracing::info!(target: "management::status", status, "the service's status has changed")
-            }
-        }
-    }
-}
 
 /// Keeps the metric and the log current. `start` is the time from which the other periodic tasks count.
 pub async fn watch(parts: ApiParts, start: Instant) {
@@ -115,7 +61,6 @@ fn add_reload(parts: &ApiParts, facts: &mut Facts) {
 fn add_checks(parts: &ApiParts, facts: &mut Facts) {
     let (_, readiness) = parts.health.readiness_report();
     let is_starting = parts.lifecycle.state() == State::Starting;
-    let remedies = lock(&parts.verdict.remedies);
     for (name, check) in &readiness.checks {
         let Some(cause) = &check.error else { continue };
         let may_be_early = is_starting && parts.lifecycle.now() < USUAL_START_MAX;
@@ -132,7 +77,8 @@ fn add_checks(parts: &ApiParts, facts: &mut Facts) {
             continue;
         }
 
-        let remedy = match remedies.get(name) {
+        let own_remedy = parts.verdict.remedy(name);
+        let remedy = match own_remedy.as_deref() {
             Some(remedy) => remedy,
             None if name == lifecycle::CONFIGURATION_CHECK => {
                 "restart the process, or undo the change"
