@@ -209,6 +209,18 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
     handle.set_network(tailer.store.counters());
     let described_tailer = Arc::clone(tailer);
     handle.add_facts(move |facts| status::describe(&described_tailer, facts));
+    if status::has_anonymous_store(tailer) {
+        handle.add_facts(status::report_anonymous_store);
+    }
+    handle.set_remedy(
+        "saving",
+        "check the store, and the permissions of the log files",
+    );
+    handle.set_remedy("store", status::REPAIR_STORE);
+    handle.set_remedy(
+        "journal",
+        "check the free space and permissions of the directory in `state`",
+    );
 
     let second = Duration::from_secs(1);
     let check_tailer = Arc::clone(tailer);
@@ -233,11 +245,11 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
 /// The time of pauses does not count.
 fn keeps_up(snapshot: &Snapshot, tailer: &Tailer) -> Result<(), String> {
     if let Some((path, reason)) = snapshot.unread.first_key_value() {
-        let more = snapshot.unread.len() - 1;
-        return Err(format!(
-            "cannot read {}: {reason} ({more} more files or directories cannot be read)",
-            path.display()
-        ));
+        let first = format!("cannot read {}: {reason}", path.display());
+        return Err(match snapshot.unread.len() {
+            1 => first,
+            count => format!("{first}; {count} files or directories are unreadable in total"),
+        });
     }
 
     let overdue = Duration::from_millis(snapshot.overdue_without_pauses_ms);

@@ -26,6 +26,7 @@ const SIGNS: [char; 8] = ['*', '?', '[', ']', '{', '}', ',', '\\'];
 /// A pattern of paths.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern {
+    text: String,
     /// The directory that contains all matching files.
     base: PathBuf,
     parts: Vec<Part>,
@@ -99,10 +100,16 @@ impl Pattern {
         }
 
         Ok(Self {
+            text: text.to_owned(),
             base,
             parts,
             exclude: Exclude::default(),
         })
+    }
+
+    /// The pattern as it was configured.
+    pub(crate) fn as_str(&self) -> &str {
+        &self.text
     }
 
     /// The same pattern without some of the files that it matches.

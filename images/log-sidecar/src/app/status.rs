@@ -1,24 +1,52 @@
 //! Describes the store and the lag of the uploads, for `ctl status` and the web UI.
 
+use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use management::facts::{Facts, Level, Table, rough_duration, rough_size};
+use management::facts::{Facts, Level, Table, event_lifetime, rough_duration, rough_size};
+use management::lock;
 use tailing::tail::Incident;
 
 use super::Tailer;
+use crate::disk::mounts::is_anonymous_volume;
 use crate::stats::Snapshot;
 
 /// An upload takes time, so a smaller lag is no reason for a warning.
 const LAG_USUAL_MAX: Duration = Duration::from_secs(10);
+/// No file may match for this long between the renaming of a log and the creation of the next one.
+const ROTATION_MAX: Duration = Duration::from_secs(3);
+
+pub(super) const REPAIR_STORE: &str = "check the store's address, credentials and free space, and keep the log files until they are saved";
+const KEEP_FILES_LONGER: &str = "keep rotated files longer, and let `path` match their names";
+
+/// Whether the store is a directory that the next container will not have. Mounts do not change while a container runs.
+pub(super) fn has_anonymous_store(tailer: &Tailer) -> bool {
+    let url = tailer.config.store.url();
+    url.strip_prefix("file://")
+        .is_some_and(|dir| is_anonymous_volume(Path::new(dir)))
+}
+
+/// Adds the warning for [`has_anonymous_store`].
+pub(super) fn report_anonymous_store(facts: &mut Facts) {
+    let cause =
+        "the archive is on an anonymous volume, so it is lost when the container is removed";
+    let remedy = "mount a named volume or a host directory at the store's path";
+    facts.report(Level::Warning, "volume", cause, remedy);
+}
 
 /// Adds the facts from the last snapshot, so that neither the files nor the store are waited for.
 pub(super) fn describe(tailer: &Tailer, facts: &mut Facts) {
     let snapshot = tailer.snapshot.lock().clone();
     let store = tailer.config.store.url();
     match snapshot.store_failure() {
-        Some(reason) => facts.add(Level::Trouble, "store", &format!("{store} fails: {reason}")),
-        None => facts.add(Level::Ok, "store", &store),
+        Some(reason) => facts.report(
+            Level::Trouble,
+            "store",
+            &format!("{store} fails: {reason}"),
+            REPAIR_STORE,
+        ),
+        None => facts.note("store", &store),
     }
 
     let saved = match tailer.counters.objects.load(Relaxed) {
@@ -28,9 +56,10 @@ pub(super) fn describe(tailer: &Tailer, facts: &mut Facts) {
             format!("{size} since the start; objects: {objects}")
         }
     };
-    facts.add(Level::Ok, "saved", &saved);
+    facts.note("saved", &saved);
     add_lag(&snapshot, tailer.config.spare.max_lag, facts);
-    add_files(&snapshot, facts);
+    add_losses(&snapshot, facts);
+    add_files(&snapshot, &lock(&tailer.patterns), facts);
 }
 
 fn add_lag(snapshot: &Snapshot, max_lag: Duration, facts: &mut Facts) {
@@ -48,34 +77,64 @@ fn add_lag(snapshot: &Snapshot, max_lag: Duration, facts: &mut Facts) {
             format!("{unsaved} not saved yet, overdue by {time}")
         }
     };
-    facts.add(level, "lag", &lag);
+    let remedy = "check the store, or raise `spare.rate`, `spare.uploads` or the CPU limit";
+    facts.report(level, "lag", &lag, remedy);
+}
 
-    let lost_bytes: u64 = snapshot.lost.iter().map(|(_, bytes)| bytes).sum();
+/// Adds the totals since the start, which are findings only while they have grown recently.
+fn add_losses(snapshot: &Snapshot, facts: &mut Facts) {
+    let level = |at: Option<Instant>| {
+        Level::Trouble.when(at.is_some_and(|at| at.elapsed() < event_lifetime()))
+    };
+    let lost_bytes = snapshot.lost_bytes();
     if lost_bytes > 0 {
         let lost = format!(
             "{} since the start; the log says why",
             rough_size(lost_bytes)
         );
-        facts.add(Level::Trouble, "lost", &lost);
+        facts.report(level(snapshot.lost_at), "lost", &lost, KEEP_FILES_LONGER);
     }
     let missed = snapshot.count(Incident::Missed);
     if missed > 0 {
         let text = format!("{missed} files were removed before they could be opened");
-        facts.add(Level::Trouble, "missed", &text);
+        facts.report(
+            level(snapshot.missed_at),
+            "missed",
+            &text,
+            KEEP_FILES_LONGER,
+        );
     }
 }
 
-fn add_files(snapshot: &Snapshot, facts: &mut Facts) {
-    match snapshot.lag.files {
-        0 if snapshot.has_searched => facts.add(Level::Warning, "files", "no log file is watched"),
-        files => facts.add(Level::Ok, "files", &format!("{files} watched")),
+fn add_files(snapshot: &Snapshot, patterns: &str, facts: &mut Facts) {
+    let files = snapshot.lag.files;
+    let is_unmatched = snapshot
+        .unmatched_since
+        .is_some_and(|since| since.elapsed() > ROTATION_MAX);
+    if (files == 0 || is_unmatched) && snapshot.has_searched && snapshot.unread.is_empty() {
+        let cause = format!("no log file matches {patterns}");
+        let remedy =
+            "mount the application's log volume in this container, or correct `path` and `exclude`";
+        facts.report(Level::Warning, "files", &cause, remedy);
+    } else {
+        facts.note("files", &format!("{files} watched"));
     }
     if snapshot.lag.waiting_files > 0 {
         let text = format!(
             "{} files wait for a file descriptor",
             snapshot.lag.waiting_files
         );
-        facts.add(Level::Warning, "waiting", &text);
+        facts.report(
+            Level::Warning,
+            "waiting",
+            &text,
+            "raise the limit of open files (`ulimit -n`)",
+        );
+    }
+    if let Some((path, reason)) = snapshot.unread.first_key_value() {
+        let cause = format!("cannot read {}: {reason}", path.display());
+        let remedy = "make it readable for the user of this process, or exclude it";
+        facts.report(Level::Trouble, "saving", &cause, remedy);
     }
 
     let mut unread = Table::new("Files that cannot be read", &["Path", "Reason"], &[]);
@@ -88,6 +147,22 @@ fn add_files(snapshot: &Snapshot, facts: &mut Facts) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_loss_is_trouble_until_it_is_old() {
+        let mut snapshot = Snapshot::default();
+        snapshot.set_losses(vec![("truncated", 7)], &[(Incident::Missed, 1)].into());
+        let mut facts = Facts::default();
+        add_losses(&snapshot, &mut facts);
+        assert_eq!((facts.level, facts.findings.len()), (Level::Trouble, 2));
+
+        snapshot.lost_at = Instant::now().checked_sub(event_lifetime());
+        snapshot.missed_at = snapshot.lost_at;
+        snapshot.set_losses(vec![("truncated", 7)], &[(Incident::Missed, 1)].into());
+        let mut facts = Facts::default();
+        add_losses(&snapshot, &mut facts);
+        assert_eq!((facts.level, facts.facts.len()), (Level::Ok, 2));
+    }
 
     #[test]
     fn a_lag_is_a_warning_first_and_trouble_beyond_max_lag() {

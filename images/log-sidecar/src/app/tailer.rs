@@ -36,6 +36,8 @@ pub(crate) struct Tailer {
     pub(super) changed: Condvar,
     /// A copy of the state for metrics and health checks, which cannot wait for `tail`.
     pub(crate) snapshot: NamedMutex<Snapshot>,
+    /// The paths of the logs since the last reload, for the status.
+    pub(super) patterns: Mutex<String>,
     /// Why uploads have failed since the last successful one.
     pub(super) upload_failures: Mutex<LoggedReasons>,
     pub(crate) counters: Counters,
@@ -50,6 +52,11 @@ pub(crate) struct Tailer {
     is_exiting: AtomicBool,
     /// Number of the current group of upload threads. See [`Tailer::adjust_priority`].
     pub(super) upload_group: AtomicU64,
+}
+
+fn list_patterns(config: &Config) -> String {
+    let patterns: Vec<&str> = config.logs.iter().map(|logs| logs.path.as_str()).collect();
+    patterns.join(", ")
 }
 
 // === impl Tailer ===
@@ -72,6 +79,7 @@ impl Tailer {
         );
         Ok(Self {
             rate_limiter: RateLimiter::new(config.spare.rate),
+            patterns: Mutex::new(list_patterns(&config)),
             config,
             store,
             journal,
@@ -150,8 +158,12 @@ impl Tailer {
         let mut snapshot = self.snapshot.lock();
         snapshot.lag = lag;
         snapshot.overdue_without_pauses_ms = snapshot.pauses.subtract_from(lag.overdue_ms, now.ms);
-        snapshot.lost = lost.into();
-        snapshot.incidents.clone_from(tail.incidents());
+        snapshot.set_losses(lost.into(), tail.incidents());
+        if tail.disk().has_matches() {
+            snapshot.unmatched_since = None;
+        } else {
+            snapshot.unmatched_since.get_or_insert_with(Instant::now);
+        }
         snapshot.has_searched = true;
     }
 
@@ -176,6 +188,7 @@ impl Tailer {
             .map(|(name, _)| name.to_owned())
             .collect();
 
+        *management::lock(&self.patterns) = list_patterns(&new);
         let report = json!({"logs": new.logs.len()});
         let mut policy = Policy {
             raw: old.policy.raw,

@@ -120,6 +120,11 @@ impl Local {
         }
     }
 
+    /// Whether any file has matched a pattern in the last scan.
+    pub(crate) fn has_matches(&self) -> bool {
+        self.found_count.load(Ordering::Relaxed) > 0
+    }
+
     /// Reads the kernel's events about writers. The kernel drops events if they are not read every few seconds.
     pub(crate) fn read_events(&self) {
         if let Some(watch) = &self.writer_watch {

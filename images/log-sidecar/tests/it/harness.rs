@@ -240,7 +240,7 @@ impl Rig {
         self.command(args).output().unwrap()
     }
 
-    fn command(&self, args: &[&str]) -> Command {
+    pub(crate) fn command(&self, args: &[&str]) -> Command {
         let config = self.config().display().to_string();
         let mut command = child::command(PROGRAM, &[args, &["--config", &config]].concat());
         command

@@ -32,3 +32,4 @@ mod reports;
 mod rollers;
 mod rotation;
 mod stores;
+mod verdict;
