@@ -180,12 +180,19 @@ fn connect_management(handle: &Handle, workers: &Arc<Workers>) {
     handle.set_charts(&metrics::CHARTS);
     handle.set_trouble_charts(&metrics::TROUBLE_CHARTS);
     let source = Arc::clone(workers);
-    handle.add_facts(move |facts| status::describe(&source.pools(), facts));
+    handle.add_facts(move |facts| {
+        let now = Duration::from_millis(source.now_ms());
+        status::describe(&source.pools(), now, facts);
+    });
     handle.set_network(Arc::<Workers>::clone(workers));
     handle.without_saved_state(NO_SAVED_STATE);
 
     let source = Arc::clone(workers);
     let second = Duration::from_secs(1);
+    handle.set_remedy(
+        "servers",
+        "check the server, and its address and password in the pool",
+    );
     handle.check("servers", Critical::No, second, second, move || {
         std::future::ready(check_servers(&source))
     });

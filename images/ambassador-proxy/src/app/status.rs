@@ -1,15 +1,18 @@
 //! Describes the pools and the health of their servers, for `ctl status` and the web UI.
 
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
-use management::facts::{Facts, Level, Table};
+use management::facts::{Facts, Level, Table, event_lifetime};
 use routing::ejection::Server;
 
 use crate::server_link::ServerLink;
 use crate::workers::ServedPool;
 
-/// Adds the facts of these pools. Only counters are read, so no worker is interrupted.
-pub(super) fn describe(pools: &[ServedPool], facts: &mut Facts) {
+/// Adds the facts of these pools. Only counters are read, so no worker is interrupted. `now` is the time on
+/// the clock of the process.
+pub(super) fn describe(pools: &[ServedPool], now: Duration, facts: &mut Facts) {
+    let recent_since = now.saturating_sub(event_lifetime());
     let mut servers = Table::new(
         "Servers",
         &["Server", "State", "Pool", "Address"],
@@ -17,33 +20,75 @@ pub(super) fn describe(pools: &[ServedPool], facts: &mut Facts) {
     );
     let mut clients = 0;
     for pool in pools {
-        add_servers(pool, &mut servers);
+        add_servers(pool, recent_since, &mut servers);
         clients += u64::from(pool.health.clients.load(Relaxed));
     }
 
     let all = servers.rows.len();
     match servers.count(Level::Trouble) {
-        0 => facts.add(Level::Ok, "servers", &all.to_string()),
+        0 => facts.note("servers", &all.to_string()),
         failing => {
             let text = format!("{failing} of {all} failing");
-            facts.add(Level::Trouble, "servers", &text);
+            facts.report(
+                Level::Trouble,
+                "servers",
+                &text,
+                &remedy_for_first(&servers, Level::Trouble),
+            );
         }
     }
+    let suspects = servers.count(Level::Warning);
+    if suspects > 0 {
+        let text = format!("{suspects} of {all} failed once since their last reply");
+        facts.report(
+            Level::Warning,
+            "unsteady servers",
+            &text,
+            &remedy_for_first(&servers, Level::Warning),
+        );
+    }
     let names: Vec<String> = pools.iter().map(describe_pool).collect();
-    facts.add(Level::Ok, "pools", &names.join(", "));
+    facts.note("pools", &names.join(", "));
     for pool in pools {
         let name = &pool.conf.name;
         if let Some(error) = pool.source.discovery_error() {
             let text = format!("the primaries of pool {name} cannot be found: {error}");
-            facts.add(Level::Trouble, "discovery", &text);
+            let remedy =
+                "check the addresses and passwords of the pool's Sentinels or cluster nodes";
+            facts.report(Level::Trouble, "discovery", &text, remedy);
         }
         if let Some(warning) = pool.health.databases.warning() {
             let text = format!("pool {name}: {warning}");
-            facts.add(Level::Warning, "databases", &text);
+            facts.report(
+                Level::Warning,
+                "databases",
+                &text,
+                "give each database its own pool",
+            );
+        }
+        for rejection in pool.health.rejections.since(recent_since, &pool.conf) {
+            let text = format!("pool {name} has rejected {}", rejection.request);
+            facts.report(
+                Level::Warning,
+                "rejected request",
+                &text,
+                rejection.remedy.advice(),
+            );
         }
     }
-    facts.add(Level::Ok, "clients", &clients.to_string());
+    facts.note("clients", &clients.to_string());
     facts.add_table(servers);
+}
+
+/// Names the first server with this level, and its state.
+fn remedy_for_first(servers: &Table, level: Level) -> String {
+    let row = servers.rows.iter().find(|row| row.level == level);
+    match row.map(|row| row.cells.as_slice()) {
+        Some([server, state, pool, address, ..]) => {
+            format!("check server {server} at {address} and the settings of pool {pool} ({state})")
+        }
+        _ => String::new(),
+    }
 }
 
 fn describe_pool(pool: &ServedPool) -> String {
@@ -56,10 +101,15 @@ fn describe_pool(pool: &ServedPool) -> String {
     format!("{} ({} at {}{kind})", conf.name, conf.protocol, conf.listen)
 }
 
-fn add_servers(pool: &ServedPool, table: &mut Table) {
+fn add_servers(pool: &ServedPool, recent_since: Duration, table: &mut Table) {
     for (index, server) in pool.health.servers.iter().enumerate() {
         let total = |counter| pool.server_total(index, counter);
-        let (level, state) = health(server, &pool.links[index], total(|it| &it.responses));
+        let (level, state) = health(
+            server,
+            &pool.links[index],
+            total(|it| &it.responses),
+            recent_since,
+        );
         let address = if server.address.is_unknown_primary() {
             "unknown".to_owned()
         } else {
@@ -80,7 +130,12 @@ fn add_servers(pool: &ServedPool, table: &mut Table) {
     }
 }
 
-fn health(server: &Server, link: &ServerLink, replies: u64) -> (Level, String) {
+fn health(
+    server: &Server,
+    link: &ServerLink,
+    replies: u64,
+    recent_since: Duration,
+) -> (Level, String) {
     if server.address.is_unknown_primary() {
         return (Level::Trouble, "not discovered yet".to_owned());
     }
@@ -96,6 +151,9 @@ fn health(server: &Server, link: &ServerLink, replies: u64) -> (Level, String) {
     match server.failures_in_a_row() {
         0 if replies == 0 => (Level::Ok, "not used yet".to_owned()),
         0 => (Level::Ok, "responding".to_owned()),
+        _ if server.failed_at() < recent_since => {
+            (Level::Ok, "not used since its last failure".to_owned())
+        }
         // A single failure may be a connection that the server has closed.
         1 => (
             Level::Warning,

@@ -39,3 +39,4 @@ mod shutdown;
 mod support;
 mod tls;
 mod twemproxy;
+mod verdict;

@@ -292,6 +292,11 @@ impl Default for PoolConfig {
 }
 
 impl PoolConfig {
+    /// Whether the proxy authenticates with the servers.
+    pub(crate) fn has_password(&self) -> bool {
+        self.redis_auth.is_some() || self.server_password_file.is_some()
+    }
+
     /// Whether the pool's servers are discovered from Sentinels or cluster nodes.
     pub fn has_discovery(&self) -> bool {
         self.cluster || self.sentinel.is_some()

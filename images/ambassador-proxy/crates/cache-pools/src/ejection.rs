@@ -12,6 +12,7 @@ use std::time::Duration;
 use crate::config::{Address, Compat, PoolConfig, ServerConfig};
 use crate::cursors::Cursors;
 use crate::databases::DatabaseUse;
+use crate::rejections::Rejections;
 
 /// The version of a Redis or memcached server, such as 7.2.4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,6 +52,8 @@ pub struct Server {
     pub hooks: Arc<dyn ServerHooks>,
     /// Failures since the last reply.
     failures: AtomicU32,
+    /// The time of the last failure, in ms of the clock of the process.
+    failed_at_ms: AtomicU64,
     /// When the ejection may end, in ms of the clock of the process. 0 if the server is not ejected.
     ejected_until_ms: AtomicU64,
     /// Whether the server has refused the password, user or database of the pool when the proxy last connected.
@@ -71,8 +74,8 @@ pub struct PoolHealth {
     next_return_ms: AtomicU64,
     /// How often a server was ejected.
     pub ejections: AtomicU64,
-    /// Whether the log has the warning that a client has sent `flush_all`, which the pool does not allow.
-    pub has_logged_flush_all: AtomicBool,
+    /// Rejected requests that a setting would allow. Stays the same when the pool gets another configuration.
+    pub rejections: Arc<Rejections>,
     /// Number of connected clients. Stays the same when the pool gets another configuration.
     pub clients: Arc<AtomicU32>,
     /// Number of dedicated server connections. Stays the same when the pool gets another
@@ -143,6 +146,7 @@ impl Server {
             address: config.address.clone(),
             hooks,
             failures: AtomicU32::new(0),
+            failed_at_ms: AtomicU64::new(0),
             ejected_until_ms: AtomicU64::new(0),
             refuses_login: AtomicBool::new(false),
             version: AtomicU64::new(0),
@@ -198,6 +202,11 @@ impl Server {
         self.failures.load(Relaxed)
     }
 
+    /// The time of the last failure, on the clock of the process.
+    pub fn failed_at(&self) -> Duration {
+        Duration::from_millis(self.failed_at_ms.load(Relaxed))
+    }
+
     /// Notes that the server has replied, which resets its count of consecutive failures.
     #[inline]
     pub fn note_reply(&self) {
@@ -225,6 +234,12 @@ impl PoolHealth {
                 None => Arc::new(Server::new(server, hooks(index))),
             });
         }
+        if !pool.has_password() && pool.redis_db == 0 {
+            // Connections need no login any more, so none would end an earlier refusal.
+            for server in &servers {
+                server.refuses_login.store(false, Relaxed);
+            }
+        }
         let has_health_checks = pool.compat == Compat::Friendly;
         // Some of these servers may be ejected. Without health checks, they have to be restored later.
         let next_return_ms = servers
@@ -236,7 +251,7 @@ impl PoolHealth {
             servers,
             epoch: AtomicU64::new(1),
             next_return_ms: AtomicU64::new(next_return_ms.unwrap_or(0)),
-            has_logged_flush_all: AtomicBool::new(false),
+            rejections: previous.map_or_else(Arc::default, |old| Arc::clone(&old.rejections)),
             ejections: AtomicU64::new(previous.map_or(0, |old| old.ejections.load(Relaxed))),
             clients: previous.map_or_else(Arc::default, |old| Arc::clone(&old.clients)),
             own_connections: previous
@@ -290,6 +305,7 @@ impl PoolHealth {
         if !server.is_live() {
             return false;
         }
+        server.failed_at_ms.store(now_ms, Relaxed);
         // A pool that never ejects counts too, because the status shows the number.
         let failures = server.failures.fetch_add(1, SeqCst).saturating_add(1);
         if !self.auto_eject || failures < self.failure_limit {

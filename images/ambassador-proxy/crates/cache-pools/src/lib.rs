@@ -8,6 +8,7 @@
 //! | [`ejection`] | counts the failures of servers, and ejects those that fail too often |
 //! | [`cursors`] | encodes the cursors of `SCAN` |
 //! | [`databases`] | notices that clients use one database under two numbers |
+//! | [`rejections`] | remembers rejected requests that a setting would allow |
 //! | [`counters`] | the statistics of workers, pools and servers |
 
 pub mod config;
@@ -16,4 +17,5 @@ pub mod cursors;
 pub mod databases;
 pub mod ejection;
 pub mod placement;
+pub mod rejections;
 pub mod slots;

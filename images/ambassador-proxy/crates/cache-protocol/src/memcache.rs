@@ -35,6 +35,8 @@ const SKIPPED_BYTES_MAX: u64 = 1 << 62;
 
 /// First byte of each request in the binary protocol of memcached.
 const BINARY_REQUEST: u8 = 0x80;
+/// The error for a request in the binary protocol.
+pub const BINARY_PROTOCOL: &str = "the binary protocol is not supported";
 
 /// Reply of memcached to a line with wrong arguments.
 const BAD_FORMAT: &str = "CLIENT_ERROR bad command line format";
@@ -113,7 +115,7 @@ impl RequestScan {
     pub fn scan(&mut self, bytes: &[u8]) -> Result<Scan, ProtocolError> {
         // Without this error, a client that uses the binary protocol would wait until its own timeout.
         if self.line.is_none() && bytes.first() == Some(&BINARY_REQUEST) {
-            return Err(ProtocolError("the binary protocol is not supported"));
+            return Err(ProtocolError(BINARY_PROTOCOL));
         }
         let line = match self.line {
             Some(line) => line,

@@ -1,16 +1,32 @@
 //! Sends requests to servers, for both protocols, and replies with an error when that fails.
 
+use cache_pools::rejections::Remedy;
 use cache_protocol::Protocol;
-use cache_protocol::memcache::ReplyKind;
+use cache_protocol::memcache::{BINARY_PROTOCOL, ReplyKind};
 
 use crate::client::Client;
 use crate::client::replies::CloseState;
 use crate::connection::dedicated::disconnect;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
+use crate::refusal::REQUEST_TOO_LARGE;
 use crate::state::fragments::{Merge, MergedReply};
 use crate::state::request::{ExpectedReply, Sender, WHOLE};
 use crate::state::split::{QueuedFragment, SplitPlan, Target};
+
+/// Notes that the pool of a client has rejected a request that `remedy` would allow.
+#[cold]
+pub(crate) fn note_rejection(
+    client: &Client,
+    upstreams: &mut Upstreams,
+    request: &str,
+    remedy: Remedy,
+) {
+    let now_us = upstreams.now_us;
+    upstreams
+        .pool(client.pool)
+        .note_rejection(request, remedy, now_us);
+}
 
 /// Describes the client of a request to [`Upstreams::send`].
 #[inline]
@@ -214,6 +230,22 @@ pub(crate) fn close_without_reply(client: &mut Client, upstreams: &mut Upstreams
 /// A strict pool closes at once, as nutcracker does. Replies that were not sent are lost.
 pub(crate) fn refuse_bytes(client: &mut Client, upstreams: &mut Upstreams, reason: &str) {
     upstreams.stats.protocol_errors.add(1);
+    if reason == BINARY_PROTOCOL {
+        note_rejection(
+            client,
+            upstreams,
+            "memcached's binary protocol",
+            Remedy::TextProtocol,
+        );
+    } else if reason == REQUEST_TOO_LARGE {
+        let limit = upstreams.pool(client.pool).plan.conf.request_max;
+        note_rejection(
+            client,
+            upstreams,
+            "a large request",
+            Remedy::RequestMax(limit),
+        );
+    }
     if upstreams.pool(client.pool).strict {
         return close_without_reply(client, upstreams);
     }

@@ -1,9 +1,8 @@
 //! Handles the requests of memcached clients: sends each to its servers, or replies with an error.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use cache_pools::rejections::Remedy;
 use cache_protocol::Span;
 use cache_protocol::memcache::{Line, ReplyKind, Verb};
 
@@ -11,9 +10,10 @@ use crate::client::Client;
 use crate::client::replies::CloseState;
 use crate::connection::upstreams::Upstreams;
 use crate::forward::{
-    close_without_reply, fail, forward_to, refuse_bytes, send_fragments, send_to_all, sender,
+    close_without_reply, fail, forward_to, note_rejection, refuse_bytes, send_fragments,
+    send_to_all, sender,
 };
-use crate::pool::{PLACEHOLDER, PoolPlan};
+use crate::pool::PLACEHOLDER;
 use crate::refusal::NOT_HTTP;
 use crate::state::fragments::{Merge, MergedReply};
 use crate::state::request::ExpectedReply;
@@ -32,7 +32,7 @@ pub(crate) fn handle(client: &mut Client, upstreams: &mut Upstreams, frame: &[u8
     };
     let Some(line) = scanner.line() else { return };
     if upstreams.pool(client.pool).strict && line.strict_closes {
-        return close_without_reply(client, upstreams);
+        return refuse_strictly(client, upstreams, line.verb);
     }
     let keys = std::mem::take(&mut scanner.keys);
     handle_line(client, upstreams, frame, line, &keys);
@@ -78,7 +78,7 @@ fn handle_line(
             send_to_all(client, upstreams, &servers, request, line.noreply);
         }
         Verb::FlushAll => {
-            log_flush_all(&upstreams.pool(client.pool).plan);
+            note_rejection(client, upstreams, "flush_all", Remedy::FlushAll);
             reply_locally(
                 client,
                 line.noreply,
@@ -99,16 +99,18 @@ fn handle_line(
     }
 }
 
-/// Logs once for each pool that `flush_all` is turned off. Many clients send it with `noreply`, so they get no error.
-fn log_flush_all(plan: &PoolPlan) {
-    if !plan.health.has_logged_flush_all.swap(true, Relaxed) {
-        let pool = &plan.conf.name;
-        tracing::warn!(
-            target: "ambassador_proxy::routing::memcache",
-            pool,
-            "a client has sent flush_all, which is turned off; the pool needs the setting flush_all: true"
+/// Closes the connection as nutcracker does.
+#[cold]
+fn refuse_strictly(client: &mut Client, upstreams: &mut Upstreams, verb: Verb) {
+    if !matches!(verb, Verb::Bad(_) | Verb::Http) {
+        note_rejection(
+            client,
+            upstreams,
+            "a request that nutcracker does not support",
+            Remedy::Friendly,
         );
     }
+    close_without_reply(client, upstreams);
 }
 
 /// How the reply to a request ends, which depends on the command.

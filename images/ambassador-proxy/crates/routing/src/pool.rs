@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cache_pools::rejections::Remedy;
 use cache_protocol::Protocol;
 use cache_protocol::description::Description;
 use retry_policy::RetryPolicy;
@@ -181,6 +182,23 @@ impl Pool {
     /// Whether one server has all data of the pool, so that commands without keys can go there.
     pub(crate) fn has_one_server(&self) -> bool {
         self.server_count() == 1 && !self.is_cluster()
+    }
+
+    /// Notes a rejected request for the status, and logs the first of its kind. Applications often hide the error reply.
+    #[cold]
+    pub(crate) fn note_rejection(&self, request: &str, remedy: Remedy, now_us: u64) {
+        let now = Duration::from_micros(now_us);
+        if !self.plan.health.rejections.note(request, remedy, now) {
+            return;
+        }
+        let message = match remedy {
+            Remedy::FlushAll => {
+                "a client has sent flush_all, which is turned off; the pool needs the setting flush_all: true"
+            }
+            _ => "rejected a client's request; further ones of this kind show only in the status",
+        };
+        let pool = &self.plan.conf.name;
+        tracing::warn!(target: "ambassador_proxy::routing::pool", pool, request, remedy = remedy.advice(), "{message}");
     }
 
     /// Whether this failure of an ordinary command closes the client's connection instead of sending an error.

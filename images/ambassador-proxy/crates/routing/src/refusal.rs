@@ -29,7 +29,7 @@ pub(crate) enum Refusal {
     )]
     Subscribed(&'static str),
     #[error("ERR '{name}' is not supported by the proxy: {reason}")]
-    Unsupported { name: String, reason: &'static str },
+    Unsupported { name: String, reason: String },
 }
 
 impl Refusal {
@@ -39,10 +39,10 @@ impl Refusal {
         Refusal::UnknownCommand(shown.escape_ascii().to_string())
     }
 
-    pub(crate) fn unsupported(name: &str, reason: &'static str) -> Refusal {
+    pub(crate) fn unsupported(name: &str, reason: &str) -> Refusal {
         Refusal::Unsupported {
             name: name.to_owned(),
-            reason,
+            reason: reason.to_owned(),
         }
     }
 

@@ -43,6 +43,16 @@ impl Proxy {
         Proxy::start_on(dir, file, flags)
     }
 
+    /// Starts the proxy with these environment variables.
+    pub(crate) fn with_variables(config: &str, variables: &[(&str, &str)]) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("nutcracker.yml");
+        fs::write(&file, config).unwrap();
+        let mut command = Command::new(PROGRAM);
+        command.envs(variables.iter().copied());
+        Proxy::start_as(command, dir, file, &[])
+    }
+
     /// Starts the proxy with an existing configuration file. The directory is deleted with the returned value.
     pub(crate) fn start_on(dir: TempDir, file: PathBuf, flags: &[&str]) -> Self {
         Proxy::start_as(Command::new(PROGRAM), dir, file, flags)

@@ -55,8 +55,9 @@ impl Upstreams {
         purpose: Purpose,
     ) -> Result<u32, Failure> {
         self.check_memory_budget()?;
+        let now_us = self.now_us;
         let pool = self.pool(sender.pool);
-        let permit = Permit::take(pool)?;
+        let permit = Permit::take(pool, now_us)?;
         let upstream = match pool.take_idle(server, sender.resp3) {
             Some(upstream) => upstream,
             None => self.open(sender, server)?,

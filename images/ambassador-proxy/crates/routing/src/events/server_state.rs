@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use cache_pools::rejections::Remedy;
+
 use super::Core;
 use crate::connection::dedicated::disconnect;
 use crate::failure::{Failure, is_demotion, is_forced_unblock, is_overload_error};
@@ -51,6 +53,18 @@ impl Core {
         }
         if is_demotion(error) {
             return self.leave_replica(upstream, error);
+        }
+        if error.starts_with(b"-NOAUTH ") {
+            let now_us = self.upstreams.now_us;
+            let pool = self.upstreams.pool(up.pool);
+            // With `passthrough`, the client has to send the password.
+            if !pool.plan.conf.passthrough {
+                pool.note_rejection(
+                    "a request whose server demands a password",
+                    Remedy::Password,
+                    now_us,
+                );
+            }
         }
         Ok(())
     }

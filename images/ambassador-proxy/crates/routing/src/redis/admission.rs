@@ -1,11 +1,12 @@
 //! Decides whether a client may send a Redis command in its present state.
 
+use cache_pools::rejections::Remedy;
 use cache_protocol::commands::{Command, Local, Route, lookup};
 
 use crate::client::Client;
 
 use crate::connection::upstreams::Upstreams;
-use crate::forward::close_without_reply;
+use crate::forward::{close_without_reply, note_rejection};
 use crate::limits::COMMAND_NAME_BYTES_MAX;
 use crate::refusal::Refusal;
 
@@ -97,6 +98,12 @@ fn admit_in_other_database(command: &'static Command) -> Result<&'static Command
 #[cold]
 pub(crate) fn refuse(client: &mut Client, upstreams: &mut Upstreams, refusal: &Refusal) {
     if closes(client, upstreams, refusal) {
+        if let Refusal::UnknownCommand(name) = refusal
+            && let Some(command) = lookup(name.as_bytes())
+            && !matches!(command.route, Route::Refused(_))
+        {
+            note_rejection(client, upstreams, command.name, Remedy::Friendly);
+        }
         return close_without_reply(client, upstreams);
     }
     client.replies.reply_locally(refusal.reply().as_bytes());
@@ -104,7 +111,7 @@ pub(crate) fn refuse(client: &mut Client, upstreams: &mut Upstreams, refusal: &R
 
 /// Replies that the proxy does not support the command `name`, and why.
 #[cold]
-pub(super) fn refuse_unsupported(client: &mut Client, name: &str, reason: &'static str) {
+pub(super) fn refuse_unsupported(client: &mut Client, name: &str, reason: &str) {
     let error = Refusal::unsupported(name, reason).reply();
     client.replies.reply_locally(error.as_bytes());
 }

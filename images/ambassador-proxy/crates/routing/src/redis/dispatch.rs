@@ -6,7 +6,7 @@ use cache_protocol::memcache::ReplyKind;
 use cache_protocol::resp::{RequestScan, push_bulk, push_header, push_request, split_inline};
 use cache_protocol::{Span, is_http};
 
-use super::admission::{admit, is_discoverable, leaves_error_unread, refuse, refuse_unsupported};
+use super::admission::{admit, is_discoverable, leaves_error_unread, refuse};
 use super::multi_key::locate_command;
 use super::scan::{scan, scan_key};
 use super::{
@@ -145,7 +145,7 @@ fn handle_args(
             }
             Route::ScanServers => return scan(client, upstreams, arguments),
             Route::Transaction => transaction::begin_or_end(client, command),
-            Route::Refused(reason) => refuse_unsupported(client, command.name, reason),
+            Route::Refused(reason) => keyless::refuse(client, upstreams, command.name, reason),
             Route::Anywhere => forward(client, upstreams, PLACEHOLDER, frame),
             Route::Local(kind) => return local::handle(client, upstreams, kind, arguments),
             Route::SplitArray => split(client, upstreams, command, frame, args, Merge::Array, 1),

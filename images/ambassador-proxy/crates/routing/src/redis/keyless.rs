@@ -3,6 +3,7 @@
 //! The only server of a pool gets them as they are. With several servers, a command goes to all of them if their
 //! replies can be merged, and is refused otherwise.
 
+use cache_pools::rejections::Remedy;
 use cache_protocol::commands::{Command, Keyless};
 use cache_protocol::keys::{Arguments, Layout};
 use cache_protocol::memcache::ReplyKind;
@@ -12,7 +13,7 @@ use super::blocking;
 use super::multi_key::locate_keys;
 use crate::client::Client;
 use crate::connection::upstreams::Upstreams;
-use crate::forward::{Handled, close_after_error, forward_to, send_merged};
+use crate::forward::{Handled, close_after_error, forward_to, note_rejection, send_merged};
 use crate::pool::{PLACEHOLDER, Pool};
 
 use crate::state::fragments::{Merge, MergedReply};
@@ -49,6 +50,30 @@ pub(super) fn check(
     }
 }
 
+/// Notes the refusal of a command if a pool key would allow it. Returns the reason for the client, which names that key.
+#[cold]
+pub(super) fn note_refusal(
+    client: &Client,
+    upstreams: &mut Upstreams,
+    name: &str,
+    reason: &str,
+) -> String {
+    if reason == NEEDS_SETTING {
+        note_rejection(client, upstreams, name, Remedy::KeyspaceCommands);
+    } else if upstreams.pool(client.pool).has_one_server() {
+        note_rejection(client, upstreams, name, Remedy::Passthrough);
+        return format!("{reason}; passthrough: true would allow it");
+    }
+    reason.to_owned()
+}
+
+/// Refuses a command that is not possible on shared connections, or needs a pool key.
+#[cold]
+pub(super) fn refuse(client: &mut Client, upstreams: &mut Upstreams, name: &str, reason: &str) {
+    let reason = note_refusal(client, upstreams, name, reason);
+    refuse_unsupported(client, name, &reason);
+}
+
 /// Handles a command without keys outside of transactions.
 pub(super) fn handle(
     client: &mut Client,
@@ -60,7 +85,7 @@ pub(super) fn handle(
     let now_us = upstreams.now_us;
     let pool = upstreams.pool(client.pool);
     if let Err(reason) = check(pool, keyless, args) {
-        refuse_unsupported(client, command.name, reason);
+        refuse(client, upstreams, command.name, reason);
         if keyless == Keyless::Script && args.is(1, b"debug") {
             // The client expects that its next script changes no data. Without the debugger, it would.
             close_after_error(client, upstreams);

@@ -1,5 +1,6 @@
 //! Handles the Redis commands to which the proxy replies itself, because no single server represents the pool.
 
+use cache_pools::rejections::Remedy;
 use cache_protocol::commands::Local;
 use cache_protocol::decimal;
 use cache_protocol::keys::Arguments;
@@ -13,7 +14,7 @@ use crate::client::session::Session;
 use crate::connection::dedicated::{close_subscriptions, disconnect};
 use crate::connection::upstreams::Upstreams;
 use crate::ejection::Version;
-use crate::forward::{Handled, close_after_error};
+use crate::forward::{Handled, close_after_error, note_rejection};
 use crate::passthrough;
 use crate::pool::PoolPlan;
 
@@ -113,6 +114,12 @@ fn reply(client: &mut Client, upstreams: &mut Upstreams, local: Local, args: Arg
         }
         Local::Client => {
             client_command(client, arg(1).unwrap_or_default(), arg(2), &mut out);
+            // Libraries try these two subcommands when they connect, and ignore the error.
+            let is_optional = args.is_one_of(1, &[b"capa", b"maint_notifications"]);
+            if out.starts_with(b"-") && !is_optional && upstreams.pool(client.pool).has_one_server()
+            {
+                note_rejection(client, upstreams, "client", Remedy::Passthrough);
+            }
             if args.is(1, b"reply") && args.is_one_of(2, &[b"off", b"skip"]) {
                 // The client does not expect replies to its next requests, but would get them.
                 client.replies.reply_locally(&out);
@@ -121,7 +128,13 @@ fn reply(client: &mut Client, upstreams: &mut Upstreams, local: Local, args: Arg
         }
         Local::Select => {
             let plan = &upstreams.pool(client.pool).plan;
-            out.extend_from_slice(select(client, plan, arg(1).and_then(decimal)).as_bytes());
+            let requested = arg(1).and_then(decimal);
+            out.extend_from_slice(select(client, plan, requested).as_bytes());
+            if let Some(number) = requested
+                && client.session.is_in_other_database()
+            {
+                note_rejection(client, upstreams, "select", Remedy::Database(number));
+            }
         }
         Local::Info => push_bulk(&mut out, info(upstreams, client.pool).as_bytes()),
         Local::Time => {

@@ -4,6 +4,7 @@
 //! them where no client finds them. So the proxy sends the command only if one server owns all its keys. Scripts in
 //! strict pools are the exception: as in nutcracker, they go to the server of their first key.
 
+use cache_pools::rejections::Remedy;
 use cache_protocol::commands::Command;
 use cache_protocol::keys::{Arguments, Key, Layout};
 
@@ -84,6 +85,7 @@ pub(crate) fn locate_command(
     }
     locate_keys(pool, args.frame, keys, now_us).map_err(|error| match error {
         MultiKeyError::SeveralServers if is_script => {
+            pool.note_rejection(command.name, Remedy::Strict, now_us);
             Refusal::unsupported(command.name, SPREAD_SCRIPT)
         }
         _ => Refusal::unsupported(command.name, error.reason()),

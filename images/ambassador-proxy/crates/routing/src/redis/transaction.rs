@@ -3,6 +3,7 @@
 //! Clients share the connections to a server. If each command was sent at once, requests of other clients would
 //! come between them and become a part of the transaction.
 
+use cache_pools::rejections::Remedy;
 use cache_protocol::commands::{Command, Local, Route};
 use cache_protocol::keys::{Arguments, Key};
 use cache_protocol::memcache::ReplyKind;
@@ -15,7 +16,7 @@ use crate::client::session::WatchFailure;
 use crate::connection::dedicated;
 use crate::connection::upstream::ReplyTarget;
 use crate::connection::upstreams::Upstreams;
-use crate::forward::{Handled, fail, sender};
+use crate::forward::{Handled, fail, note_rejection, sender};
 use crate::limits::{UPSTREAM_BYTES_MAX, UPSTREAM_REQUESTS_MAX};
 use crate::pool::Pool;
 use crate::state::request::ExpectedReply;
@@ -27,6 +28,7 @@ const WATCH_WAS_REFUSED: &str = "the WATCH before it was refused";
 const ON_OTHER_SERVER: &str = "its key is on another server than the keys before it; keys with the same hash tag are on one server";
 const NOT_ON_WATCHED_SERVER: &str = "its key is on another server than the watched keys; keys with the same hash tag are on one server";
 const IN_OTHER_SLOT: &str = "its key is in another slot of the cluster than the keys before it; keys with the same {hash tag} are in one slot";
+const SPLITTING_ALLOWS: &str = "split_transactions: true would allow it, without atomicity";
 const KEYS_HAVE_MOVED: &[u8] =
     b"-EXECABORT Transaction discarded, because its keys have moved to different servers.\r\n";
 
@@ -85,7 +87,12 @@ pub(super) fn handle(
                 let keys = command.keys(args);
                 queue(client, upstreams, name, args.frame, &keys, can_be_split);
             }
-            Err(reason) => refuse_command(client, name, reason),
+            // Redis refuses `WATCH` in a transaction too.
+            Err(reason) if matches!(route, Route::Watch) => refuse_command(client, name, reason),
+            Err(reason) => {
+                let reason = keyless::note_refusal(client, upstreams, name, reason);
+                refuse_command(client, name, &reason);
+            }
         },
     }
     Handled::Done
@@ -100,7 +107,12 @@ pub(super) fn queue(
     keys: &[Key],
     can_be_split: bool,
 ) {
-    if let Err(reason) = check_command(client, upstreams, frame, keys, can_be_split) {
+    let pool_splits = upstreams.pool(client.pool).plan.conf.split_transactions;
+    if let Err(reason) = check_command(client, upstreams, frame, keys, can_be_split, pool_splits) {
+        if check_command(client, upstreams, frame, keys, can_be_split, true).is_ok() {
+            note_rejection(client, upstreams, name, Remedy::SplitTransactions);
+            return refuse_command(client, name, &format!("{reason}; {SPLITTING_ALLOWS}"));
+        }
         return refuse_command(client, name, reason);
     }
     let Some(transaction) = client.session.transaction_mut() else {
@@ -126,6 +138,7 @@ fn check_command(
     frame: &[u8],
     keys: &[Key],
     can_be_split: bool,
+    pool_splits: bool,
 ) -> Result<(), &'static str> {
     let Some(transaction) = client.session.transaction() else {
         return Ok(());
@@ -142,7 +155,7 @@ fn check_command(
 
     let now_us = upstreams.now_us;
     let pool = upstreams.pool(client.pool);
-    let may_split = pool.plan.conf.split_transactions && client.session.watch().is_none();
+    let may_split = pool_splits && client.session.watch().is_none();
     if keys.is_empty() || pool.ignores_keys() || (may_split && can_be_split) {
         return Ok(());
     }

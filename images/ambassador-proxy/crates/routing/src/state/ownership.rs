@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
 
+use cache_pools::rejections::Remedy;
 use cache_protocol::keys::Key;
 
 use super::request::ClientId;
@@ -48,13 +49,17 @@ pub(crate) struct PinnedConnection {
 // === impl Permit ===
 
 impl Permit {
-    pub(crate) fn take(pool: &Pool) -> Result<Permit, Failure> {
+    pub(crate) fn take(pool: &Pool, now_us: u64) -> Result<Permit, Failure> {
         let count = &pool.plan.health.own_connections;
         let count_max = pool.plan.conf.own_connections;
         let add_one = |count| (count < count_max).then_some(count + 1);
         match count.fetch_update(Relaxed, Relaxed, add_one) {
             Ok(_) => Ok(Permit(Arc::clone(count))),
-            Err(_) => Err(Failure::DedicatedLimit),
+            Err(_) => {
+                let remedy = Remedy::OwnConnections(count_max);
+                pool.note_rejection("a request for a dedicated connection", remedy, now_us);
+                Err(Failure::DedicatedLimit)
+            }
         }
     }
 }
