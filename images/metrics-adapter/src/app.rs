@@ -193,6 +193,7 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
     handle.set_network(Arc::<AppState>::clone(&app));
     let health_app = Arc::clone(&app);
     let second = Duration::from_secs(1);
+    handle.set_remedy("inputs", status::REPAIR_INPUT);
     handle.check("inputs", Critical::No, second, second, move || {
         std::future::ready(inputs::check(&health_app))
     });

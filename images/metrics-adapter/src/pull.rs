@@ -77,6 +77,8 @@ struct State {
     running: bool,
     /// How the last one ended, and how long it took.
     last: Option<(Result<(), String>, Duration)>,
+    /// When the last one ended.
+    ended_at: Option<Instant>,
     good: Option<LastSuccess>,
     /// Reasons for failures since the last scrape that succeeded.
     logged_reasons: LoggedReasons,
@@ -200,6 +202,23 @@ impl Pulled {
     #[must_use]
     pub fn last_result(&self) -> Option<Result<(), String>> {
         self.state().last.as_ref().map(|(result, _)| result.clone())
+    }
+
+    /// Whether the last successful scrape has returned any metric.
+    #[must_use]
+    pub fn has_data(&self) -> bool {
+        let state = self.state();
+        state
+            .good
+            .as_ref()
+            .is_some_and(|good| !good.families.is_empty())
+    }
+
+    /// Whether no scrape has run for this long.
+    #[must_use]
+    pub fn is_idle_for(&self, duration: Duration) -> bool {
+        let state = self.state();
+        !state.running && state.ended_at.is_some_and(|at| at.elapsed() >= duration)
     }
 
     /// Whether a scrape is running.
@@ -398,6 +417,7 @@ impl Pulled {
             }
         };
         state.last = Some((result, took));
+        state.ended_at = Some(Instant::now());
         state.running = false;
     }
 

@@ -2,34 +2,49 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
-use management::facts::{Facts, Level, Table, rough_size};
+use management::facts::{Facts, Level, Table, event_lifetime, rough_size};
 
 use crate::ingest::{Ingest, ListenerCounters, RelayCounters};
 use crate::pull::Pulled;
 use crate::state::AppState;
 
+pub(super) const REPAIR_INPUT: &str =
+    "check that the application runs, and the input's address and credentials";
+const REPAIR_LINES: &str =
+    "pass the line to `check --explain`, and correct the client, the mapping or the limits";
+
 /// Adds the results of the last scrapes and the counters of the sockets. No input is scraped for this.
 pub(super) fn describe(app: &AppState, facts: &mut Facts) {
     let live = app.live();
-    facts.add(
-        Level::Ok,
-        "metrics endpoint",
-        &app.listener.addr().to_string(),
-    );
-    add_scraped("Pulled inputs", &live.pulled, facts);
-    add_scraped("Targets", &live.probes.sessions(), facts);
+    facts.note("metrics endpoint", &app.listener.addr().to_string());
+    add_scraped("Pulled inputs", &live.pulled, Duration::MAX, facts);
+    // A target that is not probed any more may have been removed on purpose.
+    let targets = live.probes.sessions();
+    add_scraped("Targets", &targets, event_lifetime(), facts);
+
+    let mut has_data = live
+        .pulled
+        .iter()
+        .chain(&targets)
+        .any(|input| input.has_data());
     if let Some(ingest) = &app.ingest {
         let listeners = ingest.listener_counters();
+        has_data |= listeners.iter().any(|listener| listener.bytes.get() > 0);
         add_listeners(&listeners, facts);
         if listeners.iter().any(ListenerCounters::is_rejecting) {
             add_rejection(ingest, facts);
         }
         add_relays(&ingest.relay_counters(), facts);
     }
+    if !has_data {
+        let remedy = "check that the application sends to an input's address, or that the adapter is scraped and its rules match";
+        facts.report(Level::Warning, "data", "no input has any data", remedy);
+    }
 }
 
-fn add_scraped(title: &str, inputs: &[Arc<Pulled>], facts: &mut Facts) {
+fn add_scraped(title: &str, inputs: &[Arc<Pulled>], failure_lifetime: Duration, facts: &mut Facts) {
     let mut table = Table::new(
         title,
         &["Name", "State", "Address"],
@@ -37,8 +52,12 @@ fn add_scraped(title: &str, inputs: &[Arc<Pulled>], facts: &mut Facts) {
     );
     for input in inputs {
         let (level, state) = match input.last_result() {
-            None => (Level::Ok, "not scraped yet".to_owned()),
+            None => (Level::Warning, "not scraped yet".to_owned()),
             Some(Ok(())) => (Level::Ok, "up".to_owned()),
+            Some(Err(error)) if input.is_idle_for(failure_lifetime) => (
+                Level::Ok,
+                format!("not scraped recently; was down: {error}"),
+            ),
             Some(Err(error)) => (Level::Trouble, format!("down: {error}")),
         };
         let counters = input.counters();
@@ -54,7 +73,11 @@ fn add_scraped(title: &str, inputs: &[Arc<Pulled>], facts: &mut Facts) {
             ],
         );
     }
-    add_with_summary(table, facts);
+    let remedy = match table.count(Level::Trouble) {
+        0 => "let Prometheus scrape the metrics endpoint; inputs are read only then",
+        _ => REPAIR_INPUT,
+    };
+    add_with_summary(table, remedy, facts);
 }
 
 fn add_listeners(listeners: &[ListenerCounters], facts: &mut Facts) {
@@ -69,7 +92,7 @@ fn add_listeners(listeners: &[ListenerCounters], facts: &mut Facts) {
             0 if listener.bytes.get() == 0 => (Level::Ok, "nothing received yet".to_owned()),
             0 => (Level::Ok, "receiving".to_owned()),
             drops => (
-                Level::Warning,
+                Level::Warning.when(listener.is_dropping()),
                 format!("datagrams dropped by the kernel: {drops}"),
             ),
         };
@@ -89,13 +112,18 @@ fn add_listeners(listeners: &[ListenerCounters], facts: &mut Facts) {
             ],
         );
     }
-    add_with_summary(table, facts);
+    let remedy = if listeners.iter().any(ListenerCounters::is_rejecting) {
+        REPAIR_LINES
+    } else {
+        "give the adapter more CPU or a larger receive buffer, or send over TCP"
+    };
+    add_with_summary(table, remedy, facts);
 }
 
 fn add_rejection(ingest: &Ingest, facts: &mut Facts) {
     if let Some(rejection) = ingest.last_rejection() {
         let text = format!("{} ({})", rejection.line(), rejection.reason);
-        facts.add(Level::Warning, "rejected line", &text);
+        facts.report(Level::Warning, "rejected line", &text, REPAIR_LINES);
     }
 }
 
@@ -108,7 +136,7 @@ fn add_relays(relays: &[RelayCounters], facts: &mut Facts) {
     for relay in relays {
         let (level, state) = if !relay.is_connected() && relay.errors.get() > 0 {
             (Level::Trouble, "unreachable")
-        } else if relay.dropped_lines.get() > 0 {
+        } else if relay.is_dropping() {
             (Level::Warning, "dropped lines")
         } else if relay.is_connected() {
             (Level::Ok, "connected")
@@ -126,22 +154,33 @@ fn add_relays(relays: &[RelayCounters], facts: &mut Facts) {
             ],
         );
     }
-    add_with_summary(table, facts);
+    add_with_summary(
+        table,
+        "check the address in `relay`, and that its server keeps up",
+        facts,
+    );
 }
 
-/// Adds a table, and a fact that counts its rows.
-fn add_with_summary(table: Table, facts: &mut Facts) {
+/// Adds a table, and a fact that counts its rows and names the first one with the most urgent level.
+fn add_with_summary(table: Table, remedy: &str, facts: &mut Facts) {
     let name = table.title.to_ascii_lowercase();
     let all = table.rows.len();
-    let failing = table.count(Level::Trouble);
-    if failing > 0 {
-        facts.add(
-            Level::Trouble,
-            &name,
-            &format!("{failing} of {all} failing"),
-        );
-    } else if all > 0 {
-        facts.add(Level::Ok, &name, &all.to_string());
+    match table.rows.iter().min_by_key(|row| row.level) {
+        None => {}
+        Some(row) if row.level == Level::Ok => facts.note(&name, &all.to_string()),
+        Some(row) => {
+            let count = table.count(row.level);
+            let state = if row.level == Level::Trouble {
+                "failing"
+            } else {
+                "with warnings"
+            };
+            let cause = format!(
+                "{count} of {all} {state}; {}: {}",
+                row.cells[0], row.cells[1]
+            );
+            facts.report(row.level, &name, &cause, remedy);
+        }
     }
     facts.add_table(table);
 }

@@ -350,6 +350,9 @@ impl Reader {
         for listener in &ingest.listeners {
             listener.tick();
         }
+        for relay in &ingest.relays {
+            relay.tick();
+        }
         self.relay.tick();
         self.streams.tick();
         for socket in &mut self.datagrams {

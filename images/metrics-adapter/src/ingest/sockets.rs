@@ -21,8 +21,6 @@ mod tests;
 
 /// Maximum number of connections that wait to be accepted.
 const BACKLOG: i32 = 1024;
-/// How many seconds the status shows a rejected line. Many clients send only once a minute.
-const REJECTING_TICKS: u64 = 300;
 
 /// A socket with datagrams.
 #[derive(Debug)]
@@ -82,20 +80,25 @@ impl ListenerCounters {
     pub(super) fn add_rejected(&self, lines: u64) {
         if lines > 0 {
             self.rejected_lines.add(lines);
-            self.rejecting_ticks.set(REJECTING_TICKS);
         }
     }
 
     /// Must be called once a second.
     pub(super) fn tick(&self) {
-        let ticks = self.rejecting_ticks.get();
-        self.rejecting_ticks.set(ticks.saturating_sub(1));
+        self.recent_rejections.tick(&self.rejected_lines);
+        self.recent_drops.tick(&self.kernel_drops);
     }
 
     /// Whether a line was rejected in the last five minutes.
     #[must_use]
     pub fn is_rejecting(&self) -> bool {
-        self.rejecting_ticks.get() > 0
+        self.recent_rejections.has_grown(&self.rejected_lines)
+    }
+
+    /// Whether the kernel has dropped a datagram in the last five minutes.
+    #[must_use]
+    pub fn is_dropping(&self) -> bool {
+        self.recent_drops.has_grown(&self.kernel_drops)
     }
 }
 

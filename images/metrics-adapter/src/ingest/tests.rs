@@ -514,7 +514,7 @@ fn a_listener_is_shown_as_rejecting_for_five_minutes() {
 
     let listeners = finish(&ingest).listeners;
     assert!(listeners[0].is_rejecting() && !listeners[1].is_rejecting());
-    for _ in 0..300 {
+    for _ in 0..=300 {
         ingest.listeners[0].tick();
     }
     let listener = &ingest.listeners[0];

@@ -31,4 +31,5 @@ mod secured;
 mod statsd;
 mod support;
 mod transcripts;
+mod verdict;
 mod web;
