@@ -205,6 +205,10 @@ fn add_check(
     health: &Arc<Mutex<Health>>,
     read: fn(&Health) -> Result<(), String>,
 ) {
+    handle.set_remedy(
+        name,
+        "check that the API server responds, and that the service account may read and patch pods",
+    );
     let health = Arc::clone(health);
     handle.check(name, critical, CHECK_INTERVAL, CHECK_INTERVAL, move || {
         std::future::ready(read(&lock(&health)))

@@ -137,6 +137,10 @@ impl Group {
             let backend = Arc::clone(&self.backend);
             async move { backend.check_membership(self.follows_pods).await }
         };
+        handle.set_remedy(
+            "membership",
+            "check that this member reaches the others, and has the same group settings and secret",
+        );
         handle.check(
             "membership",
             Critical::Yes,

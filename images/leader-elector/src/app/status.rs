@@ -11,31 +11,57 @@ use crate::backend::{MemberStatus, View};
 
 /// Adds the local state of this sidecar to the status. No request goes to another member, etcd or Kubernetes.
 pub(super) fn add_to(handle: &Handle, agent: Arc<Agent>) {
+    handle.set_remedy("quorum", backend_remedy(agent.backend().name()));
     handle.add_facts(move |facts| describe(&agent, facts));
+}
+
+fn backend_remedy(backend: &str) -> &'static str {
+    match backend {
+        "etcd" => "check that etcd is healthy, and --etcd-endpoints with its credentials",
+        "kubernetes" => {
+            "check that the API server responds, and that the service account may use Leases"
+        }
+        _ => "start a majority of the members, and check their peer addresses and secret",
+    }
 }
 
 fn describe(agent: &Agent, facts: &mut Facts) {
     let backend = agent.backend();
     let cluster = backend.cluster();
-    facts.add(Level::Ok, "candidate", &agent.config().id);
+    facts.note("candidate", &agent.config().id);
     let readiness = backend.ready();
     match &readiness {
-        Ok(()) => facts.add(Level::Ok, "backend", cluster.backend),
+        Ok(()) => facts.note("backend", cluster.backend),
         Err(reason) => {
             let text = format!("{}: {reason}", cluster.backend);
-            facts.add(Level::Trouble, "backend", &text);
+            facts.report(
+                Level::Trouble,
+                "backend",
+                &text,
+                backend_remedy(cluster.backend),
+            );
         }
     }
-    facts.add(Level::Ok, "leases held", &agent.held().to_string());
+    facts.note("leases held", &agent.held().to_string());
 
     let elections = backend.known_elections();
     if elections.is_empty() {
-        facts.add(Level::Ok, "elections", "none known yet");
+        facts.note("elections", "none known yet");
+    }
+    let mut vacant = elections.iter().filter(|(_, view)| view.lease.is_none());
+    if let Some((name, _)) = vacant.find(|(name, _)| agent.config().elections.contains(name)) {
+        let remedy = "check that an application campaigns and is healthy, and that its sidecar is not paused";
+        facts.report(
+            Level::Warning,
+            "leader",
+            &format!("election {name} has no leader"),
+            remedy,
+        );
     }
     facts.add_table(election_table(agent, &elections, readiness.is_ok()));
     // The backend `single` lists itself as a member, but has no group.
     if cluster.backend == "raft" {
-        add_members(&cluster.members, facts);
+        add_members(&cluster.members, readiness.is_ok(), facts);
     }
 }
 
@@ -66,7 +92,13 @@ fn election_table(agent: &Agent, elections: &[(Arc<str>, View)], is_current: boo
     table
 }
 
-fn add_members(members: &[MemberStatus], facts: &mut Facts) {
+fn add_members(members: &[MemberStatus], has_quorum: bool, facts: &mut Facts) {
+    // Elections work without a minority of the members, as during every rolling update.
+    let missing_level = if has_quorum {
+        Level::Warning
+    } else {
+        Level::Trouble
+    };
     let mut table = Table::new("Members", &["Member", "State", "Role"], &[]);
     for member in members {
         let state = match member {
@@ -76,17 +108,21 @@ fn add_members(members: &[MemberStatus], facts: &mut Facts) {
             MemberStatus { leads: true, .. } => "reachable, Raft leader",
             _ => "reachable",
         };
-        let level = Level::Trouble.when(!member.reachable);
+        let level = missing_level.when(!member.reachable);
         table.add(level, &[&member.name, &state, &member.role]);
     }
 
     let all = members.len();
-    let silent = table.count(Level::Trouble);
-    if silent > 0 {
+    if let Some(first) = members.iter().find(|member| !member.reachable) {
+        let silent = table.count(missing_level);
         let text = format!("{silent} of {all} unreachable");
-        facts.add(Level::Trouble, "members", &text);
+        let remedy = format!(
+            "start {}, or check its peer address and secret; remove it if it is gone for good",
+            first.name
+        );
+        facts.report(missing_level, "members", &text, &remedy);
     } else if all > 0 {
-        facts.add(Level::Ok, "members", &all.to_string());
+        facts.note("members", &all.to_string());
     }
     facts.add_table(table);
 }

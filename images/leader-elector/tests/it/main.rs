@@ -32,4 +32,5 @@ mod support;
 mod transfer;
 #[cfg(feature = "old-binary")]
 mod upgrade;
+mod verdict;
 mod watch;

@@ -165,6 +165,7 @@ impl Member {
     fn launch_binary(program: &Path, directory: &Path, number: usize, flags: &[&str]) -> Self {
         let mut command = Command::new(program);
         command
+            .envs(testing::verdict::VARIABLES)
             .args([
                 "--log-format=json",
                 "--log=info",
