@@ -257,6 +257,10 @@ fn add_management(handle: &Handle, root: &Arc<Root>, listener: &Arc<Listener>) {
             async move { missing_shards::check(&served_routes).await }
         },
     );
+    handle.set_remedy(
+        "leaves",
+        "start the leaves of that shard, or correct the route's `leaf`",
+    );
 
     handle.add_admin_calls(CALLS, Arc::clone(root));
 }

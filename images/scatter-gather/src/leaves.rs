@@ -36,6 +36,8 @@ pub(crate) struct Leaves {
     state: NamedMutex<State>,
     /// Tasks that look up names or read the file of leaves. They end when this value is dropped.
     followers: Mutex<JoinSet<()>>,
+    /// Why the current content of the file of leaves is not in use.
+    pub(crate) file_error: Mutex<Option<String>>,
 }
 
 struct State {
@@ -79,6 +81,7 @@ impl Leaves {
         let leaves = Arc::new(Self {
             state: NamedMutex::new("leaves", state),
             followers: Mutex::default(),
+            file_error: Mutex::default(),
         });
         match &leaf.file {
             Some(file) => {

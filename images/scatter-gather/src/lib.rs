@@ -18,6 +18,7 @@ mod config;
 mod client;
 mod connection;
 mod decompress;
+mod last_failure;
 mod leaf;
 mod leaves;
 mod merge_container;

@@ -14,8 +14,8 @@ use crate::memory_budget::{MemoryPool, RequestMemory, WAITING_MAX, WAITING_SHARE
 /// The limits, and how much of them is taken.
 pub(crate) struct LoadBudget {
     calls: Arc<Semaphore>,
-    calls_max: u32,
-    memory: Arc<MemoryPool>,
+    pub(crate) calls_max: u32,
+    pub(crate) memory: Arc<MemoryPool>,
     waiting: AtomicUsize,
 }
 
@@ -35,6 +35,11 @@ impl LoadBudget {
             memory: Arc::new(MemoryPool::new(bytes_max)),
             waiting: AtomicUsize::new(0),
         }
+    }
+
+    /// Number of calls that requests have reserved.
+    pub(crate) fn used_calls(&self) -> usize {
+        self.calls_max as usize - self.calls.available_permits()
     }
 
     /// Begins to count the memory of a request whose timeout is over at `end`.

@@ -7,15 +7,18 @@
 //! If all requests filled the memory at the same pace, none of them could finish. So some memory is kept free for the
 //! request that has the most. That amount is an estimate, which can delay a request but never refuses one.
 
+mod recipients;
 mod reservation;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use management::lock;
+use management::{Slot, lock};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
+use self::recipients::Recipients;
 pub(crate) use self::reservation::Reservation;
 
 /// Highest number of requests that wait for calls, and of those that wait for memory. Each of them takes memory as
@@ -28,6 +31,8 @@ pub(crate) const WAITING_SHARE: f64 = 0.5;
 const SMALL_PARTS: u64 = 1024;
 /// The memory is divided by this number. One part is left for small requests, and for errors of the estimate.
 const SPARE_PARTS: u64 = 8;
+/// A request that waits for memory looks for stalled clients at this interval.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The memory of all requests.
 pub(crate) struct MemoryPool {
@@ -50,6 +55,7 @@ struct Ledger {
     /// Number of requests that still read responses, and had to wait for memory.
     delayed: usize,
     last_number: u64,
+    recipients: Recipients,
 }
 
 /// The memory of one request, which is the sum of its [`Reservation`]s.
@@ -70,6 +76,8 @@ struct Account {
     waits_until: Option<Instant>,
     /// Whether a response was dropped because other requests had the memory.
     lost_to_contention: bool,
+    /// Whether the request alone needed more than the whole budget.
+    exceeds_budget: bool,
 }
 
 // === impl MemoryPool ===
@@ -85,6 +93,10 @@ impl MemoryPool {
 
     pub(crate) fn bytes_max(&self) -> u64 {
         self.bytes_max
+    }
+
+    pub(crate) fn used_bytes(&self) -> u64 {
+        lock(&self.ledger).used_bytes
     }
 
     fn is_small(&self, bytes: u64) -> bool {
@@ -120,8 +132,9 @@ impl RequestMemory {
             let Some(waits_until) = self.try_add(bytes)? else {
                 return Ok(());
             };
-            // After the timeout, the next try takes the memory or fails. Boxed, because it is seldom needed.
-            let _ = Box::pin(timeout_at(waits_until, changed)).await;
+            let next_try = waits_until.min(Instant::now() + STALL_CHECK_INTERVAL);
+            // After `waits_until`, the next try takes the memory or fails. Boxed, because it is seldom needed.
+            let _ = Box::pin(timeout_at(next_try, changed)).await;
         }
     }
 
@@ -140,6 +153,9 @@ impl RequestMemory {
         } else {
             own_bytes <= bytes_max && ledger.should_wait(account.bytes, bytes, bytes_max)
         };
+        if should_wait && Instant::now() < self.end && ledger.recipients.evict_stalled() {
+            return Ok(Some(self.end));
+        }
         // Other requests may be waiting for a complete one, so it must not wait for them.
         if should_wait && !account.is_complete {
             let now = Instant::now();
@@ -152,6 +168,7 @@ impl RequestMemory {
             }
         }
         if own_bytes > bytes_max {
+            account.exceeds_budget = true;
             return Err(format!(
                 "this request alone needs {own_bytes} bytes or more, and --answers-max allows \
                  {bytes_max}; send a smaller request, let the leaves send less, or raise \
@@ -168,6 +185,18 @@ impl RequestMemory {
         }
         self.set_bytes(&mut ledger, &mut account, own_bytes);
         Ok(None)
+    }
+
+    /// Counts further bytes if they are free at this moment.
+    fn add_if_free(&self, bytes: u64) -> bool {
+        let mut ledger = lock(&self.pool.ledger);
+        let mut account = lock(&self.account);
+        let fits = ledger.used_bytes + bytes <= self.pool.bytes_max;
+        if fits {
+            let own_bytes = account.bytes + bytes;
+            self.set_bytes(&mut ledger, &mut account, own_bytes);
+        }
+        fits
     }
 
     /// Changes the size of one reservation, whatever the limit is.
@@ -221,6 +250,18 @@ impl RequestMemory {
         }
     }
 
+    /// Names the connection that gets the response. If its client reads nothing for longer than `stall_max`, a request
+    /// that needs the memory closes it.
+    pub(crate) fn set_recipient(&self, connection: Slot, stall_max: Duration) {
+        let mut ledger = lock(&self.pool.ledger);
+        ledger.recipients.add(self.number, connection, stall_max);
+    }
+
+    /// Whether the request alone needed more than the whole budget, so that a retry cannot help.
+    pub(crate) fn exceeds_budget(&self) -> bool {
+        lock(&self.account).exceeds_budget
+    }
+
     /// Whether a response was dropped because other requests had the memory.
     pub(crate) fn lost_to_contention(&self) -> bool {
         lock(&self.account).lost_to_contention
@@ -234,6 +275,7 @@ impl Drop for RequestMemory {
         let bytes = lock(&self.account).bytes;
         ledger.used_bytes -= bytes;
         ledger.complete_bytes -= bytes;
+        ledger.recipients.remove(self.number);
         self.pool.changed.notify_waiters();
     }
 }

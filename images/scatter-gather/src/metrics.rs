@@ -67,13 +67,17 @@ fn add_requests(served_routes: &ServedRoutes, families: &mut Families) {
             ([path(served), "ok".to_owned()], &counters.succeeded),
             ([path(served), "degraded".to_owned()], &counters.degraded),
             ([path(served), "failed".to_owned()], &counters.failed),
+            (
+                [path(served), "merge_failed".to_owned()],
+                &counters.merge_failed,
+            ),
         ]
     });
     families.counters(
         "scatter_gather_requests_total",
         &["route", "outcome"],
-        "Client requests sent to leaves, by outcome: `ok`, `degraded` (partial result) or `failed` \
-        (too few shards responded successfully). Merge errors do not count as `failed`",
+        "Client requests sent to leaves, by outcome: `ok`, `degraded` (partial result), `failed` \
+        (too few successful shards, or a bad query) or `merge_failed`",
         outcomes,
     );
 
@@ -83,12 +87,18 @@ fn add_requests(served_routes: &ServedRoutes, families: &mut Families) {
             ([path(served), name.to_owned()], count)
         })
     });
+    let declined = served_routes.iter().map(|served| {
+        (
+            [path(served), "declined".to_owned()],
+            &served.counters.declined,
+        )
+    });
     families.counters(
         "scatter_gather_shards_total",
         &["route", "status"],
         "Shard results: `ok`, `failed`, `timeout`, `rejected` (overloaded or no address), \
-        `skipped` (not needed) or `too_large`",
-        statuses,
+        `skipped` (not needed), `too_large` or `declined` (bad query)",
+        statuses.chain(declined),
     );
 }
 
@@ -188,7 +198,7 @@ fn add_merging(served_routes: &ServedRoutes, families: &mut Families) {
     families.counters(
         "scatter_gather_differing_responses_total",
         &["route"],
-        "Responses with the header `Scatter-Differing`: `group` copied a field on which shards disagree",
+        "Responses with the header `Scatter-Differing`: `group` or `keep` copied a field on which shards disagree",
         per_route(served_routes, |served| &served.counters.differing),
     );
 }

@@ -11,6 +11,8 @@ mod fan_out;
 mod leaf_call;
 mod leaf_request;
 mod merging;
+mod outcome;
+mod reductions;
 mod request;
 mod request_body;
 mod served_route;
@@ -28,9 +30,11 @@ use axum::http::{HeaderValue, Request, Response, StatusCode, header};
 use axum::response::IntoResponse;
 use http_body_util::BodyExt;
 use hyper::body::Frame;
-use management::NamedMutex;
+use management::facts::Level;
+use management::{NamedMutex, Slot};
 
 use crate::config::Route;
+use crate::last_failure::LastFailure;
 use crate::load_budget::LoadBudget;
 use crate::trace::{Context, Exporter, Ids, Span};
 use cors::Cors;
@@ -44,9 +48,10 @@ pub(crate) struct Root {
     served_routes: NamedMutex<Arc<Vec<Arc<ServedRoute>>>>,
     pub(crate) in_flight: Arc<AtomicU64>,
     in_flight_max: u64,
-    load_budget: LoadBudget,
+    pub(crate) load_budget: LoadBudget,
     /// Requests that were refused because the root was busy.
     pub(crate) refused: AtomicU64,
+    pub(crate) last_refusal: LastFailure,
     /// Bytes in the bodies of the requests that were accepted.
     pub(crate) bytes_in: AtomicU64,
     /// Bytes in the bodies of the responses to those requests.
@@ -54,7 +59,7 @@ pub(crate) struct Root {
     is_paused: AtomicBool,
     started: Instant,
     ids: Ids,
-    exporter: Option<Exporter>,
+    pub(crate) exporter: Option<Exporter>,
 }
 
 /// Counts a request as in progress until its response was sent.
@@ -80,6 +85,7 @@ impl Root {
             in_flight_max,
             load_budget,
             refused: AtomicU64::new(0),
+            last_refusal: LastFailure::default(),
             bytes_in: AtomicU64::new(0),
             bytes_out: Arc::default(),
             is_paused: AtomicBool::new(false),
@@ -150,7 +156,7 @@ impl Root {
     }
 
     /// Handles a request, unless the process is paused or too many others are in progress.
-    async fn admit(&self, served: &ServedRoute, request: Request<Body>) -> Response<Body> {
+    async fn admit(&self, served: &Arc<ServedRoute>, request: Request<Body>) -> Response<Body> {
         if self.is_paused.load(Relaxed) {
             return ErrorResponse::paused().into_response();
         }
@@ -161,7 +167,7 @@ impl Root {
                  again later",
                 self.in_flight_max
             );
-            return self.refuse(detail).into_response();
+            return self.error_response(ErrorResponse::busy(detail));
         }
         let admitted = InFlightGuard(Arc::clone(&self.in_flight));
 
@@ -170,7 +176,9 @@ impl Root {
         let trace = Context::of(request.headers(), &self.ids, self.exporter.is_some());
         // In a box, because otherwise each calling function would reserve memory for this large future.
         let handling = Box::pin(self.handle_route(served, request, begun, &trace));
-        let response = handling.await.unwrap_or_else(IntoResponse::into_response);
+        let response = handling
+            .await
+            .unwrap_or_else(|error| self.error_response(error));
         if trace.is_sampled() {
             let status = response.status().as_u16();
             self.export(|| trace.root(&served.route.path, begun.elapsed(), status));
@@ -186,10 +194,19 @@ impl Root {
         response.map(|body| Body::new(body.inspect_frame(count_bytes)))
     }
 
-    /// Counts a request that is refused because this process is busy.
-    fn refuse(&self, detail: String) -> ErrorResponse {
-        self.refused.fetch_add(1, Relaxed);
-        ErrorResponse::busy(detail)
+    /// Makes the response for an error, and counts it if this process is busy.
+    fn error_response(&self, error: ErrorResponse) -> Response<Body> {
+        if error.code == ErrorCode::Busy {
+            self.refused.fetch_add(1, Relaxed);
+            let level = if error.exceeds_budget {
+                Level::Warning
+            } else {
+                Level::Trouble
+            };
+            self.last_refusal
+                .record(level, "a request was rejected", &error.detail);
+        }
+        error.into_response()
     }
 
     /// The number of trace spans that did not arrive at the collector; `None` without a collector.
@@ -207,30 +224,34 @@ impl Root {
     /// Checks a request, waits until the budget allows its calls, and calls the leaves.
     async fn handle_route(
         &self,
-        served: &ServedRoute,
+        served: &Arc<ServedRoute>,
         request: Request<Body>,
         begun: Instant,
         trace: &Context,
     ) -> Result<Response<Body>, ErrorResponse> {
-        let mut plan = match request::check(served, request, trace, &self.load_budget, begun).await
-        {
-            Err(error) if error.code == ErrorCode::Busy => return Err(self.refuse(error.detail)),
-            plan => plan?,
-        };
+        let connection = request.extensions().get::<Slot>().cloned();
+        let plan = request::check(served, request, trace, &self.load_budget, begun).await?;
         self.bytes_in.fetch_add(plan.body_bytes, Relaxed);
 
         let reserving = self.load_budget.take(plan.shards.len(), plan.end().into());
-        let calls = reserving.await.map_err(|detail| self.refuse(detail))?;
+        let calls = reserving.await.map_err(ErrorResponse::busy)?;
 
-        let page_merger = plan.page_merger.take();
-        let result = Box::pin(self.gather_and_merge(&plan, page_merger)).await;
+        let result = Box::pin(self.gather_and_merge(&plan)).await;
         let memory = &plan.memory;
         memory.complete();
+        if let Some(connection) = connection {
+            memory.set_recipient(connection, served.route.timeout);
+        }
         let mut response = match result {
-            Err(error) if error.code == ErrorCode::LeavesBusy && memory.lost_to_contention() => {
-                return Err(self.refuse(error.detail));
+            Ok(response) => outcome::count_response(served, response),
+            Err(mut error) => {
+                outcome::count_error(&plan, &error);
+                if error.code == ErrorCode::LeavesBusy && memory.lost_to_contention() {
+                    error = ErrorResponse::busy(error.detail);
+                }
+                error.exceeds_budget = memory.exceeds_budget();
+                return Err(error);
             }
-            result => result?,
         };
         drop(calls);
 

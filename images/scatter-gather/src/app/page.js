@@ -89,11 +89,12 @@ function updateRoute({ parts, readings }, route) {
   setText(parts.note, isCut ? `Tables show at most ${ROWS_MAX} rows, with problems first.` : '');
 }
 
-function figuresOf({ answered, degraded, failed, leaf_ms: leafMs, hedges }) {
+function figuresOf({ answered, degraded, failed, merge_failed: mergeFailed, leaf_ms: leafMs, hedges }) {
   return [
     { name: 'complete', value: number(answered) },
     { name: 'degraded', value: number(degraded), level: degraded > 0 ? 'warning' : 'ok' },
     { name: 'failed', value: number(failed), level: failed > 0 ? 'trouble' : 'ok' },
+    { name: 'failed merges', value: number(mergeFailed), level: mergeFailed > 0 ? 'trouble' : 'ok' },
     { name: 'median', value: latency(leafMs.p50) },
     { name: '99th percentile', value: latency(leafMs.p99) },
     { name: 'hedges won', value: `${number(hedges.won)} of ${number(hedges.won + hedges.lost)}` },

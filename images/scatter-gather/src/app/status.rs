@@ -2,12 +2,27 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use management::duration;
-use management::facts::{Facts, Level, Table, rough_duration};
+use management::facts::{Facts, Level, Table, rough_size};
+use management::{duration, lock};
 use serde_json::{Value, json};
 
 use crate::config::{MergeConfig, Route, Target};
+use crate::last_failure::LastFailure;
 use crate::root::{Root, ServedRoute};
+
+const SHARD_REMEDY: &str =
+    "start or repair the shard's leaves, or correct the route's `leaf`, `merge` or `timeout`";
+const UNCONFIRMED_REMEDY: &str =
+    "send a valid request to the route; if that fails, check the route's `leaf`";
+const MERGE_REMEDY: &str =
+    "correct the route's `merge` or `timeout`, or repair its merge container";
+
+/// A shard that needs attention.
+struct Culprit {
+    level: Level,
+    cause: String,
+    remedy: &'static str,
+}
 
 /// Adds the counts of requests, and a row for each shard of each route.
 pub(super) fn describe(root: &Root, facts: &mut Facts) {
@@ -21,12 +36,16 @@ pub(super) fn describe(root: &Root, facts: &mut Facts) {
         &["Shard", "State", "Route", "Replicas"],
         &["Responses", "Timeouts", "Failures"],
     );
+    let mut culprits = Vec::new();
     for served in root.served_routes().iter() {
         let failing_before = shards.count(Level::Trouble);
         let warnings_before = shards.count(Level::Warning);
-        add_shards(served, root.now_us(), &mut shards);
+        add_shards(served, root.now_us(), &mut shards, &mut culprits);
+        let failure_level = failure_level(served);
         let (level, state) = if shards.count(Level::Trouble) > failing_before {
             (Level::Trouble, "has failing shards")
+        } else if failure_level != Level::Ok {
+            (failure_level, "has failing requests")
         } else if shards.count(Level::Warning) > warnings_before {
             (Level::Warning, "has shards with warnings")
         } else {
@@ -43,27 +62,86 @@ pub(super) fn describe(root: &Root, facts: &mut Facts) {
                 &duration::format(served.route.timeout),
                 &counters.succeeded.load(Relaxed),
                 &counters.degraded.load(Relaxed),
-                &counters.failed.load(Relaxed),
+                &(counters.failed.load(Relaxed) + counters.merge_failed.load(Relaxed)),
             ],
         );
     }
 
     let all = shards.rows.len();
-    let with_warnings = shards.count(Level::Warning);
-    let (level, summary) = match shards.count(Level::Trouble) {
-        0 if with_warnings > 0 => (
-            Level::Warning,
-            format!("{with_warnings} of {all} with warnings"),
-        ),
-        0 => (Level::Ok, all.to_string()),
-        failing => (Level::Trouble, format!("{failing} of {all} failing")),
-    };
-    facts.add(level, "shards", &summary);
+    match culprits.iter().min_by_key(|culprit| culprit.level) {
+        Some(Culprit {
+            level,
+            cause,
+            remedy,
+        }) => {
+            let count = shards.count(*level);
+            let state = if *level == Level::Trouble {
+                "failing"
+            } else {
+                "with warnings"
+            };
+            let summary = format!("{count} of {all} {state}");
+            facts.report(*level, "shards", &format!("{summary}; {cause}"), remedy);
+            // The fact has only the counts, because the table of shards follows it.
+            if let Some(fact) = facts.facts.last_mut() {
+                fact.value = summary;
+            }
+        }
+        None => facts.note("shards", &all.to_string()),
+    }
+    for served in root.served_routes().iter() {
+        report_failures(served, facts);
+    }
+    describe_process(root, facts);
     facts.add_table(shards);
     facts.add_table(routes);
 }
 
-fn add_shards(served: &ServedRoute, now_us: u64, table: &mut Table) {
+/// Adds the budgets with their use, and the failures that belong to no route.
+fn describe_process(root: &Root, facts: &mut Facts) {
+    let budget = &root.load_budget;
+    let used = rough_size(budget.memory.used_bytes());
+    let max = rough_size(budget.memory.bytes_max());
+    facts.note("memory budget", &format!("{used} of {max} in use"));
+    let calls = format!("{} of {} in use", budget.used_calls(), budget.calls_max);
+    facts.note("leaf requests", &calls);
+
+    if let Some(refusal) = root.last_refusal.recent() {
+        let remedy = "raise that limit, add instances, or send fewer or smaller requests";
+        facts.report(refusal.level, "overload", &refusal.to_string(), remedy);
+    }
+    if let Some(exporter) = &root.exporter
+        && let Some(loss) = exporter.last_loss.recent()
+    {
+        let remedy = "repair the collector, or correct --otlp";
+        facts.report(loss.level, "tracing", &loss.to_string(), remedy);
+    }
+}
+
+/// The level of a route's failed requests.
+fn failure_level(served: &ServedRoute) -> Level {
+    let level = |last: &LastFailure| last.unresolved().map_or(Level::Ok, |failure| failure.level);
+    level(&served.counters.last_failed).min(level(&served.counters.last_failed_merge))
+}
+
+fn report_failures(served: &ServedRoute, facts: &mut Facts) {
+    if let Some(error) = lock(&served.leaves.file_error).as_ref() {
+        let remedy = "correct the file; the known leaves stay in use until then";
+        facts.report(Level::Warning, "file of leaves", error, remedy);
+    }
+
+    for (name, last, remedy) in [
+        ("gathering", &served.counters.last_failed, SHARD_REMEDY),
+        ("merging", &served.counters.last_failed_merge, MERGE_REMEDY),
+    ] {
+        if let Some(failure) = last.unresolved() {
+            let cause = format!("on the route {}, {failure}", served.route.path);
+            facts.report(failure.level, name, &cause, remedy);
+        }
+    }
+}
+
+fn add_shards(served: &ServedRoute, now_us: u64, table: &mut Table, culprits: &mut Vec<Culprit>) {
     let shards = served.leaves.replicas();
     for (number, (replicas, counters)) in shards.iter().zip(&served.counters.shards).enumerate() {
         let mut addresses = Vec::new();
@@ -74,11 +152,11 @@ fn add_shards(served: &ServedRoute, now_us: u64, table: &mut Table) {
         }
 
         let responses = counters.responses.load(Relaxed);
+        let miss = counters.last_miss.recent();
         let (level, state) = if replicas.is_empty() {
             (Level::Trouble, "has no known address".to_owned())
-        } else if let Some(miss) = counters.recent_miss() {
-            let age = rough_duration(miss.at.elapsed());
-            (Level::Trouble, format!("{} {age} ago", miss.kind.as_str()))
+        } else if let Some(miss) = &miss {
+            (miss.level, miss.summary())
         } else if unavailable > 0 {
             let state = format!("{unavailable} of {} replicas failing", replicas.len());
             (Level::Warning, state)
@@ -89,6 +167,22 @@ fn add_shards(served: &ServedRoute, now_us: u64, table: &mut Table) {
         } else {
             (Level::Ok, "responding".to_owned())
         };
+        if level != Level::Ok {
+            let has_failed = replicas.is_empty() || miss.is_some() || unavailable > 0;
+            let reason = miss.map_or_else(|| state.clone(), |miss| miss.to_string());
+            culprits.push(Culprit {
+                level,
+                cause: format!(
+                    "shard {number} of the route {}: {reason}",
+                    served.route.path
+                ),
+                remedy: if has_failed {
+                    SHARD_REMEDY
+                } else {
+                    UNCONFIRMED_REMEDY
+                },
+            });
+        }
         table.add(
             level,
             &[

@@ -203,7 +203,7 @@ fn mergers(field: &Field<'_>, items: &[Field<'_>]) -> Result<MergeConfig, Config
             return Err(item.invalid_value(MERGERS));
         }
         let merger = builtin(item)?;
-        let Some(pointer) = result_pointer(&merger) else {
+        let Some(pointer) = result_pointer(&merger).map(Pointer::to_string) else {
             return Err(item.unexpected("a merger whose result is a whole document", MERGERS));
         };
         // The pointer to a whole document is written as `the top level`.
@@ -223,8 +223,40 @@ fn mergers(field: &Field<'_>, items: &[Field<'_>]) -> Result<MergeConfig, Config
     Ok(MergeConfig::Builtin(Builtin::Several(mergers)))
 }
 
+/// Adds a merger for each pointer of the route's key `keep`, which is `field`.
+pub(super) fn keeping(
+    merge: MergeConfig,
+    keep: OneOrList<JsonPointer>,
+    field: &Field<'_>,
+) -> Result<MergeConfig, ConfigError> {
+    let kept = pointers(keep);
+    if kept.is_empty() {
+        return Ok(merge);
+    }
+    let has_pointer = |merger| result_pointer(merger).is_some();
+    let mut mergers = match &merge {
+        MergeConfig::Builtin(builtin) if builtin.parts().iter().all(has_pointer) => {
+            builtin.parts().to_vec()
+        }
+        _ => {
+            return Err(field.error(
+                "needs a merger that writes to a JSON pointer, such as `topk` or `group`; remove it",
+            ));
+        }
+    };
+    for pointer in kept {
+        let mut results = mergers.iter().filter_map(result_pointer);
+        if let Some(result) = results.find(|result| result.overlaps(&pointer)) {
+            let expected = format!("a member outside the result at {result}");
+            return Err(field.unexpected(pointer.to_string(), expected.as_str()));
+        }
+        mergers.push(Builtin::Keep(pointer));
+    }
+    Ok(MergeConfig::Builtin(Builtin::Several(mergers)))
+}
+
 /// The JSON pointer at which a merger puts its result. `None` if its result is a whole document.
-fn result_pointer(merger: &Builtin) -> Option<String> {
+fn result_pointer(merger: &Builtin) -> Option<&Pointer> {
     match merger {
         Builtin::TopK(TopK { at, .. })
         | Builtin::Sum(at)
@@ -233,7 +265,8 @@ fn result_pointer(merger: &Builtin) -> Option<String> {
         | Builtin::Count(at)
         | Builtin::Group(Group { at, .. })
         | Builtin::Histogram(at)
-        | Builtin::Union(at) => Some(at.to_string()),
+        | Builtin::Keep(at)
+        | Builtin::Union(at) => Some(at),
         _ => None,
     }
 }

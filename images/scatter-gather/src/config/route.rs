@@ -16,7 +16,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::leaf::{LEAF, Leaf, LeafKeys};
-use super::merge::{JsonPointer, MERGE, MergeConfig, MergeValue, merge};
+use super::merge::{JsonPointer, MERGE, MergeConfig, MergeValue, keeping, merge};
 use super::micros;
 use super::url::canonical;
 
@@ -43,6 +43,9 @@ pub(super) struct RouteKeys {
     leaf: Deferred<LeafKeys>,
     /// How to combine their responses.
     merge: Deferred<MergeValue>,
+    /// JSON pointers to members that are copied from the leaves' responses into the merged one, such as `[/status]`.
+    #[serde(default)]
+    keep: OneOrList<JsonPointer>,
     /// Number of shards, at most 1,024.
     #[schemars(extend("default" = SHARDS_DEFAULT))]
     shards: Option<Number<1, SHARDS_MAX>>,
@@ -215,7 +218,8 @@ impl Route {
         field.require("leaf", LEAF)?;
         let keys: RouteKeys = field.deserialize()?;
 
-        let mut merge = merge(&keys.merge.field(field))?;
+        let merge = merge(&keys.merge.field(field))?;
+        let mut merge = keeping(merge, keys.keep, &field.at("keep"))?;
         if let MergeConfig::Builtin(Builtin::Object(equal_lists)) = &mut merge {
             if let Some(chosen) = keys.equal_lists {
                 *equal_lists = chosen.read(field)?.0;

@@ -36,6 +36,19 @@ impl Reservation {
         Ok(())
     }
 
+    /// Reserves further bytes if they are free at this moment, for work that the request can do without.
+    pub(crate) fn grow_if_free(&mut self, bytes: usize) -> bool {
+        let is_free = self.memory.add_if_free(bytes as u64);
+        if is_free {
+            self.bytes += bytes;
+        }
+        is_free
+    }
+
+    pub(crate) fn memory(&self) -> &RequestMemory {
+        &self.memory
+    }
+
     /// Sets the size without waiting, even above the limit, because the memory is in use already.
     pub(crate) fn set(&mut self, bytes: usize) {
         if bytes != self.bytes {

@@ -9,7 +9,7 @@ use gathering::record::Record;
 use crate::memory_budget::Reservation;
 
 /// Longer responses are merged by another thread, so that other requests do not wait.
-const INLINE_BYTES_MAX: usize = 256 * 1024;
+pub(super) const INLINE_BYTES_MAX: usize = 256 * 1024;
 /// Shorter responses are merged without an estimate of the memory, which would take about as long as the merge. Only
 /// one such merge runs at a time, and it frees its memory at once.
 const UNMEASURED_BYTES_MAX: usize = 32 * 1024;

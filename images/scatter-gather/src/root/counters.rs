@@ -1,27 +1,30 @@
 //! Counts the requests of a route and the responses of its shards, for the metrics and for `/mgmt/v1/shards`.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use gathering::policy::Status;
 use gathering::record::Record;
-use management::{Latency, lock};
+use management::Latency;
+use management::facts::Level;
 
-/// A shard counts as failing for this time after it has missed a request.
-const MISS_RECENT: Duration = Duration::from_mins(1);
+use crate::last_failure::LastFailure;
 
 /// Numbers since the route was loaded.
 #[derive(Default)]
 pub(crate) struct Counters {
-    /// Requests to which all shards responded.
+    /// Requests that were served with the data of all shards.
     pub(crate) succeeded: AtomicU64,
     /// Requests that were served although data was missing.
     pub(crate) degraded: AtomicU64,
     /// Responses with the header `Scatter-Differing`.
     pub(crate) differing: AtomicU64,
-    /// Requests for which too few shards have responded.
+    /// Requests for which too few shards have responded, or that were refused as invalid.
     pub(crate) failed: AtomicU64,
+    pub(crate) last_failed: LastFailure,
+    /// Requests for which enough shards have responded, but whose merge failed.
+    pub(crate) merge_failed: AtomicU64,
+    pub(crate) last_failed_merge: LastFailure,
     /// Bytes in the successful responses of leaves.
     pub(crate) bytes: AtomicU64,
     pub(crate) merge_us: AtomicU64,
@@ -29,6 +32,8 @@ pub(crate) struct Counters {
     pub(crate) leaf_latency: Latency,
     /// Number of shards with each [`Status`], over all requests.
     pub(crate) statuses: [AtomicU64; 7],
+    /// Number of shards that have refused a bad query. They are not counted in `statuses`.
+    pub(crate) declined: AtomicU64,
     pub(crate) shards: Vec<ShardCounters>,
 }
 
@@ -49,19 +54,13 @@ pub(crate) struct ShardCounters {
     /// Whether the shard has responded to the last request that lacked any shard, or a later one. A request ends as
     /// soon as its policy cannot be met, so the lack of a recorded failure does not show that a shard works.
     pub(crate) is_confirmed: AtomicBool,
-    last_miss: Mutex<Option<Miss>>,
-}
-
-/// A request that lacked the response of a shard.
-#[derive(Clone, Copy)]
-pub(crate) struct Miss {
-    pub(crate) kind: MissKind,
-    pub(crate) at: Instant,
+    /// The last request that lacked the response of this shard.
+    pub(crate) last_miss: LastFailure,
 }
 
 /// Why the response of a shard was missing.
 #[derive(Clone, Copy)]
-pub(crate) enum MissKind {
+enum MissKind {
     Timeout,
     Failure,
 }
@@ -80,31 +79,19 @@ impl MissKind {
             Status::Pending | Status::Ok | Status::Skipped => None,
         }
     }
-
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Self::Timeout => "timed out",
-            Self::Failure => "failed",
-        }
-    }
 }
 
 // === impl ShardCounters ===
 
 impl ShardCounters {
-    fn count_miss(&self, kind: MissKind) {
-        let counter = match kind {
-            MissKind::Timeout => &self.timeouts,
-            MissKind::Failure => &self.failures,
+    fn count_miss(&self, kind: MissKind, record: &Record, timeout_level: Level) {
+        let (counter, level, event) = match kind {
+            MissKind::Timeout => (&self.timeouts, timeout_level, "timed out"),
+            MissKind::Failure => (&self.failures, Level::Trouble, "failed"),
         };
         counter.fetch_add(1, Relaxed);
-        let at = Instant::now();
-        *lock(&self.last_miss) = Some(Miss { kind, at });
-    }
-
-    /// The last request that lacked the response of this shard, unless that was long ago.
-    pub(crate) fn recent_miss(&self) -> Option<Miss> {
-        lock(&self.last_miss).filter(|miss| miss.at.elapsed() < MISS_RECENT)
+        let reason = record.error.as_deref().unwrap_or_default();
+        self.last_miss.record(level, event, reason);
     }
 }
 
@@ -118,17 +105,34 @@ impl Counters {
         }
     }
 
-    /// Counts the results of the shards of a request.
-    pub(super) fn count_shards(&self, records: &[Record]) {
+    /// Counts the results of the shards of a request. `declined` is the status with which all of them have refused it.
+    pub(super) fn count_shards(
+        &self,
+        records: &[Record],
+        declined: Option<u16>,
+        timeout_level: Level,
+    ) {
+        // If another shard has accepted the same query, the query is not to blame.
+        let is_accepted = records.iter().any(|record| record.status == Status::Ok);
+        let is_declined = |record: &Record| {
+            let is_client_error = matches!(record.http.or(declined), Some(status @ 400..500) if status != 408 && status != 429);
+            record.status == Status::Failed && is_client_error && !is_accepted
+        };
+        let miss = |record| MissKind::of(record).filter(|_| !is_declined(record));
+
         let mut latencies = Vec::with_capacity(records.len());
-        let has_miss = records.iter().any(|record| MissKind::of(record).is_some());
+        let has_miss = records.iter().any(|record| miss(record).is_some());
         for record in records {
             let shard = &self.shards[record.shard];
             let has_responded = record.status == Status::Ok;
             if has_responded || has_miss {
                 shard.is_confirmed.store(has_responded, Relaxed);
             }
-            self.statuses[record.status as usize].fetch_add(1, Relaxed);
+            if is_declined(record) {
+                self.declined.fetch_add(1, Relaxed);
+            } else {
+                self.statuses[record.status as usize].fetch_add(1, Relaxed);
+            }
             if record.attempts > 0 && record.status != Status::Skipped {
                 self.leaf_latency
                     .observe(Duration::from_micros(record.took_us));
@@ -136,10 +140,12 @@ impl Counters {
             if has_responded {
                 shard.responses.fetch_add(1, Relaxed);
                 shard.took_us.fetch_add(record.took_us, Relaxed);
-                self.bytes.fetch_add(record.body.len() as u64, Relaxed);
+                let omitted_bytes: usize = record.omitted.iter().map(|list| list.bytes).sum();
+                self.bytes
+                    .fetch_add((record.body.len() + omitted_bytes) as u64, Relaxed);
                 latencies.push((record.took_us, record.shard));
-            } else if let Some(kind) = MissKind::of(record) {
-                shard.count_miss(kind);
+            } else if let Some(kind) = miss(record) {
+                shard.count_miss(kind, record, timeout_level);
             }
         }
         self.count_slowest(latencies);

@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::fan_out::Gathered;
 use super::typed;
+use crate::memory_budget::RequestMemory;
 use crate::problem;
 
 /// Highest number of shards whose errors are named in `detail`.
@@ -48,6 +49,8 @@ pub(super) struct ErrorResponse {
     pub(super) code: ErrorCode,
     pub(super) detail: String,
     pub(super) coverage: Option<Box<Coverage>>,
+    /// Whether the request can never fit into the memory budget, so that the client must not be told to retry.
+    pub(super) exceeds_budget: bool,
     /// The response of a leaf, if all of them refuse the request. The client gets it instead of ours.
     pub(super) leaf_response: Option<Box<Response<Body>>>,
 }
@@ -61,6 +64,7 @@ impl ErrorResponse {
             code,
             detail: detail.into(),
             coverage: None,
+            exceeds_budget: false,
             leaf_response: None,
         }
     }
@@ -76,10 +80,12 @@ impl ErrorResponse {
     }
 
     /// The body of the request, or a copy of it, does not fit into the memory budget.
-    pub(super) fn no_memory_for_body(error: &str) -> Self {
-        Self::busy(format!(
-            "not enough memory for the body of the request: {error}"
-        ))
+    pub(super) fn no_memory_for_body(error: &str, memory: &RequestMemory) -> Self {
+        let detail = format!("not enough memory for the body of the request: {error}");
+        Self {
+            exceeds_budget: memory.exceeds_budget(),
+            ..Self::busy(detail)
+        }
     }
 
     /// An operator has paused the process, and the client may try again.
@@ -125,7 +131,7 @@ impl IntoResponse for ErrorResponse {
         if let Some(coverage) = &self.coverage {
             add_coverage_headers(&mut headers, coverage);
         }
-        if matches!(self.status.as_u16(), 429 | 503) {
+        if matches!(self.status.as_u16(), 429 | 503) && !self.exceeds_budget {
             headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         }
         if let Some(response) = self.leaf_response {

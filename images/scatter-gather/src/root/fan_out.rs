@@ -20,6 +20,7 @@ use tokio::sync::Semaphore;
 use super::Root;
 use super::leaf_call::Caller;
 use super::leaf_request::{CallId, Plan};
+use super::reductions::Reductions;
 use crate::config::{MergeConfig, micros};
 use crate::leaf::{Limits, PERMIT_BYTES, Reply};
 use crate::merge_container::NdjsonStream;
@@ -53,6 +54,7 @@ struct OpenRequest<'a> {
     aborts: Vec<Vec<AbortHandle>>,
     /// Streams each response to the merge container.
     stream: Option<NdjsonStream>,
+    reductions: Reductions<'a>,
 }
 
 /// The state of a request after something has happened.
@@ -134,6 +136,7 @@ impl Root {
             // are not to blame for that delay.
             let stream = request.stream.as_ref();
             let may_read = stream.is_none_or(NdjsonStream::has_capacity);
+            let may_reduce = !request.reductions.is_empty();
             tokio::select! {
                 Some(finished) = calls.next(), if may_read && !calls.is_empty() => {
                     // An aborted call needs no further work, because `gather` has requested the abort.
@@ -146,6 +149,7 @@ impl Root {
                     request.with(Gather::wake);
                 }
                 () = send_next_line(&mut request.stream) => {}
+                () = request.reductions.run(&mut request.records), if may_reduce => {}
             }
         };
         request.finish(enough).await
@@ -186,6 +190,7 @@ impl<'a> OpenRequest<'a> {
             records: plan.shards.iter().map(record).collect(),
             aborts: vec![Vec::new(); plan.shards.len()],
             stream,
+            reductions: Reductions::new(plan),
         }
     }
 
@@ -246,12 +251,16 @@ impl<'a> OpenRequest<'a> {
         let record = &mut self.records[id.index];
         if record.has_content() {
             self.gather.set_lacks_content(false);
+            self.reductions.add(id.index, record);
         }
         if let Some(stream) = &mut self.stream
             && record.status != Status::Pending
         {
             stream.add(record);
-            record.body = Bytes::new();
+            // If all leaves refuse the request, the client gets the response of the first one.
+            if id.index > 0 || record.status == Status::Ok {
+                record.body = Bytes::new();
+            }
         }
     }
 
@@ -263,6 +272,12 @@ impl<'a> OpenRequest<'a> {
         let mut records = std::mem::take(&mut self.records);
         let mut coverage = self.gather.coverage();
 
+        if enough && !self.reductions.is_empty() {
+            // Otherwise the merge would repeat the work of a thread that is still running, and compete for its memory.
+            let reducing = self.reductions.run(&mut records);
+            let _ = tokio::time::timeout_at(self.plan.end().into(), reducing).await;
+        }
+
         let mut has_container_read_all = true;
         match self.stream.take() {
             Some(stream) if enough => has_container_read_all = stream.end(&coverage).await,
@@ -272,18 +287,19 @@ impl<'a> OpenRequest<'a> {
             }
         }
 
-        served.counters.count_shards(&records);
+        let declined = self.gather.declined();
+        served
+            .counters
+            .count_shards(&records, declined, self.plan.timeout_level());
         if enough {
             served.remember_success(&self.plan.request.method);
-        } else {
-            served.counters.failed.fetch_add(1, Relaxed);
         }
         Gathered {
             records,
             coverage,
             enough,
             canary: self.gather.is_stopped_by_canary(),
-            declined: self.gather.declined(),
+            declined,
             has_container_read_all,
         }
     }

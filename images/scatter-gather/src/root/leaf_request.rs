@@ -11,11 +11,12 @@ use gathering::merge::builtin::Builtin;
 use gathering::policy::Policy;
 use gathering::query;
 use gathering::record::ClientRequest;
+use management::facts::Level;
 
 use super::ServedRoute;
 use super::shard_headers::path_header;
 use crate::client::Peer;
-use crate::config::Target;
+use crate::config::{MergeConfig, Target};
 use crate::leaf::Reply;
 use crate::memory_budget::{RequestMemory, Reservation};
 use crate::trace::{Attribute, Context, STATUS_CODE, Span};
@@ -82,6 +83,23 @@ pub(super) struct Attempt {
 // === impl Plan ===
 
 impl Plan<'_> {
+    /// The built-in merger for this request, if the route has one.
+    pub(super) fn builtin(&self) -> Option<&Builtin> {
+        match &self.served.route.merge {
+            MergeConfig::Builtin(merger) => self.page_merger.as_ref().or(Some(merger)),
+            _ => None,
+        }
+    }
+
+    /// How serious a timeout of this request is. A client may have allowed less time than healthy leaves need.
+    pub(super) fn timeout_level(&self) -> Level {
+        if self.timeout < self.served.route.timeout {
+            Level::Warning
+        } else {
+            Level::Trouble
+        }
+    }
+
     /// The time at which the request's timeout is over.
     pub(super) fn end(&self) -> Instant {
         self.begun + self.timeout

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, header};
 use gathering::json::Pointer;
-use gathering::merge::builtin::Builtin;
 use gathering::merge::differing;
 use gathering::merge::warning::MergeWarning;
 use gathering::policy::{Coverage, Status};
@@ -41,7 +40,7 @@ struct Summary<'s> {
     coverage: Coverage,
     /// Whether a leaf may have left out entries that belong into the result.
     may_lack_entries: bool,
-    /// The fields that `group` has copied from one shard, although other shards have other values.
+    /// The fields that `group` or `keep` has copied from one shard, although other shards have other values.
     differing_fields: Vec<Pointer>,
     gathering_took: Duration,
     merging_begun: Instant,
@@ -50,16 +49,11 @@ struct Summary<'s> {
 // === impl Root ===
 
 impl Root {
-    /// Calls the leaves, and merges their responses. `page_merger` replaces the merger of the route if the client
-    /// requests a page of the result.
-    pub(super) async fn gather_and_merge(
-        &self,
-        plan: &Plan<'_>,
-        page_merger: Option<Builtin>,
-    ) -> MergeResult {
+    /// Calls the leaves, and merges their responses.
+    pub(super) async fn gather_and_merge(&self, plan: &Plan<'_>) -> MergeResult {
         let served = plan.served;
         let Some(container) = &served.merge else {
-            return self.merge_here(plan, page_merger).await;
+            return self.merge_here(plan).await;
         };
         if !matches!(served.route.merge, MergeConfig::Remote(_, Format::Ndjson)) {
             return self.merge_in_container(plan, container).await;
@@ -70,41 +64,26 @@ impl Root {
     }
 
     /// Merges with a built-in merger, or returns all responses side by side for `merge: raw`.
-    async fn merge_here(&self, plan: &Plan<'_>, page_merger: Option<Builtin>) -> MergeResult {
+    async fn merge_here(&self, plan: &Plan<'_>) -> MergeResult {
         let memory = &plan.memory;
         let merge_time = plan.timeout.mul_f64(BUILTIN_SHARE).min(BUILTIN_TIME_MAX);
         let gathered = self.gather(plan, plan.end() - merge_time, None).await;
 
         let mut summary = Summary::new(plan, &gathered)?;
         let records = gathered.records;
-        let MergeConfig::Builtin(route_merger) = &plan.served.route.merge else {
-            let reservation = self.reserve(memory, envelope_bytes(&records)).await?;
+        let Some(merger) = plan.builtin() else {
+            let reservation = reserve(memory, envelope_bytes(&records)).await?;
             let document = envelope(&plan.request, &summary.coverage, &records, true);
             let response = typed("application/json", reservation.attach(document.into()));
             return Ok(summary.finish(response, &records));
         };
 
-        let merger = page_merger.unwrap_or_else(|| route_merger.clone());
-        let merge = BuiltinMerge::new(merger, records);
+        let merge = BuiltinMerge::new(merger.clone(), records);
         let bytes = within(plan.end(), summary.coverage, merge.memory_needed()).await?;
-        let reservation = self.reserve(memory, bytes).await?;
+        let reservation = reserve(memory, bytes).await?;
         let merged = within(plan.end(), summary.coverage, merge.merge(reservation)).await?;
         summary.add_warnings(&merged.warnings);
         Ok(summary.finish(typed(&merged.kind, merged.body), &merge.records))
-    }
-
-    /// Reserves the memory for merging, which is the last that a request waits for.
-    async fn reserve(
-        &self,
-        memory: &Arc<RequestMemory>,
-        bytes: usize,
-    ) -> Result<Reservation, ErrorResponse> {
-        let mut reservation = Reservation::new(memory);
-        if let Err(error) = reservation.grow(bytes).await {
-            return Err(self.refuse(format!("not enough memory to merge the responses: {error}")));
-        }
-        memory.complete();
-        Ok(reservation)
     }
 
     /// Waits for the responses of the leaves, and sends all of them to the merge container in one document.
@@ -115,7 +94,7 @@ impl Root {
 
         let summary = Summary::new(plan, &gathered)?;
         let records = gathered.records;
-        let reservation = self.reserve(memory, envelope_bytes(&records)).await?;
+        let reservation = reserve(memory, envelope_bytes(&records)).await?;
         let mut document = match plan.served.route.merge {
             MergeConfig::Remote(_, Format::Form) => {
                 Document::form(&plan.request, &summary.coverage, &records)
@@ -179,6 +158,17 @@ impl Root {
     }
 }
 
+/// Reserves the memory for merging, which is the last that a request waits for.
+async fn reserve(memory: &Arc<RequestMemory>, bytes: usize) -> Result<Reservation, ErrorResponse> {
+    let mut reservation = Reservation::new(memory);
+    if let Err(error) = reservation.grow(bytes).await {
+        let detail = format!("not enough memory to merge the responses: {error}");
+        return Err(ErrorResponse::busy(detail));
+    }
+    memory.complete();
+    Ok(reservation)
+}
+
 /// The time until which leaves are waited for, if the merge container merges the responses.
 fn end_for_leaves(plan: &Plan<'_>) -> Instant {
     plan.begun + plan.timeout.mul_f64(1.0 - CONTAINER_SHARE)
@@ -232,6 +222,8 @@ impl<'s> Summary<'s> {
             self.may_lack_entries |= warning.degrades();
             if let MergeWarning::DifferentValues { pointers } = warning {
                 self.differing_fields.extend_from_slice(pointers);
+            } else if let MergeWarning::DifferentMember { at } = warning {
+                self.differing_fields.push(at.clone());
             }
         }
     }
@@ -262,17 +254,6 @@ impl<'s> Summary<'s> {
             headers.append("server-timing", timing);
         }
         response
-    }
-}
-
-impl Drop for Summary<'_> {
-    /// Counts the request, also if merging has failed or the client has disconnected.
-    fn drop(&mut self) {
-        let outcome = match self.may_lack_entries || self.coverage.is_degraded() {
-            true => &self.served.counters.degraded,
-            false => &self.served.counters.succeeded,
-        };
-        outcome.fetch_add(1, Relaxed);
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) async fn decompressed(
             );
             ErrorResponse::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::TooLarge, detail)
         }
-        DecodeError::NoMemory(error) => ErrorResponse::no_memory_for_body(&error),
+        DecodeError::NoMemory(error) => ErrorResponse::no_memory_for_body(&error, memory),
         DecodeError::Other(_) => ErrorResponse::bad_request(format!(
             "this route has to read the body of the request, and decompressing it ({}) failed; send \
              it with gzip, deflate or no compression",

@@ -114,5 +114,5 @@ pub(super) async fn reserve(
     let reserving = reservation.grow(bytes);
     reserving
         .await
-        .map_err(|error| ErrorResponse::no_memory_for_body(&error))
+        .map_err(|error| ErrorResponse::no_memory_for_body(&error, reservation.memory()))
 }

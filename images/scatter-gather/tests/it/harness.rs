@@ -88,6 +88,20 @@ impl Root {
         })
     }
 
+    /// The value of a series, whose name is given without the prefix of the image.
+    pub(crate) fn metric(&self, series: &str) -> u64 {
+        let metrics = http::get(self.probe, "/metrics").unwrap().text();
+        let (_, rest) = metrics
+            .split_once(&format!("\nscatter_gather_{series} "))
+            .unwrap();
+        rest.lines().next().unwrap().parse().unwrap()
+    }
+
+    /// The member `service` of the status.
+    pub(crate) fn service(&self) -> serde_json::Value {
+        http::get(self.admin, "/mgmt/v1/status").unwrap().json()["service"].take()
+    }
+
     /// The most memory that the process has had so far.
     pub(crate) fn peak_kib(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.pid())).unwrap();

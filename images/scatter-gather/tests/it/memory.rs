@@ -2,7 +2,7 @@
 //!
 //! The budget and the responses are a sixteenth of those of a container with 64 MiB whose leaves send 200,000 rows.
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::thread;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use flate2::write::GzEncoder;
 use serde_json::json;
 use testing::http::{self, Response};
 use testing::server::{Server, respond};
-use testing::wait::LONGEST;
+use testing::wait::{self, LONGEST};
 
 use crate::harness::{JSON, Root};
 
@@ -107,6 +107,8 @@ fn send(root: &Root, request: &[u8]) -> Response {
 
 fn assert_refused(response: &Response, status: u16) {
     assert_eq!(response.status, status);
+    let can_fit = !response.text().contains("this request alone needs");
+    assert_eq!(response.header("retry-after").is_some(), can_fit);
     assert!(
         response.text().contains("--answers-max"),
         "{}",
@@ -212,4 +214,67 @@ fn a_client_can_finish_sending_a_refused_body() {
     let request = http::request("POST", "/", &[], &large_body().repeat(30));
     let (root, _leaf) = start_for_bodies("request-max: 32MiB");
     assert_refused(&send(&root, &request), 429);
+}
+
+#[test]
+fn a_client_that_stops_reading_is_dropped_when_its_memory_is_needed() {
+    const BYTES: usize = 16 << 20;
+    let leaf = Server::streaming(|_, stream| respond(stream, 200, "", vec![b'x'; BYTES]));
+    let address = leaf.address;
+    let keys = format!("leaf: {{url: 'http://{address}'}}, merge: first, leaf-max: 16MiB");
+    let short = format!("path: /short, timeout: 2s, {keys}");
+    let long = format!("path: /long, timeout: 10m, {keys}");
+    let root = Root::start_as(&[&short, &long], &["--answers-max", "56MiB"], |it| it);
+    let clients = ["/long", "/short", "/short"].map(|path| {
+        wait::until_some("the response begins", || {
+            let mut client = http::connect(root.at, LONGEST).unwrap();
+            client
+                .write_all(&http::request("GET", path, &[], ""))
+                .unwrap();
+            let mut status = [0; 12];
+            client.read_exact(&mut status).unwrap();
+            status.ends_with(b"200").then_some(client)
+        })
+    });
+    let service = root.service().to_string();
+    assert!(service.contains("48.0 MiB of 56.0 MiB"), "{service}");
+
+    assert_eq!(root.get("/long").status, 200);
+    // The first client is within its timeout, and the memory of the last one was not needed.
+    let is_served = clients.map(|mut client| client.read_exact(&mut vec![0; BYTES]).is_ok());
+    assert_eq!(is_served, [true, false, true]);
+}
+
+#[test]
+fn topk_holds_only_the_best_entries_while_a_shard_hangs() {
+    // Each response takes more than half of the budget.
+    let rows: Vec<_> = (0..600)
+        .map(|n| json!({"n": -n, "text": "x".repeat(1024)}))
+        .collect();
+    let expected = json!({"rows": [rows[0], rows[1]]});
+    let body = json!({"rows": rows}).to_string();
+    let bytes = body.len() as u64;
+    let fast = Server::streaming(move |_, stream| respond(stream, 200, JSON, &body));
+    let hung = Server::streaming(|_, stream| respond(stream, 200, "", ""));
+    hung.set_open(false);
+    let route = format!(
+        "path: /, shards: 2, leaf: {{shard-urls: ['http://{}', 'http://{}']}}, merge: {TOPK}",
+        fast.address, hung.address
+    );
+    let root = Root::start_as(&[&route], &["--answers-max", "1MiB"], |it| it);
+
+    let at = root.at;
+    let clients = [3, 6, 9].map(|kib| {
+        let client = thread::spawn(move || http::get(at, "/").unwrap());
+        let held = format!("\"{kib}.");
+        wait::until("each request holds three entries", || {
+            root.service()["facts"].to_string().contains(&held)
+        });
+        client
+    });
+    hung.set_open(true);
+    for client in clients {
+        assert_eq!(client.join().unwrap().json(), expected);
+    }
+    assert_eq!(root.metric(r#"gathered_bytes_total{route="/"}"#), 3 * bytes);
 }

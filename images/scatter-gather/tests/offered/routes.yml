@@ -35,6 +35,7 @@ routes:
   - {path: /form, leaf: {url: "http://a:1"}, merge: {url: "http://merge:8000/", format: form}}
   - {path: /lines, leaf: {url: "http://a:1"}, merge: {url: "http://merge:8000/", format: ndjson}}
   - {path: /shards, shards: 2, leaf: {shard-urls: ["http://a:1", "http://b:1"]}, merge: object, equal-lists: join}
+  - {path: /keep, leaf: {url: "http://a:1"}, merge: {sum: {at: /total}}, keep: [/status]}
   - {path: /replicas, shards: 2, leaf: {replica-urls: ["http://a:1", "http://b:1"]}, merge: {topk: {at: /hits, by: /score, n: 10, total: /total}}}
   - {path: /pages, leaf: {url: "http://a:1"}, merge: {topk: {at: /hits, by: /score, n: 10, page: {n: size, offset: from, max: 1000}}}}
   - {path: /fields, leaf: {url: "http://a:1"}, merge: {topk: {at: /hits, by: [{at: /zip, order: asc, nulls: first}], text: [/zip], n: 10, page: {body: true, n: /limit, offset: /offset}}}}

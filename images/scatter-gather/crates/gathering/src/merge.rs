@@ -16,6 +16,7 @@ pub mod nested;
 pub mod page;
 mod partition;
 pub mod ranking;
+pub mod reduce;
 pub mod topk;
 pub mod total;
 pub mod warning;

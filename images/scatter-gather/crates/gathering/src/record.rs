@@ -11,6 +11,7 @@ use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
 use crate::media;
+use crate::omitted::Omitted;
 use crate::policy::{Coverage, Status};
 
 /// JSON may be nested this deep. Many JSON parsers refuse deeper documents.
@@ -31,6 +32,8 @@ pub struct Record {
     pub kind: String,
     /// Body of the response, decompressed.
     pub body: Bytes,
+    /// The lists in `body` from which `topk` has removed entries.
+    pub omitted: Vec<Omitted>,
     /// Whether the body is valid JSON.
     pub json: bool,
     /// Whether the leaf has marked its response as partial.

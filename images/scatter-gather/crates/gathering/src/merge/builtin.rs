@@ -58,6 +58,8 @@ pub enum Builtin {
     Union(Pointer),
     /// The value that most shards have.
     Vote(Pointer),
+    /// The value of the first shard that has one, for the key `keep` of a route.
+    Keep(Pointer),
     /// The first response that has a body.
     First,
     /// The results of several mergers in one object.
@@ -67,6 +69,14 @@ pub enum Builtin {
 // === impl Builtin ===
 
 impl Builtin {
+    /// The mergers of a list, or just this one.
+    pub fn parts(&self) -> &[Self] {
+        match self {
+            Self::Several(mergers) => mergers,
+            merger => std::slice::from_ref(merger),
+        }
+    }
+
     /// Whether a leaf's response has the values that this merger needs. If not, the call has failed, whatever its
     /// status.
     ///
@@ -93,7 +103,7 @@ impl Builtin {
 
     fn check_document(&self, document: &RawValue) -> Result<(), String> {
         match self {
-            Self::First | Self::Concat => Ok(()),
+            Self::First | Self::Concat | Self::Keep(_) => Ok(()),
             Self::Object(_) if document.get().starts_with('{') || is_null(document) => Ok(()),
             Self::Object(_) => Err("the leaf's response is not a JSON object".to_owned()),
             Self::TopK(TopK { at, .. }) | Self::Count(at) | Self::Union(at) => {
@@ -159,7 +169,7 @@ impl Builtin {
         let mut warnings = Vec::new();
         Ok(Merged {
             kind: "application/json".to_owned(),
-            body: self.combine(&documents, &mut warnings)?.into(),
+            body: self.combine(&documents, records, &mut warnings)?.into(),
             warnings,
         })
     }
@@ -167,6 +177,7 @@ impl Builtin {
     fn combine(
         &self,
         documents: &[Document<'_>],
+        records: &[Record],
         warnings: &mut Vec<MergeWarning>,
     ) -> Result<String, String> {
         Ok(match self {
@@ -179,7 +190,7 @@ impl Builtin {
                 text
             }
             Self::Object(equal_lists) => nest(documents, *equal_lists, warnings)?,
-            Self::TopK(topk) => topk.merge(documents, warnings)?,
+            Self::TopK(topk) => topk.merge(documents, records, warnings)?,
             Self::Sum(at) => at.document(&sum(numbers(documents, at))?),
             Self::Min(at) => at.document(text_or_null(numbers(documents, at).iter().min())),
             // Among equal numbers, the spelling of the first shard is kept. `max` alone would return the last one.
@@ -202,7 +213,8 @@ impl Builtin {
                 union(documents, at)?
             }
             Self::Vote(at) => vote(documents, at),
-            Self::Several(mergers) => several(mergers, documents, warnings)?,
+            Self::Keep(at) => keep(documents, at, warnings),
+            Self::Several(mergers) => several(mergers, documents, records, warnings)?,
         })
     }
 }
@@ -301,15 +313,28 @@ fn vote(documents: &[Document<'_>], at: &Pointer) -> String {
     format!("{{\"value\":{value},\"votes\":{count},\"agreement\":{agreement}}}")
 }
 
+/// A document with the first value that a shard has at a place. It is empty if no shard has one.
+fn keep(documents: &[Document<'_>], at: &Pointer, warnings: &mut Vec<MergeWarning>) -> String {
+    let mut values = documents.iter().filter_map(|(_, document)| at.of(document));
+    let Some(first) = values.next() else {
+        return "{}".to_owned();
+    };
+    if values.any(|other| other.get() != first.get() && canonical(other) != canonical(first)) {
+        warnings.push(MergeWarning::DifferentMember { at: at.clone() });
+    }
+    at.document(first.get())
+}
+
 /// One object with the results of several mergers.
 fn several(
     mergers: &[Builtin],
     documents: &[Document<'_>],
+    records: &[Record],
     warnings: &mut Vec<MergeWarning>,
 ) -> Result<String, String> {
     let mut results = Vec::with_capacity(mergers.len());
     for merger in mergers {
-        let result = RawValue::from_string(merger.combine(documents, warnings)?);
+        let result = RawValue::from_string(merger.combine(documents, records, warnings)?);
         results.push(result.map_err(|error| error.to_string())?);
     }
     let results: Vec<Document<'_>> = results.iter().map(Box::as_ref).enumerate().collect();

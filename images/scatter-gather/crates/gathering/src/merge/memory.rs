@@ -71,7 +71,7 @@ impl Builtin {
             Self::First | Self::Concat | Self::Count(_) | Self::Sum(_) | Self::Average { .. } => {
                 Need::default()
             }
-            Self::Min(at) | Self::Max(at) | Self::Vote(at) => {
+            Self::Min(at) | Self::Max(at) | Self::Vote(at) | Self::Keep(at) => {
                 // One value after the other is taken apart, and only its text is kept.
                 let mut need = Need::default();
                 for value in documents.iter().filter_map(|(_, document)| at.of(document)) {
@@ -105,7 +105,7 @@ impl Builtin {
                     result: lists.texts.total,
                 }
             }
-            Self::TopK(topk) => topk_need(topk, documents),
+            Self::TopK(topk) => topk_need(topk, documents, &topk.at),
             Self::Group(group) => group_need(group, documents),
             Self::Several(mergers) => {
                 let mut all = Need::default();
@@ -121,10 +121,15 @@ impl Builtin {
     }
 }
 
-fn topk_need(topk: &TopK, documents: &[Document<'_>]) -> Need {
+/// Bytes that `topk` needs to find the best entries of one list.
+pub(super) fn sorting_bytes(topk: &TopK, list: &RawValue) -> usize {
+    topk_need(topk, &[(0, list)], &Pointer::default()).working
+}
+
+fn topk_need(topk: &TopK, documents: &[Document<'_>], at: &Pointer) -> Need {
     let fields = topk.by.iter().map(|field| &field.at);
     let pointers: Vec<&Pointer> = fields.chain(&topk.unique).collect();
-    let lists = Lists::measure(documents, &topk.at, &pointers);
+    let lists = Lists::measure(documents, at, &pointers);
     Need {
         working: lists.candidates.of(candidates_max(topk.needed())),
         result: lists.texts.of(topk.n),

@@ -98,11 +98,7 @@ impl Builtin {
     }
 
     fn pages(&self) -> impl Iterator<Item = &Page> {
-        let mergers = match self {
-            Self::Several(mergers) => mergers.as_slice(),
-            merger => slice::from_ref(merger),
-        };
-        mergers.iter().filter_map(|merger| match merger {
+        self.parts().iter().filter_map(|merger| match merger {
             Self::TopK(topk) => topk.page.as_ref(),
             _ => None,
         })

@@ -3,6 +3,8 @@
 //! JSON has no type for timestamps, and some programs send numbers in quotes. The meaning of texts is therefore
 //! decided once for all entries, before any two are compared. That keeps the order total.
 
+mod possible;
+
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::HashSet;
@@ -12,6 +14,7 @@ use serde_json::value::RawValue;
 use super::instant::Instant;
 use crate::decimal::{Decimal, non_finite};
 use crate::json::{Pointer, canonical, entries, is_null, unquoted};
+use crate::omitted::{Column, Omitted};
 
 /// Texts that stand for a missing value among numbers or timestamps.
 const PLACEHOLDERS: [&str; 7] = ["", "-", "n/a", "na", "none", "null", "unknown"];
@@ -111,21 +114,6 @@ enum Scalar<'k> {
     ColumnText(&'k str),
 }
 
-/// Counts the types of the values that are compared with each other.
-#[derive(Default)]
-struct Column {
-    /// Whether any entry has the place, even if only with `null`.
-    is_present: bool,
-    numbers: usize,
-    quoted_numbers: usize,
-    timestamps: usize,
-    placeholders: usize,
-    /// Texts that are neither numbers, timestamps nor [`PLACEHOLDERS`].
-    words: usize,
-    /// For values that are lists, a column for each position.
-    elements: Vec<Column>,
-}
-
 // === impl SortField ===
 
 impl SortField {
@@ -192,6 +180,18 @@ impl<'f> Ranking<'f> {
         }
     }
 
+    /// Counts all entries that a list had before it was reduced.
+    pub(super) fn count_original(&mut self, omitted: &Omitted) {
+        self.entry_count += omitted.sent;
+        for (column, other) in self.columns.iter_mut().zip(&omitted.columns) {
+            column.add(other);
+        }
+    }
+
+    pub(super) fn into_columns(self) -> Vec<Column> {
+        self.columns
+    }
+
     /// Fails if some of the entries must be chosen, and none has a place of `by`, which is then probably misspelt. If
     /// all entries fit into the result, or have `null` there, they may simply lack an optional value.
     pub(super) fn check_pointers(&self, chosen: usize) -> Result<(), String> {
@@ -233,10 +233,20 @@ impl<'f> Ranking<'f> {
 
     /// Whether the entries are in this order already.
     pub(super) fn is_sorted<'v>(&self, entries: impl Iterator<Item = &'v RawValue>) -> bool {
-        let keys = entries.map(|entry| self.keys(entry).collect::<Vec<_>>());
-        keys.is_sorted_by(|one, next| {
-            self.compare_ranks(&self.ranks(one), &self.ranks(next))
-                .is_le()
+        self.first_unsorted(entries).is_none()
+    }
+
+    /// The position of the first entry that ranks behind the next one.
+    pub(super) fn first_unsorted<'v>(
+        &self,
+        entries: impl Iterator<Item = &'v RawValue>,
+    ) -> Option<usize> {
+        let mut keys = entries.map(|entry| self.keys(entry).collect::<Vec<_>>());
+        let mut previous = keys.next()?;
+        keys.position(|next| {
+            let ordering = self.compare_ranks(&self.ranks(&previous), &self.ranks(&next));
+            previous = next;
+            ordering.is_gt()
         })
     }
 

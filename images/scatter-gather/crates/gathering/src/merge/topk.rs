@@ -8,11 +8,12 @@ use std::borrow::Cow;
 
 use serde_json::value::RawValue;
 
-use super::documents::{Document, lists};
+use super::documents::{Document, lists, responses};
 use super::ranking::{Candidate, Ranking, SortField};
 use super::total::{Total, apparent_limit};
 use super::warning::MergeWarning;
 use crate::json::{Pointer, entries};
+use crate::record::Record;
 
 /// The options of the merger `topk`.
 #[derive(Clone, Debug, PartialEq)]
@@ -61,30 +62,37 @@ struct ShardList<'v> {
 }
 
 impl TopK {
-    /// Returns the document with the chosen entries.
+    /// Returns the document with the chosen entries. `documents` are the bodies of `records`.
     ///
     /// # Errors
     /// No entry has a value to sort by.
     pub(super) fn merge(
         &self,
         documents: &[Document<'_>],
+        records: &[Record],
         warnings: &mut Vec<MergeWarning>,
     ) -> Result<String, String> {
         let mut ranking = Ranking::new(&self.by);
         let mut shard_lists = Vec::with_capacity(documents.len());
         let mut index = 0;
-        for list in lists(documents, &self.at) {
+        for (list, record) in lists(documents, &self.at).zip(responses(records)) {
+            let omitted = record.omitted.iter().find(|omitted| omitted.at == self.at);
+            if let Some(omitted) = omitted {
+                ranking.count_original(omitted);
+            }
             let first_index = index;
             let mut last = None;
             for entry in entries(list) {
-                ranking.count(entry);
+                if omitted.is_none() {
+                    ranking.count(entry);
+                }
                 last = Some(Candidate {
                     index,
                     entry: Cow::Borrowed(entry),
                 });
                 index += 1;
             }
-            let length = index - first_index;
+            let length = omitted.map_or(index - first_index, |omitted| omitted.sent);
             shard_lists.push(ShardList { list, length, last });
         }
         ranking.check_pointers(self.n)?;

@@ -59,6 +59,15 @@ pub enum MergeWarning {
         /// Where an entry has these fields.
         pointers: Vec<Pointer>,
     },
+    /// `keep`: the shards disagree about a member that is copied from the first one.
+    #[error(
+        "the shards sent different values at {at}, and `keep` copies that of the first shard; \
+         if that is wrong, remove the pointer from `keep` and add a merger for it"
+    )]
+    DifferentMember {
+        /// Where the responses have the member.
+        at: Pointer,
+    },
     /// `object`: a list was dropped because it equals that of another shard, and the route does not set `equal-lists`.
     #[error(
         "several shards sent the same list at {pointer}, and `object` keeps it once; set \

@@ -6,7 +6,9 @@ use serde_json::{Value, json};
 use testing::Rng;
 
 use super::*;
+use crate::merge::documents::documents;
 use crate::merge::ranking::{Order, Texts};
+use crate::policy::Status;
 
 /// A merger for a page of the lists at `/hits`, whose entries are numbers.
 fn page(offset: usize, n: usize) -> TopK {
@@ -31,11 +33,16 @@ fn page(offset: usize, n: usize) -> TopK {
 
 /// Returns the result, and whether it has a warning.
 fn merge(topk: &TopK, responses: &[Value]) -> (Value, bool) {
-    let texts: Vec<String> = responses.iter().map(Value::to_string).collect();
-    let documents = texts.iter().map(|text| serde_json::from_str(text).unwrap());
-    let documents: Vec<Document<'_>> = documents.enumerate().collect();
+    let record = |(shard, response): (usize, &Value)| Record {
+        shard,
+        status: Status::Ok,
+        body: response.to_string().into(),
+        ..Record::default()
+    };
+    let records: Vec<Record> = responses.iter().enumerate().map(record).collect();
+    let documents = documents(&records).unwrap();
     let mut warnings = Vec::new();
-    let result = topk.merge(&documents, &mut warnings).unwrap();
+    let result = topk.merge(&documents, &records, &mut warnings).unwrap();
     (serde_json::from_str(&result).unwrap(), !warnings.is_empty())
 }
 
