@@ -214,3 +214,29 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: '{alertname="ConfigurationNotInUse",job="broken"}', value: 1}
+
+  - name: merges that keep failing fire, and neither a single one nor bad queries do
+    interval: 1m
+    input_series:
+      - {series: 'scatter_gather_requests_total{job="down",outcome="merge_failed"}', values: 0+1x30}
+      - {series: 'scatter_gather_requests_total{job="once",outcome="merge_failed"}', values: 0x4 1x25}
+      - {series: 'scatter_gather_requests_total{job="typos",route="/a",outcome="failed"}', values: 0+1x30}
+      - {series: 'scatter_gather_shards_total{job="typos",route="/a",status="declined"}', values: 0+1x30}
+      - {series: 'scatter_gather_leaf_answers_total{job="typos",route="/a",shard="0"}', values: 0x30}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="ScatterGatherMergeFails",job="down"}', value: 1}
+
+  - name: lasting trouble fires, and neither a warning nor a single event does
+    interval: 1m
+    input_series:
+      - {series: 'mgmt_service_level{job="broken"}', values: 0x4 2x25}
+      - {series: 'mgmt_service_level{job="quiet"}', values: 1x30}
+      - {series: 'mgmt_service_level{job="once"}', values: 0x4 2x5 0x19}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="ServiceInTrouble",job="broken"}', value: 1}

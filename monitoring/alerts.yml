@@ -75,6 +75,14 @@ groups:
           summary: scatter-gather in {{ or $labels.pod $labels.instance }} gets no responses from a shard.
           runbook_url: docs/alerts.md#scattergathersharddown
 
+      - alert: ScatterGatherMergeFails
+        expr: increase(scatter_gather_requests_total{outcome="merge_failed"}[2m]) > 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: scatter-gather in {{ or $labels.pod $labels.instance }} fails to merge responses for {{ $labels.route }}.
+          runbook_url: docs/alerts.md#scattergathermergefails
+
       - alert: MetricsAdapterInputDown
         expr: metrics_adapter_input_up == 0
         for: 5m
@@ -154,3 +162,12 @@ groups:
         annotations:
           summary: A process in {{ or $labels.pod $labels.instance }} has not applied its changed configuration.
           runbook_url: docs/alerts.md#configurationnotinuse
+
+      - alert: ServiceInTrouble
+        # A single event stays in the status for up to 5 minutes, so it cannot fire this alert.
+        expr: mgmt_service_level == 2
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: A process in {{ or $labels.pod $labels.instance }} reports that its work fails or is lost.
+          runbook_url: docs/alerts.md#serviceintrouble

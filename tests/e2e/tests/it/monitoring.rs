@@ -105,6 +105,13 @@ fn a_real_prometheus_fills_the_dashboard_and_alerts_on_real_failures() -> Result
         fired.insert(alert);
     };
 
+    let merge_fails = wait::came(|| {
+        system.send_unmergeable_request();
+        prometheus.is_firing("ScatterGatherMergeFails", "for /unmergeable.")
+    });
+    assert!(merge_fails, "{:#?}", prometheus.alerts());
+    expect(&system, "ServiceInTrouble", "in search-0 ");
+
     system.kill("app-1");
     system.kill("app-2");
     system.kill("leaf-1");
@@ -137,6 +144,7 @@ fn a_real_prometheus_fills_the_dashboard_and_alerts_on_real_failures() -> Result
     expect(&system, "LeaderElectorSplitBrain", "of app have detected");
     expect(&system, "WorkqueueWorkerGetsNoWork", "in worker-0.");
 
+    fired.insert("ScatterGatherMergeFails");
     let alerts = values_after("- alert: ", &rules);
     assert_eq!(fired, BTreeSet::from_iter(alerts));
     Ok(())

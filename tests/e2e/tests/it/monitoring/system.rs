@@ -111,9 +111,12 @@ impl System {
     }
 
     fn start_search(&mut self, [first, second]: [SocketAddr; 2]) -> Result<()> {
+        let closed = free_address();
         let routes = format!(
             "routes:\n- path: /hits.json\n  shards: 2\n  timeout: 10s\n  merge: raw\n  \
-             leaf: {{shard-urls: ['http://{first}', 'http://{second}']}}\n"
+             leaf: {{shard-urls: ['http://{first}', 'http://{second}']}}\n\
+             - path: /unmergeable\n  timeout: 10s\n  merge: {{url: 'http://{closed}'}}\n  \
+             leaf: {{url: 'http://{first}/hits.json'}}\n"
         );
         self.write("routes.yml", &routes)?;
         let args = format!("--config routes.yml --listen {}", self.search);
@@ -289,6 +292,11 @@ impl System {
 
         // Without a drain, log-sidecar would wait for a copy of the file for as long as `cut.age`.
         self.call("log-sidecar", "ctl --socket audit-0.sock drain")
+    }
+
+    /// Uses the route whose merge container is down.
+    pub(super) fn send_unmergeable_request(&self) {
+        let _ = http::get(self.search, "/unmergeable");
     }
 
     /// Lets scatter-gather reload a file with a mistake.
