@@ -54,13 +54,14 @@ impl Search {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("leaves");
         fs::write(&file, format!("0: {}", leaf.url())).unwrap();
+        // With a timeout above the shortened lifetime of events, a finding would expire between two requests.
         let builtin = format!(
-            "path: /builtin, shards: 2, timeout: 4s, leaf: {{url: '{}'}}, \
+            "path: /builtin, shards: 2, timeout: 2s, leaf: {{url: '{}'}}, \
              merge: {{topk: {{at: /hits, by: /score, n: 1}}}}",
             leaf.url()
         );
         let remote = format!(
-            "path: /remote, timeout: 4s, leaf: {{file: {}}}, merge: {{url: '{}'}}",
+            "path: /remote, timeout: 2s, leaf: {{file: {}}}, merge: {{url: '{}'}}",
             file.display(),
             container.url()
         );
