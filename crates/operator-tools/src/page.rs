@@ -1,9 +1,13 @@
 //! Serves the web UI on the admin port.
 
+use std::sync::Arc;
+
 use axum::Router;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
 use axum::response::{Redirect, Response};
 use axum::routing::get;
-use http_server::page::{self, File};
+use http_server::page::{File, SHARED};
 
 use crate::parts::ApiParts;
 
@@ -33,6 +37,7 @@ const FILES: [File; 15] = [
 /// `sections` has the name and the text of the script of each tool. The web UI loads them through `tools.js`.
 pub(crate) fn files(sections: &[(&'static str, &'static str)]) -> Vec<File> {
     let mut files = FILES.to_vec();
+    files.extend(SHARED);
     let mut imports = String::new();
     for (name, script) in sections {
         files.push(File::new(name, script));
@@ -46,11 +51,24 @@ pub(crate) fn files(sections: &[(&'static str, &'static str)]) -> Vec<File> {
 /// The styles and scripts of the web UI, and the paths that lead to it. The targets are relative, so that they also
 /// work behind a proxy that adds a prefix.
 pub(crate) fn routes(files: &[File]) -> Router<ApiParts> {
-    page::router("/mgmt/v1/ui", files)
+    file_route(files)
         .route("/", get(async || Redirect::temporary("mgmt/v1/ui/")))
         .route("/mgmt/v1/", get(async || Redirect::temporary("../v1")))
         .route("/debug/pprof", get(async || Redirect::temporary("pprof/")))
         .route("/mgmt/v1/ui", get(async || Redirect::temporary("ui/")))
+}
+
+/// Serves all files through one route, because each route needs memory for its own copy of the middleware.
+pub(crate) fn file_route<S: Clone + Send + Sync + 'static>(files: &[File]) -> Router<S> {
+    Router::new().route("/mgmt/v1/ui/{name}", get(file).with_state(Arc::from(files)))
+}
+
+async fn file(
+    State(files): State<Arc<[File]>>,
+    Path(name): Path<String>,
+) -> Result<Response, StatusCode> {
+    let file = files.iter().find(|file| file.name() == name);
+    file.map(File::response).ok_or(StatusCode::NOT_FOUND)
 }
 
 pub(crate) async fn index() -> Response {

@@ -9,12 +9,12 @@ use axum::middleware::{from_fn_with_state, map_response};
 use axum::response::Response;
 use axum::routing::{get, post};
 use http_server::token::Tokens;
-use http_server::{Access, ManagementPort, Problem, listener, login, page, security};
+use http_server::{Access, ManagementPort, Problem, listener, login, security};
 use resource_limits::blocking;
 use tokio_util::task::TaskTracker;
 
 use crate::pod::{overview, view};
-use crate::tools;
+use crate::{page, tools};
 
 /// Serves the page on a thread of its own until the process exits. Returns a link that contains a new token.
 ///
@@ -30,14 +30,14 @@ pub fn start(address: SocketAddr) -> io::Result<String> {
         tokens: Some(tokens),
     });
 
-    let files = crate::page::files(&tools::sections());
-    let router = page::router("/mgmt/v1/ui", &files)
+    let files = page::files(&tools::sections());
+    let router = page::file_route(&files)
         .merge(view::routes(&files))
         .route(
             "/",
             get(async |access, uri| login::follow_link(access, &uri, "/mgmt/v1/ui/")),
         )
-        .route("/mgmt/v1/ui/", get(async || crate::page::POD.response()))
+        .route("/mgmt/v1/ui/", get(async || page::POD.response()))
         .route(
             "/mgmt/v1/pod",
             get(async || overview::collect(None).await.map(Json)),

@@ -103,7 +103,13 @@ fn run_idle(loaded: &Loaded<Args>) -> Result<u8> {
     if let Some(address) = loaded.args.pod_page {
         let link = pod_page::start(address)
             .with_context(|| format!("--pod-page: cannot serve the page at {address}"))?;
-        warn(&format!("open the pod's page at {link}"));
+        let message = format!("open the pod's page at {link}");
+        // The page is useless without the link, so no log level may hide it.
+        if tracing::enabled!(tracing::Level::INFO) {
+            tracing::info!("{message}");
+        } else {
+            crate::print_message(&message);
+        }
     }
     let _announcement = published::idle(&IMAGE);
     Ok(supervisor.run())

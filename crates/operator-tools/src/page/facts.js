@@ -9,8 +9,8 @@ const PREFIXES = { trouble: 'Trouble: ', warning: 'Warning: ' };
 export function showFacts({ facts, tables, findings = [] }) {
   const explained = facts.map((fact, index) => {
     const finding = findings.find(({ name, cause }) => name === fact.name && cause === fact.value);
-    const value = finding ? `${fact.value}. Remedy: ${finding.remedy}` : fact.value;
-    return { ...fact, value, key: `${index} ${fact.name}` };
+    const remedy = finding ? `Remedy: ${finding.remedy}` : '';
+    return { ...fact, remedy, key: `${index} ${fact.name}` };
   });
   showList(byId('facts'), explained, (fact) => fact.key, createFact, updateFact);
   showList(byId('fact-tables'), tables, (table) => table.title, createTable, updateTable);
@@ -34,11 +34,13 @@ export function createTableFrame(label) {
 }
 
 function createFact({ name }) {
-  return element('div', {}, element('dt', {}, name), element('dd'));
+  return element('div', {}, element('dt', {}, name), element('dd', {}, element('span'), element('small')));
 }
 
-function updateFact(row, { value, level }) {
-  setText(row.lastChild, (PREFIXES[level] ?? '') + value);
+function updateFact(row, { value, remedy, level }) {
+  const [text, note] = row.lastChild.children;
+  setText(text, (PREFIXES[level] ?? '') + value);
+  setText(note, remedy);
   row.lastChild.dataset.level = level;
 }
 

@@ -106,6 +106,7 @@ pub(crate) async fn collect(own: Option<OwnStatus>) -> Result<Overview, Problem>
 
     let mut queries = Vec::new();
     for (admin, image) in announced {
+        #[expect(clippy::disallowed_methods, reason = "each task is awaited below")]
         queries.push(tokio::spawn(async move {
             let service = tokio::time::timeout(STATUS_TIMEOUT, read_service(admin)).await;
             describe(image, admin, service.unwrap_or(Err(Unreadable::NoResponse)))

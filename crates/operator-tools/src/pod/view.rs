@@ -14,7 +14,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use http_body_util::BodyExt;
-use http_server::page::{File, SHARED};
+use http_server::page::File;
 use http_server::{Problem, Slot};
 
 use super::announcement;
@@ -52,7 +52,7 @@ async fn serve(
     let admin: SocketAddr = admin.parse().map_err(|_| not_found())?;
     if let Some(name) = path.strip_prefix("mgmt/v1/ui/") {
         let name = if name.is_empty() { "index.html" } else { name };
-        let file = files.iter().chain(&SHARED).find(|file| file.name() == name);
+        let file = files.iter().find(|file| file.name() == name);
         return file.map(File::response).ok_or_else(not_found);
     }
 
