@@ -61,7 +61,7 @@ fn describe(agent: &Agent, facts: &mut Facts) {
     facts.add_table(election_table(agent, &elections, readiness.is_ok()));
     // The backend `single` lists itself as a member, but has no group.
     if cluster.backend == "raft" {
-        add_members(&cluster.members, readiness.is_ok(), facts);
+        add_members(&cluster.members, facts);
     }
 }
 
@@ -92,13 +92,7 @@ fn election_table(agent: &Agent, elections: &[(Arc<str>, View)], is_current: boo
     table
 }
 
-fn add_members(members: &[MemberStatus], has_quorum: bool, facts: &mut Facts) {
-    // Elections work without a minority of the members, as during every rolling update.
-    let missing_level = if has_quorum {
-        Level::Warning
-    } else {
-        Level::Trouble
-    };
+fn add_members(members: &[MemberStatus], facts: &mut Facts) {
     let mut table = Table::new("Members", &["Member", "State", "Role"], &[]);
     for member in members {
         let state = match member {
@@ -108,19 +102,19 @@ fn add_members(members: &[MemberStatus], has_quorum: bool, facts: &mut Facts) {
             MemberStatus { leads: true, .. } => "reachable, Raft leader",
             _ => "reachable",
         };
-        let level = missing_level.when(!member.reachable);
+        let level = Level::Trouble.when(!member.reachable);
         table.add(level, &[&member.name, &state, &member.role]);
     }
 
     let all = members.len();
     if let Some(first) = members.iter().find(|member| !member.reachable) {
-        let silent = table.count(missing_level);
+        let silent = table.count(Level::Trouble);
         let text = format!("{silent} of {all} unreachable");
         let remedy = format!(
             "start {}, or check its peer address and secret; remove it if it is gone for good",
             first.name
         );
-        facts.report(missing_level, "members", &text, &remedy);
+        facts.report(Level::Trouble, "members", &text, &remedy);
     } else if all > 0 {
         facts.note("members", &all.to_string());
     }

@@ -44,7 +44,7 @@ fn a_paused_sidecar_releases_its_lease_and_still_votes() {
         let first_member = &tables[1]["rows"][0];
         tables[0]["rows"][0]["cells"][1] == "app-1 (this sidecar)"
             && first_member["cells"][0] == "app-2"
-            && first_member["level"] == "warning"
+            && first_member["level"] == "trouble"
     });
 }
 
