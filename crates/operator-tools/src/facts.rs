@@ -153,7 +153,7 @@ impl Facts {
     }
 
     /// Adds a fact. Passwords in URLs are hidden, and a long value is cut.
-    pub fn add(&mut self, level: Level, name: &str, value: &str) {
+    fn add(&mut self, level: Level, name: &str, value: &str) {
         self.level = self.level.min(level);
         self.facts.push(Fact {
             name: name.to_owned(),
