@@ -1,6 +1,8 @@
 //! Starts and stops the parts of the process: the queue with its API, and the worker.
 
 mod directory;
+mod foreground;
+mod make;
 mod saved_queue;
 mod scaling;
 mod shared_queue;
@@ -81,6 +83,7 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
                 Ok(None) => serve(&loaded, true, true),
                 Err(error) => Ok(directory::misconfigured(&error)),
             },
+            "make" => make::run(&loaded, matches),
             "serve" => serve(&loaded, true, false),
             "work" => serve(&loaded, false, true),
             "install" => cli::install(matches),
@@ -150,6 +153,12 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
                 shared_queue::add_checks(&handle, &broker, &state);
             }
             reload(&handle, &broker, &config);
+            crate::server::pipeline_file::follow(
+                &handle,
+                &broker,
+                &loaded.shared,
+                &config.pipeline,
+            );
 
             let api = Arc::new(Api {
                 broker: broker.clone(),

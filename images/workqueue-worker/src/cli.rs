@@ -1,10 +1,13 @@
 //! Runs the client commands, such as `status` and `requeue`.
 
+mod call;
 mod checksum;
 mod content;
-mod deleted;
 mod gc;
 mod inputs;
+mod link;
+pub(crate) mod make;
+mod restart;
 pub(crate) mod scale;
 mod sources;
 mod submit;
@@ -30,6 +33,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 use tracing::info;
 
+use self::link::Link;
 use crate::client::Client;
 use crate::config::Args;
 use crate::protocol::reply::{Unavailable, unless_refused};
@@ -51,7 +55,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// A client command.
 struct QueueCommand<'a> {
     matches: &'a ArgMatches,
-    client: Client,
+    client: Link,
     /// Whether the response is printed as JSON.
     json: bool,
 }
@@ -66,7 +70,7 @@ pub(crate) fn run(name: &str, matches: &ArgMatches, args: &Args) -> Result<ExitC
     let client = Client::new(&args.url, &tokens, runtime.handle().clone())?;
     let command = QueueCommand {
         matches,
-        client,
+        client: Link::Remote(Box::new(client)),
         json: matches.get_flag("json"),
     };
     let result = runtime.block_on(async {
@@ -206,6 +210,15 @@ impl QueueCommand<'_> {
         self.optional(name).cloned()
     }
 
+    fn is_set(&self, flag: &str) -> bool {
+        self.optional(flag) == Some(&true)
+    }
+
+    /// Whether the call waits for the items that it submits.
+    fn waits(&self) -> bool {
+        self.client.is_own() || self.is_set("wait")
+    }
+
     /// The value of an argument that only some commands have.
     fn optional<T: Clone + Send + Sync + 'static>(&self, name: &str) -> Option<&T> {
         self.matches.try_get_one(name).ok().flatten()
@@ -277,12 +290,23 @@ impl QueueCommand<'_> {
             }
             print::result(text)?;
         }
+        for stage in &status.stages {
+            let name = &stage.name;
+            if let Some(blockage) = stage.blockage() {
+                print::explain(&format!("stage {name} {blockage}; {}", queue::UNBLOCK));
+            }
+            if stage.removed {
+                print::explain(&format!(
+                    "stage {name} was removed from the pipeline; `cancel --stage {name}` discards its dead-lettered items"
+                ));
+            }
+        }
 
         let outdated: u64 = status.stages.iter().map(|stage| stage.outdated).sum();
         if outdated > 0 {
-            wait::explain(&format!(
-                "{outdated} results were made before the pipeline was changed; to recompute them, submit their \
-                 files with --again"
+            print::explain(&format!(
+                "{outdated} results were made before the pipeline was changed; if their files still exist, submit \
+                 them with --again. Otherwise these results expire after `retention`"
             ));
         }
         Ok(0)
@@ -315,6 +339,7 @@ impl QueueCommand<'_> {
                 for key in &item.logs {
                     let out = fs::File::from(io::stdout().as_fd().try_clone_to_owned()?);
                     self.client
+                        .remote()?
                         .download(key, &mut tokio::fs::File::from_std(out))
                         .await?;
                 }
@@ -381,7 +406,7 @@ impl QueueCommand<'_> {
         }
         let mut result = json!({"items": items, "problems": problems});
         if mended > 0 {
-            wait::explain(&format!(
+            print::explain(&format!(
                 "{mended} records were changed or deleted on the Redis server by another program, and were restored"
             ));
             result["mended"] = mended.into();

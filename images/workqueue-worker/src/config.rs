@@ -36,7 +36,7 @@ fn needs_file(loaded: &Loaded<Args>) -> bool {
     match &loaded.subcommand {
         Subcommand::Run | Subcommand::Check(_) => true,
         Subcommand::Other(name, matches) if name == "run" => !matches.contains_id("each"),
-        Subcommand::Other(name, _) => name == "serve",
+        Subcommand::Other(name, _) => name == "serve" || name == "make",
     }
 }
 

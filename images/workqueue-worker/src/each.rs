@@ -2,7 +2,6 @@
 //!
 //! The queue is in the directory of the outputs, so a second call continues where the first one ended.
 
-mod display;
 mod joblog;
 mod owners;
 mod plan;
@@ -15,8 +14,9 @@ use std::ffi::OsStr;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf, absolute};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
@@ -24,16 +24,18 @@ use management::lock;
 use queue::name::{decoded_path, encoded_path, hash};
 use queue::notify::{Event, Target};
 use queue::pipeline::{Pipeline, Retry, Run, Stage};
-use queue::{Content, Failure, File, Item, Outcome, Verdict};
+use queue::{Content, File, Item, Outcome, State};
 
-pub(crate) use self::display::{Counts, Display};
 use self::joblog::JobLog;
 pub(crate) use self::owners::EachSource;
 pub(crate) use self::plan::Planned;
+use crate::display::Display;
+use crate::failure::{is_retried, with_last_line};
 use crate::inputs::rows::Row;
 use crate::inputs::walk::{self, FileFilter};
 use crate::print;
 use crate::protocol::outcome::RunOutcome;
+use crate::rerun::Reason;
 use crate::server::notify::send_with_retries;
 use crate::worker::attempt::{Finished, ItemPaths};
 
@@ -51,6 +53,8 @@ pub(crate) struct Each {
     rows: Option<Vec<Row>>,
     command: Vec<String>,
     retry: Retry,
+    timeout: Option<Duration>,
+    pub(crate) prunes: bool,
     only_missing: bool,
     /// Whether inputs run although they are done.
     again: bool,
@@ -60,7 +64,7 @@ pub(crate) struct Each {
     joblog: Option<Mutex<JobLog>>,
     /// Receiver of a notification when the run has ended.
     notify: Option<Target>,
-    pub(crate) display: Display,
+    pub(crate) display: Arc<Display>,
     /// Hashes of the ids of all inputs that were found, also of those that are left out.
     known: Mutex<BTreeSet<u64>>,
     progress: Mutex<Progress>,
@@ -102,7 +106,7 @@ impl Each {
         let is_file = |text: &str| Path::new(text).exists();
         let command = command_quoting::with_shell(command.cloned().collect(), is_file);
 
-        let display = Display::default();
+        let display = Arc::new(Display::default());
         if let Some((theirs, ours)) = command_quoting::missing_placeholder(&command) {
             let ours = match &rows {
                 Some(_) if matches.get_flag("lines") => "{meta.line}",
@@ -129,6 +133,11 @@ impl Each {
                 base_ms: 200,
                 ..Retry::default()
             },
+            timeout: matches
+                .get_one("timeout")
+                .copied()
+                .filter(|limit: &Duration| !limit.is_zero()),
+            prunes: matches.get_flag("prune"),
             only_missing: matches.get_flag("only-missing"),
             again: matches.get_flag("again"),
             halt: matches.get_one("halt").copied(),
@@ -147,6 +156,7 @@ impl Each {
     pub(crate) fn pipeline(&self) -> Pipeline {
         let run = Run {
             command: self.command.clone(),
+            timeout_ms: self.timeout.map(management::duration::millis),
             grace_ms: 10_000,
             publish: Some(encoded_path(&self.output)),
             replace: true,
@@ -269,7 +279,7 @@ impl Each {
 
         let has_result = match &finished.outcome {
             Outcome::Done(_) => true,
-            Outcome::Failed(failure) => !self.is_tried_again(item, failure),
+            Outcome::Failed(failure) => !is_retried(item, failure, self.retry),
             Outcome::Released => false,
         };
         if has_result {
@@ -296,23 +306,16 @@ impl Each {
 
         match &finished.outcome {
             Outcome::Failed(failure) => {
-                let (name, cause) = (name.display(), &failure.cause);
-                self.display.message(&format!("{name} failed: {cause}"));
+                let name = name.display();
+                let cause = with_last_line(failure);
+                let next = if has_result { "" } else { "; retrying" };
+                self.display
+                    .message(&format!("{name} failed: {cause}{next}"));
             }
             Outcome::Done(files) => self.warn_of_missing_outputs(item, name, files),
             Outcome::Released => {}
         }
         self.log_job(item, finished);
-    }
-
-    /// Whether the queue starts another attempt after this failure.
-    fn is_tried_again(&self, item: &Item, failure: &Failure) -> bool {
-        match failure.verdict {
-            Verdict::Retry => item.failures + 1 < self.retry.max,
-            Verdict::Crash => item.crashes + 1 < self.retry.crashes,
-            Verdict::Dead | Verdict::Misconfigured => false,
-            Verdict::Postponed => true,
-        }
     }
 
     /// Names the outputs that a successful command names in its arguments but has not written.
@@ -342,13 +345,17 @@ impl Each {
         }
     }
 
-    /// Whether a file that was processed by an earlier call needs its command again, because of `--again` or
-    /// because outputs are missing. `made` are the outputs of the earlier call.
-    pub(crate) fn needs_rerun(&self, planned: &Planned, made: &[File]) -> bool {
-        let made = self.paths_of(made);
-        let is_gone = |path: &PathBuf| path.symlink_metadata().is_err();
-        let named = || self.named_outputs(&self.item(planned));
-        self.again || made.iter().any(is_gone) || !named().missing(&made).is_empty()
+    /// Whether the item of an earlier call needs its command again.
+    pub(crate) fn needs_rerun(&self, planned: &Planned, item: &Item) -> bool {
+        let lacks_named_output = || {
+            let written = self.paths_of(&item.outputs);
+            !self
+                .named_outputs(&self.item(planned))
+                .missing(&written)
+                .is_empty()
+        };
+        Reason::of(item, Some(&self.output)).is_some()
+            || (item.state == State::Done && (self.again || lacks_named_output()))
     }
 
     /// Where the outputs of an item are, also if the directory was moved since they were made.

@@ -6,8 +6,9 @@
 //! The crate `queue` makes the decisions, `queue-store` keeps its records, and `command-quoting` puts file names into
 //! commands.
 //!
-//! The binary has four jobs: `server` owns the queue, `worker` runs commands, `cli` has the client commands, and `each`
-//! is `run --each`. They share `protocol`, `client`, `storage` and `inputs`. [`app`] connects them as `config` says.
+//! The binary has four jobs: `server` owns the queue, `worker` runs commands, `cli` has the client commands and `make`,
+//! and `each` is `run --each`. They share `protocol`, `client`, `storage`, `inputs` and `rerun`.
+//! [`app`] connects them as `config` says.
 
 pub mod app;
 mod config;
@@ -18,9 +19,12 @@ mod server;
 mod worker;
 
 mod client;
+mod display;
+mod failure;
 mod inputs;
 mod print;
 mod protocol;
+mod rerun;
 mod storage;
 
 use management::Image;

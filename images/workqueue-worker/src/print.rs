@@ -16,3 +16,34 @@ pub(crate) fn note(line: impl Display) {
     // There may be no reader.
     let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
 }
+
+/// Prints a sentence for people. Standard output is for programs.
+pub(crate) fn explain(sentence: &str) {
+    note(printable(sentence));
+}
+
+/// Replaces control characters, which could change what a terminal shows.
+pub(crate) fn printable(text: &str) -> String {
+    let replaced = text.chars().map(|c| match c {
+        '\n' => ' ',
+        c if c.is_control() => char::REPLACEMENT_CHARACTER,
+        c => c,
+    });
+    replaced.collect()
+}
+
+/// A number with its noun, as in `1 file` and `2 files`.
+pub(crate) fn count(number: u64, what: &str) -> String {
+    let plural = if number == 1 { "" } else { "s" };
+    format!("{number} {what}{plural}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::printable;
+
+    #[test]
+    fn texts_of_users_cannot_control_a_terminal() {
+        assert_eq!(printable("a\u{1b}[2Jb\nc"), "a\u{fffd}[2Jb c");
+    }
+}

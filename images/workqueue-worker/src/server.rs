@@ -5,3 +5,4 @@ pub(crate) mod broker;
 pub(crate) mod local;
 pub(crate) mod metrics;
 pub(crate) mod notify;
+pub(crate) mod pipeline_file;

@@ -797,6 +797,7 @@ impl Worker {
         let mut beats = Vec::with_capacity(dirs.len());
         for ((id, epoch), dir) in dirs {
             beats.push(Beat {
+                ephemeral: None,
                 id,
                 epoch,
                 progress: read_progress(&dir.join("progress")).unwrap_or_default(),

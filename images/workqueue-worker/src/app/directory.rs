@@ -7,28 +7,35 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, bail};
-use management::settings::Source;
-use management::{Builder, Handle, Loaded, lock};
-use queue::{Choice, Pause, StageStatus, State, Submission, ask};
+use management::{Handle, Loaded, lock};
+use queue::{Choice, Item, Pause, StageStatus, State, Submission, ask};
 use queue_store::QueueStore;
 
+use super::foreground::{self, LEFT, UNFINISHED, is_default};
 use super::web_ui::RunWebUi;
-use super::{STOP_TIMEOUT, Work, is_typed, machine, observe, watch};
+use super::{Work, machine, observe, watch};
 use crate::config::Args;
-use crate::each::previous_runs::{count_others, forget_others, name_crashing_items, was_killed};
-use crate::each::{Counts, Each, EachSource, Planned, STATE};
+use crate::display::Counts;
+use crate::each::previous_runs::{
+    compare_with_known, count_others, forget_others, name_crashing_items, was_killed,
+};
+use crate::each::{Each, EachSource, Planned, STATE};
 use crate::protocol::outcome::RunOutcome;
 use crate::protocol::reply::AskError;
 use crate::protocol::tokens::Tokens;
+use crate::rerun::{self, obsolete::Obsolete};
 use crate::server::broker::Broker;
 use crate::server::local::Local;
 use crate::storage::blobs::Blobs;
 use crate::worker::Worker;
 use crate::{IMAGE, print};
 
-const UNFINISHED: [State; 4] = [State::Held, State::Delayed, State::Ready, State::Leased];
 /// Items in one request.
 const CHUNK: usize = 1000;
+/// A request takes no further files after this many bytes were read for fingerprints, so that commands start early.
+const CHUNK_BYTES: u64 = 64 * 1024 * 1024;
+/// Time without progress after which the bar names the running files.
+const STALLED_AFTER: Duration = Duration::from_secs(5);
 /// Interval between checks of files that another program is writing.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// While more than this many files are left, the counts of the queue are read only after [`BUSY_PAUSE`].
@@ -41,7 +48,6 @@ const GROWING_MAX: Duration = Duration::from_secs(5);
 /// `EX_USAGE` of all images.
 const MISCONFIGURED: u8 = 2;
 const DEAD: u8 = 1;
-const LEFT: u8 = 3;
 
 /// The numbers of files of this call.
 #[derive(Default)]
@@ -59,6 +65,8 @@ struct Driver {
     each: Arc<Each>,
     broker: Broker,
     files: Mutex<Files>,
+    /// The ids of the submitted files. `None` in a new queue, which has no obsolete outputs.
+    ids: Option<Mutex<Vec<Box<str>>>>,
     /// Why the run has ended early.
     failure: Mutex<Option<anyhow::Error>>,
     handle: Handle,
@@ -78,7 +86,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
         // The directory gets the usual permissions. The directory of the queue, which is made later, has fewer.
         std::fs::create_dir_all(&each.output)?;
     }
-    let planned = match each.plan() {
+    let mut planned = match each.plan() {
         Ok(planned) => planned,
         Err(error) => return Ok(misconfigured(&error)),
     };
@@ -87,18 +95,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
 
-    let mut shared = loaded.shared.clone();
-    if is_default(loaded, "log") {
-        // Users want to see the output of their commands. A backlog is normal here, and failures are printed anyway.
-        "warn,management::status=error".clone_into(&mut shared.log);
-    }
-    let builder = Builder::new(IMAGE, &shared)?.effective(loaded.effective.clone());
-    // Variables may have been set for a queue or a worker in the same container, and flags are meant for this command.
-    let handle = if is_typed(loaded, "probe-addr") || is_typed(loaded, "admin-addr") {
-        builder.any_port_if_taken().start()?
-    } else {
-        builder.beside_running_process().start()?
-    };
+    let handle = foreground::start(loaded)?;
     let runtime = handle.start_runtime("io", None)?;
     let _entered = runtime.enter();
 
@@ -119,8 +116,13 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     );
     let page = RunWebUi::start(loaded, &broker, &blobs, &handle)?.map(Arc::new);
 
+    let stages = broker.ask_blocking(ask::Status)?.stages;
+    let has_history = stages.iter().any(|stage| count(stage, &State::ALL) > 0);
+    if has_history {
+        compare_with_known(&each, &mut planned, &broker)?;
+    }
     // The worker must not begin with files of an earlier call.
-    forget_others(&planned, &broker)?;
+    runtime.block_on(forget_others(&planned, &broker))?;
     let is_restart = was_killed(&each, &broker, opened_ms)?;
     let cancelled_earlier = count_others(&planned, &broker, State::Cancelled)?;
     let is_exclusive = page.is_none()
@@ -151,6 +153,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
             waiting: planned.len() as u64,
             cancelled_earlier,
         }),
+        ids: has_history.then(Mutex::default),
         failure: Mutex::default(),
         handle: handle.clone(),
         runtime: runtime.clone(),
@@ -168,9 +171,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
         queue: Some(broker.clone()),
         listener: page.map(|page| Arc::clone(&page.listener)),
     };
-    let reason = handle.run(Arc::new(work));
-    worker.end(STOP_TIMEOUT);
-    each.display.finish();
+    let reason = foreground::run(&handle, work, &each.display, loaded.shared.grace);
 
     let outcome = tally(&broker, &lock(&driver.files))?;
     each.print_summary();
@@ -190,12 +191,6 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether neither a flag nor a variable nor the file of `--config` sets this value.
-fn is_default(loaded: &Loaded<Args>, name: &str) -> bool {
-    let value = loaded.effective.get(name);
-    value.is_none_or(|value| value.source == Source::Default)
-}
-
 // === impl Driver ===
 
 impl Driver {
@@ -204,7 +199,8 @@ impl Driver {
         let mut result = self.drive(planned);
         // A shutdown has no time to read many items.
         if result.is_ok() && !self.is_stopped() {
-            result = name_crashing_items(&self.each, &self.broker);
+            result = name_crashing_items(&self.each, &self.broker)
+                .and_then(|()| self.settle_obsolete_outputs());
         }
         *lock(&self.failure) = result.err();
 
@@ -221,12 +217,27 @@ impl Driver {
         self.handle.shutdown();
     }
 
+    fn settle_obsolete_outputs(&self) -> Result<()> {
+        let Some(ids) = self.ids.as_ref().map(lock) else {
+            return Ok(());
+        };
+        let ids: Vec<&str> = ids.iter().map(AsRef::as_ref).collect();
+        let obsolete =
+            self.runtime
+                .block_on(Obsolete::find(&self.broker, &ids, &self.each.output))?;
+        self.each.display.finish();
+        obsolete.settle(self.each.prunes)?;
+        Ok(())
+    }
+
     /// Submits all files, and returns when there is nothing left to do.
     fn drive(&self, planned: Vec<Planned>) -> Result<()> {
         let total = planned.len() as u64;
         let mut growing = self.submit_complete(planned)?;
         let started = Instant::now();
         let mut looked = Instant::now();
+        let mut previous_left = total;
+        let mut progressed_at = started;
 
         let mut transactions = self.broker.transactions();
         loop {
@@ -249,16 +260,33 @@ impl Driver {
             let submitted_left = count(stage, &UNFINISHED);
             let left = submitted_left + growing.len() as u64;
             let failed = count(stage, &[State::Dead]);
+            if std::mem::replace(&mut previous_left, left) != left {
+                progressed_at = Instant::now();
+            }
+            let mut awaited = growing.first().map(|file| self.each.file_name(file));
+            if awaited.is_none()
+                && self.each.display.is_terminal
+                && progressed_at.elapsed() > STALLED_AFTER
+            {
+                awaited = self
+                    .runtime
+                    .block_on(foreground::running_items(&self.broker));
+                // This request wakes the loop like any other transaction.
+                thread::park_timeout(POLL_INTERVAL);
+            }
+            if self.is_stopped() {
+                return Ok(());
+            }
             self.each.display.update(&Counts {
                 total,
                 left,
                 failed,
-                growing: growing.first().map(|file| self.each.file_name(file)),
+                awaited,
             });
 
             let is_halted =
                 self.each.is_halted() || self.each.halt.is_some_and(|halt| failed >= halt);
-            if left == 0 || is_halted || self.is_stopped() || self.each.has_lost_output() {
+            if left == 0 || is_halted || self.each.has_lost_output() {
                 return Ok(());
             }
             if submitted_left == 0 && started.elapsed() >= GROWING_MAX {
@@ -280,18 +308,22 @@ impl Driver {
         }
     }
 
-    /// Whether the process is shutting down or draining. After a pause, the run continues.
     fn is_stopped(&self) -> bool {
-        use management::State::{Paused, Running};
-        !matches!(self.handle.state(), Running | Paused)
+        foreground::is_stopped(&self.handle)
     }
 
     /// Submits the files that are complete, and returns the others.
     fn submit_complete(&self, mut planned: Vec<Planned>) -> Result<Vec<Planned>> {
         lock(&self.files).waiting = planned.len() as u64;
         let growing = planned.extract_if(.., |file| !file.at_rest).collect();
-        for files in planned.chunks(CHUNK) {
+        let mut rest = planned.as_slice();
+        while !rest.is_empty() && !self.is_stopped() {
+            let (files, later) = rest.split_at(chunk_length(rest));
             self.submit(files)?;
+            rest = later;
+        }
+        if let Some(ids) = &self.ids {
+            lock(ids).extend(planned.into_iter().map(|file| file.id));
         }
         Ok(growing)
     }
@@ -319,41 +351,28 @@ impl Driver {
 
         let with_ids = planned.iter().map(|planned| (&*planned.id, planned));
         let by_id: BTreeMap<&str, &Planned> = with_ids.collect();
-        let mut again = Vec::new();
-        let known = broker.ask_blocking(ask::List(Choice {
+        let choice = Choice {
             ids: by_id.keys().map(ToString::to_string).collect(),
             ..Choice::default()
-        }))?;
-        for item in known.items {
-            if each.has_run(&item) {
-                continue;
+        };
+        let runs_again = |item: &Item| {
+            // Otherwise an item that kills the whole container would cause restarts for ever.
+            let is_fatal =
+                item.state == State::Dead && self.is_restart && each.keeps_crashing(item);
+            if is_fatal || each.has_run(item) {
+                return false;
             }
-            let needs_rerun = |planned: &&Planned| each.needs_rerun(planned, &item.outputs);
-            let is_again = match item.state {
-                // Otherwise an item that kills the whole container would cause restarts for ever.
-                State::Dead => !(self.is_restart && each.keeps_crashing(&item)),
-                State::Done => by_id.get(item.id.as_str()).is_some_and(needs_rerun),
-                _ => false,
-            };
-            if is_again {
-                again.push(item.id);
-            } else if item.state == State::Done {
+            let planned = by_id.get(item.id.as_str());
+            let needs_rerun = planned.is_some_and(|planned| each.needs_rerun(planned, item));
+            if !needs_rerun && item.state == State::Done {
                 each.count_skipped(1);
             }
-        }
-        if !again.is_empty() {
-            let reply = broker.ask_blocking(ask::Requeue(Choice {
-                ids: again,
-                ..Choice::default()
-            }));
-            if let Err(AskError::Refused(reason)) = &reply {
-                bail!(
-                    "the queue refused to retry the files that an earlier call left without a result: {reason}"
-                );
-            }
-            reply?;
-        }
-        Ok(())
+            needs_rerun
+        };
+        let restarted = self
+            .runtime
+            .block_on(rerun::restart(broker, choice, runs_again));
+        restarted.context("retrying the files that an earlier call left without a result failed")
     }
 
     /// Submits files that another program is still writing, such as a log, and names them to the user.
@@ -370,6 +389,17 @@ impl Driver {
         self.submit_complete(growing)?;
         Ok(())
     }
+}
+
+/// How many of these files go into the next request.
+fn chunk_length(files: &[Planned]) -> usize {
+    let mut bytes = 0;
+    let fitting = files.iter().take(CHUNK).take_while(|file| {
+        let fits = bytes < CHUNK_BYTES;
+        bytes += file.unread_bytes();
+        fits
+    });
+    fitting.count()
 }
 
 /// The result of this call. The items are not read, because that could take longer than a shutdown may.

@@ -6,7 +6,7 @@ use management::duration;
 use management::facts::{Facts, Level, Table, event_lifetime, rough_duration};
 use management::secret::{hide_in_words, redact_value};
 use queue::pipeline::{Pipeline, Stage};
-use queue::{StageStatus, State, Status, ask};
+use queue::{StageStatus, State, Status, UNBLOCK, ask};
 use serde_json::{Value, json};
 
 use crate::client::Client;
@@ -126,8 +126,15 @@ fn add_queue(status: &Status, list: &WorkerList, is_progressing: bool, facts: &m
     facts.add_table(stage_table(&status.stages));
 }
 
-/// Reports the first stage that is paused, and the first one that lacks workers.
+/// Reports the first stage that waits for dead-lettered items, the first paused one, and the first that lacks workers.
 fn add_stalled_stages(stages: &[StageStatus], facts: &mut Facts) {
+    let blocked = stages
+        .iter()
+        .find_map(|stage| Some(format!("{} {}", stage.name, stage.blockage()?)));
+    if let Some(cause) = blocked {
+        facts.report(Level::Warning, "blocked stage", &cause, UNBLOCK);
+    }
+
     let paused = stages
         .iter()
         .find_map(|stage| Some((&stage.name, stage.paused.as_ref()?)));
@@ -188,8 +195,12 @@ fn stage_table(stages: &[StageStatus]) -> Table {
 
         let (level, state) = if let Some(reason) = &stage.paused {
             (Level::Warning, format!("paused: {reason}"))
+        } else if stage.removed {
+            (Level::Trouble, "removed from the pipeline".to_owned())
         } else if failed > 0 {
             (Level::Trouble, "has dead-lettered items".to_owned())
+        } else if let Some(blockage) = stage.blockage() {
+            (Level::Warning, blockage)
         } else if waited > WAITED_LONG {
             let waited = rough_duration(waited);
             (Level::Warning, format!("an item has waited for {waited}"))

@@ -20,6 +20,9 @@ impl QueueCommand<'_> {
         moment: &str,
         is_known: bool,
     ) -> Result<Content> {
+        if self.client.is_own() {
+            return Ok(Content::Blob(input.key_in_place()));
+        }
         if is_known {
             // The queue has the content already.
             return Ok(Content::default());
@@ -31,11 +34,11 @@ impl QueueCommand<'_> {
             input.name
         );
         match &input.origin {
-            Origin::File(path) => {
+            Origin::File(path, _) => {
                 if let Some(text) = inline(path, input.size) {
                     return Ok(Content::Text(text));
                 }
-                let uploaded = self.client.upload(path, &key).await;
+                let uploaded = self.client.remote()?.upload(path, &key).await;
                 uploaded
                     .with_context(|| format!("uploading {} to the queue failed", path.display()))?;
                 Ok(Content::Blob(key))
@@ -64,7 +67,7 @@ impl QueueCommand<'_> {
             let content = bucket.get(object).await?.into_stream();
             Ok((object.size, Body::wrap_stream(content)))
         };
-        self.client.upload_from(open, &key).await?;
+        self.client.remote()?.upload_from(open, &key).await?;
         Ok(Content::Blob(key))
     }
 
@@ -76,7 +79,7 @@ impl QueueCommand<'_> {
             return Ok(Content::Text(text.to_owned()));
         }
         let open = async || Ok((length, Body::from(bytes.clone())));
-        self.client.upload_from(open, &key).await?;
+        self.client.remote()?.upload_from(open, &key).await?;
         Ok(Content::Blob(key))
     }
 }

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::QueueCommand;
 use crate::print;
+use crate::print::count;
 use crate::protocol::reply::AskError;
 
 impl QueueCommand<'_> {
@@ -81,10 +82,4 @@ impl QueueCommand<'_> {
             print::note(sentence);
         }
     }
-}
-
-/// A number with its noun, as in `1 file` and `2 files`.
-pub(super) fn count(number: u64, what: &str) -> String {
-    let plural = if number == 1 { "" } else { "s" };
-    format!("{number} {what}{plural}")
 }

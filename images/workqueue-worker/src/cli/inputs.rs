@@ -1,8 +1,7 @@
 //! The files that `submit` sends: those that are named, and those in named directories.
 
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,8 +11,12 @@ use queue::Meta;
 use queue::name::{encoded_path, hash};
 
 use crate::inputs::rows::Row;
-use crate::inputs::walk::{FileFilter, SkipReason, Skipped, walk};
+use crate::inputs::walk::{FileFilter, FileStatus, SkipReason, Skipped, walk};
+use crate::rerun::fingerprint::FileContent;
 use crate::storage::bucket::Bucket;
+
+/// Prefix of the blob keys that stand for the inputs of `make`.
+pub(super) const IN_PLACE: &str = "input/";
 
 /// A file to submit.
 #[derive(Clone)]
@@ -24,17 +27,18 @@ pub(super) struct Input {
     pub(super) size: u64,
     /// Distinguishes the file from other files, and from other versions of itself.
     pub(super) id: String,
-    /// The absolute path or the URL of the file, object or table. Empty for a pipe.
-    pub(super) source: String,
+    /// Hash of the absolute path or the URL of the file, object or table.
+    pub(super) source: u64,
     pub(super) meta: Meta,
 }
 
 /// Where the content of an input is.
 #[derive(Clone)]
 pub(super) enum Origin {
-    File(PathBuf),
+    /// A pipe has no content that could be compared.
+    File(Box<Path>, Option<FileContent>),
     Object(Arc<Bucket>, Box<ObjectMeta>),
-    Row(Row),
+    Row(Box<Row>),
 }
 
 /// The files of a call.
@@ -52,7 +56,9 @@ pub(super) struct Inputs {
 pub(super) fn read_inputs<'a>(
     paths: impl Iterator<Item = &'a PathBuf>,
     filter: &FileFilter,
+    excluded: &[PathBuf],
 ) -> Result<Inputs> {
+    let excluded: Vec<&Path> = excluded.iter().map(PathBuf::as_path).collect();
     let mut inputs = Inputs::default();
     for path in paths {
         let cannot_read = || {
@@ -63,10 +69,11 @@ pub(super) fn read_inputs<'a>(
         };
         let metadata = fs::metadata(path).with_context(cannot_read)?;
         if metadata.is_dir() {
-            let found = walk(path, filter, &[]).with_context(cannot_read)?;
+            let found = walk(path, filter, &excluded).with_context(cannot_read)?;
             inputs.skipped.extend(found.skipped);
+            inputs.files.reserve(found.files.len());
             for file in found.files {
-                match Input::read(&file.path, &file.name, &file.metadata) {
+                match Input::read(&file.path, &file.name, file.status) {
                     Ok(input) => inputs.files.push(input),
                     Err(error) => inputs.skipped.push(Skipped {
                         path: file.path,
@@ -76,7 +83,13 @@ pub(super) fn read_inputs<'a>(
             }
         } else {
             let name = path.file_name().map_or(path.as_path(), Path::new);
-            let input = Input::read(path, name, &metadata).with_context(cannot_read)?;
+            let status = FileStatus::from(&metadata);
+            let input = if metadata.is_file() {
+                Input::read(path, name, status)
+            } else {
+                Input::new(path, name, status, None)
+            };
+            let input = input.with_context(cannot_read)?;
             inputs.files.push(input);
         }
     }
@@ -86,27 +99,43 @@ pub(super) fn read_inputs<'a>(
 // === impl Input ===
 
 impl Input {
-    pub(super) fn read(path: &Path, name: &Path, metadata: &Metadata) -> io::Result<Self> {
-        if metadata.is_file() {
-            // Find out now whether the file can be read, before others are sent.
-            File::open(path)?;
-        }
+    /// Describes a regular file.
+    pub(super) fn read(path: &Path, name: &Path, status: FileStatus) -> io::Result<Self> {
+        // Find out now whether the file can be read, before others are sent.
+        File::open(path)?;
+        Self::new(path, name, status, Some(FileContent::unread(status.stamp)))
+    }
+
+    fn new(
+        path: &Path,
+        name: &Path,
+        status: FileStatus,
+        content: Option<FileContent>,
+    ) -> io::Result<Self> {
         let name = encoded_path(name);
-        let size = metadata.len();
         let source = fs::canonicalize(path)?.display().to_string();
-        let version = format!(
-            "{source} {} {} {size}",
-            metadata.mtime(),
-            metadata.mtime_nsec()
-        );
+        let version = format!("{source} {}", status.version());
         Ok(Self {
-            origin: Origin::File(path.to_owned()),
+            origin: Origin::File(path.into(), content),
             meta: Meta::new(),
             id: format!("{name}@{:016x}", hash(&version)),
             name,
-            size,
-            source,
+            size: status.size,
+            source: hash(&source),
         })
+    }
+
+    /// The blob key under which the worker of `make` requests this input.
+    pub(super) fn key_in_place(&self) -> String {
+        format!("{IN_PLACE}{:016x}", hash(&self.id))
+    }
+
+    /// Lets a later call compare its file with this one. Empty for other inputs.
+    pub(super) fn fingerprint(&self) -> String {
+        match &self.origin {
+            Origin::File(path, Some(content)) => content.fingerprint(path),
+            _ => String::new(),
+        }
     }
 }
 

@@ -16,8 +16,8 @@ use crate::inputs::rows::{Row, RowReader};
 use crate::inputs::walk::{FileFilter, SkipReason, Skipped};
 use crate::storage::bucket::{self, Bucket};
 
-/// Finds all items of a call. Nothing is sent before all of them are known.
-pub(super) async fn find(matches: &ArgMatches) -> Result<Inputs> {
+/// Finds all items of a call, without entering the directories `excluded`. Nothing is sent before all of them are known.
+pub(super) async fn find(matches: &ArgMatches, excluded: &[PathBuf]) -> Result<Inputs> {
     const NOTHING: &str = "nothing was submitted";
     let paths: Vec<&PathBuf> = matches.get_many("path").into_iter().flatten().collect();
     let filter = FileFilter::new(matches)?;
@@ -26,7 +26,7 @@ pub(super) async fn find(matches: &ArgMatches) -> Result<Inputs> {
     }
 
     let local_paths = paths.iter().copied().filter(|path| url(path).is_none());
-    let mut inputs = read_inputs(local_paths, &filter)?;
+    let mut inputs = read_inputs(local_paths, &filter, excluded)?;
     for url in paths.iter().filter_map(|path| url(path)) {
         let (bucket, objects) = list(url, &filter, &mut inputs.skipped)
             .await
@@ -37,13 +37,22 @@ pub(super) async fn find(matches: &ArgMatches) -> Result<Inputs> {
     }
 
     // A file may be named, and be in a directory that is named too.
-    let mut ids = BTreeSet::new();
-    inputs.files.retain(|input| ids.insert(input.id.clone()));
+    if paths.len() > 1 {
+        let mut ids = BTreeSet::new();
+        inputs.files.retain(|input| ids.insert(input.id.clone()));
+    }
     Ok(inputs)
 }
 
-/// The values of `--meta`.
-pub(super) fn flag_meta(matches: &ArgMatches) -> Meta {
+/// Adds the values of `--meta` to all items.
+pub(super) fn add_flag_meta(matches: &ArgMatches, inputs: &mut [Input]) -> Result<()> {
+    let meta = flag_meta(matches);
+    inputs
+        .iter_mut()
+        .try_for_each(|input| add_meta(input, &meta))
+}
+
+fn flag_meta(matches: &ArgMatches) -> Meta {
     let pairs = matches.get_many::<(String, String)>("meta");
     pairs
         .unwrap_or_default()
@@ -52,7 +61,7 @@ pub(super) fn flag_meta(matches: &ArgMatches) -> Meta {
 }
 
 /// Adds the values of `--meta` to an item. With other values it is another item, because it may have other results.
-pub(super) fn add_meta(input: &mut Input, meta: &Meta) -> Result<()> {
+fn add_meta(input: &mut Input, meta: &Meta) -> Result<()> {
     if meta.is_empty() {
         return Ok(());
     }
@@ -131,9 +140,9 @@ fn input_of_row(row: Row) -> Input {
         id: id(row.name_in_id(), &row.text),
         name: row.name.clone(),
         size: row.text.len() as u64,
-        source: row.table.source.clone(),
+        source: hash(&row.table.source),
         meta: row.meta(),
-        origin: Origin::Row(row),
+        origin: Origin::Row(Box::new(row)),
     }
 }
 
@@ -145,7 +154,7 @@ fn input_of_object(bucket: &Arc<Bucket>, name: &str, object: ObjectMeta) -> Inpu
         id: id(&name, &version),
         name,
         size: object.size,
-        source,
+        source: hash(&source),
         origin: Origin::Object(Arc::clone(bucket), Box::new(object)),
         meta: Meta::new(),
     }

@@ -3,7 +3,7 @@
 //! A submission has all files of a call. They are sent in parts, so a call that is interrupted leaves a
 //! submission that is open. The next call with these files finds it and sends the rest.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Once;
 use std::time::Duration;
 
@@ -11,19 +11,14 @@ use anyhow::{Context, Result, bail, ensure};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use management::duration::millis;
 use queue::pipeline::Stage;
-use queue::{
-    Again, Choice, Content, File, IDS_MAX, KnownItem, Receipt, Run, Submission, Submitted, ask,
-};
+use queue::{Again, Choice, Content, File, Receipt, Submission, Submitted, ask};
 use serde_json::json;
 
-use super::gc::count;
-use super::inputs::{Input, Inputs, Origin};
-use super::sources;
+use super::QueueCommand;
+use super::inputs::{Input, Origin};
 use super::versions::{KnownRun, Versioning};
-use super::wait::{Awaited, explain};
-use super::{FINDING, QueueCommand};
 use crate::inputs::rows::check_columns;
-use crate::inputs::walk::print_skipped;
+use crate::print::{count, explain};
 use crate::protocol::reply::{AskError, unless_refused};
 use crate::worker::attempt::INLINE_BYTES_MAX;
 
@@ -46,11 +41,20 @@ pub(super) struct SendOptions {
     /// The queue has the contents already.
     pub(super) are_known: bool,
     pub(super) versioning: Option<Versioning>,
+    /// The queue stores fingerprints and lists obsolete outputs.
+    pub(super) tracks_outputs: bool,
+    /// The queue has rejected the last edit of its configuration file.
+    pub(super) is_edit_rejected: bool,
 }
 
 impl SendOptions {
+    /// Whether a stage overwrites published files.
+    pub(super) fn replaces(self) -> bool {
+        self.versioning.is_some_and(|it| it.replaces)
+    }
+
     /// Whether this call takes responsibility for all items of an earlier submission.
-    fn continues(self, known: &KnownRun) -> bool {
+    pub(super) fn continues(self, known: &KnownRun) -> bool {
         match self.versioning {
             Some(_) => known.is_part_of_call(),
             None => known.is_covered(),
@@ -59,102 +63,14 @@ impl SendOptions {
 }
 
 impl QueueCommand<'_> {
-    pub(super) async fn submit(&self) -> Result<u8> {
-        if self.matches.get_flag("watch") {
-            return self.watch().await;
-        }
-        let mut inputs = sources::find(self.matches).await?;
-        let meta = sources::flag_meta(self.matches);
-        for input in &mut inputs.files {
-            sources::add_meta(input, &meta)?;
-        }
-        print_skipped(&inputs.skipped);
-        let is_incomplete = inputs.is_incomplete();
-        ensure!(
-            !inputs.files.is_empty() || !is_incomplete,
-            "nothing was submitted, because no file can be read"
-        );
-
-        // A queue that cannot be reached at first is an error. Later the command waits for its return.
-        unless_refused(self.client.ask(ask::Known(Vec::new())).await)?;
-        let Inputs { files, .. } = inputs;
-        if self.matches.contains_id("rows") {
-            self.ensure_columns(&files).await?;
-        }
-        let options = SendOptions {
-            stays_open: is_incomplete,
-            versioning: self.versioning().await?,
-            ..SendOptions::default()
-        };
-        let run = self.submit_files(&files, options).await?;
-
-        let mut code = 0;
-        if self.matches.get_flag("wait") {
-            let known_runs = self.known_runs(&files).await?;
-            if options.versioning.is_some_and(|it| it.replaces) {
-                self.restore_deleted_outputs(&known_runs).await?;
-            }
-            let awaited = awaited(&run, known_runs, options);
-            code = self.wait_for(&awaited).await?;
-            if let Some(versioning) = options.versioning.filter(|_| code == 0)
-                && let Some(reason) = self.shortfall(versioning, &awaited.runs, &files).await?
-            {
-                explain(&reason);
-                code = FINDING;
-            }
-        }
-        if is_incomplete {
-            explain(&format!(
-                "submission {run} is not complete, because some files cannot be read (see above); \
-                 the others are processed, but `reduce` stages wait. Correct this and repeat the \
-                 command, or leave these files out with --exclude"
-            ));
-            return Ok(FINDING);
-        }
-        Ok(code)
-    }
-
-    /// Explains why the outputs differ from those of a run from scratch, although no item has failed.
-    async fn shortfall(
-        &self,
-        versioning: Versioning,
-        runs: &[String],
-        files: &[Input],
-    ) -> Result<Option<String>> {
-        for name in runs.iter().filter(|_| versioning.joins) {
-            let Some(run) = unless_refused(self.ask_with_retries(&ask::Run(name.clone())).await)?
-            else {
-                continue;
-            };
-            let is_cancelled = run.cancelled > 0 && (run.superseded || versioning.replaces);
-            if is_cancelled || (versioning.replaces && run.submitted > files.len() as u64) {
-                return Ok(Some(format!(
-                    "the `reduce` of submission {name} was cancelled, or has other inputs than this call; \
-                     repeat the command as a new submission"
-                )));
-            }
-        }
-
-        let known = self.known_runs(files).await?;
-        let files = known.iter().flat_map(|known| &known.files);
-        let stale = files.filter(|file| versioning.is_stale(file)).count() as u64;
-        Ok((versioning.replaces && stale > 0).then(|| {
-            format!(
-                "the results of {} were cancelled, overwritten or outdated during this call; \
-                 check that no two inputs have the same output, and repeat the command",
-                count(stale, "file")
-            )
-        }))
-    }
-
     /// Checks that the rows have the columns that the commands of the first stages use.
-    async fn ensure_columns(&self, inputs: &[Input]) -> Result<()> {
+    pub(super) async fn ensure_columns(&self, inputs: &[Input]) -> Result<()> {
         let pipeline = self.ask_with_retries(&ask::Pipeline).await?;
         for stage in pipeline.entries().map(|index| &pipeline.stages[index]) {
             let Some(run) = &stage.run else { continue };
             let words = [run.command.clone(), run.env.values().cloned().collect()].concat();
             let rows = inputs.iter().filter_map(|input| match &input.origin {
-                Origin::Row(row) => Some((row, input.meta.clone())),
+                Origin::Row(row) => Some((&**row, input.meta.clone())),
                 _ => None,
             });
             let warnings = check_columns(&words, rows)
@@ -167,16 +83,17 @@ impl QueueCommand<'_> {
     }
 
     /// Submits the files that the queue does not have, and prints how many it has accepted. Returns the
-    /// name of the submission.
+    /// name of the submission, and what the queue knew about the files before.
     pub(super) async fn submit_files(
         &self,
-        files: &[Input],
+        files: &mut [Input],
         mut options: SendOptions,
-    ) -> Result<String> {
-        let mut known_runs = self.known_runs(files).await?;
+    ) -> Result<(String, Vec<KnownRun>)> {
+        let mut known_runs = self.compare_with_known(files).await?;
+        let has_from = self.text("from").is_some();
         let is_repeated = !options.remember && self.matches.get_flag("again");
         let run = choose_run(self.text("run"), &known_runs, options)?;
-        if is_repeated || options.versioning.is_some_and(|it| it.joins || it.renews) {
+        if is_repeated || has_from || options.versioning.is_some_and(|it| it.joins || it.renews) {
             // The results of these files have expired.
             known_runs.retain(|known| !known.name.is_empty());
         }
@@ -192,22 +109,27 @@ impl QueueCommand<'_> {
             self.refuse_changes(continued, files).await?;
         }
 
-        let again = is_repeated.then(|| results_to_repeat(&known_runs));
+        let again = is_repeated.then(|| {
+            if self.client.is_own() {
+                Again::All
+            } else {
+                results_to_repeat(&known_runs)
+            }
+        });
         let (receipt, unlisted) = self
             .send_all(run, files, &known_runs, SendOptions { again, ..options })
             .await?;
         let Receipt { run, new, known } = receipt;
-        self.print_result(
-            &format!("run={run} new={new} known={known}"),
-            &json!({"run": run, "new": new, "known": known}),
-        )?;
-        if !is_repeated && !options.remember {
-            explain_known(&known_runs, options.versioning);
+        if !self.client.is_own() {
+            self.print_result(
+                &format!("run={run} new={new} known={known}"),
+                &json!({"run": run, "new": new, "known": known}),
+            )?;
         }
         if unlisted > 0 && !options.remember {
             self.explain_unlisted(unlisted, is_repeated).await?;
         }
-        Ok(run)
+        Ok((run, known_runs))
     }
 
     /// Sends the new files, and then the known ones if the queue has to check their results. Also returns the number
@@ -219,16 +141,25 @@ impl QueueCommand<'_> {
         known_runs: &[KnownRun],
         options: SendOptions,
     ) -> Result<(Receipt, u64)> {
-        let known = known_runs.iter().flat_map(|known| &known.files);
-        let runs: BTreeMap<&str, &str> =
-            known.map(|it| (it.id.as_str(), it.run.as_str())).collect();
-        let (mut known_files, new_files): (Vec<&Input>, Vec<&Input>) = files
-            .iter()
-            .partition(|input| runs.contains_key(input.id.as_str()));
-        let known_count = known_files.len() as u64;
-        let is_checked =
-            options.again.is_some() || (options.versioning.is_some() && !options.remember);
-        known_files.retain(|input| is_checked && !runs[input.id.as_str()].is_empty());
+        let mut runs: Vec<Option<&KnownRun>> = vec![None; files.len()];
+        for known in known_runs {
+            for file in &known.files {
+                runs[file.index] = Some(known);
+            }
+        }
+        let known_count = runs.iter().flatten().count() as u64;
+        let is_checked = options.again.is_some()
+            || self.text("from").is_some()
+            || (options.versioning.is_some() && !options.remember);
+        let mut new_files = Vec::new();
+        let mut known_files = Vec::new();
+        for (input, known) in files.iter().zip(runs) {
+            match known {
+                None => new_files.push(input),
+                Some(known) if is_checked && !known.name.is_empty() => known_files.push(input),
+                Some(_) => {}
+            }
+        }
 
         let first = SendOptions {
             stays_open: options.stays_open || !known_files.is_empty(),
@@ -284,36 +215,6 @@ impl QueueCommand<'_> {
             receipt.run
         );
         Ok(())
-    }
-
-    /// Queries which submissions have some of the files.
-    async fn known_runs(&self, files: &[Input]) -> Result<Vec<KnownRun>> {
-        let mut items: BTreeMap<String, Vec<KnownItem>> = BTreeMap::new();
-        for some in files.chunks(IDS_MAX) {
-            let ids = some.iter().map(|input| input.id.clone()).collect();
-            let Some(known) = self.known(ids).await? else {
-                return Ok(Vec::new());
-            };
-            for item in known {
-                items.entry(item.run.clone()).or_default().push(item);
-            }
-        }
-
-        let mut runs = Vec::new();
-        for (name, files) in items {
-            if name.is_empty() {
-                // The queue has removed the items, but remembers the files.
-                let run = Run::default();
-                runs.push(KnownRun { name, run, files });
-                continue;
-            }
-            // A submission is forgotten when all of it ended long ago.
-            let request = ask::Run(name.clone());
-            if let Some(run) = unless_refused(self.ask_with_retries(&request).await)? {
-                runs.push(KnownRun { name, run, files });
-            }
-        }
-        Ok(runs)
     }
 
     /// Fails if an interrupted submission has earlier versions of the files, and a stage collects all of
@@ -386,7 +287,9 @@ impl QueueCommand<'_> {
                 part => part?,
             };
             sent += count;
-            progress.step(count);
+            if !self.client.is_own() || files.len() > FILES_MAX {
+                progress.step(count);
+            }
             receipt.run = accepted.run;
             receipt.new += accepted.new;
             receipt.known += accepted.known;
@@ -408,8 +311,10 @@ impl QueueCommand<'_> {
         let contents =
             stream::iter(part).map(|input| self.content(input, moment, options.are_known));
         let contents: Vec<Content> = contents.buffered(TRANSFERS_MAX).try_collect().await?;
-        let delay = self.matches.get_one::<Duration>("delay");
+        let delay = self.optional::<Duration>("delay");
 
+        // The ids of `make` cover the content already.
+        let has_fingerprints = options.tracks_outputs && !self.client.is_own();
         let mut items = Vec::new();
         for (input, content) in part.iter().zip(contents) {
             let file = File {
@@ -422,10 +327,16 @@ impl QueueCommand<'_> {
                 id: input.id.clone(),
                 files: vec![file],
                 meta: input.meta.clone(),
-                priority: self.matches.get_one("priority").copied().unwrap_or(0),
+                priority: self.optional("priority").copied().unwrap_or(0),
                 delay_ms: delay.copied().map_or(0, millis),
                 remember: options.remember,
                 again: options.again,
+                again_from: self.text("from").filter(|_| options.are_known),
+                fingerprint: if has_fingerprints {
+                    input.fingerprint()
+                } else {
+                    String::new()
+                },
                 version: options.versioning.map(|it| it.version_of(input)),
                 ..Submitted::default()
             });
@@ -463,27 +374,6 @@ impl QueueCommand<'_> {
     }
 }
 
-/// What `--wait` waits for: all given files, whichever call has submitted them.
-fn awaited(run: &str, known_runs: Vec<KnownRun>, options: SendOptions) -> Awaited {
-    let mut awaited = Awaited {
-        runs: vec![run.to_owned()],
-        files: Vec::new(),
-        is_incomplete: options.stays_open,
-    };
-    for known in known_runs {
-        if known.name == run || known.name.is_empty() {
-            continue;
-        }
-        if options.continues(&known) && !known.run.open {
-            awaited.runs.push(known.name);
-        } else {
-            let ids = known.files.into_iter().map(|file| file.id);
-            awaited.files.extend(ids);
-        }
-    }
-    awaited
-}
-
 /// How many of these files go into the next request.
 fn part_length(files: &[&Input]) -> usize {
     let mut bytes = 0;
@@ -498,42 +388,23 @@ fn part_length(files: &[&Input]) -> usize {
     fitting.count()
 }
 
-/// The meaning of `--again`: only what is missing or outdated, or else everything.
+/// The meaning of `submit --again`: the outdated results after a change of the pipeline, or else everything.
 fn results_to_repeat(known_runs: &[KnownRun]) -> Again {
-    let mut files = known_runs.iter().flat_map(|known| &known.files);
-    if files.any(|file| file.outdated + file.dead + file.cancelled > 0) {
-        Again::Outdated
-    } else {
-        Again::All
-    }
-}
-
-/// Explains why files are not processed, and how they can be.
-fn explain_known(known_runs: &[KnownRun], versioning: Option<Versioning>) {
-    let is_refreshed = |file: &KnownItem| {
-        versioning.is_some_and(|it| it.is_stale(file) || (it.joins && file.outdated > 0))
-    };
     let files = known_runs.iter().flat_map(|known| &known.files);
-    let files = files.filter(|file| !is_refreshed(file));
-    let failed = files.clone().filter(|file| file.dead > 0).count() as u64;
-    let outdated = files.clone().filter(|file| file.outdated > 0).count() as u64;
-    let finished = files.filter(|file| file.left == 0).count() as u64;
-    if failed > 0 {
-        explain(&format!(
-            "dead-lettered earlier: {}; `logs` shows why. To retry, use `requeue` or add --again",
-            count(failed, "file")
-        ));
-    } else if outdated > 0 {
-        explain(&format!(
-            "processed before the pipeline was changed: {}. To recompute the results, add --again",
-            count(outdated, "file")
-        ));
-    } else if finished > 0 {
-        explain(&format!(
-            "already processed, and not processed again: {}. To process them again, add --again",
-            count(finished, "file")
-        ));
+    if !files.clone().any(|file| file.is_outdated) {
+        return Again::All;
     }
+
+    let skipped = files.filter(|file| !file.is_outdated && !file.has_failed && !file.is_lost);
+    let skipped = match skipped.count() {
+        0 => "the stages before the changed ones".to_owned(),
+        files => count(files as u64, "file"),
+    };
+    explain(&format!(
+        "the pipeline was changed, so --again recomputes only outdated results, and skips {skipped}. To rerun \
+         everything, repeat the command when it has finished, or use --from with the first stage"
+    ));
+    Again::Outdated
 }
 
 /// The submission to which new files go: one that was interrupted, or else a new one.

@@ -1,21 +1,43 @@
 //! Decides how a call of `submit` relates to earlier calls.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{PathBuf, absolute};
+
 use anyhow::Result;
 use queue::name::hash;
 use queue::pipeline::Stage;
-use queue::{KnownItem, Run, Version, ask};
+use queue::{IDS_MAX, Known, KnownItem, Run, Staleness, Version, ask};
 
 use super::QueueCommand;
-use super::inputs::Input;
+use super::inputs::{Input, Origin};
 use crate::protocol::reply::unless_refused;
+use crate::rerun::fingerprint::Fingerprint;
 
 /// A submission that has some of the files of this call.
+#[derive(Default)]
 pub(super) struct KnownRun {
     /// Empty for files that the queue only remembers.
     pub(super) name: String,
     pub(super) run: Run,
     /// The files of this call that the submission has.
-    pub(super) files: Vec<KnownItem>,
+    pub(super) files: Vec<KnownFile>,
+    /// What the workers have reported about the outputs of these files.
+    pub(super) warnings: BTreeSet<String>,
+    /// For each stage with results that do not count: one of the reasons.
+    pub(super) stale_stages: BTreeMap<String, Staleness>,
+}
+
+/// The state of an input's results. A call keeps it for each input, so it is small.
+pub(super) struct KnownFile {
+    /// Position among the inputs of the call.
+    pub(super) index: usize,
+    pub(super) has_ended: bool,
+    pub(super) has_failed: bool,
+    pub(super) is_outdated: bool,
+    /// Whether a result was cancelled or overwritten.
+    pub(super) is_lost: bool,
+    pub(super) staleness: Option<Staleness>,
+    fingerprint: Option<Fingerprint>,
 }
 
 /// The rules for a pipeline in which the results of one call depend on other calls.
@@ -27,9 +49,26 @@ pub(super) struct Versioning {
     pub(super) joins: bool,
     /// Whether results from before a change of the pipeline are computed again.
     pub(super) renews: bool,
+    /// Identifies the calls that repeat each other. `None` if the queue is too old for that.
+    series: Option<u64>,
 }
 
 impl KnownRun {
+    fn add(&mut self, index: usize, item: KnownItem) {
+        self.files.push(KnownFile {
+            index,
+            has_ended: item.left == 0,
+            has_failed: item.dead > 0,
+            is_outdated: item.outdated > 0,
+            is_lost: item.replaced + item.cancelled > 0,
+            staleness: item.stale.first().map(|stale| stale.reason),
+            fingerprint: Fingerprint::parse(&item.fingerprint),
+        });
+        self.warnings.extend(item.warnings);
+        self.stale_stages
+            .extend(item.stale.into_iter().map(|it| (it.stage, it.reason)));
+    }
+
     /// Whether this call names every input of the submission.
     pub(super) fn is_part_of_call(&self) -> bool {
         self.files.len() as u64 == self.run.submitted && !self.run.superseded
@@ -43,22 +82,97 @@ impl KnownRun {
 }
 
 impl QueueCommand<'_> {
+    /// Queries which submissions have some of the files.
+    pub(super) async fn known_runs(&self, files: &[Input]) -> Result<Vec<KnownRun>> {
+        let mut by_name: BTreeMap<String, KnownRun> = BTreeMap::new();
+        for (number, some) in files.chunks(IDS_MAX).enumerate() {
+            let ids = some.iter().map(|input| &input.id);
+            let Some(known) = self.known(ids.clone().cloned().collect()).await? else {
+                return Ok(Vec::new());
+            };
+            let indexes: BTreeMap<&String, usize> = ids.zip(number * IDS_MAX..).collect();
+            for item in known {
+                if let Some(&index) = indexes.get(&item.id) {
+                    by_name
+                        .entry(item.run.clone())
+                        .or_default()
+                        .add(index, item);
+                }
+            }
+        }
+
+        let mut runs = Vec::new();
+        for (name, known) in by_name {
+            if name.is_empty() {
+                // The queue has removed the items, but remembers the files.
+                runs.push(known);
+                continue;
+            }
+            // A submission is forgotten when all of it ended long ago.
+            let request = ask::Run(name.clone());
+            if let Some(run) = unless_refused(self.ask_with_retries(&request).await)? {
+                runs.push(KnownRun { name, run, ..known });
+            }
+        }
+        Ok(runs)
+    }
+
+    /// Does the same as [`Self::known_runs`], after giving new ids to the files that only look like known ones.
+    pub(super) async fn compare_with_known(&self, files: &mut [Input]) -> Result<Vec<KnownRun>> {
+        let runs = self.known_runs(files).await?;
+        let mut has_new_ids = false;
+        for known in runs.iter().flat_map(|run| &run.files) {
+            let input = &mut files[known.index];
+            if let Some(fingerprint) = known.fingerprint
+                && let Origin::File(path, Some(content)) = &mut input.origin
+                && let Some(id) = content.distinguish(path, &input.id, fingerprint)
+            {
+                input.id = id;
+                has_new_ids = true;
+            }
+        }
+        if has_new_ids {
+            return self.known_runs(files).await;
+        }
+        Ok(runs)
+    }
+
+    /// Hash of the arguments that choose the inputs, so that one call never prunes the `reduce` output of another job.
+    fn series(&self) -> u64 {
+        let mut arguments: Vec<Vec<PathBuf>> = Vec::new();
+        for name in ["include", "exclude", "meta", "run"] {
+            let values = self.matches.try_get_raw(name).ok().flatten();
+            arguments.push(values.into_iter().flatten().map(PathBuf::from).collect());
+        }
+        let paths = self.matches.get_many::<PathBuf>("path").unwrap_or_default();
+        // The project of `make` may be moved.
+        let paths = paths.flat_map(|path| {
+            if self.client.is_own() {
+                Ok(path.clone())
+            } else {
+                absolute(path)
+            }
+        });
+        arguments.push(paths.map(|path| path.components().collect()).collect());
+        hash(&format!("{arguments:?}"))
+    }
+
     /// `None` if calls are independent of each other, or the queue is too old to track versions.
-    pub(super) async fn versioning(&self) -> Result<Option<Versioning>> {
-        let known = unless_refused(self.ask_with_retries(&ask::Known(Vec::new())).await)?;
-        if !known.is_some_and(|known| known.tracks_versions) {
+    pub(super) async fn versioning(&self, known: &Known) -> Result<Option<Versioning>> {
+        if !known.tracks_versions {
             return Ok(None);
         }
 
         let pipeline = self.ask_with_retries(&ask::Pipeline).await?;
-        let replaces = pipeline.stages.iter().any(Stage::replaces);
+        let replaces = self.client.is_own() || pipeline.stages.iter().any(Stage::replaces);
         // Each submission of `--watch` has only the files that were found together.
-        let is_watching = self.matches.get_flag("watch");
+        let is_watching = self.is_set("watch");
         let joins = pipeline.stages.iter().any(Stage::collects_runs) && !is_watching;
         Ok((replaces || joins).then(|| Versioning {
             replaces,
             joins,
-            renews: replaces && self.matches.get_flag("wait"),
+            renews: replaces && self.waits(),
+            series: (known.tracks_outputs && !is_watching).then(|| self.series()),
         }))
     }
 }
@@ -66,11 +180,14 @@ impl QueueCommand<'_> {
 impl Versioning {
     pub(super) fn version_of(self, input: &Input) -> Version {
         Version {
-            source: format!("{:016x}", hash(&input.source)),
+            source: format!("{:016x}", input.source),
             // Only the command knows its output paths, so the queue orders the versions when they are published.
             slot: String::new(),
             joins: self.joins,
             renews: self.renews,
+            series: self
+                .series
+                .map_or_else(String::new, |it| format!("{it:016x}")),
         }
     }
 
@@ -85,7 +202,7 @@ impl Versioning {
     }
 
     /// Whether the queue computes results of this file again.
-    pub(super) fn is_stale(self, file: &KnownItem) -> bool {
-        file.replaced + file.cancelled > 0 || (self.renews && file.outdated > 0)
+    pub(super) fn is_stale(self, file: &KnownFile) -> bool {
+        file.is_lost || (self.renews && file.is_outdated)
     }
 }

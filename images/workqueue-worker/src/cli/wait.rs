@@ -1,20 +1,22 @@
 //! `wait` and `submit --wait`: wait until items have ended, and print what they are waiting for.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 use queue::ask::Ask;
-use queue::name::decoded;
 use queue::notify::{Event, Target};
-use queue::{Choice, IDS_MAX, KnownItem, State, Status, ask};
+use queue::{Choice, IDS_MAX, Item, KnownItem, State, Status, UNBLOCK, ask};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use super::{FINDING, POLL_INTERVAL, QueueCommand, TIMED_OUT};
-use crate::print;
+use crate::failure::{name_of, with_last_line};
+use crate::print::explain;
 use crate::protocol::outcome::RunOutcome;
 use crate::protocol::reply::{AskError, ReplyTo, unless_refused};
 use crate::protocol::source::RETRY;
+use crate::rerun::requests::{Queue, for_each};
 use crate::server::notify::send_with_retries;
 
 /// Time without progress after which the reason for waiting is printed.
@@ -40,9 +42,9 @@ pub(super) struct Awaited {
 
 /// Number of awaited items in each state.
 #[derive(Default)]
-struct Tally {
-    items: RunOutcome,
-    unrouted: u64,
+pub(super) struct Tally {
+    pub(super) items: RunOutcome,
+    pub(super) unrouted: u64,
     /// Name of a submission to which more items may be added.
     open: Option<String>,
 }
@@ -80,12 +82,15 @@ impl QueueCommand<'_> {
             let previous_left = tally.items.left;
             tally = counted?;
             let ended = tally.items.done + tally.items.dead + tally.items.cancelled;
-            progress.reach(ended as usize, (ended + tally.items.left) as usize);
+            if !self.client.is_own() {
+                progress.reach(ended as usize, (ended + tally.items.left) as usize);
+            }
 
             let is_complete = tally.open.is_none() || awaited.is_incomplete;
             if tally.items.left == 0 && is_complete {
                 if tally.items.dead > 0 {
-                    self.name_failed_items(awaited).await;
+                    // The exit code reports the failure in any case.
+                    let _ = self.name_failed_items(awaited).await;
                 }
                 self.print_tally(&tally)?;
                 self.notify(awaited, &tally).await;
@@ -114,28 +119,58 @@ impl QueueCommand<'_> {
         }
     }
 
-    /// Prints the first dead-lettered items of the awaited submissions, with the cause of each.
-    async fn name_failed_items(&self, awaited: &Awaited) {
-        let mut failed = Vec::new();
-        for run in &awaited.runs {
-            let list = ask::List(Choice {
-                run: Some(run.clone()),
+    /// Prints the first dead-lettered items with the cause of each, and the stages that wait for them.
+    async fn name_failed_items(&self, awaited: &Awaited) -> Result<()> {
+        let files: BTreeSet<&String> = awaited.files.iter().collect();
+        let mut runs: Vec<Option<String>> = awaited.runs.iter().cloned().map(Some).collect();
+        if !files.is_empty() {
+            // These files can belong to any submission.
+            runs = vec![None];
+        }
+
+        let mut failed = 0;
+        let mut stages = BTreeSet::new();
+        for run in runs {
+            let is_awaited = run.is_some();
+            let name = |item: Item| {
+                if is_awaited || files.contains(&item.root) || awaited.runs.contains(&item.run) {
+                    failed += 1;
+                    if failed <= NAMED_FAILURES_MAX {
+                        let cause = item.attempts.last().map(with_last_line).unwrap_or_default();
+                        explain(&format!(
+                            "{} failed in stage {}: {cause}",
+                            name_of(&item),
+                            item.stage
+                        ));
+                    }
+                    stages.insert(item.stage);
+                }
+                Ok(())
+            };
+            let choice = Choice {
+                run,
                 state: Some(State::Dead),
                 ..Choice::default()
-            });
-            // The exit code reports the failure in any case.
-            if let Ok(page) = self.client.ask(list).await {
-                failed.extend(page.items);
-            }
-            if failed.len() >= NAMED_FAILURES_MAX {
-                break;
-            }
+            };
+            for_each(self, choice, name).await?;
         }
-        for item in failed.iter().take(NAMED_FAILURES_MAX) {
-            let name = String::from_utf8_lossy(&decoded(&item.name)).into_owned();
-            let cause = item.attempts.last().map_or("", |failure| &failure.cause);
-            explain(&format!("{name} failed in stage {}: {cause}", item.stage));
+
+        let mut remedy =
+            "fix or --exclude the failed inputs and repeat the command, or set `on_dead: skip`";
+        if !self.client.is_own() {
+            remedy = UNBLOCK;
+            explain("`workqueue-worker logs` shows the output of all failed commands");
         }
+        let pipeline = self.client.ask(ask::Pipeline).await?;
+        let waiting = stages
+            .iter()
+            .flat_map(|stage| pipeline.stages_waiting_for(stage));
+        for stage in waiting.collect::<BTreeSet<_>>() {
+            explain(&format!(
+                "stage {stage} waits for dead-lettered items; {remedy}"
+            ));
+        }
+        Ok(())
     }
 
     /// Sends the notification that `submit --notify` requests.
@@ -152,7 +187,7 @@ impl QueueCommand<'_> {
         }
     }
 
-    fn print_tally(&self, tally: &Tally) -> Result<()> {
+    pub(super) fn print_tally(&self, tally: &Tally) -> Result<()> {
         let mut text = tally.items.to_string();
         let mut value = json!(tally.items);
         let unrouted = tally.unrouted;
@@ -167,7 +202,7 @@ impl QueueCommand<'_> {
         self.print_result(&text, &value)
     }
 
-    async fn tally(&self, awaited: &Awaited) -> Result<Tally> {
+    pub(super) async fn tally(&self, awaited: &Awaited) -> Result<Tally> {
         let mut tally = Tally::default();
         for name in &awaited.runs {
             let request = ask::Run(name.clone());
@@ -231,9 +266,10 @@ impl QueueCommand<'_> {
     }
 }
 
-/// Prints a sentence for people. Standard output is for programs.
-pub(super) fn explain(sentence: &str) {
-    print::note(printable(sentence));
+impl Queue for QueueCommand<'_> {
+    async fn request<A: Ask + Clone>(&self, request: A) -> ReplyTo<A> {
+        self.ask_with_retries(&request).await
+    }
 }
 
 /// Explains why items do not finish, as far as the queue knows it.
@@ -274,16 +310,6 @@ fn reasons(status: &Status, tally: &Tally, is_slow: bool) -> Vec<String> {
     reasons
 }
 
-/// Replaces control characters, which could change what a terminal shows.
-fn printable(text: &str) -> String {
-    let replaced = text.chars().map(|c| match c {
-        '\n' => ' ',
-        c if c.is_control() => char::REPLACEMENT_CHARACTER,
-        c => c,
-    });
-    replaced.collect()
-}
-
 /// The time in UTC, as in `17:04:59`.
 fn time_of_day(time: SystemTime) -> String {
     let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -297,12 +323,7 @@ fn time_of_day(time: SystemTime) -> String {
 mod tests {
     use std::time::{Duration, UNIX_EPOCH};
 
-    use super::{printable, time_of_day};
-
-    #[test]
-    fn texts_of_users_cannot_control_a_terminal() {
-        assert_eq!(printable("a\u{1b}[2Jb\nc"), "a\u{fffd}[2Jb c");
-    }
+    use super::time_of_day;
 
     #[test]
     fn times_are_in_utc() {

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -14,23 +13,21 @@ use tokio::time::sleep;
 
 use super::QueueCommand;
 use super::inputs::{Input, Origin};
-use super::sources::{add_meta, flag_meta};
+use super::sources::add_flag_meta;
 use super::submit::SendOptions;
-use super::wait::explain;
-use crate::inputs::walk::{FileFilter, FoundFile, walk};
+use crate::inputs::walk::{FileFilter, FileStatus, FoundFile, walk};
+use crate::print::explain;
 use crate::protocol::reply::{AskError, Unavailable};
+use crate::rerun::output_directories;
 
 /// Interval between scans of the directories.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A file that has not changed for this time is complete, unless a process has it open for writing.
 const UNCHANGED_MIN: Duration = Duration::from_secs(2);
 
-/// Size and time of a file. They change when the file does.
-type Version = (u64, i64, i64);
-
 /// A file that was found in a watched directory.
 struct Seen {
-    version: Version,
+    version: FileStatus,
     since: Instant,
     is_submitted: bool,
 }
@@ -49,7 +46,6 @@ impl QueueCommand<'_> {
             );
         }
         let filter = FileFilter::new(self.matches)?;
-        let meta = flag_meta(self.matches);
         // A token that is wrong from the start is an error. One that stops working later is being replaced.
         if let Err(AskError::Refused(reason)) = self.client.ask(ask::Status).await {
             bail!("{reason}");
@@ -57,8 +53,9 @@ impl QueueCommand<'_> {
 
         let mut files: BTreeMap<PathBuf, Seen> = BTreeMap::new();
         let mut problems = BTreeSet::new();
+        let mut outputs = Vec::new();
         loop {
-            let (found, new_problems) = look(&dirs, &filter);
+            let (found, new_problems) = look(&dirs, &filter, &outputs);
             for problem in new_problems.difference(&problems) {
                 explain(problem);
             }
@@ -70,13 +67,11 @@ impl QueueCommand<'_> {
             problems = new_problems;
 
             let mut complete = complete_files(&found, &mut files);
-            for input in &mut complete {
-                add_meta(input, &meta)?;
-            }
-            if !complete.is_empty() && self.submit_watched(&complete).await? {
+            add_flag_meta(self.matches, &mut complete)?;
+            if !complete.is_empty() && self.submit_watched(&mut complete, &mut outputs).await? {
                 for input in &complete {
-                    if let Origin::File(path) = &input.origin
-                        && let Some(file) = files.get_mut(path)
+                    if let Origin::File(path, _) = &input.origin
+                        && let Some(file) = files.get_mut(&**path)
                     {
                         file.is_submitted = true;
                     }
@@ -86,33 +81,47 @@ impl QueueCommand<'_> {
         }
     }
 
-    /// Submits files. Returns false if the queue could not be reached, so that they are still to submit.
-    async fn submit_watched(&self, files: &[Input]) -> Result<bool> {
+    /// Submits files that were found outside the directories `outputs`. Returns false if they are still to submit,
+    /// because the queue could not be reached or publishes to other directories.
+    async fn submit_watched(
+        &self,
+        files: &mut [Input],
+        outputs: &mut Vec<PathBuf>,
+    ) -> Result<bool> {
         let submit = async {
             let options = SendOptions {
                 remember: true,
-                versioning: self.versioning().await?,
-                ..SendOptions::default()
+                ..self.send_options().await?
             };
-            self.submit_files(files, options).await
+            let current = output_directories(&self.ask_with_retries(&ask::Pipeline).await?);
+            if current != *outputs {
+                *outputs = current;
+                return Ok(false);
+            }
+            self.submit_files(files, options).await?;
+            anyhow::Ok(true)
         };
         match submit.await {
-            Ok(_) => Ok(true),
             Err(error) if error.is::<Unavailable>() => {
                 explain(&format!("{error:#}; trying again"));
                 Ok(false)
             }
-            Err(error) => Err(error),
+            result => result,
         }
     }
 }
 
 /// Finds the files of all directories, and describes what cannot be read.
-fn look(dirs: &[&PathBuf], filter: &FileFilter) -> (Vec<FoundFile>, BTreeSet<String>) {
+fn look(
+    dirs: &[&PathBuf],
+    filter: &FileFilter,
+    outputs: &[PathBuf],
+) -> (Vec<FoundFile>, BTreeSet<String>) {
+    let outputs: Vec<&Path> = outputs.iter().map(PathBuf::as_path).collect();
     let mut files = Vec::new();
     let mut problems = BTreeSet::new();
     for dir in dirs {
-        match walk(dir, filter, &[]) {
+        match walk(dir, filter, &outputs) {
             Ok(found) => {
                 files.extend(found.files);
                 for entry in found.skipped {
@@ -132,8 +141,7 @@ fn look(dirs: &[&PathBuf], filter: &FileFilter) -> (Vec<FoundFile>, BTreeSet<Str
 fn complete_files(found: &[FoundFile], files: &mut BTreeMap<PathBuf, Seen>) -> Vec<Input> {
     let mut unchanged = Vec::new();
     for file in found {
-        let metadata = &file.metadata;
-        let version = (metadata.len(), metadata.mtime(), metadata.mtime_nsec());
+        let version = file.status;
         let new = || Seen {
             version,
             since: Instant::now(),
@@ -157,7 +165,7 @@ fn complete_files(found: &[FoundFile], files: &mut BTreeMap<PathBuf, Seen>) -> V
     // A file that was removed meanwhile, or may not be read, is looked at again.
     let inputs = unchanged
         .iter()
-        .map(|file| Input::read(&file.path, &file.name, &file.metadata));
+        .map(|file| Input::read(&file.path, &file.name, file.status));
     inputs.flatten().collect()
 }
 

@@ -63,7 +63,9 @@ impl ResponseLimits {
             _ => TIMEOUT,
         };
         let bytes_max = match request {
-            Request::Claim(_) | Request::List(_) | Request::Item(_) => ITEM_BYTES_MAX,
+            Request::Claim(_) | Request::List(_) | Request::Item(_) | Request::Published(_) => {
+                ITEM_BYTES_MAX
+            }
             _ => BYTES_MAX,
         };
         Self { wait, bytes_max }

@@ -18,7 +18,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8650")]
     pub(crate) listen: SocketAddr,
     /// Directory for queue data and the files of running commands; one per process. Default for `run --each`:
-    /// OUT/.workqueue
+    /// OUT/.workqueue; for `make`: .workqueue
     #[arg(long, value_name = "DIR", default_value = "workqueue", value_parser = crate::storage::bucket::local_path())]
     pub(crate) state: PathBuf,
     /// Where items are stored: `redb:DIR` for local files, or a Redis or Valkey URL such as `redis://localhost:6379`

@@ -1,5 +1,6 @@
 //! The command line.
 
+mod make;
 mod run;
 mod submit;
 
@@ -41,7 +42,8 @@ pub(crate) fn command() -> Command {
     management::command::<Args>(&IMAGE)
         // Commands such as `cancel` have a flag of this name too, which the variable of a worker must not set.
         .mut_args(|arg| if arg.get_id() == "worker_stages" { arg.global(false) } else { arg })
-        .subcommand(run::command().arg(worker_stages().conflicts_with("each")).defer(|run| help::hide(run, &["url"])))
+        .subcommand(run::command().arg(worker_stages().conflicts_with("each")).defer(|run| run::group_flags(help::hide(run, &["url"]))))
+        .subcommand(make::command())
         .subcommand(
             Command::new("serve")
                 .about("Serve the queue, and let workers on other machines run the commands")
@@ -201,6 +203,13 @@ fn notify(when: &str) -> Arg {
         .value_name("URL|COMMAND")
         .value_parser(crate::server::notify::read_flag)
         .help(help)
+}
+
+fn prune() -> Arg {
+    set(
+        "prune",
+        "Delete outputs that only an earlier version of an input wrote, unless they were edited since",
+    )
 }
 
 fn flag(name: &'static str, help: &'static str) -> Arg {

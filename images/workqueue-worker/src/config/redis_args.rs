@@ -54,6 +54,11 @@ pub(crate) struct RedisArgs {
 }
 
 impl RedisArgs {
+    /// Selects another queue on the same server.
+    pub(crate) fn extend_prefix(&mut self, suffix: &str) {
+        self.redis_prefix.push_str(suffix);
+    }
+
     pub(super) fn config(&self, url: &RedisUrl, contact: Contact) -> RedisConfig {
         RedisConfig {
             url: url.clone(),

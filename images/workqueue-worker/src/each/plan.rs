@@ -4,10 +4,9 @@ use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs;
 use std::hash::BuildHasher;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use command_quoting::NameInProgram;
@@ -19,7 +18,8 @@ use super::Each;
 use super::results::{self, NamedOutputs};
 use super::rows::NOTHING;
 use crate::inputs::rows::{Row, check_columns};
-use crate::inputs::walk::{self, FoundFile, Skipped, walk};
+use crate::inputs::walk::{self, FileStatus, FoundFile, Skipped, walk};
+use crate::rerun::fingerprint::{FileContent, Fingerprint};
 
 /// A file that has not changed for this time is complete.
 const AT_REST: Duration = Duration::from_secs(1);
@@ -36,8 +36,24 @@ pub(crate) struct Planned {
 }
 
 enum Input {
-    File { name: Box<str>, size: u64 },
-    Row { index: usize },
+    File {
+        name: Box<str>,
+        size: u64,
+        content: FileContent,
+    },
+    Row {
+        index: usize,
+    },
+}
+
+impl Planned {
+    /// How many bytes must be read for the input's fingerprint.
+    pub(crate) fn unread_bytes(&self) -> u64 {
+        match &self.input {
+            Input::File { size, content, .. } if content.is_unread() => *size,
+            _ => 0,
+        }
+    }
 }
 
 impl Each {
@@ -87,28 +103,39 @@ impl Each {
         let has_errors = found.skipped.iter().any(Skipped::is_error);
         self.has_unreadable.store(has_errors, Ordering::Relaxed);
 
-        let plan = |file: FoundFile| self.plan_file(&encoded_path(&file.name), &file.metadata);
+        let plan = |file: FoundFile| self.plan_file(&encoded_path(&file.name), file.status);
         Ok(found.files.into_iter().map(plan).collect())
     }
 
     /// Describes a file again that was being written before. There is no value if the file is gone.
     pub(crate) fn plan_again(&self, planned: &Planned) -> Option<Planned> {
         let metadata = fs::metadata(self.path(planned)).ok()?;
-        Some(self.plan_file(self.name(planned), &metadata))
+        Some(self.plan_file(self.name(planned), FileStatus::from(&metadata)))
     }
 
-    fn plan_file(&self, name: &str, metadata: &fs::Metadata) -> Planned {
-        let size = metadata.len();
-        let version = format!("{} {} {size}", metadata.mtime(), metadata.mtime_nsec());
-        // A modification time in the future is ignored.
-        let is_old = |at: SystemTime| at.elapsed().map_or(true, |age| age >= AT_REST);
+    fn plan_file(&self, name: &str, status: FileStatus) -> Planned {
         Planned {
-            id: self.register(name, &version),
+            id: self.register(name, &status.version()),
             input: Input::File {
                 name: name.into(),
-                size,
+                size: status.size,
+                content: FileContent::unread(status.stamp),
             },
-            at_rest: metadata.modified().is_ok_and(is_old),
+            // A modification time in the future is ignored.
+            at_rest: status.age().is_none_or(|age| age >= AT_REST),
+        }
+    }
+
+    /// Gives a file another id if its content differs from that of the known file with its id.
+    pub(super) fn distinguish(&self, planned: &mut Planned, known: Fingerprint) {
+        let path = self.path(planned);
+        if let Input::File { content, .. } = &mut planned.input
+            && let Some(id) = content.distinguish(&path, &planned.id, known)
+        {
+            let mut current = lock(&self.known);
+            current.remove(&hash(&planned.id));
+            current.insert(hash(&id));
+            planned.id = id.into();
         }
     }
 
@@ -142,6 +169,14 @@ impl Each {
     }
 
     pub(crate) fn submitted(&self, planned: &Planned) -> Submitted {
+        let mut submitted = self.without_fingerprint(planned);
+        if let Input::File { content, .. } = &planned.input {
+            submitted.fingerprint = content.fingerprint(&self.path(planned));
+        }
+        submitted
+    }
+
+    fn without_fingerprint(&self, planned: &Planned) -> Submitted {
         let (size, content, meta) = match planned.input {
             Input::File { size, .. } => {
                 let path = encoded_path(&self.path(planned));
@@ -169,7 +204,7 @@ impl Each {
 
     /// The parts of an input's item that placeholders use.
     pub(super) fn item(&self, planned: &Planned) -> Item {
-        let submitted = self.submitted(planned);
+        let submitted = self.without_fingerprint(planned);
         Item {
             id: submitted.id,
             files: submitted.files,

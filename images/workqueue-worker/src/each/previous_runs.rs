@@ -1,26 +1,39 @@
 //! Examines the items that earlier calls of `run --each` have left in the queue.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use queue::name::decoded;
-use queue::{Choice, Item, Page, State, ask};
+use queue::{Choice, IDS_MAX, Item, Page, State, ask};
 
 use super::{Each, Planned};
+use crate::rerun::cancel_others;
+use crate::rerun::fingerprint::Fingerprint;
 use crate::server::broker::Broker;
 
 /// Cancels the unfinished items of inputs that are gone, have changed, or were for another command.
-pub(crate) fn forget_others(planned: &[Planned], broker: &Broker) -> Result<()> {
+pub(crate) async fn forget_others(planned: &[Planned], broker: &Broker) -> Result<()> {
     let wanted: BTreeSet<&str> = planned.iter().map(|it| &*it.id).collect();
-    let states = State::CANCELLABLE.into_iter();
-    for items in states.flat_map(|state| pages(broker, state)) {
-        let ids = items?.into_iter().map(|item| item.id);
-        let ids: Vec<_> = ids.filter(|id| !wanted.contains(id.as_str())).collect();
-        if !ids.is_empty() {
-            broker.ask_blocking(ask::Cancel(Choice {
-                ids,
-                ..Choice::default()
-            }))?;
+    cancel_others(broker, |item| wanted.contains(item.id.as_str())).await
+}
+
+/// Gives new ids to the files that have the name, size and time of a known file, but other content.
+pub(crate) fn compare_with_known(
+    each: &Each,
+    planned: &mut [Planned],
+    broker: &Broker,
+) -> Result<()> {
+    if each.rows.is_some() {
+        return Ok(());
+    }
+    for files in planned.chunks_mut(IDS_MAX) {
+        let ids = files.iter().map(|file| file.id.to_string()).collect();
+        let known = broker.ask_blocking(ask::Known(ids))?.submitted.into_iter();
+        let known: BTreeMap<String, String> = known.map(|it| (it.id, it.fingerprint)).collect();
+        for file in files {
+            if let Some(fingerprint) = known.get(&*file.id).and_then(|it| Fingerprint::parse(it)) {
+                each.distinguish(file, fingerprint);
+            }
         }
     }
     Ok(())

@@ -10,7 +10,9 @@ use std::fs::{self, DirEntry, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
+use queue::name::hash;
 use rustix::io::Errno;
 
 pub(crate) use self::filter::FileFilter;
@@ -36,8 +38,21 @@ pub(crate) struct FoundFile {
     /// The path below the directory that was walked.
     pub(crate) name: PathBuf,
     /// Describes the file itself, also if the entry is a link.
-    pub(crate) metadata: Metadata,
+    pub(crate) status: FileStatus,
 }
+
+/// The metadata that distinguishes the versions of a file. A call keeps it for each input, so it is small.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct FileStatus {
+    pub(crate) size: u64,
+    /// Seconds and nanoseconds since 1970.
+    pub(crate) modified: (i64, i64),
+    pub(crate) stamp: Stamp,
+}
+
+/// Hash of a file's device, inode, size and times. While it stays the same, so does the content.
+#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
+pub(crate) struct Stamp(pub(crate) u64);
 
 /// An entry that was left out, and why.
 #[derive(Debug, thiserror::Error)]
@@ -116,7 +131,9 @@ pub(crate) fn walk(root: &Path, filter: &FileFilter, excluded: &[&Path]) -> io::
     }
 
     let mut found = walker.found;
-    found.files.sort_by(|one, other| one.path.cmp(&other.path));
+    found
+        .files
+        .sort_unstable_by(|one, other| one.path.cmp(&other.path));
     found
         .skipped
         .sort_by(|one, other| one.path.cmp(&other.path));
@@ -201,7 +218,7 @@ impl Walker<'_> {
             self.found.files.push(FoundFile {
                 path,
                 name,
-                metadata,
+                status: FileStatus::from(&metadata),
             });
         } else {
             self.skip(path, SkipReason::NotAFile);
@@ -216,6 +233,38 @@ impl Walker<'_> {
 
 fn file_id(metadata: &Metadata) -> FileId {
     (metadata.dev(), metadata.ino())
+}
+
+// === impl FileStatus ===
+
+impl From<&Metadata> for FileStatus {
+    fn from(metadata: &Metadata) -> Self {
+        let size = metadata.len();
+        let modified = (metadata.mtime(), metadata.mtime_nsec());
+        // File systems reuse the inode of a deleted file, but the new file has another change time.
+        let identity = (file_id(metadata), metadata.ctime(), metadata.ctime_nsec());
+        let stamp = Stamp(hash(&format!("{identity:?} {modified:?} {size}")));
+        Self {
+            size,
+            modified,
+            stamp,
+        }
+    }
+}
+
+impl FileStatus {
+    /// The modification time and the size, as the ids of items cover them.
+    pub(crate) fn version(&self) -> String {
+        let (seconds, nanoseconds) = self.modified;
+        format!("{seconds} {nanoseconds} {}", self.size)
+    }
+
+    /// The time since the last modification. `None` if that is in the future or before 1970.
+    pub(crate) fn age(&self) -> Option<Duration> {
+        let (seconds, nanoseconds) = self.modified;
+        let modified = Duration::new(seconds.try_into().ok()?, nanoseconds.try_into().ok()?);
+        UNIX_EPOCH.elapsed().ok()?.checked_sub(modified)
+    }
 }
 
 // === impl Skipped ===

@@ -6,8 +6,8 @@ mod encoding;
 use queue::pipeline::Pipeline;
 use queue::{
     Beat, CauseList, Changed, Checked, Choice, Claim, Collected, Failure, Held, Item, Known,
-    Leftovers, Outcome, Page, Pause, Receipt, Report, Request, Run, RunList, Scale, ScaleQuery,
-    Status, Submission,
+    Leftovers, Outcome, Page, Pause, Published, PublishedQuery, Receipt, Report, Request, Run,
+    RunList, Scale, ScaleQuery, Status, Submission,
 };
 
 use serde_json::{Error, Value};
@@ -152,6 +152,13 @@ calls! {
         takes: Body<Ids> = (Ids { ids }),
         request: (Request::Known(ids)),
         gives: Known,
+    }
+    post "/v1/published" {
+        about: "Files that only earlier versions of submitted items have published",
+        scope: Submit,
+        takes: Body<PublishedQuery> = (query),
+        request: (Request::Published(query)),
+        gives: Published,
     }
     post "/v1/claim" {
         about: "Get items to process, each with a lease",

@@ -21,7 +21,7 @@ use futures_util::{TryStreamExt, stream};
 use management::{Problem, Slot, refuse_browsers};
 use queue::{
     CauseList, Changed, Checked, Collected, Content, Leftovers, Reply, Request, RunList,
-    StageStatus, Submission, ask,
+    StageStatus, Submission, UnusedEdit, ask,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -124,6 +124,7 @@ impl Api {
             buckets::limit(self, claim, headers).await?;
         }
 
+        let unused_edit = self.check_file(&request, headers).await;
         let is_claim = matches!(request, Request::Claim(_));
         let reply = match request {
             // The worker must learn of a revoked token even if no item comes, or it would stay ready.
@@ -147,7 +148,10 @@ impl Api {
                 Err(Problem::new(StatusCode::NOT_FOUND, reason))
             }
             Ok(Reply::Refused(reason)) => Err(Problem::unprocessable(reason)),
-            Ok(reply) => {
+            Ok(mut reply) => {
+                if let Reply::Known(known) = &mut reply {
+                    known.unused_edit = unused_edit.or(known.unused_edit.take());
+                }
                 // A claim may have waited for long, and its token may have been revoked meanwhile.
                 if is_claim && let Err(refusal) = self.admit(headers, call.scope) {
                     if let Reply::Items(page) = reply {
@@ -160,6 +164,24 @@ impl Api {
                 Ok(Json(reply).into_response())
             }
             Err(error) => Err(failed(&error)),
+        }
+    }
+
+    /// Reads the configuration file before a submission, and before the empty query with which `submit` begins.
+    async fn check_file(&self, request: &Request, headers: &HeaderMap) -> Option<UnusedEdit> {
+        let file = self.broker.pipeline_file.get()?;
+        match request {
+            Request::Submit(_) => {
+                file.reload_if_edited(&self.broker).await;
+                None
+            }
+            Request::Known(ids) if ids.is_empty() => {
+                // A forwarded request has the token of another process instead of the client's.
+                let is_admin =
+                    self.tokens.admit(headers, Scope::Admin) && !headers.contains_key(QUEUE_HEADER);
+                file.unused_edit(&self.broker, is_admin).await
+            }
+            _ => None,
         }
     }
 

@@ -4,6 +4,7 @@
 //! If a worker finds such a directory when it starts, a crash may have cut off an attempt.
 
 mod bucket;
+mod container;
 mod dir;
 mod outputs;
 mod partial;
@@ -27,7 +28,7 @@ use rustix::io::Errno;
 use serde_json::{Value, json};
 
 pub(crate) use self::dir::{AttemptDir, remove};
-pub(crate) use self::outputs::{INLINE_BYTES_MAX, inline};
+pub(crate) use self::outputs::{INLINE_BYTES_MAX, inline, is_as_published};
 pub(crate) use self::partial::remove_partial;
 pub(crate) use self::publish::same_content;
 pub(crate) use self::sync_group::{GROUP_SIZE, SyncGroups};
@@ -405,7 +406,11 @@ impl Attempt<'_> {
     fn original_path(&self, file: &File, submitted_path: &str) -> PathBuf {
         match &self.run.inputs {
             Some(dir) => decoded_path(dir).join(decoded_path(&file.name)),
-            None => decoded_path(submitted_path),
+            None => {
+                // `make` publishes to relative paths, and a command may change its directory.
+                let path = decoded_path(submitted_path);
+                std::path::absolute(&path).unwrap_or(path)
+            }
         }
     }
 

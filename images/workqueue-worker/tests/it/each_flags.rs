@@ -1,11 +1,11 @@
 //! Which commands `run --each` starts, and what it reports about them.
 
 use std::fs;
-use std::process::{Command, Output};
+use std::process::Command;
 
 use testing::{Child, wait};
 
-use crate::harness::{Dir, program, summary};
+use crate::harness::{Dir, assert_says, program, summary};
 
 /// Runs a shell text for each line of the file `list`.
 fn each_line(dir: &Dir, flags: &[&str], script: &str) -> Command {
@@ -13,13 +13,6 @@ fn each_line(dir: &Dir, flags: &[&str], script: &str) -> Command {
     call.args(flags).args(["--", "sh", "-c", script]);
     call.current_dir(dir.path("")).env("PATH", "/usr/bin:/bin");
     call
-}
-
-fn assert_says(output: &Output, text: &str) {
-    assert!(
-        String::from_utf8_lossy(&output.stderr).contains(text),
-        "{output:?}"
-    );
 }
 
 #[test]

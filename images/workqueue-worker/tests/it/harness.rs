@@ -101,6 +101,15 @@ pub(crate) fn summary(output: &Output) -> (String, Option<i32>) {
     )
 }
 
+/// Checks that standard error has a text.
+#[track_caller]
+pub(crate) fn assert_says(output: &Output, text: &str) {
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains(text),
+        "{output:?}"
+    );
+}
+
 /// A queue with a pipeline.
 pub(crate) struct Served {
     pub(crate) dir: Dir,

@@ -110,6 +110,12 @@ fn gnu_parallel_and_its_replacement_print_what_their_page_shows() {
 }
 
 #[test]
+fn make_prints_what_the_page_on_snakemake_shows() {
+    let dir = tempfile::tempdir().unwrap();
+    follow(examples_of_page("docs/migrate/snakemake.md"), dir.path());
+}
+
+#[test]
 fn celery_and_its_replacement_print_what_their_page_shows() {
     let Some(programs) = python::programs(REDIS_APPLICATIONS) else {
         return;

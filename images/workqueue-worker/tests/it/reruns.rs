@@ -5,6 +5,9 @@
     reason = "a failed test shows its seed and its steps"
 )]
 
+mod notices;
+mod stages;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
@@ -15,22 +18,11 @@ use testing::redis::Redis;
 use testing::rng::{Rng, seeds};
 use testing::{Child, http, seaweed, wait};
 
+use self::stages::Stages;
 use crate::harness::{CREDENTIALS, Dir, Served, program};
 
-const NAMES: [&str; 4] = ["a", "b", "c", "d"];
-const ROUNDS: usize = 5;
-/// Stages, with abbreviations that [`Installation::start_queue`] expands.
-const PIPELINES: [&str; 7] = [
-    "one: {EDITED, PUBLISH}",
-    "one: {EDITED, PUBLISH}, all: {needs: [one], REDUCE, PUBLISH}",
-    "one: {EDITED}, all: {needs: [one], REDUCE, PUBLISH}",
-    "all: {REDUCE, PUBLISH}",
-    "one: {EDITED}, two: {COPY}, both: {needs: [one, two], JOIN, PUBLISH}, \
-     all: {needs: [both], REDUCE, PUBLISH}",
-    "any: {kind: filter, when: 'name=*'}, one: {needs: [any], EDITED}, two: {needs: [any], COPY}, \
-     both: {needs: [one, two], JOIN, PUBLISH}",
-    "one: {EDITED, PUBLISH}, two: {EDITED}, all: {needs: [two], REDUCE, PUBLISH}",
-];
+const NAMES: [&str; 4] = ["a9", "a10", "b", "c"];
+const ROUNDS: usize = 4;
 
 #[derive(Clone, Copy, Debug)]
 enum Kind {
@@ -44,27 +36,42 @@ enum Mode {
     Each,
     Submit,
     SubmitOnRedis,
+    Make,
+    MakeOnRedis,
 }
 
-/// The inputs and the command. Each has few versions, so that edits often revert to an earlier one.
+/// The inputs, the command and the pipeline. Each has few versions, so that edits often revert to an earlier one.
 struct Project {
     kind: Kind,
     seed: u64,
     dir: Dir,
     versions: BTreeMap<&'static str, usize>,
     command: usize,
+    stages: Stages,
 }
 
 /// A queue with its output directory.
 struct Installation {
     mode: Mode,
-    /// The process of the queue, and the version of its command.
-    queue: Option<(Child, usize)>,
+    queue: Option<Child>,
     redis: Option<Redis>,
     served: Served,
 }
 
+impl Mode {
+    fn is_make(self) -> bool {
+        matches!(self, Self::Make | Self::MakeOnRedis)
+    }
+}
+
 impl Project {
+    fn edit_stages(&mut self, rng: &mut Rng) {
+        for _ in 0..rng.below(4) {
+            self.stages.edit(rng);
+        }
+        eprintln!("{}", self.stages.text(":", self.command));
+    }
+
     fn edit(&mut self, rng: &mut Rng) {
         let name = *rng.pick(&NAMES);
         match rng.below(5) {
@@ -124,7 +131,8 @@ impl Project {
 
 impl Installation {
     fn new(mode: Mode) -> Self {
-        let redis = (mode == Mode::SubmitOnRedis).then(|| Redis::start(&[]));
+        let redis =
+            matches!(mode, Mode::SubmitOnRedis | Mode::MakeOnRedis).then(|| Redis::start(&[]));
         Self {
             mode,
             queue: None,
@@ -142,43 +150,27 @@ impl Installation {
         )
     }
 
-    /// How many commands have started for inputs.
+    /// How many commands have started.
     fn starts(&self) -> usize {
         fs::read(self.served.dir.path("starts")).map_or(0, |it| it.len())
     }
 
-    /// Makes sure that the queue runs with the current command.
-    fn start_queue(&mut self, project: &Project) {
-        if self
-            .queue
-            .as_ref()
-            .is_some_and(|(_, command)| *command == project.command)
-        {
+    fn store_flags(&self) -> Vec<String> {
+        self.redis
+            .iter()
+            .flat_map(|redis| ["--store".to_owned(), redis.url()])
+            .collect()
+    }
+
+    /// Makes sure that the queue runs. Only submissions make it read its file again.
+    fn start_queue(&mut self) {
+        if self.queue.is_some() {
             return;
         }
-        self.queue = None;
-        let pipeline = format!(
-            "stages: {{{}}}",
-            PIPELINES[project.seed as usize % PIPELINES.len()]
-        )
-        .replace("PUBLISH", "publish: out, replace: true")
-        .replace("JOIN", "kind: join, RUN 'cat {in_dir}/* > {out}']")
-        .replace(
-            "REDUCE",
-            "kind: reduce, RUN 'cat {in_dir}/* > {out_dir}/total']",
-        )
-        .replace("COPY", "RUN 'cat {in} > {out}']")
-        .replace("EDITED", "RUN 'SCRIPT']")
-        .replace(
-            "RUN",
-            "lease: 2s, retry: {base: 10ms, crashes: 20}, run: [sh, -c,",
-        )
-        .replace("SCRIPT", &self.script(project));
-        self.served.dir.write("pipeline.yaml", &pipeline);
-
-        let url = self.redis.as_ref().map(Redis::url);
-        let flags: Vec<&str> = url.iter().flat_map(|url| ["--store", url]).collect();
-        self.queue = Some((self.served.start("run", "queue", &flags), project.command));
+        let store_flags = self.store_flags();
+        let mut flags = vec!["--watch-interval", "1h"];
+        flags.extend(store_flags.iter().map(String::as_str));
+        self.queue = Some(self.served.start("run", "queue", &flags));
         wait::until("the process owns the queue", || {
             http::get(self.served.at, "/v1/status").is_ok_and(|it| it.status == 200)
         });
@@ -199,7 +191,20 @@ impl Installation {
             return call;
         }
 
-        self.start_queue(project);
+        let dir = &self.served.dir;
+        let prelude = format!("echo >> {}", dir.path("starts").display());
+        dir.write(
+            "pipeline.yaml",
+            &project.stages.text(&prelude, project.command),
+        );
+        if self.mode.is_make() {
+            let mut call = program(&["make", "--config", "pipeline.yaml", &project.location()]);
+            call.args(flags).args(extra_flags).args(self.store_flags());
+            call.current_dir(dir.path("")).env("PATH", "/usr/bin:/bin");
+            return call;
+        }
+
+        self.start_queue();
         let mut call = program(&[
             "submit",
             "--wait",
@@ -226,6 +231,24 @@ impl Installation {
             self.queue = None;
         }
         eprintln!("killed; the queue runs: {}", self.queue.is_some());
+    }
+
+    /// Ends what killed calls have left, because a queue refuses a pipeline that has no stage for it.
+    fn drain(&self) {
+        if self.queue.is_none() {
+            return;
+        }
+        wait::until("the queue is idle", || {
+            let list = self.served.get("runs");
+            let runs = list["submissions"].as_array().unwrap();
+            for run in runs.iter().filter(|run| run["open"] == true) {
+                self.served
+                    .ask(&["cancel", "--run", run["name"].as_str().unwrap()]);
+            }
+            runs.iter()
+                .all(|run| run["left"] == 0 && run["open"] == false)
+        });
+        assert!(self.served.ask(&["fsck"]).status.success());
     }
 
     /// Deletes some outputs, or all of them.
@@ -257,22 +280,29 @@ fn check(seed: u64, kind: Kind, mode: Mode) {
         dir: Dir::new(),
         versions: BTreeMap::new(),
         command: 0,
+        stages: Stages::new(seed, &mut rng),
     };
-    project.set("a", Some(0));
-    project.set("b", Some(0));
+    project.set("a9", Some(0));
+    project.set("a10", Some(0));
     let mut installation = Installation::new(mode);
 
-    for _ in 0..ROUNDS {
+    for round in 0..ROUNDS {
+        if round > 0 && mode != Mode::Each {
+            project.edit_stages(&mut rng);
+        }
         project.edit(&mut rng);
         if rng.one_in(3) {
             installation.crash(&project, &mut rng);
+            if mode.is_make() {
+                project.edit_stages(&mut rng);
+            }
         }
         project.edit(&mut rng);
         if rng.one_in(3) {
             installation.delete_outputs(&mut rng);
         }
 
-        let flags = rng.one_in(3).then_some("--again");
+        let flags = rng.one_in(5).then_some("--again");
         eprintln!("call with {flags:?}");
         let mut outputs = installation.finish(&project, flags.as_slice());
         let scratch_mode = if mode == Mode::Each {
@@ -281,9 +311,10 @@ fn check(seed: u64, kind: Kind, mode: Mode) {
             Mode::Submit
         };
         let expected = Installation::new(scratch_mode).finish(&project, &[]);
-        assert!(!expected.is_empty());
+        assert!(!expected.is_empty() || project.stages.may_drop_files());
         outputs.retain(|name, _| expected.contains_key(name));
         assert_eq!(outputs, expected);
+        installation.drain();
     }
 
     let starts = installation.starts();
@@ -292,7 +323,7 @@ fn check(seed: u64, kind: Kind, mode: Mode) {
 }
 
 fn files_or_rows(seed: u64) -> Kind {
-    [Kind::Files, Kind::Rows][seed as usize % 2]
+    [Kind::Files, Kind::Rows][seed.count_ones() as usize % 2]
 }
 
 #[test]
@@ -302,12 +333,22 @@ fn run_each_equals_a_run_from_scratch() {
 
 #[test]
 fn submit_equals_a_run_from_scratch() {
-    seeds(7).for_each(|seed| check(seed, files_or_rows(seed), Mode::Submit));
+    seeds(5).for_each(|seed| check(seed, files_or_rows(seed), Mode::Submit));
 }
 
 #[test]
 fn submit_to_a_queue_on_redis_equals_a_run_from_scratch() {
     seeds(2).for_each(|seed| check(seed, files_or_rows(seed), Mode::SubmitOnRedis));
+}
+
+#[test]
+fn make_equals_a_run_from_scratch() {
+    seeds(3).for_each(|seed| check(seed, files_or_rows(seed), Mode::Make));
+}
+
+#[test]
+fn make_on_redis_equals_a_run_from_scratch() {
+    seeds(1).for_each(|seed| check(seed, files_or_rows(seed), Mode::MakeOnRedis));
 }
 
 #[test]

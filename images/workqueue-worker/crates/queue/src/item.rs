@@ -101,6 +101,9 @@ pub struct Item {
     /// Orders the item among the versions of its input. Only set if it was submitted with a `version`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
+    /// The `fingerprint` with which the item was last submitted.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub fingerprint: String,
 
     /// Current state.
     pub state: State,
@@ -154,6 +157,12 @@ pub struct Item {
     /// when its outputs go to other stages.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub made_by: String,
+    /// The shape of the pipeline when the item was created.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub created_in: ShapeId,
+    /// The shape of the pipeline when the outputs went to the next stages.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub routed_in: ShapeId,
     /// Output files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outputs: Vec<File>,
@@ -193,6 +202,21 @@ impl Item {
         let outputs = self.outputs.iter().filter(|_| self.published.is_empty());
         self.published.iter().chain(outputs.map(|file| &file.name))
     }
+}
+
+/// Number of a shape of the pipeline, that is, of its stages and their connections. The first shape has 0.
+#[derive(
+    Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, Ord, PartialEq, PartialOrd, Serialize,
+)]
+pub struct ShapeId(pub(crate) u32);
+
+impl ShapeId {
+    /// Marks an item whose results an edit of the pipeline has cut off. It fits no shape.
+    pub(crate) const UNKNOWN: Self = Self(u32::MAX);
+}
+
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// Where an input came from, and when it was last submitted.
@@ -308,6 +332,9 @@ pub struct Run {
     /// Orders the submissions whose items have a `version`. A later or repeated one has a higher number.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub sequence: u64,
+    /// The `series` of its items' versions.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub series: String,
 }
 
 /// State of a `join` or `reduce` that collects the parts of a submitted item or of a submission.

@@ -18,11 +18,14 @@ pub mod records;
 pub mod exact;
 pub mod name;
 
-pub use item::{Content, Failure, File, Item, Meta, Origin, Part, Run, State, Usage, Verdict};
+pub use item::{
+    Content, Failure, File, Item, Meta, Origin, Part, Run, ShapeId, State, Usage, Verdict,
+};
 pub use machine::{
     Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected, Counters,
     Events, Held, IDS_MAX, IMPORT_UNFINISHED, Known, KnownItem, Leftover, Leftovers, NamedRun,
-    Outcome, Page, Pause, PlannedOutput, Queue, Receipt, Reply, Report, Request, RunList,
-    SUMMARY_KEY, Scale, ScaleQuery, StageStatus, Status, Submission, Submitted, Timing,
-    TransactionResult, Version, ask, has_had_items, is_item,
+    Outcome, Page, Pause, PlannedOutput, Published, PublishedFile, PublishedQuery, Queue, Receipt,
+    Reply, Report, Request, RunList, SUMMARY_KEY, Scale, ScaleQuery, StageStatus, StaleResult,
+    Staleness, Status, Submission, Submitted, Timing, TransactionResult, UNBLOCK, UnusedEdit,
+    Version, ask, has_had_items, is_item,
 };

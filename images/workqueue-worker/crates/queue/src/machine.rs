@@ -14,8 +14,10 @@
 
 mod adoption;
 pub mod ask;
+mod cache;
 mod causes;
 mod claim;
+mod earlier_outputs;
 mod events;
 mod expiry;
 mod flow;
@@ -26,10 +28,14 @@ mod known;
 mod message;
 mod order;
 mod publications;
+mod recount;
 mod remembered;
+mod replay;
 mod report;
 mod requeue;
+mod reuse;
 mod select;
+mod shapes;
 mod status;
 mod versions;
 
@@ -46,11 +52,12 @@ pub use known::IDS_MAX;
 pub use message::{
     Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected, Events,
     Held, Known, KnownItem, Leftover, Leftovers, NamedRun, Outcome, Page, Pause, PlannedOutput,
-    Receipt, Reply, Report, RunList, Scale, ScaleQuery, StageStatus, Status, Submission, Submitted,
+    Published, PublishedFile, PublishedQuery, Receipt, Reply, Report, RunList, Scale, ScaleQuery,
+    StageStatus, StaleResult, Staleness, Status, Submission, Submitted, UNBLOCK, UnusedEdit,
     Version,
 };
 
-use crate::item::{Content, Failure, File, Item, Part, Run, State, Verdict};
+use crate::item::{Content, Failure, File, Group, Item, Part, Run, ShapeId, State, Verdict};
 use crate::pipeline::{Kind, Pipeline};
 use crate::records::{INCOMPLETE, Records};
 
@@ -72,10 +79,11 @@ pub struct Queue {
     pipeline: Arc<Pipeline>,
     /// For each stage: the `join` and `reduce` stages after it.
     gathers: Vec<Vec<usize>>,
-    /// The number of each stage in the records.
+    /// The number of each stage in the records. Removed stages that have items follow those of the pipeline.
     numbers: Vec<u16>,
     /// The version of each stage, with which its results are marked.
     versions: Vec<String>,
+    shapes: shapes::Shapes,
     summary: Summary,
     /// The summary as it was last written.
     saved: Summary,
@@ -84,7 +92,10 @@ pub struct Queue {
     leases: Leases,
     /// Names of `split` stages that had no route for a file of the item that is being passed on.
     unrouted: Vec<String>,
+    /// Whether a file of the item that is being passed on came to a group that had its result already.
+    has_late_part: bool,
     causes: causes::CauseIndex,
+    cache: cache::ReduceCache,
     /// Number of the last event for `notify` since the start.
     last_event: u64,
     /// Numbers since the start of the process.
@@ -145,6 +156,12 @@ struct Summary {
     /// Number of events that were not delivered yet.
     #[serde(default)]
     events: u64,
+    /// The shape of the pipeline that was last in use. Earlier releases do not store it.
+    #[serde(default)]
+    shape: Option<ShapeId>,
+    /// Items that ended before this time may have expired.
+    #[serde(default)]
+    expired_ms: u64,
 }
 
 /// Counters and clocks of a stage.
@@ -165,6 +182,9 @@ struct StageRecord {
     /// store versions are left out.
     #[serde(default)]
     made_by: BTreeMap<String, u64>,
+    /// The directory of the last publication, if it is deleted with the worker's container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    ephemeral_directory: Option<String>,
     /// For a stage with a `rate`: how many items may start, and the time of this number.
     tokens: f64,
     tokens_ms: u64,
@@ -226,6 +246,8 @@ impl Queue {
             numbers.push(summary.number_of(&stage.name)?);
         }
         let mut queue = Self {
+            shapes: shapes::Shapes::read(records, &pipeline, summary.shape)?,
+            has_late_part: false,
             versions: pipeline.stage_versions(),
             gathers: pipeline.gathers_after(),
             pipeline: Arc::new(pipeline),
@@ -238,14 +260,19 @@ impl Queue {
             leases: Leases::default(),
             unrouted: Vec::new(),
             causes: causes::CauseIndex::default(),
+            cache: cache::ReduceCache::default(),
             counters: Counters::default(),
             timings: Vec::new(),
         };
 
         let now = queue.summary.now_ms;
         queue.restart_leases(records, now)?;
-        queue.refuse_lost_stages()?;
-        queue.refuse_lost_groups(records)?;
+        if !queue.pipeline.discards_unfinished {
+            queue.refuse_lost_stages()?;
+            queue.refuse_lost_groups(records)?;
+        }
+        queue.add_removed_stages();
+        queue.transaction(records, now).adopt_shape()?;
         queue.transaction(records, now).recheck_held_items()?;
         Ok(queue)
     }
@@ -295,9 +322,8 @@ impl Queue {
             if matches!(kind, Some(Kind::Gather { .. })) {
                 continue;
             }
-            let [from, to] = key::all_parts(number);
             ensure!(
-                records.scan(&from, &to, 1)?.is_empty(),
+                !is_collecting(records, number)?,
                 "the queue cannot open with this pipeline: \
                  stage {name} is not a `join` or `reduce` any more, but still holds files that it \
                  has collected; change it back until their submissions have ended (`wait RUN` shows \
@@ -417,6 +443,7 @@ impl Queue {
             Request::Causes => transaction.causes().map(Reply::Causes),
             Request::Runs(after) => transaction.runs(after.as_deref()).map(Reply::Runs),
             Request::Known(ids) => transaction.known(&ids),
+            Request::Published(query) => transaction.published(&query),
             Request::Check => transaction.check(),
             Request::Events => transaction.events(),
             Request::Delivered(numbers) => {
@@ -617,6 +644,20 @@ pub fn has_had_items(records: &dyn Records) -> Result<bool> {
     Ok(summary.is_some_and(|summary| summary.next > 0))
 }
 
+/// Whether the stage with this number has a group that holds parts and waits for more.
+fn is_collecting(records: &dyn Records, number: u16) -> Result<bool> {
+    let [mut from, to] = key::all_parts(number);
+    while let Some((part, _)) = records.scan(&from, &to, 1)?.pop() {
+        let scope = key::scope_of_group(&part);
+        let group: Option<Group> = read(records, &key::group(number, &scope))?;
+        if group.is_some_and(|group| group.pending > 0) {
+            return Ok(true);
+        }
+        [_, from] = key::parts(number, &scope);
+    }
+    Ok(false)
+}
+
 fn read<T: DeserializeOwned>(records: &dyn Records, key: &[u8]) -> Result<Option<T>> {
     let Some(bytes) = records.get(key)? else {
         return Ok(None);
@@ -667,6 +708,7 @@ impl Transaction<'_> {
 
     /// Stores an item whose state and position have not changed.
     fn update(&mut self, item: &Item) -> Result<()> {
+        self.queue.cache.forget_item(&item.id);
         if let Some(lease) = self.queue.leases.by_id.get_mut(&item.id) {
             lease.item = Item {
                 publication: lease.item.publication,
@@ -695,8 +737,18 @@ impl Transaction<'_> {
         self.queue.pipeline.index(&item.stage)
     }
 
+    /// Position of an item's stage, also if that stage was removed from the pipeline.
+    fn position_of(&self, item: &Item) -> Option<usize> {
+        (0..self.queue.numbers.len()).find(|&at| self.stage_name(at) == item.stage)
+    }
+
+    fn stage_name(&self, stage: usize) -> &str {
+        &self.queue.summary.stages[usize::from(self.number(stage))].name
+    }
+
     /// Removes an item that is finished.
     fn forget(&mut self, stage: usize, item: &Item) -> Result<()> {
+        self.queue.cache.forget_item(&item.id);
         if item.state == State::Dead {
             let number = self.number(stage);
             self.queue.causes.remove(number, item);
@@ -721,6 +773,7 @@ impl Transaction<'_> {
 
     /// Puts an item into a state, at the position `order` among the items in this state.
     fn set_state(&mut self, stage: usize, item: &mut Item, state: State, order: u64) -> Result<()> {
+        self.queue.cache.forget_item(&item.id);
         let number = self.number(stage);
         if item.changed_ms > 0 {
             if item.state == State::Dead {
@@ -730,7 +783,8 @@ impl Transaction<'_> {
             self.stage_record(stage).counts[item.state as usize] -= 1;
         }
         self.stage_record(stage).forget_version(item);
-        if state == State::Dead {
+        // A replay restores a failure that was announced when its attempt ended.
+        if state == State::Dead && (item.state == State::Leased || item.worker.is_empty()) {
             self.notify_of_dead(item)?;
         }
         // The pipeline may change while a command runs.

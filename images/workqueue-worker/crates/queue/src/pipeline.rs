@@ -12,6 +12,7 @@ use crate::item::{Item, Meta};
 use crate::name::hash;
 use crate::notify::Notify;
 
+pub(crate) mod shape;
 mod version;
 
 #[cfg(test)]
@@ -29,6 +30,10 @@ pub struct Pipeline {
     /// Whom the queue notifies. Webhooks are secrets, so clients do not get them.
     #[serde(skip)]
     pub notify: Notify,
+    /// Whether the queue cancels the unfinished items of removed and rewired stages. Otherwise it refuses a pipeline
+    /// that lacks their stage.
+    #[serde(skip)]
+    pub discards_unfinished: bool,
 }
 
 /// A step of a pipeline.
@@ -275,6 +280,7 @@ impl Pipeline {
             version: format!("{:016x}", hash(&text)),
             stages,
             notify: Notify::default(),
+            discards_unfinished: false,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use clap::{Arg, Command};
 
-use super::{flag, notify, set};
+use super::{QUEUE_FLAGS, REDIS_FLAGS, flag, notify, prune, set};
 use crate::inputs::walk::FileFilter;
 use crate::storage::bucket::local_path;
 
@@ -14,6 +14,7 @@ pub(super) fn command() -> Command {
     };
     let command = Command::new("run")
         .about("Serve the queue and run its commands in one process [default command]")
+        .next_help_heading("One command for each file")
         .args([
             flag(
                 "each",
@@ -36,6 +37,10 @@ pub(super) fn command() -> Command {
                 "Failed attempts after which a file is dead-lettered",
             )
             .default_value("3"),
+            flag("timeout", "Stop a command after this time, such as 10m. This counts as a failed attempt")
+                .value_name("DURATION")
+                .value_parser(management::duration::parse)
+                .requires("each"),
             number("halt", "Stop the run when this many files were dead-lettered"),
             set(
                 "again",
@@ -43,6 +48,7 @@ pub(super) fn command() -> Command {
             )
             .requires("each")
             .conflicts_with("only-missing"),
+            prune().requires("each").conflicts_with_all(["dry-run", "only-missing"]),
             set("dry-run", "Print the commands without running them"),
             set(
                 "only-missing",
@@ -56,10 +62,24 @@ pub(super) fn command() -> Command {
             .value_parser(local_path()),
             notify("When the --each run finishes").requires("each"),
         ])
+        .next_help_heading("Inputs of --each")
         .args(FileFilter::args());
-    crate::inputs::rows::with_flags(command).mut_group("rows", |group| {
-        group
-            .requires("each")
-            .conflicts_with_all(["include", "exclude"])
+    crate::inputs::rows::with_flags(command)
+        .mut_group("rows", |group| {
+            group
+                .requires("each")
+                .conflicts_with_all(["include", "exclude"])
+        })
+        .next_help_heading(None)
+}
+
+/// Puts the image's flags under headings.
+pub(super) fn group_flags(command: Command) -> Command {
+    command.mut_args(|arg| match arg.get_long() {
+        Some(name) if REDIS_FLAGS.contains(&name) => arg.help_heading("Queue on Redis"),
+        Some(name) if QUEUE_FLAGS.contains(&name) || name == "token-file" => {
+            arg.help_heading("Queue server")
+        }
+        _ => arg,
     })
 }

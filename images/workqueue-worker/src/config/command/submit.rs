@@ -2,7 +2,7 @@
 
 use clap::{Arg, ArgAction, Command};
 
-use super::{client_command, flag, notify, set};
+use super::{client_command, flag, notify, prune, set};
 use crate::inputs::rows;
 use crate::inputs::walk::FileFilter;
 
@@ -29,20 +29,38 @@ pub(super) fn command() -> Command {
                 "watch",
                 "Keep watching the directories, and submit each new or changed file once it is complete",
             )
-            .conflicts_with_all(["run", "wait", "again", "rows"]),
+            .conflicts_with_all(["run", "wait", "again", "from", "rows"]),
+            from(),
+            prune().requires("wait"),
             flag("delay", "Time to wait before the new items can start, such as 10m")
                 .value_name("DURATION")
                 .value_parser(management::duration::parse),
             flag("priority", "Priority of the new items from 0 to 9. Each step doubles their share of starts [default: 0]")
                 .value_name("N")
                 .value_parser(clap::value_parser!(u64).range(..=9)),
-            flag("meta", "Metadata for all items, which commands get as {meta.NAME}. Repeatable")
-                .value_name("NAME=VALUE")
-                .action(ArgAction::Append)
-                .value_parser(name_and_value),
+            meta(),
         ])
         .args(FileFilter::args());
     rows::with_flags(command)
+}
+
+pub(super) fn meta() -> Arg {
+    flag(
+        "meta",
+        "Metadata for all items, which commands get as {meta.NAME}. Repeatable",
+    )
+    .value_name("NAME=VALUE")
+    .action(ArgAction::Append)
+    .value_parser(name_and_value)
+}
+
+pub(super) fn from() -> Arg {
+    flag(
+        "from",
+        "Rerun this stage and the later ones, and keep the results of earlier stages",
+    )
+    .value_name("STAGE")
+    .conflicts_with("again")
 }
 
 fn name_and_value(text: &str) -> Result<(String, String), &'static str> {

@@ -4,15 +4,17 @@ use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use queue::exact::quote_long_numbers;
 use queue::name::{decoded_path, encoded_path};
-use queue::{Beat, Content, File, Item, Meta, PlannedOutput, ask};
+use queue::{Beat, Content, File, Item, Meta, PlannedOutput, PublishedFile, ask};
 use ring::digest;
 
 use super::bucket::BucketTarget;
+use super::container::is_ephemeral;
 use super::publish::{publish, refuse};
 use super::sync_group::Member;
 use super::{Attempt, within};
@@ -70,7 +72,7 @@ pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Resu
             });
         }
         attempt.source.reserve(attempt.item, &outputs)?;
-        ensure_lease(attempt, planned)?;
+        ensure_lease(attempt, planned, Some(to))?;
         fs::create_dir_all(to)
             .with_context(|| format!("creating the directory {} failed", to.display()))?;
     }
@@ -137,7 +139,7 @@ fn publish_to_bucket<'a>(
     for (path, name) in &outputs {
         planned.extend(plan(attempt, path, name, false)?);
     }
-    ensure_lease(attempt, planned)?;
+    ensure_lease(attempt, planned, None)?;
     let target = BucketTarget::open(attempt, &bucket.url)?;
     target.publish(&outputs)?;
     Ok((!bucket.is_passed_on).then_some(target))
@@ -160,6 +162,23 @@ fn plan(
     }))
 }
 
+/// Whether the file at `path` has not changed since it was published.
+pub(crate) fn is_as_published(path: &Path, published: &PublishedFile) -> io::Result<bool> {
+    /// The clock of the queue rounds its start and the time since then down to milliseconds.
+    const ROUNDING_MS: u64 = 2;
+
+    let metadata = path.symlink_metadata()?;
+    if !metadata.is_file() || metadata.len() != published.size {
+        return Ok(false);
+    }
+    if !published.digest.is_empty() {
+        return Ok(sha256(path)? == published.digest);
+    }
+    // Unlike the modification time, the change time cannot be set back.
+    let changed_ms = metadata.ctime() * 1000 + metadata.ctime_nsec() / 1_000_000;
+    Ok(changed_ms.cast_unsigned() <= published.at_ms + ROUNDING_MS)
+}
+
 fn sha256(path: &Path) -> io::Result<String> {
     let mut file = BufReader::with_capacity(64 * 1024, fs::File::open(path)?);
     let mut hasher = digest::Context::new(&digest::SHA256);
@@ -171,7 +190,11 @@ fn sha256(path: &Path) -> io::Result<String> {
     Ok(hex::encode(hasher.finish()))
 }
 
-fn ensure_lease(attempt: &Attempt<'_>, publishes: Vec<PlannedOutput>) -> Result<()> {
+fn ensure_lease(
+    attempt: &Attempt<'_>,
+    publishes: Vec<PlannedOutput>,
+    directory: Option<&Path>,
+) -> Result<()> {
     let source = attempt.source;
     if source.is_exclusive() {
         return Ok(());
@@ -183,6 +206,7 @@ fn ensure_lease(attempt: &Attempt<'_>, publishes: Vec<PlannedOutput>) -> Result<
         epoch: *epoch,
         progress: String::new(),
         publishes,
+        ephemeral: directory.map(is_ephemeral),
     };
     let beat = ask::Beat(vec![beat]);
     let held = is_held(attempt.item, source, &beat, source.ask(beat.clone()));

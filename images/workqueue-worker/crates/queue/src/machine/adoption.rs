@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
+use super::cache::PartCache;
 use super::gather::{GroupId, Passed};
 use super::report::{below, following, whole};
 use super::{File, Item, Part, State, Transaction, read};
@@ -15,16 +16,14 @@ use crate::item::Group;
 use crate::pipeline::OnDead;
 
 /// The parts of a submission's `reduce` stages, by the id of their submitted item.
-type PartsByRoot = BTreeMap<String, Vec<Contribution>>;
+pub(super) type PartsByRoot = BTreeMap<String, Vec<Contribution>>;
 
-/// The parts of each submission that was read. `None` if some have expired.
-#[derive(Default)]
-pub(super) struct PartCache(BTreeMap<String, Option<PartsByRoot>>);
-
-struct Contribution {
-    stage: usize,
-    part: Part,
-    files: Vec<File>,
+/// Files that a stage has received.
+#[derive(Clone)]
+pub(super) struct Contribution {
+    pub(super) stage: usize,
+    pub(super) part: Part,
+    pub(super) files: Vec<File>,
 }
 
 impl Transaction<'_> {
@@ -36,7 +35,7 @@ impl Transaction<'_> {
         like: &Item,
         cache: &mut PartCache,
     ) -> Result<bool> {
-        let parts = match cache.0.entry(root.run.clone()) {
+        let parts = match cache.by_run.entry(root.run.clone()) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => entry.insert(self.parts_of_run(&root.run)?),
         };
@@ -68,7 +67,13 @@ impl Transaction<'_> {
     pub(super) fn remove_family(&mut self, root: &str, run: &str) -> Result<()> {
         let family = self.family(root)?;
         // The move settles the accounts of the earlier submission.
-        for item in &family {
+        self.move_items(&family, run)?;
+        self.remove_items(root, &family)
+    }
+
+    /// Makes `run` the only submission of these items.
+    pub(super) fn move_items(&mut self, family: &[Item], run: &str) -> Result<()> {
+        for item in family {
             let item = self.enter_run(item.clone(), run)?;
             // A `reduce` that still waits for the item would lack its results.
             for name in item.runs().filter(|name| *name != run && !has_ended(&item)) {
@@ -76,19 +81,24 @@ impl Transaction<'_> {
             }
             self.leave_runs(item, |name| name != run)?;
         }
+        Ok(())
+    }
+
+    /// Removes the items of the input `root`, and its groups in all stages that the queue has ever had.
+    pub(super) fn remove_items(&mut self, root: &str, family: &[Item]) -> Result<()> {
         for item in family.iter().rev() {
             self.remove(&item.id)?;
         }
         if !family.is_empty() {
-            for stage in 0..self.queue.pipeline.stages.len() {
-                self.remove_group(stage, root)?;
+            for number in (0..=u16::MAX).take(self.queue.summary.stages.len()) {
+                self.remove_group(number, root)?;
             }
         }
         Ok(())
     }
 
     /// Counts an item in a further submission, whose `reduce` stages wait for it. Returns the changed item.
-    fn enter_run(&mut self, mut item: Item, name: &str) -> Result<Item> {
+    pub(super) fn enter_run(&mut self, mut item: Item, name: &str) -> Result<Item> {
         if item.belongs_to(name) {
             return Ok(item);
         }
@@ -144,7 +154,7 @@ impl Transaction<'_> {
 
     /// The groups of a submission's `reduce` stages that have not received the results of an item yet.
     fn reduces_that_lack(&self, item: &Item, run: &str) -> Vec<GroupId> {
-        let Some(stage) = self.stage_of(item).filter(|_| !has_ended(item)) else {
+        let Some(stage) = self.position_of(item).filter(|_| !has_ended(item)) else {
             return Vec::new();
         };
         let mut groups = self.groups(Some(stage), item);
@@ -156,11 +166,18 @@ impl Transaction<'_> {
         if self.run(run)?.is_none() {
             return Ok(None);
         }
+        self.parts_by_root(&self.groups(None, &whole(run)))
+    }
+
+    /// The parts of these groups, without the results of intermediate steps. `None` if some have expired.
+    pub(super) fn parts_by_root(&self, groups: &[GroupId]) -> Result<Option<PartsByRoot>> {
         let mut by_root = PartsByRoot::new();
-        for group_id in self.groups(None, &whole(run)) {
-            let Some(contributions) = self.parts_of_group(&group_id)? else {
+        for group_id in groups {
+            let Some(mut contributions) = self.parts_of_group(group_id)? else {
                 return Ok(None);
             };
+            let round_prefix = self.round_prefix(group_id);
+            contributions.retain(|it| !it.part.id.starts_with(&round_prefix));
             for contribution in contributions {
                 let root = contribution.part.root.clone();
                 by_root.entry(root).or_default().push(contribution);
@@ -169,8 +186,12 @@ impl Transaction<'_> {
         Ok(Some(by_root))
     }
 
-    /// All parts that a `reduce` has received: those that wait, those of its rounds, and those of its result.
-    fn parts_of_group(&self, id: &GroupId) -> Result<Option<Vec<Contribution>>> {
+    fn round_prefix(&self, id: &GroupId) -> String {
+        below(&id.scope, &format!("{}:", self.stage_name(id.stage)))
+    }
+
+    /// All parts that a group has received: those that wait, those of its rounds, and those of its result.
+    pub(super) fn parts_of_group(&self, id: &GroupId) -> Result<Option<Vec<Contribution>>> {
         let stage = id.stage;
         let group: Group = read(self.records, &id.key)?.unwrap_or_default();
         let mut lists = Vec::new();
@@ -193,18 +214,22 @@ impl Transaction<'_> {
             lists.push(Passed { parts, files });
         }
 
-        let stage_name = &self.queue.pipeline.stages[stage].name;
-        let round_prefix = below(&id.scope, &format!("{stage_name}:"));
+        let round_prefix = self.round_prefix(id);
         let mut contributions = Vec::new();
         for list in lists {
             let mut files = list.files.into_iter();
             for part in list.parts {
                 let files = files.by_ref().take(part.files).collect();
-                if !part.id.starts_with(&round_prefix) {
-                    contributions.push(Contribution { stage, part, files });
-                } else if !rounds.contains(&part.id) {
+                let round = part
+                    .id
+                    .strip_prefix(&round_prefix)
+                    .and_then(|it| it.parse().ok());
+                if round.is_some_and(|it| (1..=group.rounds).contains(&it))
+                    && !rounds.contains(&part.id)
+                {
                     return Ok(None);
                 }
+                contributions.push(Contribution { stage, part, files });
             }
         }
         Ok(Some(contributions))
@@ -212,7 +237,7 @@ impl Transaction<'_> {
 }
 
 /// Whether no further results can come from an item. A dead-lettered one may be retried.
-fn has_ended(item: &Item) -> bool {
+pub(super) fn has_ended(item: &Item) -> bool {
     matches!(item.state, State::Done | State::Cancelled)
 }
 

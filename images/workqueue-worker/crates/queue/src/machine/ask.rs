@@ -79,6 +79,8 @@ requests! {
     Runs(after: Option<String>) -> super::RunList;
     /// Returns the progress of the submitted items with these ids.
     Known(ids: Vec<String>) -> super::Known;
+    /// Lists the files that inputs have published.
+    Published(query: super::PublishedQuery) -> super::Published;
     /// Returns the causes of dead-lettered items.
     Causes -> super::CauseList;
     /// Compares all records with each other, and returns the contradictions.
@@ -123,6 +125,7 @@ replies! {
     Known(super::Known),
     Leftovers(super::Leftovers),
     Pipeline(super::Pipeline),
+    Published(super::Published),
     Run(super::Run),
     Runs(super::RunList),
     Scale(super::Scale),

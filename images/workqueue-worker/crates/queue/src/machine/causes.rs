@@ -82,7 +82,7 @@ impl Transaction<'_> {
     pub(super) fn causes(&mut self) -> Result<CauseList> {
         let mut list = CauseList::default();
         let mut items_left = ITEMS_READ_MAX;
-        for stage in 0..self.queue.pipeline.stages.len() {
+        for stage in 0..self.queue.numbers.len() {
             items_left -= self.read_failed(stage, items_left)?;
             list.dead += self.stage_record(stage).counts[State::Dead as usize];
 
@@ -92,7 +92,7 @@ impl Transaction<'_> {
             list.counted += causes.count();
             for (cause, group) in &causes.groups {
                 list.causes.push(Cause {
-                    stage: self.queue.pipeline.stages[stage].name.clone(),
+                    stage: self.stage_name(stage).to_owned(),
                     cause: cause.clone(),
                     items: group.len() as u64,
                     first_ms: group.first().map_or(0, failed_at),

@@ -94,7 +94,12 @@ impl Transaction<'_> {
             return self.set_state(stage, &mut item, State::Delayed, due);
         }
         let turn = item.turn;
-        let concurrency = self.queue.pipeline.stages[stage].concurrency;
+        let concurrency = self
+            .queue
+            .pipeline
+            .stages
+            .get(stage)
+            .and_then(|it| it.concurrency);
         if let Some(most) = concurrency.filter(|_| !item.counted) {
             let busy = key::busy(self.number(stage), &item.key);
             let count = self.count(&busy)?;
@@ -219,6 +224,13 @@ impl Transaction<'_> {
         for beat in beats {
             if let Some(mut lease) = self.queue.leases.take(&beat.id, beat.epoch) {
                 lease.progress = beat.progress;
+                if let Some(is_ephemeral) = beat.ephemeral {
+                    let run = self.queue.pipeline.stages[lease.stage].run.as_ref();
+                    let directory = run
+                        .filter(|_| is_ephemeral)
+                        .and_then(|run| run.publish.clone());
+                    self.stage_record(lease.stage).ephemeral_directory = directory;
+                }
                 self.queue.extend(lease, self.now);
                 self.begin_publishing(&beat.id, &beat.publishes)?;
             }

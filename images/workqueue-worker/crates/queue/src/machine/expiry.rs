@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
-use super::report::whole;
+use super::cache::ReduceCache;
+use super::report::{below, whole};
 use super::{Changed, Content, File, Item, Reply, Run, State, Transaction, key, read};
 use crate::item::Group;
 
@@ -16,15 +17,20 @@ impl Transaction<'_> {
     /// until a user retries or cancels them.
     pub(super) fn forget_old(&mut self, keep_ms: u64) -> Result<Reply> {
         self.forget_unused()?;
+        self.queue.cache = ReduceCache::default();
 
         let before = self.now.saturating_sub(keep_ms);
         let mut changed = 0;
-        for stage in 0..self.queue.pipeline.stages.len() {
+        for stage in 0..self.queue.numbers.len() {
             for state in [State::Done, State::Cancelled] {
                 changed += self.forget_old_items(stage, state, before)?;
             }
         }
+        if changed > 0 {
+            self.queue.summary.expired_ms = self.queue.summary.expired_ms.max(before);
+        }
         self.forget_old_submissions(before)?;
+        self.forget_orphaned_groups()?;
         self.forget_old_publications(before)?;
         self.forget_old_slots()?;
         Ok(Reply::Changed(Changed {
@@ -69,6 +75,25 @@ impl Transaction<'_> {
         Ok(())
     }
 
+    /// Removes the groups that an earlier pipeline has left, once their input or submission has expired.
+    fn forget_orphaned_groups(&mut self) -> Result<()> {
+        let mut orphans = Vec::new();
+        self.each(b'g', |_, key, value| {
+            let scope = key::scope_of_group(key);
+            if self.records.get(&key::item(&scope))?.is_none()
+                && self.records.get(&key::run(&scope))?.is_none()
+                && serde_json::from_slice::<Group>(value)?.pending == 0
+                && self.family(&scope)?.is_empty()
+            {
+                orphans.push((key::stage_of_group(key), scope));
+            }
+            Ok(())
+        })?;
+        orphans
+            .iter()
+            .try_for_each(|(number, scope)| self.remove_group(*number, scope))
+    }
+
     /// Removes the joins of a submitted item, or of a whole submission. Returns false, and removes
     /// nothing, if more items may come to one of them.
     fn forget_groups(&mut self, stage: Option<usize>, item: &Item) -> Result<bool> {
@@ -82,9 +107,27 @@ impl Transaction<'_> {
             }
         }
         for id in &own_groups {
-            self.records.remove(&id.key)?;
+            self.remove_group(self.number(id.stage), &id.scope)?;
         }
         Ok(true)
+    }
+
+    /// The `reduce` stages whose results have expired and are missing in `results`. Replayed inputs can outlive them.
+    pub(super) fn expired_reduces(&mut self, run: &str, results: &[Item]) -> Result<Vec<usize>> {
+        let expired_ms = self.queue.summary.expired_ms;
+        let mut stages = Vec::new();
+        if self.run(run)?.is_some_and(|it| it.created_ms < expired_ms) {
+            for id in self.groups(None, &whole(run)) {
+                let group: Group = read(self.records, &id.key)?.unwrap_or_default();
+                let result = below(run, self.stage_name(id.stage));
+                let is_result =
+                    |it: &Item| it.id == result || (it.root == result && !group.passed.is_empty());
+                if group.fired && !results.iter().any(is_result) {
+                    stages.push(id.stage);
+                }
+            }
+        }
+        Ok(stages)
     }
 
     /// Returns the keys of all blobs that items and joins need.

@@ -4,6 +4,7 @@
 use anyhow::Result;
 
 use super::order::place_below;
+use super::replay::Rerun;
 use super::report::{below, following, whole};
 use super::versions::Call;
 use super::{Content, File, Item, Receipt, Reply, Run, State, Submission, Transaction, key};
@@ -37,6 +38,7 @@ fn fresh(submitted: Submitted, run: &str, now: u64) -> Item {
         due_ms: in_ms(submitted.delay_ms),
         expires_ms: in_ms(submitted.ttl_ms),
         remember: submitted.remember,
+        fingerprint: submitted.fingerprint,
         ..Item::default()
     }
 }
@@ -66,6 +68,7 @@ impl Transaction<'_> {
         }
 
         let mut call = Call::new(&name, is_open != Some(false));
+        call.parts = self.queue.cache.take_parts(&name);
         let mut receipt = Receipt {
             run: name.clone(),
             new: 0,
@@ -76,7 +79,20 @@ impl Transaction<'_> {
         for mut submitted in submission.items {
             let again = submitted.again;
             let version = submitted.version.take();
+            let pipeline = &self.queue.pipeline;
+            let from = submitted
+                .again_from
+                .as_ref()
+                .and_then(|it| pipeline.index(it));
+            let rerun = Rerun {
+                joins: version.as_ref().is_some_and(|it| it.joins),
+                repeats: again.is_some() || from.is_some(),
+                forced: from.map(|at| pipeline.stages_from(at)).unwrap_or_default(),
+            };
             let mut item = fresh(submitted, &name, self.now);
+            if rerun.joins || rerun.repeats || version.as_ref().is_some_and(|it| it.renews) {
+                self.replay(&mut call, &item.id, &rerun)?;
+            }
             if let Some(version) = &version {
                 self.make_current(&mut call, &mut item, version)?;
                 last = Item {
@@ -87,8 +103,12 @@ impl Transaction<'_> {
 
             if self.records.get(&key::item(&item.id))?.is_some() {
                 receipt.known += 1;
+                self.update_fingerprint(&item)?;
                 if let Some(again) = again {
                     self.make_again(&item.id, again)?;
+                }
+                if from.is_some() {
+                    self.repeat_results_of_run(&mut call, &item.id, &rerun.forced)?;
                 }
             } else if item.remember && self.is_remembered(&item.id)? {
                 receipt.known += 1;
@@ -100,10 +120,29 @@ impl Transaction<'_> {
         if let Some(run) = self.run(&name)? {
             run.submitted += receipt.new;
         }
-        if !submission.more {
+        for held in call.held.values() {
+            self.leave_entered(None, held)?;
+        }
+        if submission.more {
+            for changed in call.held.keys().chain(&call.refreshed_runs) {
+                call.parts.forget(changed);
+            }
+            self.queue.cache.keep_parts(name, call.parts);
+        } else {
             self.close(&last)?;
         }
         Ok(Reply::Submitted(receipt))
+    }
+
+    fn update_fingerprint(&mut self, submitted: &Item) -> Result<()> {
+        if !submitted.fingerprint.is_empty()
+            && let Some(mut known) = self.item(&submitted.id)?
+            && known.fingerprint != submitted.fingerprint
+        {
+            known.fingerprint.clone_from(&submitted.fingerprint);
+            self.update(&known)?;
+        }
+        Ok(())
     }
 
     /// Returns why the submission `run` cannot take an item. A closed one accepts repeated requests, whose responses
@@ -114,6 +153,11 @@ impl Transaction<'_> {
         run: &str,
         is_closed: bool,
     ) -> Result<Option<String>> {
+        if let Some(stage) = &submitted.again_from
+            && self.queue.pipeline.index(stage).is_none()
+        {
+            return Ok(Some(self.unknown_stage(stage)));
+        }
         let joins = submitted.version.as_ref().is_some_and(|it| it.joins);
         let item = self.item(&submitted.id)?;
         let is_added = item
@@ -127,9 +171,10 @@ impl Transaction<'_> {
 
         // Clients leave out the content of the items that the queue knows.
         let lacks_content = |file: &File| file.size > 0 && file.content == Content::default();
-        let may_be_known = submitted.version.is_some() || submitted.again.is_some();
+        let repeats = submitted.again.is_some() || submitted.again_from.is_some();
+        let may_be_known = submitted.version.is_some() || repeats;
         match item {
-            Some(item) if submitted.again.is_some() && !is_added => self.why_not_renewable(&item),
+            Some(item) if repeats && !is_added => self.why_not_renewable(&item),
             None if may_be_known && submitted.files.iter().any(lacks_content) => Ok(Some(format!(
                 "item {} has just expired from the queue; repeat the command",
                 submitted.id
@@ -220,7 +265,7 @@ impl Transaction<'_> {
     }
 
     /// Counts a file that no route of a `split` stage takes.
-    fn count_unrouted(&mut self, stage: usize, item: &Item) -> Result<()> {
+    pub(super) fn count_unrouted(&mut self, stage: usize, item: &Item) -> Result<()> {
         self.stage_record(stage).unrouted += 1;
         self.change_runs(item, |run| run.unrouted += 1)?;
         let name = self.queue.pipeline.stages[stage].name.clone();
@@ -277,6 +322,8 @@ impl Transaction<'_> {
         let at = &self.queue.pipeline.stages[stage];
         item.stage.clone_from(&at.name);
         item.created_ms = self.now;
+        item.created_in = self.queue.shapes.current;
+        item.routed_in = self.queue.shapes.current;
         item.epoch = self.queue.summary.epoch_min;
         item.key = at.key.as_ref().map(|key| key.of(&item)).unwrap_or_default();
         Ok(Some(item))

@@ -65,8 +65,7 @@ impl Fsck {
                 .push(format!("the record of item {id} is damaged"));
             return Ok(());
         };
-        // Items of stages that were removed from the pipeline are finished.
-        let Some(stage) = transaction.stage_of(&item) else {
+        let Some(stage) = transaction.position_of(&item) else {
             return Ok(());
         };
         let number = transaction.number(stage);

@@ -35,7 +35,8 @@ pub(super) struct Passed {
 impl Transaction<'_> {
     /// The groups in which a stage collects an item: one for a `join`, and one per submission for a `reduce`.
     fn groups_in(&self, stage: usize, item: &Item) -> Vec<GroupId> {
-        let Kind::Gather { per, on_dead, .. } = self.queue.pipeline.stages[stage].kind else {
+        let kind = self.queue.pipeline.stages.get(stage).map(|it| &it.kind);
+        let Some(&Kind::Gather { per, on_dead, .. }) = kind else {
             return Vec::new();
         };
         let group_of = |scope: &String| GroupId {
@@ -146,10 +147,12 @@ impl Transaction<'_> {
     fn add_part(&mut self, id: &GroupId, item: &Item) -> Result<()> {
         let mut group: Group = read(self.records, &id.key)?.unwrap_or_default();
         if group.fired {
-            // An earlier version has requeued an item for which the group had not waited.
+            // The group has not waited for the item, for example because its stage had other `needs`.
+            self.queue.has_late_part |= !item.shared_with.contains(&id.scope);
             return Ok(());
         }
 
+        self.queue.cache.forget_parts(&id.scope);
         let part = key::part(self.number(id.stage), &id.scope, item);
         group.parts += u64::from(self.records.get(&part)?.is_none());
         write(self.records, &part, &item.files)?;
@@ -242,6 +245,17 @@ impl Transaction<'_> {
             };
             item.attempts = vec![failure];
             item.parts = taken.parts;
+            // Later groups count the result like any other dead-lettered item.
+            for later in self
+                .groups(Some(id.stage), &item)
+                .iter()
+                .filter(|it| it.stage != id.stage)
+            {
+                self.change_group(later, |group| match later.on_dead {
+                    OnDead::Wait => group.pending += 1,
+                    OnDead::Skip | OnDead::Fail => group.dead += 1,
+                })?;
+            }
             return self.insert_ended(id.stage, item, State::Dead);
         }
         if has_command {

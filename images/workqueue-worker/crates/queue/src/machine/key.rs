@@ -5,6 +5,9 @@ use crate::item::{Item, Part, State};
 /// The summary: what the queue knows besides its items.
 pub const SUMMARY_KEY: &[u8] = b"s";
 
+/// The shapes that the pipeline has had.
+pub(super) const SHAPES: &[u8] = b"l";
+
 /// An item.
 pub(super) fn item(id: &str) -> Vec<u8> {
     text(b'i', id)
@@ -30,6 +33,21 @@ pub(super) const PUBLICATION: u8 = b'w';
 pub(super) fn publication(directory: &str, name: &str) -> Vec<u8> {
     let directory = directory.trim_end_matches('/');
     text(PUBLICATION, &format!("{directory}/{name}"))
+}
+
+/// Kind of the records of [`output`].
+pub(super) const OUTPUT: u8 = b'u';
+
+/// A file that an input or a series of submissions has published.
+pub(super) fn output(owner: &str, directory: &str, name: &str) -> Vec<u8> {
+    let directory = directory.trim_end_matches('/');
+    text(OUTPUT, &format!("{owner}\0{directory}/{name}"))
+}
+
+/// All files that an input or a series of submissions has published.
+pub(super) fn outputs(owner: &str) -> [Vec<u8>; 2] {
+    let from = text(OUTPUT, &format!("{owner}\0"));
+    [from.clone(), after(from)]
 }
 
 /// Kind of the records of [`slot`].
@@ -125,6 +143,17 @@ pub(super) fn flow(stage: u16, key: &str, priority: u64) -> Vec<u8> {
 /// Key of the group in which a stage collects parts. `scope` is the submitted item or the submission.
 pub(super) fn group(stage: u16, scope: &str) -> Vec<u8> {
     begin(b'g', stage, scope.as_bytes())
+}
+
+/// The submitted item or the submission, from the key of a group or of one of its parts.
+pub(super) fn scope_of_group(key: &[u8]) -> String {
+    let text = String::from_utf8_lossy(key.get(3..).unwrap_or_default());
+    text.split('\0').next().unwrap_or_default().to_owned()
+}
+
+/// The number of the stage, from the key of a group.
+pub(super) fn stage_of_group(key: &[u8]) -> u16 {
+    u16::from_be_bytes([key[1], key[2]])
 }
 
 /// A part that waits in a group for the others. The record has its files, and the key says where they

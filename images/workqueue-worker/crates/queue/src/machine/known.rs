@@ -1,11 +1,12 @@
 //! Reports the progress of submitted items, including all items that came from them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
 use super::report::below;
-use super::{Item, Known, KnownItem, Reply, State, Transaction, key};
+use super::{Item, Known, KnownItem, Reply, StaleResult, Staleness, State, Transaction, key};
+use crate::name::decoded_path;
 
 /// Most ids in one request. Workers wait while it is handled.
 pub const IDS_MAX: usize = 1000;
@@ -26,26 +27,40 @@ impl Transaction<'_> {
                 continue;
             };
             if !run_results.contains_key(&item.run) {
-                let results = self.progress_of(&self.results_of_run(&item.run)?)?;
+                let items = self.brief_results_of_run(&item.run)?;
+                let mut missing = self.rewired_stages(&items);
+                missing.extend(self.expired_reduces(&item.run, &items)?);
+                let results = self.progress_of(&items, &missing)?;
                 run_results.insert(item.run.clone(), results);
             }
             let results = &run_results[&item.run];
-            let own = self.progress_of(&self.family_of(id, Some(item.clone()))?)?;
+            let family = self.family_of(id, Some(item.clone()))?;
+            let mut own = self.progress_of(&family, &self.stages_to_feed(&item, &family))?;
+            own.stale.extend_from_slice(&results.stale);
+            own.stale
+                .sort_by_key(|it| (self.queue.pipeline.index(&it.stage), it.reason));
+            own.stale.dedup_by(|one, other| one.stage == other.stage);
             submitted.push(KnownItem {
-                outdated: own.outdated + results.outdated + u64::from(self.lacks_entry(&item)?),
+                outdated: own.outdated + results.outdated,
                 replaced: own.replaced + results.replaced,
                 id: item.id,
                 run: item.run,
+                fingerprint: item.fingerprint,
                 ..own
             });
+        }
+        if let Some(first) = submitted.first_mut() {
+            first.warnings = self.warnings();
         }
         Ok(Reply::Known(Known {
             submitted,
             tracks_versions: true,
+            tracks_outputs: true,
+            unused_edit: None,
         }))
     }
 
-    fn progress_of(&self, items: &[Item]) -> Result<KnownItem> {
+    fn progress_of(&self, items: &[Item], rewired: &BTreeSet<usize>) -> Result<KnownItem> {
         let mut known = KnownItem::default();
         for item in items {
             match item.state {
@@ -54,20 +69,53 @@ impl Transaction<'_> {
                 State::Cancelled => known.cancelled += 1,
                 _ => known.left += 1,
             }
-            known.outdated += u64::from(self.is_outdated(item));
-            known.replaced += u64::from(self.is_replaced(item)?);
+            let is_outdated = self.is_outdated(item);
+            let is_replaced = self.is_replaced(item)?;
+            known.outdated += u64::from(is_outdated);
+            known.replaced += u64::from(is_replaced);
+
+            let reason = match item.state {
+                _ if self.stage_of(item).is_none() => continue,
+                _ if is_outdated => Staleness::StageChanged,
+                State::Done if is_replaced => Staleness::Overwritten,
+                State::Done => continue,
+                State::Dead => Staleness::Failed,
+                State::Cancelled => Staleness::Cancelled,
+                _ => Staleness::Unfinished,
+            };
+            let stage = item.stage.clone();
+            known.stale.push(StaleResult { stage, reason });
+        }
+
+        known.outdated = known.outdated.max(u64::from(!rewired.is_empty()));
+        for &at in rewired {
+            let stage = self.stage_name(at).to_owned();
+            let knows_stage =
+                |item: &Item| self.queue.shapes.stage(item.created_in, &stage).is_some();
+            let reason = if items.iter().any(knows_stage) {
+                Staleness::StageChanged
+            } else {
+                Staleness::NewStage
+            };
+            known.stale.push(StaleResult { stage, reason });
         }
         Ok(known)
     }
 
-    /// Whether the pipeline has a first stage that a submitted item has not passed.
-    fn lacks_entry(&self, root: &Item) -> Result<bool> {
-        for (_, id) in self.entry_ids(&root.id).into_iter().skip(1) {
-            if self.records.get(&key::item(&id))?.is_none() {
-                return Ok(root.id == root.root);
+    fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (stage, number) in self.queue.pipeline.stages.iter().zip(&self.queue.numbers) {
+            let record = &self.queue.summary.stages[usize::from(*number)];
+            if let Some(directory) = stage.run.as_ref().and_then(|run| run.publish.as_ref())
+                && record.ephemeral_directory.as_ref() == Some(directory)
+            {
+                warnings.push(format!(
+                    "stage {} publishes to {}, which is in the worker's container and is deleted with it; \
+                     mount a volume there, or set `publish` to a mounted directory",
+                    stage.name, decoded_path(directory).display()));
             }
         }
-        Ok(root.id == root.root && self.stage_of(root) != self.queue.pipeline.entries().next())
+        warnings
     }
 
     /// A submitted item and all its followers, in the order of their stages. Followers can outlive the item.
@@ -76,7 +124,7 @@ impl Transaction<'_> {
     }
 
     /// Does the same as [`Transaction::family`] if the record with this id was read already.
-    fn family_of(&self, id: &str, item: Option<Item>) -> Result<Vec<Item>> {
+    pub(super) fn family_of(&self, id: &str, item: Option<Item>) -> Result<Vec<Item>> {
         let root = item.as_ref().map_or(id, |item| &item.root);
         let mut family = self.followers_of(id, root)?;
         family.extend(item);
@@ -107,12 +155,14 @@ impl Transaction<'_> {
         Ok(followers)
     }
 
-    /// Whether the last attempt of an item began before its stage was changed.
+    /// Whether the last attempt of an item began before its stage was changed, or has failed in a stage that was removed.
     pub(super) fn is_outdated(&self, item: &Item) -> bool {
-        let stage = self.stage_of(item);
+        let Some(stage) = self.stage_of(item) else {
+            return matches!(item.state, State::Dead | State::Cancelled);
+        };
         matches!(item.state, State::Done | State::Dead | State::Leased)
             && !item.made_by.is_empty()
             && self.collector_of(item).is_none()
-            && stage.is_some_and(|stage| item.made_by != self.queue.versions[stage])
+            && item.made_by != self.queue.versions[stage]
     }
 }

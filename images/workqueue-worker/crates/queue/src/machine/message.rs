@@ -2,6 +2,7 @@
 
 mod choice;
 mod overview;
+mod rerun;
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
@@ -10,7 +11,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::choice::Choice;
-pub use self::overview::{Cause, CauseList, NamedRun, RunList, Scale, StageStatus, Status};
+pub use self::overview::{
+    Cause, CauseList, NamedRun, RunList, Scale, StageStatus, Status, UNBLOCK,
+};
+pub use self::rerun::{
+    Published, PublishedFile, PublishedQuery, StaleResult, Staleness, UnusedEdit,
+};
 use crate::item::{Failure, File, Item, Meta, Run, Usage};
 use crate::name::is_inside;
 use crate::notify::{Event, Notify};
@@ -70,6 +76,8 @@ pub enum Reply {
     Runs(RunList),
     /// Number of workers that are needed.
     Scale(Scale),
+    /// Published files.
+    Published(Published),
     /// Keys of blobs that items need.
     #[serde(skip)]
     Blobs(BTreeSet<String>),
@@ -197,6 +205,12 @@ pub struct Known {
     /// Whether the queue accepts `version` in submitted items.
     #[serde(default)]
     pub tracks_versions: bool,
+    /// Whether the queue accepts `again_from` and `series`, and serves `/v1/published`.
+    #[serde(default)]
+    pub tracks_outputs: bool,
+    /// In the response to a request without ids: an edit of the configuration file that is not in use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unused_edit: Option<UnusedEdit>,
 }
 
 /// Progress of a submitted item: how many items came from it, itself included, by their state.
@@ -221,6 +235,15 @@ pub struct KnownItem {
     /// Results whose published files another item has overwritten, including those of `reduce` stages.
     #[serde(default)]
     pub replaced: u64,
+    /// The `fingerprint` with which the item was last submitted.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub fingerprint: String,
+    /// The stages that have no valid result, including `reduce` stages.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stale: Vec<StaleResult>,
+    /// Warnings about the published results. Only the first item of a response has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Files to process.
@@ -275,6 +298,12 @@ pub struct Submitted {
     /// Which results are made again if the queue knows the item. Without a value, none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub again: Option<Again>,
+    /// If the queue knows the item, this stage and those that depend on it run again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub again_from: Option<String>,
+    /// Any text by which the client recognizes the content. Unless it is empty, it replaces that of a known item.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub fingerprint: String,
     /// Makes this item the current version of its input. If the queue knows the item, results that
     /// were overwritten or cancelled are computed again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -295,6 +324,10 @@ pub struct Version {
     pub joins: bool,
     /// Whether results from before a change of the pipeline are computed again.
     pub renews: bool,
+    /// Identifies the submissions that repeat each other, so that the queue can list the files that only an earlier
+    /// `reduce` has published.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub series: String,
 }
 
 /// A file that a worker is about to publish.
@@ -349,6 +382,9 @@ pub struct Beat {
     /// The files that the worker will publish if it still has the item. For stages with `replace: true`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub publishes: Vec<PlannedOutput>,
+    /// Before the worker publishes to a directory: whether that directory is deleted with the worker's container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ephemeral: Option<bool>,
 }
 
 /// A worker's report about an item that it had.

@@ -10,6 +10,7 @@ use super::gather::name_of_root;
 use super::report::below;
 use super::{File, Item, PlannedOutput, State, Transaction, key, read, write};
 use crate::item::Origin;
+use crate::pipeline::Stage;
 use crate::records::key_after;
 
 /// Delay for an item whose output path another worker is still writing.
@@ -18,12 +19,12 @@ const BUSY_PATH_DELAY_MS: u64 = 1_000;
 const SIBLINGS_MAX: usize = 256;
 
 #[derive(Default, Deserialize, Serialize)]
-struct Publication {
-    digest: String,
+pub(super) struct Publication {
+    pub(super) digest: String,
     /// Sequence number of the last publication that changed the content.
     changed: u64,
     /// The item that has published last.
-    item: String,
+    pub(super) item: String,
     /// The latest version that needs this content.
     origin: Option<Origin>,
     at_ms: u64,
@@ -96,9 +97,7 @@ impl Transaction<'_> {
             origin: item.origin.clone(),
             yields_to_any_source: false,
         };
-        let is_of_reduce = (self.queue.pipeline.stages.iter())
-            .any(|stage| stage.collects_runs() && item.root == below(&item.run, &stage.name));
-        if is_of_reduce
+        if self.is_of_reduce(item)
             && let Some(run) = self.run(&item.run)?
             && (run.sequence > 0 || run.overtaken)
         {
@@ -109,6 +108,22 @@ impl Transaction<'_> {
             rank.yields_to_any_source = run.overtaken;
         }
         Ok(rank)
+    }
+
+    /// Whether an item is the result of a `reduce`, or follows from one.
+    pub(super) fn is_of_reduce(&self, item: &Item) -> bool {
+        (self.queue.pipeline.stages.iter())
+            .any(|stage| stage.collects_runs() && item.root == below(&item.run, &stage.name))
+    }
+
+    /// The last publication at a path, if its worker has announced the content.
+    pub(super) fn last_announcement(
+        &self,
+        directory: &str,
+        name: &str,
+    ) -> Result<Option<Publication>> {
+        let last: Option<Publication> = read(self.records, &key::publication(directory, name))?;
+        Ok(last.filter(|it| !it.digest.is_empty()))
     }
 
     /// Notes in an item which files it has published.
@@ -123,7 +138,7 @@ impl Transaction<'_> {
         };
         item.published = files.iter().map(|file| file.name.clone()).collect();
         if was_announced {
-            return Ok(());
+            return self.record_outputs(item, &directory, files);
         }
 
         item.publication = self.next_sequence();
@@ -135,7 +150,7 @@ impl Transaction<'_> {
                 write(self.records, &key, &publication)?;
             }
         }
-        Ok(())
+        self.record_outputs(item, &directory, files)
     }
 
     pub(super) fn is_publishing(&self, id: &str) -> bool {
@@ -215,22 +230,30 @@ impl Transaction<'_> {
                 }
             }
         }
+        self.forget_old_outputs(before)?;
         self.remove_each(key::PUBLICATION, |_, value| {
             Ok(serde_json::from_slice::<Publication>(value)?.at_ms < before)
         })
     }
 
     /// Where an item publishes, if it may overwrite files there.
-    fn directory_of(&self, item: &Item) -> Option<String> {
+    pub(super) fn directory_of(&self, item: &Item) -> Option<String> {
         let stage = &self.queue.pipeline.stages[self.stage_of(item)?];
         let may_overwrite = stage.replaces() && !item.partial && self.collector_of(item).is_none();
-        let run = stage.run.as_ref().filter(|_| may_overwrite)?;
-        match (&run.inputs, &run.bucket) {
-            // The queue of `run --each` moves together with its outputs.
-            (Some(_), _) => Some(String::new()),
-            (None, Some(bucket)) => Some(bucket.url.clone()),
-            (None, None) => run.publish.clone(),
-        }
+        directory_of_stage(stage)
+            .filter(|_| may_overwrite)
+            .map(str::to_owned)
+    }
+}
+
+/// The directory or bucket to which a stage publishes.
+pub(super) fn directory_of_stage(stage: &Stage) -> Option<&str> {
+    let run = stage.run.as_ref()?;
+    match (&run.inputs, &run.bucket) {
+        // The queue of `run --each` moves together with its outputs.
+        (Some(_), _) => Some(""),
+        (None, Some(bucket)) => Some(&bucket.url),
+        (None, None) => run.publish.as_deref(),
     }
 }
 

@@ -8,6 +8,7 @@ use retry_policy::RetryPolicy;
 
 use super::order::{place_below, sort_by_name, with_byte_number};
 use super::{Failure, File, Item, Outcome, Report, State, Timing, Transaction, Verdict};
+use crate::item::ShapeId;
 use crate::name::hash;
 use crate::pipeline::OnDead;
 
@@ -66,6 +67,7 @@ impl Transaction<'_> {
     /// Gives the outputs of an item to the next stages, and finishes the item.
     fn done(&mut self, stage: usize, mut item: Item, files: Vec<File>) -> Result<()> {
         self.queue.counters.done += 1;
+        item.routed_in = self.queue.shapes.current;
         if item.started_ms > 0 {
             item.took_ms = self.now.saturating_sub(item.started_ms);
         }
@@ -80,8 +82,12 @@ impl Transaction<'_> {
             return self.finish(stage, item, State::Done);
         }
         self.queue.unrouted.clear();
+        self.queue.has_late_part = false;
         for follower in self.followers(stage, &mut item, files) {
             self.deliver(follower.stage, follower.item)?;
+        }
+        if self.queue.has_late_part && self.queue.shapes.all.len() > 1 {
+            item.routed_in = ShapeId::UNKNOWN;
         }
         if item.published.len() == item.outputs.len() {
             item.published.clear();

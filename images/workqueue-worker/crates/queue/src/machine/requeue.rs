@@ -18,7 +18,7 @@ use crate::pipeline::{Kind, OnDead};
 
 /// Items whose results are taken back.
 #[derive(Default)]
-struct Withdrawn {
+pub(super) struct Withdrawn {
     /// For each item: the id of the submitted item, and the beginning of the ids of all that follows.
     origins: BTreeSet<(String, String)>,
 }
@@ -34,6 +34,19 @@ impl Transaction<'_> {
             &named
         };
         let (items, next) = self.choose(choice, states)?;
+        let (items, removed): (Vec<_>, Vec<_>) = items
+            .into_iter()
+            .partition(|item| self.stage_of(item).is_some());
+        let is_whole_choice = next.is_none() && choice.after.is_none();
+        if let Some(Item { id, stage, .. }) = removed
+            .first()
+            .filter(|_| items.is_empty() && is_whole_choice)
+        {
+            return Ok(Reply::Refused(format!(
+                "item {id} was not requeued, because stage {stage} was removed from the pipeline; \
+                 submit its file with --again, or use `cancel --stage {stage}`"
+            )));
+        }
         for item in &items {
             if let Some(reason) = self.why_not_renewable(item)?
                 && !self.can_start_over(&item.root)?
@@ -144,6 +157,7 @@ impl Transaction<'_> {
             place: item.place.clone(),
             files: item.files.clone(),
             parts: item.parts.clone(),
+            fingerprint: item.fingerprint.clone(),
             ..following(&item)
         };
         self.enter(stage, like_new)?;
@@ -178,7 +192,7 @@ impl Transaction<'_> {
     }
 
     /// Gives a submitted item to the first stages that are new. Returns its items in the other first stages.
-    pub(super) fn complete_entries(&mut self, known: &Item) -> Result<Vec<Item>> {
+    fn complete_entries(&mut self, known: &Item) -> Result<Vec<Item>> {
         let mut first_items = Vec::new();
         for (position, (stage, id)) in self.entry_ids(&known.id).into_iter().enumerate() {
             let mut item = Item {
@@ -274,7 +288,7 @@ impl Transaction<'_> {
     }
 
     /// Whether the queue knows all files that a group has passed on.
-    fn can_reopen(&self, id: &GroupId, group: &Group, item: &Item) -> Result<bool> {
+    pub(super) fn can_reopen(&self, id: &GroupId, group: &Group, item: &Item) -> Result<bool> {
         if id.scope == item.id {
             // All files of the group come from this item, and are made again.
             return Ok(true);
@@ -314,13 +328,14 @@ impl Transaction<'_> {
     }
 
     /// Takes back what a group has passed on, and removes the parts that are made again.
-    fn reopen(
+    pub(super) fn reopen(
         &mut self,
         id: &GroupId,
         group: &Group,
         item: &Item,
         withdrawn: &mut Withdrawn,
     ) -> Result<()> {
+        self.queue.cache.forget_parts(&id.scope);
         if group.fired {
             self.change_group(id, |group| {
                 group.fired = false;
@@ -448,41 +463,32 @@ impl Transaction<'_> {
             *run.count(item.state) -= 1;
             run.unrouted = run.unrouted.saturating_sub(item.unrouted.len() as u64);
         })?;
-        let Some(stage) = self.stage_of(&item) else {
-            return self.forget_lost(&item);
+        let Some(stage) = self.position_of(&item) else {
+            return self.records.remove(&key::item(id));
         };
         for group_id in self.groups(Some(stage), &item) {
             if group_id.scope == item.id {
-                self.remove_group(group_id.stage, &group_id.scope)?;
+                self.remove_group(self.number(group_id.stage), &group_id.scope)?;
                 continue;
             }
             let is_dead = item.state == State::Dead;
             let is_awaited = !item.state.is_final() || is_dead && group_id.on_dead == OnDead::Wait;
             self.change_group(&group_id, |group| {
-                group.pending -= u64::from(is_awaited);
-                group.dead -= u64::from(is_dead && !is_awaited);
+                group.pending = group.pending.saturating_sub(u64::from(is_awaited));
+                group.dead = group.dead.saturating_sub(u64::from(is_dead && !is_awaited));
             })?;
         }
         self.forget(stage, &item)?;
         self.release_key(stage, &mut item)
     }
 
-    /// Removes an item whose stage is not in the pipeline any more.
-    fn forget_lost(&mut self, item: &Item) -> Result<()> {
-        let stages = &mut self.queue.summary.stages;
-        if let Some(number) = stages.iter().position(|stage| stage.name == item.stage) {
-            stages[number].counts[item.state as usize] -= 1;
-            self.records.remove(&key::index(number as u16, item))?;
-        }
-        self.records.remove(&key::item(&item.id))
-    }
-
-    pub(super) fn remove_group(&mut self, at: usize, scope: &str) -> Result<()> {
-        let [from, to] = key::parts(self.number(at), scope);
+    /// Removes a group with its parts. `number` is that of the stage in the records.
+    pub(super) fn remove_group(&mut self, number: u16, scope: &str) -> Result<()> {
+        let [from, to] = key::parts(number, scope);
         for (key, _) in self.records.scan(&from, &to, usize::MAX)? {
             self.records.remove(&key)?;
         }
-        self.records.remove(&key::group(self.number(at), scope))
+        self.records.remove(&key::group(number, scope))
     }
 
     /// Changes the record of a group, if there is one.
@@ -502,7 +508,7 @@ impl Transaction<'_> {
 // === impl Withdrawn ===
 
 impl Withdrawn {
-    fn add(&mut self, item: &Item) {
+    pub(super) fn add(&mut self, item: &Item) {
         let followers = below(&item.id, "");
         self.origins.insert((item.root.clone(), followers));
         // An intermediate step of a `fan` is a part of its own group, with its own id.

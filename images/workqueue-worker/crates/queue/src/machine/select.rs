@@ -102,11 +102,11 @@ impl Transaction<'_> {
         let after = choice.after.as_deref().unwrap_or_default();
         let after = hex::decode(after).unwrap_or_default();
         // A list that is read in several requests continues at a key, so the stages are in the order of their keys.
-        let mut stages: Vec<usize> = (0..self.queue.pipeline.stages.len()).collect();
+        let mut stages: Vec<usize> = (0..self.queue.numbers.len()).collect();
         stages.sort_by_key(|stage| self.number(*stage));
 
         for stage in stages {
-            let name = &self.queue.pipeline.stages[stage].name;
+            let name = self.stage_name(stage);
             if choice.stage.as_ref().is_some_and(|wanted| wanted != name) {
                 continue;
             }
@@ -175,7 +175,7 @@ impl Transaction<'_> {
         for item in items {
             if choice.run.is_some() && !item.shared_with.is_empty() {
                 shared_roots.insert(item.root);
-            } else if let Some(stage) = self.stage_of(&item) {
+            } else if let Some(stage) = self.position_of(&item) {
                 self.cancel_item(stage, item)?;
             }
         }

@@ -5,16 +5,23 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 
 use super::{Item, StageStatus, State, Status, Transaction, key};
+use crate::pipeline::Stage;
 
 impl Transaction<'_> {
     /// Describes all stages. This happens after every change, so it reads one item of each stage at most.
     pub(super) fn status(&self) -> Result<Status> {
         let pipeline = &self.queue.pipeline;
-        let stages = (0..pipeline.stages.len()).map(|stage| self.stage_status(stage));
+        let is_listed = |&at: &usize| at < pipeline.stages.len() || self.dead_items(at) > 0;
+        let listed = (0..self.queue.numbers.len()).filter(is_listed);
+        let stages = listed.map(|stage| self.stage_status(stage));
         Ok(Status {
             pipeline: pipeline.name.clone(),
             stages: stages.collect::<Result<_>>()?,
         })
+    }
+
+    fn dead_items(&self, stage: usize) -> u64 {
+        self.queue.summary.stages[usize::from(self.number(stage))].counts[State::Dead as usize]
     }
 
     fn stage_status(&self, stage: usize) -> Result<StageStatus> {
@@ -30,8 +37,15 @@ impl Transaction<'_> {
                 progress.insert(id.clone(), lease.progress.clone());
             }
         }
+        let settings = self.queue.pipeline.stages.get(stage);
+        let mut blocked_by = 0;
+        if settings.is_some_and(Stage::waits_for_dead) {
+            let earlier =
+                (0..self.queue.numbers.len()).filter(|&at| self.queue.gathers[at].contains(&stage));
+            blocked_by = earlier.map(|at| self.dead_items(at)).sum();
+        }
         Ok(StageStatus {
-            name: self.queue.pipeline.stages[stage].name.clone(),
+            name: stage_record.name.clone(),
             paused: stage_record.paused.clone(),
             items: State::ALL
                 .map(|state| (state, stage_record.counts[state as usize]))
@@ -39,7 +53,9 @@ impl Transaction<'_> {
             waited_ms: next_item.map_or(0, |item| self.now.saturating_sub(item.changed_ms)),
             progress,
             unrouted: stage_record.unrouted,
-            outdated: stage_record.outdated(&self.queue.versions[stage]),
+            outdated: settings.map_or(0, |_| stage_record.outdated(&self.queue.versions[stage])),
+            blocked_by,
+            removed: settings.is_none(),
         })
     }
 

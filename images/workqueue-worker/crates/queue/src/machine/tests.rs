@@ -1,6 +1,8 @@
 mod byte_order;
 mod chaos;
+mod edits;
 mod order;
+mod random_edits;
 mod replies;
 mod requeue;
 mod sharing;

@@ -3,12 +3,11 @@
 //! A known item counts as done only while its results are complete, current and not overwritten. The rest is computed
 //! again. [`super::publications`] knows what was overwritten, and [`super::adoption`] feeds the `reduce` stages.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
-use super::adoption::PartCache;
-use super::report::following;
+use super::cache::PartCache;
 use super::{Again, Item, State, Transaction, Version, key};
 use crate::item::Origin;
 use crate::pipeline::Stage;
@@ -16,12 +15,17 @@ use crate::pipeline::Stage;
 /// The state of one request that submits items.
 #[derive(Default)]
 pub(super) struct Call {
-    run: String,
-    is_open: bool,
+    pub(super) run: String,
+    pub(super) is_open: bool,
     sequence: Option<u64>,
-    parts: PartCache,
+    pub(super) parts: PartCache,
     /// The submissions whose `reduce` results were checked.
-    refreshed_runs: BTreeSet<String>,
+    pub(super) refreshed_runs: BTreeSet<String>,
+    /// The submissions whose `reduce` results were restarted for `again_from`.
+    pub(super) repeated_runs: BTreeSet<String>,
+    /// The submissions whose `reduce` stages wait until all inputs of the request are replayed, each with the item from
+    /// which their results inherit.
+    pub(super) held: BTreeMap<String, Item>,
 }
 
 impl Call {
@@ -45,6 +49,7 @@ impl Transaction<'_> {
         let sequence = *call.sequence.get_or_insert_with(|| self.next_sequence());
         if let Some(run) = self.run(&call.run)? {
             run.sequence = sequence;
+            run.series.clone_from(&version.series);
         }
         if !version.source.is_empty() {
             item.origin = Some(Origin {
@@ -55,9 +60,8 @@ impl Transaction<'_> {
         }
         self.take_slot(&version.slot, &item.id)?;
 
-        let pipeline = self.queue.pipeline.clone();
         let Some(mut root) = self.item(&item.id)? else {
-            if pipeline.stages.len() > 1 && !item.remember {
+            if self.queue.numbers.len() > 1 && !item.remember {
                 // Followers expire later than their submitted item, and would be taken for the new ones.
                 self.remove_family(&item.id, &call.run)?;
             }
@@ -65,22 +69,22 @@ impl Transaction<'_> {
         };
 
         let renews = version.renews || version.joins;
-        let has_other_entry = renews && self.stage_of(&root) != pipeline.entries().next();
-        if call.is_open && !root.belongs_to(&call.run) && (version.joins || has_other_entry) {
+        if call.is_open && !root.belongs_to(&call.run) && version.joins {
             if let Some(run) = self.run(&call.run)? {
                 run.submitted += 1;
             }
-            if has_other_entry || !self.adopt_family(&root, item, &mut call.parts)? {
+            if !self.adopt_family(&root, item, &mut call.parts)? {
                 self.remove_family(&root.id, &call.run)?;
                 return self.enter_all(&Item {
                     files: root.files,
+                    fingerprint: root.fingerprint,
                     ..item.clone()
                 });
             }
             root = self.indexed_item(root.id.as_bytes())?;
         }
 
-        let mut items = self.family(&root.id)?;
+        let mut items = self.family_of(&root.id, Some(root.clone()))?;
         let name = if root.belongs_to(&call.run) {
             &call.run
         } else {
@@ -91,19 +95,9 @@ impl Transaction<'_> {
             if let Some(run) = self.run(name)? {
                 run.sequence = sequence;
             }
-            items.extend(self.results_of_run(name)?);
+            items.extend(self.brief_results_of_run(name)?);
         }
-        self.refresh(items, item.origin.as_ref(), renews)?;
-        if renews {
-            let mut entry = following(&root);
-            entry.origin.clone_from(&item.origin);
-            self.complete_entries(&Item {
-                id: root.id,
-                files: root.files,
-                ..entry
-            })?;
-        }
-        Ok(())
+        self.refresh(items, item.origin.as_ref(), renews)
     }
 
     /// Starts the items again whose results do not count, and ranks all of them as the latest version.
@@ -116,8 +110,11 @@ impl Transaction<'_> {
         let mut stale = Vec::new();
         for item in &mut items {
             if let Some(origin) = origin {
-                item.origin = Some(origin.clone());
-                self.update(item)?;
+                // The result of a large `reduce` is not written again. It ranks by the record of its submission.
+                if !self.queue.cache.is_brief(&item.id) {
+                    item.origin = Some(origin.clone());
+                    self.update(item)?;
+                }
                 self.protect_outputs(item, origin)?;
             }
             let is_outdated = renews && self.is_outdated(item);
@@ -198,11 +195,11 @@ impl Transaction<'_> {
     }
 
     /// Returns whether an item was cancelled. An item that is being published cannot be stopped.
-    fn cancel_unfinished(&mut self, items: Vec<Item>) -> Result<bool> {
+    pub(super) fn cancel_unfinished(&mut self, items: Vec<Item>) -> Result<bool> {
         let mut has_cancelled = false;
         for item in items {
             // The end of one item can release another, so the record is read again.
-            let Some((item, stage)) = self.item(&item.id)?.zip(self.stage_of(&item)) else {
+            let Some((item, stage)) = self.item(&item.id)?.zip(self.position_of(&item)) else {
                 continue;
             };
             if !matches!(item.state, State::Done | State::Cancelled)

@@ -13,6 +13,8 @@ const WAITED_LONG_MS = 30_000;
 const earlierStages = new Map();
 /** For each stage: how many items it has left, and how many milliseconds that takes, if this is known. */
 const outlooks = new Map();
+/** Whether a `join` or `reduce` waits for all dead-lettered items, and so for those of any submission. */
+let isBlocked = false;
 
 /** Learns the order of the stages. Each stage stands after those that it needs. */
 export function setPipeline({ stages }) {
@@ -25,6 +27,8 @@ export function setPipeline({ stages }) {
 
 export function showStages(stages) {
   outlooks.clear();
+  const dead = stages.reduce((sum, stage) => sum + stage.items.dead, 0);
+  isBlocked = stages.some((stage) => stage.blocked_by === dead);
   const paused = stages.filter((stage) => stage.paused);
   showList(byId('paused'), paused, (stage) => stage.name, createPaused, updatePaused);
   showList(byId('stages'), stages, (stage) => stage.name, createStage, updateStage);
@@ -94,8 +98,13 @@ function updateStage(row, stage) {
 }
 
 /** Says what the numbers of a stage do not show. */
-function stageNote({ items, paused, waited_ms: waitedMs, progress, unrouted, outdated }, coming) {
+function stageNote(stage, coming) {
+  const { items, paused, waited_ms: waitedMs, progress, unrouted, outdated, removed, blocked_by: blockedBy } = stage;
   const notes = [];
+  if (removed) notes.push('This stage was removed from the pipeline. Cancel its items, or submit their files again.');
+  if (blockedBy > 0) {
+    notes.push(`Waits for ${count(blockedBy, 'dead-lettered item')}. Retry, cancel, or set "on_dead: skip".`);
+  }
   if (coming > 0) notes.push(`Still in earlier stages: ${count(coming, 'item')}.`);
   if (!paused && items.ready > 0 && waitedMs > WAITED_LONG_MS) {
     notes.push(`No worker was free for ${duration(waitedMs)}. Are there enough workers?`);
@@ -183,7 +192,8 @@ function updateSubmission(row, run, isAlone) {
   setText(row.parts.numbers, numbers.join(', '));
 
   const speed = observeSpeed(`submission ${run.name}`, finished) ?? averageSpeed(run, finished);
-  const ended = run.open ? 'more files may come' : `ended ${time(run.changed_ms)}`;
+  const closed = isBlocked && run.dead > 0 ? 'waits for dead-lettered items' : `ended ${time(run.changed_ms)}`;
+  const ended = run.open ? 'more files may come' : closed;
   setText(row.parts.timeLeft, run.left > 0 ? describeSubmissionTime(run, speed, isAlone) : ended);
 }
 

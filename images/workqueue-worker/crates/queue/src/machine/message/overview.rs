@@ -6,7 +6,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ScaleQuery, unknown_stage_message};
-use crate::item::{Run, State};
+use crate::item::{Run, State, is_default};
+
+/// What a user can do about a `join` or `reduce` that waits for dead-lettered items.
+pub const UNBLOCK: &str =
+    "`requeue` or `cancel` the dead-lettered items, or add `on_dead: skip` to the waiting stage";
 
 /// Dead-lettered items, grouped by cause.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
@@ -83,6 +87,12 @@ pub struct StageStatus {
     /// Number of done items that were made before the stage, or the way of its results, was changed.
     #[serde(default)]
     pub outdated: u64,
+    /// Number of dead-lettered items of earlier stages for which this `join` or `reduce` waits.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub blocked_by: u64,
+    /// Whether the stage was removed from the pipeline. It is listed while it has dead-lettered items.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub removed: bool,
 }
 
 /// The number of workers that are needed, for programs that start and stop workers.
@@ -97,6 +107,16 @@ pub struct Scale {
 }
 
 impl StageStatus {
+    /// Says that the stage waits for dead-lettered items, if it does.
+    #[must_use]
+    pub fn blockage(&self) -> Option<String> {
+        match self.blocked_by {
+            0 => None,
+            1 => Some("waits for 1 dead-lettered item".to_owned()),
+            count => Some(format!("waits for {count} dead-lettered items")),
+        }
+    }
+
     /// Number of the stage's items in a state.
     #[must_use]
     pub fn count(&self, state: State) -> u64 {

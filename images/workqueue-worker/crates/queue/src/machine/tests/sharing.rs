@@ -85,6 +85,7 @@ fn work_until_books(bench: &mut Bench) -> BTreeMap<String, Item> {
 /// Returns whether the queue lets the item write this path.
 fn publish(bench: &mut Bench, item: &Item, path: &str) -> bool {
     bench.ask(Request::Beat(vec![Beat {
+        ephemeral: None,
         id: item.id.clone(),
         epoch: item.epoch,
         progress: String::new(),

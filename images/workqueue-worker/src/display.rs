@@ -14,10 +14,14 @@ const BAR_CHARS: u64 = 20;
 const REDRAW_EVERY: Duration = Duration::from_millis(200);
 /// Moves the cursor to the beginning of the line, and clears the line.
 const CLEAR: &str = "\r\x1b[K";
+const UP: &str = "\x1b[A";
+/// A line that the terminal has wrapped could not be cleared.
+const WRAP_OFF: &str = "\x1b[?7l";
+const WRAP_ON: &str = "\x1b[?7h";
 
 pub(crate) struct Display {
     /// Without a terminal there is no bar.
-    is_terminal: bool,
+    pub(crate) is_terminal: bool,
     bar: Mutex<Bar>,
 }
 
@@ -28,8 +32,8 @@ pub(crate) struct Counts {
     /// Files that are neither done nor dead-lettered.
     pub(crate) left: u64,
     pub(crate) failed: u64,
-    /// A file that another program is still writing.
-    pub(crate) growing: Option<String>,
+    /// A file that another program is still writing, or files whose commands take long.
+    pub(crate) awaited: Option<String>,
 }
 
 #[derive(Default)]
@@ -66,7 +70,7 @@ impl Display {
     ///
     /// # Errors
     /// The standard output cannot be written, for example because the disk is full.
-    pub(super) fn pass_on(&self, streams: &Streams, has_result: bool) -> io::Result<()> {
+    pub(crate) fn pass_on(&self, streams: &Streams, has_result: bool) -> io::Result<()> {
         if streams.stdout.is_empty() && streams.stderr.is_empty() {
             return Ok(());
         }
@@ -109,6 +113,16 @@ impl Display {
         bar.draw();
     }
 
+    /// Replaces the bar by a text, which may have several lines.
+    pub(crate) fn show(&self, text: String) {
+        let mut bar = lock(&self.bar);
+        if bar.text != text {
+            bar.clear();
+            bar.text = text;
+            bar.draw();
+        }
+    }
+
     /// Removes the bar at the end of the run.
     pub(crate) fn finish(&self) {
         let mut bar = lock(&self.bar);
@@ -122,28 +136,30 @@ impl Display {
 impl Bar {
     fn clear(&self) {
         if !self.text.is_empty() {
-            let _ = write!(io::stderr(), "{CLEAR}");
+            let lines_above = format!("{UP}{CLEAR}").repeat(self.text.matches('\n').count());
+            let _ = write!(io::stderr(), "{CLEAR}{lines_above}");
         }
     }
 
     fn draw(&self) {
         if !self.text.is_empty() {
-            let _ = write!(io::stderr(), "{}", self.text);
+            let _ = io::stderr().write_all(format!("{WRAP_OFF}{}{WRAP_ON}", self.text).as_bytes());
         }
     }
+}
+
+/// A share as a picture, such as `[##......]`.
+pub(crate) fn gauge(done: u64, total: u64) -> String {
+    let filled = (done * BAR_CHARS / total.max(1)) as usize;
+    let empty = BAR_CHARS as usize - filled;
+    format!("[{}{}]", "#".repeat(filled), ".".repeat(empty))
 }
 
 /// The text of the bar. `ended` files have ended in this call, in the time `elapsed`.
 fn bar_text(counts: &Counts, ended: u64, elapsed: Duration) -> String {
     let total = counts.total.max(1);
     let done = total.saturating_sub(counts.left);
-    let filled = (done * BAR_CHARS / total) as usize;
-    let empty = BAR_CHARS as usize - filled;
-    let mut text = format!(
-        "[{}{}] {done}/{total}",
-        "#".repeat(filled),
-        ".".repeat(empty)
-    );
+    let mut text = format!("{} {done}/{total}", gauge(done, total));
     if counts.failed > 0 {
         text.push_str(&format!(", {} failed", counts.failed));
     }
@@ -152,7 +168,7 @@ fn bar_text(counts: &Counts, ended: u64, elapsed: Duration) -> String {
         let left = duration::format(Duration::from_secs(seconds.ceil() as u64));
         text.push_str(&format!(", {left} left"));
     }
-    if let Some(name) = &counts.growing {
+    if let Some(name) = &counts.awaited {
         text.push_str(&format!(", waiting for {name}"));
     }
     text
@@ -170,7 +186,7 @@ mod tests {
             total: 100,
             left: 75,
             failed: 2,
-            growing: None,
+            awaited: None,
         };
         let text = bar_text(&counts, 5, Duration::from_secs(4));
         assert_eq!(text, "[#####...............] 25/100, 2 failed, 1m left");

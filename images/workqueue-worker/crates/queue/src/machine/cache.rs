@@ -1,0 +1,109 @@
+//! Keeps what was read about a `reduce` between requests.
+//!
+//! The item of a `reduce` lists all its inputs, and a call sends these inputs in many requests. If each request read that
+//! item, a rerun would take quadratic time.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use serde_json::value::RawValue;
+
+use super::adoption::PartsByRoot;
+use super::report::below;
+use super::{Item, Transaction, key};
+
+/// Size from which the record of a `reduce` is cached. It is small in tests, so that they reach it.
+const LARGE_BYTES: usize = if cfg!(test) { 1024 } else { 256 * 1024 };
+
+/// Everything in the cache can be read again from the records. Each `gc` empties it.
+#[derive(Default)]
+pub(super) struct ReduceCache {
+    /// Large items by their ids, with only their first file and part.
+    briefs: BTreeMap<String, Item>,
+    /// The name of an open submission, and the parts that it takes over from earlier ones.
+    parts: Option<(String, PartCache)>,
+}
+
+/// The parts of earlier submissions, for all their stages or for one. `None` if some have expired.
+#[derive(Default)]
+pub(super) struct PartCache {
+    pub(super) by_run: BTreeMap<String, Option<PartsByRoot>>,
+    pub(super) by_stage: BTreeMap<(usize, String), Option<PartsByRoot>>,
+}
+
+// === impl ReduceCache ===
+
+impl ReduceCache {
+    pub(super) fn is_brief(&self, id: &str) -> bool {
+        self.briefs.contains_key(id)
+    }
+
+    pub(super) fn forget_item(&mut self, id: &str) {
+        self.briefs.remove(id);
+    }
+
+    pub(super) fn take_parts(&mut self, call: &str) -> PartCache {
+        let own = self.parts.take_if(|(name, _)| name == call);
+        own.map(|(_, parts)| parts).unwrap_or_default()
+    }
+
+    pub(super) fn keep_parts(&mut self, call: String, parts: PartCache) {
+        self.parts = Some((call, parts));
+    }
+
+    pub(super) fn forget_parts(&mut self, run: &str) {
+        if let Some((_, parts)) = &mut self.parts {
+            parts.forget(run);
+        }
+    }
+}
+
+// === impl PartCache ===
+
+impl PartCache {
+    pub(super) fn forget(&mut self, run: &str) {
+        self.by_run.remove(run);
+        self.by_stage.retain(|(_, name), _| name != run);
+    }
+}
+
+// === impl Transaction ===
+
+impl Transaction<'_> {
+    /// Does the same as [`Transaction::results_of_run`], but shortens large items. Those must not be written back.
+    pub(super) fn brief_results_of_run(&mut self, run: &str) -> Result<Vec<Item>> {
+        let pipeline = self.queue.pipeline.clone();
+        let mut results = Vec::new();
+        for stage in pipeline.stages.iter().filter(|stage| stage.collects_runs()) {
+            let id = below(run, &stage.name);
+            let result = self.brief_item(&id)?;
+            results.extend(self.family_of(&id, result)?);
+        }
+        Ok(results)
+    }
+
+    fn brief_item(&mut self, id: &str) -> Result<Option<Item>> {
+        if let Some(item) = self.queue.cache.briefs.get(id) {
+            return Ok(Some(item.clone()));
+        }
+        let record = self.records.get(&key::item(id))?;
+        let Some(record) = record.filter(|record| record.len() >= LARGE_BYTES) else {
+            return self.item(id);
+        };
+
+        // The long lists are skipped as text, because their decoded form takes several times the memory.
+        let mut members = BTreeMap::new();
+        for (name, value) in serde_json::from_slice::<BTreeMap<&str, &RawValue>>(&record)? {
+            let value = if matches!(name, "files" | "parts") {
+                let elements: Vec<&RawValue> = serde_json::from_str(value.get())?;
+                serde_json::value::to_raw_value(&Vec::from_iter(elements.first()))?
+            } else {
+                value.to_owned()
+            };
+            members.insert(name, value);
+        }
+        let item: Item = serde_json::from_slice(&serde_json::to_vec(&members)?)?;
+        self.queue.cache.briefs.insert(id.to_owned(), item.clone());
+        Ok(Some(item))
+    }
+}

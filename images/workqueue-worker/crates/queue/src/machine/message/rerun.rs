@@ -1,0 +1,91 @@
+//! What a client learns about a rerun: which results do not count, and which published files are left over.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// An edit of the configuration file that the queue does not use.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct UnusedEdit {
+    /// Whether the queue has rejected the file. Otherwise it has not reloaded it.
+    pub rejected: bool,
+    /// Explanation for the user.
+    pub message: String,
+}
+
+/// A stage that has no valid result for an input.
+#[derive(Clone, Debug, Deserialize, Eq, JsonSchema, Ord, PartialEq, PartialOrd, Serialize)]
+pub struct StaleResult {
+    /// Name of the stage.
+    pub stage: String,
+    /// Why the result is not valid.
+    pub reason: Staleness,
+}
+
+/// Why a result is not valid.
+#[derive(
+    Clone, Copy, Debug, Deserialize, Eq, JsonSchema, Ord, PartialEq, PartialOrd, Serialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Staleness {
+    /// The command of the stage, its kind or its connections have changed.
+    StageChanged,
+    /// The stage was added or renamed.
+    NewStage,
+    /// Another item has overwritten a published file.
+    Overwritten,
+    /// The item was cancelled.
+    Cancelled,
+    /// The item was dead-lettered.
+    Failed,
+    /// The item waits or runs.
+    Unfinished,
+}
+
+/// A query for the files that stages with `replace: true` have published in directories.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct PublishedQuery {
+    /// Ids of submitted items, at most 1000.
+    pub ids: Vec<String>,
+    /// Whether to list the paths that these items have published. Otherwise the response has the files that only
+    /// earlier versions of their inputs have published.
+    #[serde(default)]
+    pub current: bool,
+}
+
+/// Published files.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Published {
+    /// The files. They may have been changed or deleted since.
+    pub published: Vec<PublishedFile>,
+}
+
+/// A file as it was published.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct PublishedFile {
+    /// Encoded path of the directory. Empty for the output directory of `run --each`.
+    pub directory: String,
+    /// Encoded path of the file in that directory.
+    pub name: String,
+    /// Size in bytes.
+    pub size: u64,
+    /// SHA-256 of the content, in hex. Empty if the worker has not computed it.
+    pub digest: String,
+    /// When the worker reported the file, in milliseconds since 1970.
+    pub at_ms: u64,
+}
+
+impl Staleness {
+    /// The reason as a phrase for users.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::StageChanged => "the stage or its connections changed",
+            Self::NewStage => "the stage is new",
+            Self::Overwritten => "its output was overwritten",
+            Self::Cancelled => "it was cancelled",
+            Self::Failed => "it failed",
+            Self::Unfinished => "it has not finished",
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Counts anew for which items each `join` and `reduce` waits, when the queue opens with a pipeline of another shape.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+
+use super::gather::GroupId;
+use super::report::{following, whole};
+use super::{Item, Run, State, Transaction, key, read, write};
+use crate::item::{Group, ShapeId};
+use crate::pipeline::{Kind, OnDead};
+use crate::records::key_after;
+
+/// Entries of the index that are read at once.
+const PAGE_ENTRIES: usize = 1000;
+
+/// The items from which a group still lacks parts.
+#[derive(Default)]
+struct Tally {
+    pending: u64,
+    dead: u64,
+    /// The group, and the dead-lettered item from which its result inherits.
+    last_dead: Option<Box<(GroupId, Item)>>,
+}
+
+impl Transaction<'_> {
+    /// Stores the shape of the pipeline, and adapts unfinished work to it.
+    pub(super) fn adopt_shape(&mut self) -> Result<()> {
+        let current = self.queue.shapes.current;
+        let previous = self.queue.summary.shape.replace(current);
+        if previous == Some(current) {
+            return Ok(());
+        }
+        write(self.records, key::SHAPES, &self.queue.shapes.all)?;
+
+        let is_kept: Vec<bool> = (0..self.queue.numbers.len())
+            .map(|at| {
+                let name = self.stage_name(at);
+                previous.is_some_and(|shape| self.queue.shapes.keeps(shape, name, |it| it.inflow))
+            })
+            .collect();
+        self.recount_groups(&is_kept)?;
+
+        if self.queue.pipeline.discards_unfinished {
+            let mut ids = Vec::new();
+            for stage in (0..is_kept.len()).filter(|&at| !is_kept[at]) {
+                self.each_without_result(stage, |item| ids.push(item.id))?;
+            }
+            ids.iter().try_for_each(|id| self.discard(id))?;
+        }
+        Ok(())
+    }
+
+    /// Cancels an unfinished item, and everything that would lack its results.
+    fn discard(&mut self, id: &str) -> Result<()> {
+        if let Some(item) = self.item(id)?.filter(|item| !item.state.is_final()) {
+            self.supersede_run(&item.run)?;
+            // An intermediate step of a `reduce` is not among the items of its `root`.
+            self.supersede(&item.root)?;
+            self.cancel_unfinished(vec![item])?;
+        }
+        Ok(())
+    }
+
+    /// `is_kept` says for each stage whether it gets the same files as before.
+    fn recount_groups(&mut self, is_kept: &[bool]) -> Result<()> {
+        let mut complete = Vec::new();
+        for (key, tally) in self.tally_groups()? {
+            let mut group: Group = read(self.records, &key)?.unwrap_or_default();
+            if group.pending == tally.pending && group.dead >= tally.dead {
+                continue;
+            }
+            let stops_waiting = !group.fired && group.pending > 0 && tally.pending == 0;
+            group.pending = tally.pending;
+            group.dead = tally.dead;
+            if stops_waiting {
+                match tally.last_dead.filter(|last| is_kept[last.0.stage]) {
+                    Some(last) => {
+                        // The group must wait for the results of earlier groups that are complete too.
+                        group.pending = 1;
+                        complete.push(*last);
+                    }
+                    None => self.abandon(&key::scope_of_group(&key))?,
+                }
+            }
+            write(self.records, &key, &group)?;
+        }
+
+        complete.sort_by_key(|(id, _)| id.stage);
+        for (id, last) in complete {
+            self.leave_group(&id, &last, false)?;
+        }
+        Ok(())
+    }
+
+    /// The tallies of all groups that wait or should wait, by their keys.
+    fn tally_groups(&self) -> Result<BTreeMap<Vec<u8>, Tally>> {
+        let mut tallies: BTreeMap<Vec<u8>, Tally> = BTreeMap::new();
+        self.each(b'g', |_, key, value| {
+            if serde_json::from_slice::<Group>(value)?.pending > 0 {
+                tallies.insert(key.to_vec(), Tally::default());
+            }
+            Ok(())
+        })?;
+        let mut stages = self.queue.pipeline.stages.iter();
+        if !stages.any(|stage| matches!(stage.kind, Kind::Gather { .. })) {
+            return Ok(tallies);
+        }
+
+        self.each(b'r', |_, key, value| {
+            if serde_json::from_slice::<Run>(value)?.open {
+                for id in self.groups(None, &whole(str::from_utf8(&key[1..])?)) {
+                    tallies.entry(id.key).or_default().pending += 1;
+                }
+            }
+            Ok(())
+        })?;
+        for stage in 0..self.queue.numbers.len() {
+            self.each_without_result(stage, |item| {
+                for id in self.groups(Some(stage), &item) {
+                    let tally = tallies.entry(id.key.clone()).or_default();
+                    if item.state == State::Dead && id.on_dead != OnDead::Wait {
+                        tally.dead += 1;
+                        tally.last_dead = Some(Box::new((id, following(&item))));
+                    } else {
+                        tally.pending += 1;
+                    }
+                }
+            })?;
+        }
+        Ok(tallies)
+    }
+
+    /// Leaves a group without a result, because its parts were collected for another pipeline. The next rerun of the
+    /// input or submission `scope` collects them again.
+    fn abandon(&mut self, scope: &str) -> Result<()> {
+        if let Some(run) = self.run(scope)? {
+            run.superseded = true;
+        } else if let Some(mut root) = self.item(scope)? {
+            root.created_in = ShapeId::UNKNOWN;
+            self.update(&root)?;
+        }
+        Ok(())
+    }
+
+    /// Calls `look` with each unfinished or dead-lettered item of a stage.
+    fn each_without_result(&self, stage: usize, mut look: impl FnMut(Item)) -> Result<()> {
+        for state in State::CANCELLABLE {
+            let [mut from, to] = key::all_items_in_state(self.number(stage), state);
+            loop {
+                let entries = self.records.scan(&from, &to, PAGE_ENTRIES)?;
+                let Some((last, _)) = entries.last() else {
+                    break;
+                };
+                from = key_after(last);
+                for (_, id) in entries {
+                    look(self.indexed_item(&id)?);
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,257 @@
+//! The one rule for every edit of the pipeline: an input is taken out of the queue, and enters the current pipeline anew.
+//!
+//! Commands have side effects and may be expensive. So an item that gets the same files as before, in a stage with the
+//! same version, takes over its earlier result instead of running. [`super::reuse`] collects these results.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+
+use super::adoption::has_ended;
+use super::report::{following, whole};
+use super::requeue::Withdrawn;
+use super::reuse::Reusable;
+use super::versions::Call;
+use super::{Item, Lease, State, Transaction, read};
+use crate::item::Group;
+use crate::pipeline::Kind;
+
+/// What a call asks for a known input.
+pub(super) struct Rerun {
+    /// Whether the input moves to the submission of the call.
+    pub(super) joins: bool,
+    /// Whether results are computed again although they are current.
+    pub(super) repeats: bool,
+    /// The stages whose results are not reused.
+    pub(super) forced: Vec<usize>,
+}
+
+impl Transaction<'_> {
+    /// Replays the input `id`, unless all its items fit the pipeline.
+    pub(super) fn replay(&mut self, call: &mut Call, id: &str, rerun: &Rerun) -> Result<()> {
+        let Some(root) = self.item(id)?.filter(|item| item.root == id) else {
+            return Ok(());
+        };
+        let family = self.family_of(id, Some(root.clone()))?;
+        let rewired = self.stages_to_feed(&root, &family);
+        let may_move = call.is_open && !root.belongs_to(&call.run);
+        let moves = may_move
+            && (rerun.joins || self.has_lost_reduces(&root) || self.run(&root.run)?.is_none());
+        let is_stale = |item: &Item| {
+            self.is_outdated(item) || ((moves || rerun.repeats) && self.has_other_shape(item))
+        };
+        if rewired.is_empty()
+            && !family.iter().any(is_stale)
+            && !self.is_forced(&family, &rerun.forced)
+        {
+            return Ok(());
+        }
+
+        let reusable = self.reusable(&root, &family, &rerun.forced, &mut call.parts)?;
+        if moves {
+            self.join_call(&family, &call.run, &rewired)?;
+        }
+        let root = self.indexed_item(id.as_bytes())?;
+        let changed = self.changed_stages(&family, &reusable, rewired, &rerun.forced);
+        self.withdraw_from_reduces(call, &root, &family, &changed)?;
+        let leases: Vec<_> = (reusable.iter())
+            .map(|it| self.queue.leases.remove(&it.item.id))
+            .collect();
+        self.remove_items(id, &family)?;
+
+        self.enter_all(&Item {
+            id: root.id.clone(),
+            files: root.files.clone(),
+            place: String::new(),
+            remember: root.remember,
+            fingerprint: root.fingerprint.clone(),
+            due_ms: root.due_ms,
+            ..following(&root)
+        })?;
+        for (earlier, lease) in reusable.into_iter().zip(leases) {
+            self.reuse(earlier, lease)?;
+        }
+        Ok(())
+    }
+
+    /// Whether an input has items in one of these stages, or may be part of their intermediate steps.
+    fn is_forced(&self, family: &[Item], forced: &[usize]) -> bool {
+        let mut stages = forced.iter().map(|&at| &self.queue.pipeline.stages[at]);
+        stages.any(|stage| {
+            matches!(stage.kind, Kind::Gather { fan: Some(_), .. })
+                || (!stage.collects_runs() && family.iter().any(|item| item.stage == stage.name))
+        })
+    }
+
+    /// Adds an input to the submission `name`. Earlier submissions keep it while their `reduce` can use its results.
+    fn join_call(&mut self, family: &[Item], name: &str, rewired: &BTreeSet<usize>) -> Result<()> {
+        if let Some(run) = self.run(name)? {
+            run.submitted += 1;
+        }
+        let stages = &self.queue.pipeline.stages;
+        if family.iter().all(has_ended) || rewired.iter().any(|&at| stages[at].collects_runs()) {
+            return self.move_items(family, name);
+        }
+        for item in family {
+            self.enter_run(item.clone(), name)?;
+        }
+        Ok(())
+    }
+
+    /// The stages whose results may differ after the replay.
+    fn changed_stages(
+        &self,
+        family: &[Item],
+        reusable: &[Reusable],
+        mut changed: BTreeSet<usize>,
+        forced: &[usize],
+    ) -> BTreeSet<usize> {
+        // The items after a `reduce` belong to no input, and only its next result routes them anew.
+        let pipeline = &self.queue.pipeline;
+        for at in (0..pipeline.stages.len()).filter(|&at| pipeline.stages[at].collects_runs()) {
+            if pipeline
+                .stages_from(at)
+                .iter()
+                .any(|later| changed.contains(later))
+            {
+                changed.insert(at);
+            }
+        }
+
+        let kept: BTreeSet<&String> = reusable.iter().map(|it| &it.item.id).collect();
+        for item in family.iter().filter(|item| !kept.contains(&item.id)) {
+            let has_only_passed = item.state == State::Done && item.worker.is_empty();
+            changed.extend(self.position_of(item).filter(|_| !has_only_passed));
+        }
+        changed.extend(forced);
+        let gathers = changed.iter().flat_map(|&at| &self.queue.gathers[at]);
+        gathers.chain(&changed).copied().collect()
+    }
+
+    /// Takes the parts of an input out of the `reduce` stages of its submissions, which then wait until the request ends.
+    fn withdraw_from_reduces(
+        &mut self,
+        call: &mut Call,
+        root: &Item,
+        family: &[Item],
+        changed: &BTreeSet<usize>,
+    ) -> Result<()> {
+        for name in root.runs() {
+            let submission = Item {
+                run: name.clone(),
+                root: name.clone(),
+                shared_with: Vec::new(),
+                ..following(root)
+            };
+            if call.held.insert(name.clone(), submission).is_none() {
+                self.enter_groups(None, &whole(name))?;
+            }
+
+            let mut withdrawn = Withdrawn::default();
+            for item in family {
+                withdrawn.add(item);
+            }
+            for id in self.groups(None, &whole(name)) {
+                let group: Group = read(self.records, &id.key)?.unwrap_or_default();
+                // A group that has its result ignores the parts that are delivered again.
+                let keeps_result = group.fired && !changed.contains(&id.stage);
+                if !keeps_result && self.can_reopen(&id, &group, root)? {
+                    self.reopen(&id, &group, root, &mut withdrawn)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives a new item the state and the results of the earlier one with its id, if both have the same files.
+    fn reuse(&mut self, earlier: Reusable, lease: Option<Lease>) -> Result<()> {
+        let Reusable {
+            stage,
+            item: old,
+            deliveries,
+        } = earlier;
+        let is_same = |new: &Item| {
+            !new.state.is_final()
+                && new.stage == old.stage
+                && new.files == old.files
+                && new.parts.len() == old.parts.len()
+        };
+        let Some(new) = self.item(&old.id)?.filter(is_same) else {
+            return Ok(());
+        };
+        let mut item = Item {
+            epoch: old.epoch,
+            due_ms: old.due_ms,
+            expires_ms: old.expires_ms,
+            failures: old.failures,
+            crashes: old.crashes,
+            worker: old.worker,
+            created_ms: old.created_ms,
+            started_ms: old.started_ms,
+            took_ms: old.took_ms,
+            usage: old.usage,
+            made_by: old.made_by,
+            outputs: old.outputs,
+            publication: old.publication,
+            published: old.published,
+            logs: old.logs,
+            attempts: old.attempts,
+            ..new
+        };
+        if let Some(mut lease) = lease {
+            self.set_state(stage, &mut item, State::Leased, self.now)?;
+            item.publication = lease.item.publication;
+            lease.item = item;
+            self.queue.extend(lease, self.now);
+            return Ok(());
+        }
+        if !old.state.is_final() {
+            return self.enqueue(stage, item);
+        }
+
+        self.queue.unrouted.clear();
+        for name in &old.unrouted {
+            if let Some(split) = self.queue.pipeline.index(name) {
+                self.count_unrouted(split, &item)?;
+            }
+        }
+        for delivery in deliveries {
+            let mut next = following(&item);
+            next.id = delivery.part.id;
+            next.place += delivery
+                .part
+                .place
+                .strip_prefix(&old.place)
+                .unwrap_or_default();
+            next.meta
+                .extend(delivery.files.iter().flat_map(|file| file.meta.clone()));
+            next.files = delivery.files;
+            self.deliver(delivery.stage, next)?;
+        }
+        item.unrouted = std::mem::take(&mut self.queue.unrouted);
+        self.finish(stage, item, old.state)
+    }
+
+    /// Restarts the items in these stages that follow from the `reduce` of the input `id`, once for each call.
+    pub(super) fn repeat_results_of_run(
+        &mut self,
+        call: &mut Call,
+        id: &str,
+        stages: &[usize],
+    ) -> Result<()> {
+        let run = self.indexed_item(id.as_bytes())?.run;
+        if !call.repeated_runs.insert(run.clone()) {
+            return Ok(());
+        }
+        let call_began_ms = self.run(&call.run)?.map_or(0, |it| it.created_ms);
+        for item in self.brief_results_of_run(&run)? {
+            let is_chosen = self.stage_of(&item).is_some_and(|at| stages.contains(&at));
+            let is_earlier = run == call.run || item.started_ms < call_began_ms;
+            if is_chosen && is_earlier && !item.worker.is_empty() {
+                self.revoke(&item.id, 0)?;
+                self.try_again(&item.id)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,343 @@
+//! Edits of the pipeline between calls: what runs again, what is kept, and what stays visible.
+
+use super::*;
+use crate::name::hash;
+
+/// A queue with a worker whose outputs are a function of its stage and its inputs.
+pub(super) struct Project {
+    pub(super) bench: Bench,
+    /// The published files by their paths.
+    pub(super) disk: BTreeMap<String, String>,
+    /// The stage whose command fails, except for the input `a`.
+    pub(super) failing: Option<String>,
+    calls: usize,
+}
+
+/// A stage that publishes to a directory of its own.
+pub(super) fn step(name: &str, needs: &[&str]) -> Stage {
+    let run = Command {
+        publish: Some(name.to_owned()),
+        replace: true,
+        ..Command::default()
+    };
+    Stage {
+        run: Some(run),
+        ..stage(name, needs)
+    }
+}
+
+fn reduce(name: &str, needs: &[&str], on_dead: OnDead) -> Stage {
+    let kind = Kind::Gather {
+        per: Scope::Run,
+        on_dead,
+        fan: None,
+    };
+    Stage {
+        kind,
+        ..step(name, needs)
+    }
+}
+
+impl Project {
+    pub(super) fn new(stages: &[Stage]) -> Self {
+        Self {
+            bench: Bench::new(stages),
+            disk: BTreeMap::new(),
+            failing: None,
+            calls: 0,
+        }
+    }
+
+    /// Returns whether the queue has accepted the stages.
+    pub(super) fn edit(&mut self, stages: &[Stage], discards_unfinished: bool) -> bool {
+        let pipeline = Pipeline {
+            discards_unfinished,
+            ..Pipeline::new("test", stages.to_vec())
+        };
+        let reply = self.bench.ask(Request::Adopt(pipeline));
+        self.bench.agrees();
+        matches!(reply, Reply::Changed(_))
+    }
+
+    fn ask<A: ask::Ask>(&mut self, request: A) -> A::Reply {
+        ask::FromReply::from_reply(self.bench.ask(request.into())).unwrap()
+    }
+
+    pub(super) fn known(&mut self, ids: &[&str]) -> Vec<KnownItem> {
+        self.ask(ask::Known(ids.iter().map(|&id| id.to_owned()).collect()))
+            .submitted
+    }
+
+    /// Submits as `submit --wait` does, with one request for each input.
+    pub(super) fn submit(&mut self, ids: &[&str], from: Option<&str>) {
+        self.bench.now += 10;
+        self.calls += 1;
+        let known = self.known(ids);
+        let is_current = |it: &KnownItem| it.run == known[0].run && it.outdated + it.replaced == 0;
+        let is_repetition = known.len() == ids.len() && known.iter().all(is_current) && {
+            let run = self.ask(ask::Run(known[0].run.clone()));
+            run.submitted == ids.len() as u64 && !run.superseded && run.cancelled == 0
+        };
+        let joins = !is_repetition
+            && self
+                .bench
+                .queue
+                .pipeline
+                .stages
+                .iter()
+                .any(Stage::collects_runs);
+        for (at, id) in ids.iter().enumerate() {
+            let version = Version {
+                source: (*id).to_owned(),
+                series: "all".to_owned(),
+                joins,
+                renews: true,
+                ..Version::default()
+            };
+            let item = Submitted {
+                version: Some(version),
+                again_from: from.map(str::to_owned),
+                files: vec![File {
+                    size: hash(id),
+                    content: Content::Text((*id).to_owned()),
+                    ..file(id)
+                }],
+                ..submitted(id)
+            };
+            self.ask(ask::Submit(Submission {
+                run: format!("call-{}", self.calls),
+                more: at + 1 < ids.len(),
+                items: vec![item],
+            }));
+        }
+        self.bench.agrees();
+    }
+
+    /// Runs the command of a leased item. The word `twice` makes two outputs, and `nothing` none.
+    pub(super) fn execute(&mut self, item: &Item, stage: &Stage) {
+        let fails = self.failing.as_ref() == Some(&item.stage) && item.root != "a";
+        let Some(run) = stage.run.as_ref().filter(|_| !fails) else {
+            let failure = Failure {
+                verdict: Verdict::Dead,
+                ..Failure::default()
+            };
+            self.bench.report(item, Outcome::Failed(failure));
+            return;
+        };
+        let numbers = item.files.iter().map(|file| file.size);
+        let size = if run.command == ["sum"] {
+            numbers.fold(0, u64::wrapping_add)
+        } else {
+            let origin = item.root.rsplit('>').next();
+            hash(&format!(
+                "{:?}",
+                (&stage.name, &run.command, Vec::from_iter(numbers), origin)
+            ))
+        };
+        let base = match item.root.split_once('>') {
+            _ if stage.kind == Kind::Run => item.input_name(),
+            Some((_, reduce)) => reduce,
+            None => &item.root,
+        };
+        let count = match run
+            .command
+            .first()
+            .filter(|_| stage.kind == Kind::Run)
+            .map(String::as_str)
+        {
+            Some("twice") => 2,
+            Some("nothing") => 0,
+            _ => 1,
+        };
+        let output = |at| File {
+            size: size ^ at,
+            ..file(&format!("{base}-{}{at}", stage.name))
+        };
+        let files: Vec<File> = (0..count).map(output).collect();
+
+        let plan = |file: &File| PlannedOutput {
+            name: file.name.clone(),
+            digest: file.size.to_string(),
+            unchanged: false,
+        };
+        let publishes: Vec<_> = files.iter().filter(|_| !item.partial).map(plan).collect();
+        let beat = Beat {
+            id: item.id.clone(),
+            epoch: item.epoch,
+            progress: String::new(),
+            publishes: publishes.clone(),
+            ephemeral: None,
+        };
+        if self.ask(ask::Beat(vec![beat])).held == [true] {
+            self.disk
+                .extend(publishes.into_iter().map(|it| (it.name, it.digest)));
+            self.bench.report(item, Outcome::Done(files));
+        }
+    }
+
+    pub(super) fn claim(&mut self) -> Option<(Item, Stage)> {
+        self.bench.now += 1;
+        let item = self.bench.claim(1).pop()?;
+        let pipeline = &self.bench.queue.pipeline;
+        let stage = pipeline.stages[pipeline.index(&item.stage)?].clone();
+        Some((item, stage))
+    }
+
+    /// Runs at most `limit` commands, and returns the sorted names of their stages.
+    pub(super) fn work(&mut self, limit: usize) -> Vec<String> {
+        let mut stages = Vec::new();
+        while stages.len() < limit
+            && let Some((item, stage)) = self.claim()
+        {
+            self.execute(&item, &stage);
+            stages.push(stage.name);
+        }
+        self.bench.agrees();
+        stages.sort();
+        stages
+    }
+
+    pub(super) fn call(&mut self, ids: &[&str], from: Option<&str>) -> Vec<String> {
+        self.submit(ids, from);
+        self.work(usize::MAX)
+    }
+
+    pub(super) fn left_over(&mut self, ids: &[&str]) -> Vec<String> {
+        let ids = ids.iter().map(|&id| id.to_owned()).collect();
+        let files = self
+            .ask(ask::Published(PublishedQuery {
+                ids,
+                current: false,
+            }))
+            .published;
+        files.into_iter().map(|file| file.name).collect()
+    }
+}
+
+fn report() -> Vec<Stage> {
+    vec![
+        step("ocr", &[]),
+        step("archive", &[]),
+        step("count", &["ocr"]),
+        reduce("total", &["count"], OnDead::Wait),
+    ]
+}
+
+#[test]
+fn an_edit_runs_only_the_stages_that_it_affects() {
+    type Edit = fn(&mut Vec<Stage>);
+    let cases: [(Edit, &[&str]); 7] = [
+        (|it| it[0].lease_ms = 5000, &[]),
+        (|it| it[3] = reduce("total", &["count"], OnDead::Skip), &[]),
+        (|it| drop(it.remove(1)), &[]),
+        (|it| it[1] = step("backup", &[]), &["backup", "total"]),
+        (|it| it[3].kind = Kind::Run, &["total"]),
+        (
+            |it| it[2] = reduce("count", &["ocr"], OnDead::Wait),
+            &["count", "total"],
+        ),
+        (|it| it.push(step("mail", &["total"])), &["mail", "total"]),
+    ];
+    for (edit, expected) in cases {
+        let mut stages = report();
+        let mut project = Project::new(&stages);
+        project.call(&["a"], None);
+        edit(&mut stages);
+        assert!(project.edit(&stages, false));
+
+        // A call without a version only reports the edit.
+        project.bench.submit(&["a"]);
+        assert!(project.claim().is_none());
+        assert_eq!(project.known(&["a"])[0].outdated > 0, !expected.is_empty());
+        assert_eq!(project.call(&["a"], None), expected);
+    }
+}
+
+#[test]
+fn again_from_keeps_all_other_stages() {
+    let mut project = Project::new(&[report(), vec![step("mail", &["total"])]].concat());
+    project.call(&["a", "b"], None);
+    for (from, expected) in [
+        ("ocr", "count count mail ocr ocr total"),
+        ("archive", "archive archive"),
+        ("count", "count count mail total"),
+        ("total", "mail total"),
+        ("mail", "mail"),
+    ] {
+        assert_eq!(project.call(&["a", "b"], Some(from)).join(" "), expected);
+    }
+}
+
+#[test]
+fn a_reduce_that_expired_before_its_inputs_is_outdated_and_not_left_over() {
+    let mut project = Project::new(&report());
+    project.call(&["a"], None);
+    project.bench.now += 1000;
+    project.call(&["a"], Some("archive"));
+    assert_eq!(project.ask(ask::Forget(500)).changed, 1);
+    assert_eq!(project.left_over(&["a"]), [""; 0]);
+    assert_eq!(project.known(&["a"])[0].outdated, 1);
+}
+
+fn blocked_project() -> Project {
+    let mut project = Project::new(&report());
+    project.failing = Some("count".to_owned());
+    project.call(&["a", "b"], None);
+    assert_eq!(project.ask(ask::Status).stages[3].blocked_by, 1);
+    project
+}
+
+#[test]
+fn on_dead_skip_releases_a_waiting_reduce() {
+    let mut project = blocked_project();
+    let mut stages = report();
+    stages[3] = reduce("total", &["count"], OnDead::Skip);
+    assert!(project.edit(&stages, false));
+    assert_eq!(project.call(&["a", "b"], None), ["total"]);
+    assert_eq!(project.ask(ask::Status).stages[3].blocked_by, 0);
+}
+
+#[test]
+fn items_of_a_renamed_stage_stay_while_dead_lettered_and_then_expire() {
+    let mut project = blocked_project();
+    let mut stages = report();
+    stages[2] = step("lines", &["ocr"]);
+    stages[3] = reduce("total", &["lines"], OnDead::Wait);
+    assert!(project.edit(&stages, false));
+    project.bench.now += 10;
+    project.ask(ask::Forget(0));
+
+    assert!(project.claim().is_none());
+    assert_eq!(
+        project.bench.states(),
+        [("b>count".to_owned(), State::Dead)].into()
+    );
+    assert_eq!(project.ask(ask::Causes).causes[0].stage, "count");
+    let status = project.ask(ask::Status);
+    assert!(status.stages[4].removed && status.stages[3].blocked_by == 1);
+    assert!(matches!(
+        project.bench.ask(Request::Requeue(Choice::default())),
+        Reply::Refused(_)
+    ));
+
+    assert_eq!(project.ask(ask::Cancel(Choice::default())).changed, 1);
+    assert_eq!(project.work(9), ["total"]);
+    project.ask(ask::Forget(0));
+    assert_eq!(project.bench.agrees(), 0);
+    assert_eq!(project.ask(ask::Status).stages.len(), 4);
+}
+
+#[test]
+fn outputs_that_are_not_written_again_are_left_over() {
+    let mut stages = report();
+    let mut project = Project::new(&stages);
+    project.call(&["a"], None);
+    assert_eq!(project.left_over(&["a"]), [""; 0]);
+
+    stages[2].run.as_mut().unwrap().command = vec!["nothing".to_owned()];
+    project.edit(&stages, false);
+    project.submit(&["a"], None);
+    assert_eq!(project.left_over(&["a"]), [""; 0]);
+    project.work(9);
+    assert_eq!(project.left_over(&["a"]), ["a-ocr0-count0", "total-total0"]);
+}

@@ -1,0 +1,97 @@
+//! The shape of a pipeline: how files flow through its stages, whatever their commands and limits are.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::{Kind, OnDead, Pipeline, Run, Scope, Stage};
+use crate::name::hash;
+
+/// The stages of a pipeline, by name.
+pub(crate) type Shape = BTreeMap<String, StageShape>;
+
+/// The place of a stage in its pipeline.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub(crate) struct StageShape {
+    /// Hash of everything that decides which files the stage gets, in which groups and in which order.
+    pub inflow: u64,
+    /// Hash of the routes on which its results reach the next commands.
+    pub outflow: String,
+    /// What a `join` or `reduce` collects.
+    pub scope: Option<Scope>,
+    pub on_dead: Option<OnDead>,
+    /// Names of the `join` and `reduce` stages after it.
+    pub gathers: Vec<String>,
+}
+
+impl Pipeline {
+    pub(crate) fn shape(&self) -> Shape {
+        let mut without_commands = self.clone();
+        for stage in &mut without_commands.stages {
+            stage.run = stage.run.as_ref().map(|_| Run::default());
+        }
+        let outflows = without_commands.stage_versions();
+        let gathers = self.gathers_after();
+
+        let mut shape = Shape::new();
+        for (at, stage) in self.stages.iter().enumerate() {
+            let (kind, scope, on_dead) = match &stage.kind {
+                Kind::Gather { per, on_dead, fan } => {
+                    (json!([per, fan, stage.order]), Some(*per), Some(*on_dead))
+                }
+                other => (json!(other), None, None),
+            };
+            let sources: BTreeSet<_> = (stage.needs.iter())
+                .map(|need| (shape.get(&need.stage).map(|it| it.inflow), &need.port))
+                .collect();
+            // The order of the first stages in the file is the order of their collected results.
+            let entries = self.entries().filter(|&entry| gathers[entry].contains(&at));
+            let entries: Vec<_> = entries.map(|entry| &self.stages[entry].name).collect();
+            let inflow = json!([stage.name, kind, stage.run.is_some(), sources, entries]);
+
+            let later = gathers[at].iter().map(|&it| self.stages[it].name.clone());
+            let stage_shape = StageShape {
+                inflow: hash(&inflow.to_string()),
+                outflow: outflows[at].clone(),
+                scope,
+                on_dead,
+                gathers: later.collect(),
+            };
+            shape.insert(stage.name.clone(), stage_shape);
+        }
+        shape
+    }
+
+    /// The positions of a stage and of all stages that depend on it, in their order.
+    #[must_use]
+    pub fn stages_from(&self, stage: usize) -> Vec<usize> {
+        let mut found = vec![stage];
+        for (at, later) in self.stages.iter().enumerate().skip(stage + 1) {
+            if found.iter().any(|&it| later.follows(&self.stages[it])) {
+                found.push(at);
+            }
+        }
+        found
+    }
+
+    /// Names of the `join` and `reduce` stages that wait for a dead-lettered item of this stage.
+    #[must_use]
+    pub fn stages_waiting_for(&self, stage: &str) -> Vec<&str> {
+        let positions = self.index(stage).map(|at| self.stages_from(at));
+        let later = positions.into_iter().flatten().skip(1);
+        let waiting = later.filter(|&at| self.stages[at].waits_for_dead());
+        waiting.map(|at| self.stages[at].name.as_str()).collect()
+    }
+}
+
+impl Stage {
+    /// Whether this stage needs files of `other`, from any port.
+    pub(crate) fn follows(&self, other: &Stage) -> bool {
+        self.needs.iter().any(|need| need.stage == other.name)
+    }
+
+    pub(crate) fn waits_for_dead(&self) -> bool {
+        matches!(self.kind, Kind::Gather { on_dead, .. } if on_dead == OnDead::Wait)
+    }
+}

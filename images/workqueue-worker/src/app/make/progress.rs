@@ -1,0 +1,155 @@
+//! Shows the progress of each stage of `make`, and the output of its commands.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use management::lock;
+use queue::pipeline::{Pipeline, Retry};
+use queue::{Item, Outcome, State, Status};
+
+use crate::app::foreground::UNFINISHED;
+use crate::display::{Display, gauge};
+use crate::failure::{is_retried, name_of, with_last_line};
+use crate::protocol::outcome::RunOutcome;
+use crate::worker::attempt::Finished;
+
+/// How often the progress is printed without a terminal.
+const PRINT_EVERY: Duration = Duration::from_secs(10);
+/// How many bytes from the end of a command's output are printed.
+const OUTPUT_BYTES_MAX: usize = 16 * 1024;
+/// Maximum number of progress bars, which must fit on the screen.
+const BARS_MAX: usize = 20;
+
+pub(super) struct Progress {
+    pub(super) display: Arc<Display>,
+    /// The stages that have a command.
+    stages: Vec<StageProgress>,
+    printed_at: Mutex<Instant>,
+}
+
+struct StageProgress {
+    name: String,
+    retry: Retry,
+    /// Commands that have succeeded in this call.
+    done: AtomicU64,
+}
+
+// === impl Progress ===
+
+impl Progress {
+    pub(super) fn new(pipeline: &Pipeline) -> Self {
+        let stages = pipeline.stages.iter().filter(|stage| stage.run.is_some());
+        let stages = stages.map(|stage| StageProgress {
+            name: stage.name.clone(),
+            retry: stage.retry,
+            done: AtomicU64::new(0),
+        });
+        Self {
+            display: Arc::default(),
+            stages: stages.collect(),
+            printed_at: Mutex::new(Instant::now()),
+        }
+    }
+
+    /// Counts an attempt, and prints its output.
+    pub(super) fn ended(&self, item: &Item, finished: &Finished) {
+        let Some(stage) = self.stages.iter().find(|stage| stage.name == item.stage) else {
+            return;
+        };
+        let mut text = finished.log.end(OUTPUT_BYTES_MAX);
+        match &finished.outcome {
+            Outcome::Done(_) => {
+                stage.done.fetch_add(1, Ordering::Relaxed);
+            }
+            Outcome::Failed(failure) => {
+                let subject = format!("{}: {}", stage.name, name_of(item));
+                text = if is_retried(item, failure, stage.retry) {
+                    format!("{subject} failed: {}; retrying", with_last_line(failure))
+                } else {
+                    format!("{subject} failed: {}\n{text}", failure.cause)
+                };
+            }
+            Outcome::Released => return,
+        }
+        if !text.is_empty() {
+            self.display.message(text.trim_end());
+        }
+    }
+
+    /// Shows the progress. Fails if a stage cannot continue.
+    pub(super) fn update(&self, status: &Status) -> Result<()> {
+        for stage in &status.stages {
+            if let Some(reason) = &stage.paused {
+                bail!(
+                    "the command of stage {} cannot be started: {}",
+                    stage.name,
+                    reason.trim()
+                );
+            }
+        }
+        let mut printed_at = lock(&self.printed_at);
+        if self.display.is_terminal {
+            let bars = self.stages.iter().take(BARS_MAX).map(|stage| {
+                let RunOutcome {
+                    done, dead, left, ..
+                } = stage.outcome(status);
+                format!(
+                    "{} {}",
+                    gauge(done + dead, done + dead + left),
+                    stage.line(status)
+                )
+            });
+            self.display.show(bars.collect::<Vec<_>>().join("\n"));
+        } else if printed_at.elapsed() >= PRINT_EVERY {
+            *printed_at = Instant::now();
+            self.print_summary(status);
+        }
+        Ok(())
+    }
+
+    pub(super) fn print_summary(&self, status: &Status) {
+        self.display.finish();
+        for stage in &self.stages {
+            self.display.message(&stage.line(status));
+        }
+    }
+
+    /// The commands of this call in all stages.
+    pub(super) fn outcome(&self, status: &Status) -> RunOutcome {
+        let mut sum = RunOutcome::default();
+        for outcome in self.stages.iter().map(|stage| stage.outcome(status)) {
+            sum.done += outcome.done;
+            sum.dead += outcome.dead;
+            sum.left += outcome.left;
+        }
+        sum
+    }
+}
+
+// === impl StageProgress ===
+
+impl StageProgress {
+    fn outcome(&self, status: &Status) -> RunOutcome {
+        let stage = status.stages.iter().find(|stage| stage.name == self.name);
+        let count = |state| stage.map_or(0, |stage| stage.count(state));
+        RunOutcome {
+            done: self.done.load(Ordering::Relaxed),
+            dead: count(State::Dead),
+            cancelled: 0,
+            left: UNFINISHED.into_iter().map(count).sum(),
+        }
+    }
+
+    fn line(&self, status: &Status) -> String {
+        let outcome = self.outcome(status);
+        let mut line = format!("{}: {} ran", self.name, outcome.done);
+        for (number, what) in [(outcome.dead, "failed"), (outcome.left, "left")] {
+            if number > 0 {
+                line.push_str(&format!(", {number} {what}"));
+            }
+        }
+        line
+    }
+}

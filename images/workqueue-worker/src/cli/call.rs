@@ -1,0 +1,285 @@
+//! The steps of one call of `submit` or `make`: send the inputs, restart what is missing, wait, and check the outputs.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use queue::name::hash;
+use queue::{Known, ask};
+
+use super::inputs::{Input, Inputs};
+use super::restart::{Restarted, Scope};
+use super::submit::SendOptions;
+use super::versions::{KnownFile, KnownRun, Versioning};
+use super::wait::Awaited;
+use super::{FINDING, QueueCommand, sources};
+use crate::inputs::walk::print_skipped;
+use crate::print::{count, explain};
+use crate::protocol::reply::unless_refused;
+use crate::rerun::obsolete::Obsolete;
+use crate::rerun::output_directories;
+
+/// A call whose inputs the queue has accepted.
+pub(super) struct Call {
+    run: String,
+    options: SendOptions,
+    /// What the queue knew about the inputs before this call.
+    pub(super) earlier: Vec<KnownRun>,
+    pub(super) restarted: Restarted,
+    pub(super) awaited: Awaited,
+}
+
+/// How a call has ended.
+#[derive(Default)]
+pub(super) struct Ending {
+    pub(super) code: u8,
+    /// Number of obsolete outputs that remain.
+    pub(super) obsolete: usize,
+}
+
+impl QueueCommand<'_> {
+    pub(super) async fn submit(&self) -> Result<u8> {
+        if self.is_set("watch") {
+            return self.watch().await;
+        }
+        // This request makes the queue read its edited file, so it precedes the request for the pipeline.
+        let contact = unless_refused(self.client.ask(ask::Known(Vec::new())).await);
+        let mut outputs = Vec::new();
+        if contact.is_ok() {
+            let pipeline = unless_refused(self.ask_with_retries(&ask::Pipeline).await)?;
+            outputs.extend(pipeline.iter().flat_map(output_directories));
+        }
+
+        let mut inputs = sources::find(self.matches, &outputs).await?;
+        sources::add_flag_meta(self.matches, &mut inputs.files)?;
+        print_skipped(&inputs.skipped);
+        ensure!(
+            !inputs.files.is_empty() || !inputs.is_incomplete(),
+            "nothing was submitted, because no file can be read"
+        );
+        // A queue that cannot be reached at first is an error. Later the command waits for its return.
+        contact?;
+
+        let call = self.begin(&mut inputs).await?;
+        if !self.is_set("again") && self.text("from").is_none() {
+            explain_known(&call, &inputs.files);
+        }
+        if !call.restarted.reasons.is_empty() {
+            let items = count(call.restarted.reasons.len() as u64, "item");
+            explain(&format!(
+                "running {items} again, because published files were deleted"
+            ));
+        }
+        Ok(self.end(&call, &inputs.files).await?.code)
+    }
+
+    /// Queries what the queue supports, and warns if it does not use its configuration file as saved.
+    pub(super) async fn send_options(&self) -> Result<SendOptions> {
+        let known = unless_refused(self.ask_with_retries(&ask::Known(Vec::new())).await)?;
+        let known: Known = known.unwrap_or_default();
+        if let Some(edit) = &known.unused_edit {
+            explain(&edit.message);
+        }
+        Ok(SendOptions {
+            versioning: self.versioning(&known).await?,
+            tracks_outputs: known.tracks_outputs,
+            is_edit_rejected: known.unused_edit.is_some_and(|edit| edit.rejected),
+            ..SendOptions::default()
+        })
+    }
+
+    /// Gives the queue all work of this call.
+    pub(super) async fn begin(&self, inputs: &mut Inputs) -> Result<Call> {
+        let options = SendOptions {
+            stays_open: inputs.is_incomplete(),
+            ..self.send_options().await?
+        };
+        self.ensure_flags_apply(options).await?;
+        let files = &mut inputs.files;
+        if self.matches.contains_id("rows") {
+            self.ensure_columns(files).await?;
+        }
+        let (run, earlier) = self.submit_files(files, options).await?;
+
+        let mut call = Call {
+            run,
+            options,
+            earlier,
+            restarted: Restarted::default(),
+            awaited: Awaited::default(),
+        };
+        if self.waits() {
+            let known_runs = self.known_runs(files).await?;
+            call.awaited = awaited(&call, &known_runs, files);
+            if options.replaces() && !call.earlier.is_empty() {
+                let scope = Scope::new(files, &call.awaited.runs);
+                call.restarted = self.restart(&scope, &known_runs).await?;
+            }
+        }
+        Ok(call)
+    }
+
+    async fn ensure_flags_apply(&self, options: SendOptions) -> Result<()> {
+        let from = self.text("from");
+        ensure!(
+            options.tracks_outputs || (from.is_none() && !self.is_set("prune")),
+            "nothing was submitted, because the queue runs an earlier version without --from and --prune; upgrade the queue"
+        );
+        ensure!(
+            options.replaces() || !self.is_set("prune"),
+            "nothing was submitted: --prune needs a stage with `publish` and `replace: true`"
+        );
+        if let Some(from) = from {
+            let pipeline = self.ask_with_retries(&ask::Pipeline).await?;
+            let names: Vec<&str> = pipeline
+                .stages
+                .iter()
+                .map(|stage| stage.name.as_str())
+                .collect();
+            ensure!(
+                names.contains(&from.as_str()),
+                "invalid --from {from:?}: there is no such stage; choose from {}",
+                names.join(", ")
+            );
+        }
+        Ok(())
+    }
+
+    /// Waits for the items if the call asks for that, and reports the result.
+    pub(super) async fn end(&self, call: &Call, files: &[Input]) -> Result<Ending> {
+        let mut ending = Ending::default();
+        if self.waits() {
+            ending = self.wait_and_check(call, files).await?;
+        }
+        if call.options.stays_open {
+            explain(&format!(
+                "submission {} is not complete, because some files cannot be read (see above); \
+                 the others are processed, but `reduce` stages wait. Correct this and repeat the \
+                 command, or leave these files out with --exclude",
+                call.run
+            ));
+            ending.code = FINDING;
+        }
+        Ok(ending)
+    }
+
+    async fn wait_and_check(&self, call: &Call, files: &[Input]) -> Result<Ending> {
+        let options = call.options;
+        let mut ending = Ending {
+            code: self.wait_for(&call.awaited).await?,
+            obsolete: 0,
+        };
+        let known = self.known_runs(files).await?;
+        let warnings: BTreeSet<&String> = known.iter().flat_map(|run| &run.warnings).collect();
+        // The warnings concern the file system of the workers. For `make`, that is the user's own.
+        for warning in warnings.into_iter().filter(|_| !self.client.is_own()) {
+            explain(warning);
+        }
+
+        if let Some(versioning) = options.versioning.filter(|_| ending.code == 0)
+            && let Some(reason) = self
+                .shortfall(versioning, &call.awaited.runs, &known, files)
+                .await?
+        {
+            explain(&reason);
+            ending.code = FINDING;
+        }
+        if options.replaces() && options.is_edit_rejected {
+            explain(
+                "the outputs are those of the pipeline from before the rejected edit; correct the file, and repeat the command",
+            );
+            ending.code = FINDING;
+        } else if options.replaces() && options.tracks_outputs {
+            let ids: Vec<&str> = files.iter().map(|input| input.id.as_str()).collect();
+            let obsolete = Obsolete::find(self, &ids, Path::new("")).await?;
+            ending.obsolete = obsolete.settle(self.is_set("prune"))?;
+        }
+        Ok(ending)
+    }
+
+    /// Explains why the outputs differ from those of a run from scratch, although no item has failed.
+    async fn shortfall(
+        &self,
+        versioning: Versioning,
+        runs: &[String],
+        known: &[KnownRun],
+        files: &[Input],
+    ) -> Result<Option<String>> {
+        for name in runs.iter().filter(|_| versioning.joins) {
+            let Some(run) = unless_refused(self.ask_with_retries(&ask::Run(name.clone())).await)?
+            else {
+                continue;
+            };
+            let is_cancelled = run.cancelled > 0 && (run.superseded || versioning.replaces);
+            if is_cancelled || (versioning.replaces && run.submitted > files.len() as u64) {
+                return Ok(Some(format!(
+                    "the `reduce` of submission {name} was cancelled, or has other inputs than this call; \
+                     repeat the command as a new submission"
+                )));
+            }
+        }
+
+        let files = known.iter().flat_map(|known| &known.files);
+        let stale = files.filter(|file| versioning.is_stale(file)).count() as u64;
+        Ok((versioning.replaces && stale > 0).then(|| {
+            format!(
+                "the results of {} were cancelled, overwritten or outdated during this call; \
+                 check that no two inputs have the same output, and repeat the command",
+                count(stale, "file")
+            )
+        }))
+    }
+}
+
+/// What `--wait` waits for: all given files, whichever call has submitted them.
+fn awaited(call: &Call, known_runs: &[KnownRun], files: &[Input]) -> Awaited {
+    let mut awaited = Awaited {
+        runs: vec![call.run.clone()],
+        files: Vec::new(),
+        is_incomplete: call.options.stays_open,
+    };
+    for known in known_runs {
+        if known.name == call.run || known.name.is_empty() {
+            continue;
+        }
+        if call.options.continues(known) && !known.run.open {
+            awaited.runs.push(known.name.clone());
+        } else {
+            let ids = known.files.iter().map(|file| files[file.index].id.clone());
+            awaited.files.extend(ids);
+        }
+    }
+    awaited
+}
+
+/// Explains why files are not processed, and how they can be.
+fn explain_known(call: &Call, inputs: &[Input]) {
+    let versioning = call.options.versioning;
+    let is_refreshed = |file: &KnownFile| {
+        call.restarted
+            .inputs
+            .contains(&hash(&inputs[file.index].id))
+            || versioning.is_some_and(|it| it.is_stale(file) || (it.joins && file.is_outdated))
+    };
+    let files = call.earlier.iter().flat_map(|known| &known.files);
+    let files = files.filter(|file| !is_refreshed(file));
+    let failed = files.clone().filter(|file| file.has_failed).count() as u64;
+    let outdated = files.clone().filter(|file| file.is_outdated).count() as u64;
+    let finished = files.filter(|file| file.has_ended).count() as u64;
+    if failed > 0 {
+        explain(&format!(
+            "dead-lettered earlier: {}; `logs` shows why. To retry, use `requeue` or add --again",
+            count(failed, "file")
+        ));
+    } else if outdated > 0 {
+        explain(&format!(
+            "processed before the pipeline was changed: {}. To recompute the results, add --again",
+            count(outdated, "file")
+        ));
+    } else if finished > 0 {
+        explain(&format!(
+            "already processed, and not processed again: {}. To process them again, add --again",
+            count(finished, "file")
+        ));
+    }
+}

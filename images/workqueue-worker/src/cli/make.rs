@@ -1,0 +1,178 @@
+//! `make`: the steps of `submit --wait`, for a queue in this process that has no other user.
+
+mod digests;
+mod dry_run;
+mod last_call;
+mod source;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use clap::ArgMatches;
+use queue::pipeline::{Pipeline, Stage};
+use queue::{Choice, Pause, ask};
+
+use self::last_call::LastCall;
+use self::source::InPlace;
+use super::QueueCommand;
+use super::call::Call;
+use super::inputs::Inputs;
+use super::link::Link;
+use super::restart::Scope;
+use super::sources;
+use super::wait::Awaited;
+use crate::inputs::walk::print_skipped;
+use crate::protocol::source::Source;
+use crate::rerun::requests::{select, small_pages};
+use crate::rerun::{self, Reason};
+use crate::server::broker::Broker;
+use crate::server::local::Local;
+
+/// A call of `make` that has found its inputs.
+pub(crate) struct Make<'a> {
+    matches: &'a ArgMatches,
+    pipeline: &'a Pipeline,
+    inputs: Inputs,
+    last_call: LastCall,
+}
+
+/// A call of `make` whose work is in the queue.
+pub(crate) struct Queued<'a> {
+    command: QueueCommand<'a>,
+    inputs: Arc<Inputs>,
+    call: Call,
+    last_call: LastCall,
+}
+
+// === impl Make ===
+
+impl<'a> Make<'a> {
+    /// Finds the inputs outside the directories `excluded`, and identifies them by their content.
+    pub(crate) async fn new(
+        matches: &'a ArgMatches,
+        pipeline: &'a Pipeline,
+        state: &Path,
+        excluded: &[PathBuf],
+    ) -> Result<Self> {
+        let mut inputs = sources::find(matches, excluded).await?;
+        print_skipped(&inputs.skipped);
+        ensure!(
+            !inputs.files.is_empty(),
+            "nothing was run, because there are no inputs; check the paths, --include and --exclude"
+        );
+        digests::identify(&mut inputs.files, state)?;
+        sources::add_flag_meta(matches, &mut inputs.files)?;
+        let last_call = LastCall::new(state, pipeline, &inputs.files);
+        Ok(Self {
+            matches,
+            pipeline,
+            inputs,
+            last_call,
+        })
+    }
+
+    /// Puts the work into the queue. If there is plainly none, prints the result and returns `None`.
+    pub(crate) async fn enqueue(mut self, broker: &Broker) -> Result<Option<Queued<'a>>> {
+        let command = QueueCommand {
+            matches: self.matches,
+            client: Link::Own(broker.clone()),
+            json: false,
+        };
+        let is_forced = command.is_set("again") || command.text("from").is_some();
+        if !is_forced
+            && !self.inputs.is_incomplete()
+            && let Some(success) = self.last_call.success_if_same()
+            && broker.ask(ask::Status).await?.stages == success.stages
+            && self.has_all_outputs(broker, &success.runs).await?
+        {
+            if !command.is_set("dry-run") {
+                command.print_tally(&success.tally())?;
+            }
+            return Ok(None);
+        }
+
+        self.last_call.forget()?;
+        // An earlier call may have named a program that cannot be run.
+        broker.ask(ask::Pause(Pause::default())).await?;
+        let call = command.begin(&mut self.inputs).await?;
+        if self.pipeline.stages.iter().any(Stage::collects_runs) {
+            cancel_other_submissions(broker, &call.awaited).await?;
+        }
+        let scope = Scope::new(&self.inputs.files, &call.awaited.runs);
+        rerun::cancel_others(broker, |item| scope.contains(item)).await?;
+
+        Ok(Some(Queued {
+            command,
+            inputs: Arc::new(self.inputs),
+            call,
+            last_call: self.last_call,
+        }))
+    }
+
+    async fn has_all_outputs(&self, broker: &Broker, runs: &[String]) -> Result<bool> {
+        let scope = Scope::new(&self.inputs.files, runs);
+        for stage in &self.pipeline.stages {
+            let Some(directory) = rerun::output_directory(stage) else {
+                continue;
+            };
+            let choice = Choice {
+                stage: Some(stage.name.clone()),
+                ..small_pages(queue::State::Done)
+            };
+            let lacks_output =
+                |item: &_| scope.contains(item) && Reason::of(item, Some(&directory)).is_some();
+            if !select(broker, choice, lacks_output).await?.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// Keeps the `reduce` stages of earlier calls from running when the inputs that they share with this call are done.
+async fn cancel_other_submissions(broker: &Broker, awaited: &Awaited) -> Result<()> {
+    let mut after = None;
+    loop {
+        let list = broker.ask(ask::Runs(after)).await?;
+        for other in list.submissions {
+            let has_ended = !other.run.open && other.run.left + other.run.dead == 0;
+            if has_ended || awaited.runs.contains(&other.name) {
+                continue;
+            }
+            let mut choice = Choice {
+                run: Some(other.name),
+                ..Choice::default()
+            };
+            while let Some(next) = broker.ask(ask::Cancel(choice.clone())).await?.next {
+                choice.after = Some(next);
+            }
+        }
+        after = list.next;
+        if after.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+// === impl Queued ===
+
+impl Queued<'_> {
+    /// The source for the worker.
+    pub(crate) fn source(&self, local: Local) -> Arc<dyn Source> {
+        Arc::new(InPlace::new(local, Arc::clone(&self.inputs)))
+    }
+
+    /// Reports the result after all items have ended, and returns the exit code.
+    pub(crate) async fn end(&self) -> Result<u8> {
+        let ending = self.command.end(&self.call, &self.inputs.files).await?;
+        if ending.code == 0 && ending.obsolete == 0 {
+            let awaited = &self.call.awaited;
+            let tally = self.command.tally(awaited).await?;
+            let status = self.command.client.ask(ask::Status).await?;
+            self.last_call
+                .remember(&awaited.runs, &tally, status.stages)?;
+        }
+        Ok(ending.code)
+    }
+}

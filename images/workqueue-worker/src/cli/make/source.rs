@@ -1,0 +1,69 @@
+//! Gives the worker of `make` its inputs from where they are, so that the queue stores no copies of them.
+
+use std::collections::HashMap;
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, bail, ensure};
+use queue::Request;
+use queue::name::hash;
+
+use crate::cli::inputs::{IN_PLACE, Inputs, Origin};
+use crate::inputs::walk::FileStatus;
+use crate::protocol::reply::ReplyReceiver;
+use crate::protocol::source::Source;
+use crate::server::local::Local;
+
+pub(super) struct InPlace {
+    local: Local,
+    inputs: Arc<Inputs>,
+    /// The position of each input, by the hash of its key.
+    positions: HashMap<u64, usize>,
+}
+
+impl InPlace {
+    pub(super) fn new(local: Local, inputs: Arc<Inputs>) -> Self {
+        let keys = inputs.files.iter().map(|input| hash(&input.key_in_place()));
+        let positions = keys.zip(0..).collect();
+        Self {
+            local,
+            inputs,
+            positions,
+        }
+    }
+}
+
+impl Source for InPlace {
+    fn send(&self, request: Request) -> ReplyReceiver {
+        self.local.send(request)
+    }
+
+    fn fetch(&self, key: &str, to: &Path) -> Result<()> {
+        if !key.starts_with(IN_PLACE) {
+            return self.local.fetch(key, to);
+        }
+        let position = self.positions.get(&hash(key));
+        match position.map(|position| &self.inputs.files[*position].origin) {
+            Some(Origin::Row(row)) => Ok(fs::write(to, &row.text)?),
+            Some(Origin::File(path, Some(content))) => {
+                let shown = path.display();
+                fs::copy(path, to).with_context(|| format!("copying the input {shown} failed"))?;
+                // Otherwise the result would be stored under the digest of other content.
+                let status = FileStatus::from(&fs::metadata(path)?);
+                ensure!(
+                    status.stamp == content.stamp,
+                    "{shown} has changed during this call; repeat the command"
+                );
+                Ok(())
+            }
+            _ => bail!(
+                "the item needs a file that is not an input of this call; repeat the command with --again"
+            ),
+        }
+    }
+
+    fn store(&self, from: &Path, key: &str) -> Result<()> {
+        self.local.store(from, key)
+    }
+}

@@ -1,0 +1,64 @@
+//! Sends the requests of a rerun, to a queue in this process or at a URL.
+
+use anyhow::Result;
+use queue::ask::Ask;
+use queue::{Choice, Item, State, ask};
+
+use crate::protocol::reply::ReplyTo;
+use crate::server::broker::Broker;
+
+/// Number of items in a small page. Each item can hold inline files.
+const PAGE_ITEMS: u64 = 200;
+
+/// A queue that responds to requests.
+pub(crate) trait Queue {
+    async fn request<A: Ask + Clone>(&self, request: A) -> ReplyTo<A>;
+}
+
+impl Queue for Broker {
+    async fn request<A: Ask + Clone>(&self, request: A) -> ReplyTo<A> {
+        self.ask(request).await
+    }
+}
+
+/// Chooses the items in a state, in pages that need little memory. Queues of earlier versions refuse this choice.
+pub(crate) fn small_pages(state: State) -> Choice {
+    Choice {
+        state: Some(state),
+        limit: Some(PAGE_ITEMS),
+        ..Choice::default()
+    }
+}
+
+/// Calls `visit` for each chosen item.
+pub(crate) async fn for_each(
+    queue: &impl Queue,
+    mut choice: Choice,
+    mut visit: impl FnMut(Item) -> Result<()>,
+) -> Result<()> {
+    loop {
+        let page = queue.request(ask::List(choice.clone())).await?;
+        page.items.into_iter().try_for_each(&mut visit)?;
+        choice.after = page.next;
+        if choice.after.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+/// The ids of the chosen items for which `is_selected` holds.
+pub(crate) async fn select(
+    queue: &impl Queue,
+    choice: Choice,
+    mut is_selected: impl FnMut(&Item) -> bool,
+) -> Result<Vec<String>> {
+    let mut ids = Vec::new();
+    let visit = |item| {
+        if is_selected(&item) {
+            ids.push(item.id);
+        }
+        Ok(())
+    };
+    for_each(queue, choice, visit).await?;
+    Ok(ids)
+}
