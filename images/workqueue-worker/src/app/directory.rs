@@ -17,7 +17,8 @@ use super::{Work, machine, observe, watch};
 use crate::config::Args;
 use crate::display::Counts;
 use crate::each::previous_runs::{
-    compare_with_known, count_others, forget_others, name_crashing_items, was_killed,
+    command_since_ms, compare_with_known, count_others, forget_others, name_crashing_items,
+    was_killed,
 };
 use crate::each::{Each, EachSource, Planned, STATE};
 use crate::protocol::outcome::RunOutcome;
@@ -73,6 +74,8 @@ struct Driver {
     runtime: tokio::runtime::Handle,
     /// Whether the previous call was killed, so that this one continues it.
     is_restart: bool,
+    /// Outputs from before this time belong to another command line.
+    command_since_ms: u64,
 }
 
 /// Reports a configuration error, and returns its exit code.
@@ -123,6 +126,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     }
     // The worker must not begin with files of an earlier call.
     runtime.block_on(forget_others(&planned, &broker))?;
+    let command_since_ms = command_since_ms(&each, &state, opened_ms)?;
     let is_restart = was_killed(&each, &broker, opened_ms)?;
     let cancelled_earlier = count_others(&planned, &broker, State::Cancelled)?;
     let is_exclusive = page.is_none()
@@ -158,6 +162,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
         handle: handle.clone(),
         runtime: runtime.clone(),
         is_restart,
+        command_since_ms,
     });
     let running_driver = Arc::clone(&driver);
     let driver_page = page.clone();
@@ -226,7 +231,9 @@ impl Driver {
             self.runtime
                 .block_on(Obsolete::find(&self.broker, &ids, &self.each.output))?;
         self.each.display.finish();
-        obsolete.settle(self.each.prunes)?;
+        obsolete
+            .since(self.command_since_ms)
+            .settle(self.each.prunes)?;
         Ok(())
     }
 

@@ -157,7 +157,14 @@ impl Session<'_> {
             broker: broker.clone(),
             blobs: self.blobs.clone(),
         });
-        let machine = machine(&self.loaded.args, &self.state.path)?;
+        let mut machine = machine(&self.loaded.args, &self.state.path)?;
+        // A `rate` applies when the worker takes an item, so the item must start then.
+        let has_rate = self
+            .pipeline
+            .stages
+            .iter()
+            .any(|stage| stage.rate.is_some());
+        machine.takes_items_ahead = machine.slots > 1 && !has_rate;
         let worker = Worker::start(source, self.pipeline.clone(), machine, watcher, handle)?;
         watch(handle, &worker);
         handle.set_ready(true);

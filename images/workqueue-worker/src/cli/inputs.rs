@@ -12,7 +12,7 @@ use queue::name::{encoded_path, hash};
 
 use crate::inputs::rows::Row;
 use crate::inputs::walk::{FileFilter, FileStatus, SkipReason, Skipped, walk};
-use crate::rerun::fingerprint::FileContent;
+use crate::rerun::fingerprint::{FileContent, input_id};
 use crate::storage::bucket::Bucket;
 
 /// Prefix of the blob keys that stand for the inputs of `make`.
@@ -118,7 +118,7 @@ impl Input {
         Ok(Self {
             origin: Origin::File(path.into(), content),
             meta: Meta::new(),
-            id: format!("{name}@{:016x}", hash(&version)),
+            id: input_id(&name, &version),
             name,
             size: status.size,
             source: hash(&source),

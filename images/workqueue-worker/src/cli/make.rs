@@ -95,7 +95,11 @@ impl<'a> Make<'a> {
         self.last_call.forget()?;
         // An earlier call may have named a program that cannot be run.
         broker.ask(ask::Pause(Pause::default())).await?;
-        let call = command.begin(&mut self.inputs).await?;
+        let mut call = command.begin(&mut self.inputs).await?;
+        if !command.is_set("dry-run") {
+            // Only a dry run needs this list, which has an entry for each input.
+            call.earlier = Vec::new();
+        }
         if self.pipeline.stages.iter().any(Stage::collects_runs) {
             cancel_other_submissions(broker, &call.awaited).await?;
         }

@@ -14,6 +14,7 @@ use queue::name::{encoded, hash};
 use super::inputs::{Input, Inputs, Origin, read_inputs};
 use crate::inputs::rows::{Row, RowReader};
 use crate::inputs::walk::{FileFilter, SkipReason, Skipped};
+use crate::rerun::fingerprint::input_id;
 use crate::storage::bucket::{self, Bucket};
 
 /// Finds all items of a call, without entering the directories `excluded`. Nothing is sent before all of them are known.
@@ -74,7 +75,7 @@ fn add_meta(input: &mut Input, meta: &Meta) -> Result<()> {
     }
     let version = format!("{} {}", input.id, serde_json::to_string(meta)?);
     let (name, _) = input.id.rsplit_once('@').unwrap_or_default();
-    input.id = id(name, &version);
+    input.id = input_id(name, &version);
     Ok(())
 }
 
@@ -137,7 +138,7 @@ async fn read_rows(
 
 fn input_of_row(row: Row) -> Input {
     Input {
-        id: id(row.name_in_id(), &row.text),
+        id: input_id(row.name_in_id(), &row.text),
         name: row.name.clone(),
         size: row.text.len() as u64,
         source: hash(&row.table.source),
@@ -151,15 +152,11 @@ fn input_of_object(bucket: &Arc<Bucket>, name: &str, object: ObjectMeta) -> Inpu
     let source = bucket.url_of(&object.location);
     let version = format!("{source} {}", bucket::version(&object));
     Input {
-        id: id(&name, &version),
+        id: input_id(&name, &version),
         name,
         size: object.size,
         source: hash(&source),
         origin: Origin::Object(Arc::clone(bucket), Box::new(object)),
         meta: Meta::new(),
     }
-}
-
-fn id(name: &str, version: &str) -> String {
-    format!("{name}@{:016x}", hash(version))
 }

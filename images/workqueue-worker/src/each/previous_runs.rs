@@ -1,9 +1,11 @@
 //! Examines the items that earlier calls of `run --each` have left in the queue.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
 
-use anyhow::Result;
-use queue::name::decoded;
+use anyhow::{Context, Result};
+use queue::name::{decoded, hash};
 use queue::{Choice, IDS_MAX, Item, Page, State, ask};
 
 use super::{Each, Planned};
@@ -37,6 +39,20 @@ pub(crate) fn compare_with_known(
         }
     }
     Ok(())
+}
+
+/// Since when all calls have had this command line, in milliseconds since 1970. Users run several commands into one
+/// directory, and the outputs of another command are not obsolete.
+pub(crate) fn command_since_ms(each: &Each, state: &Path, now_ms: u64) -> Result<u64> {
+    let path = state.join("command");
+    let prefix = format!("{:016x} ", hash(&format!("{:?}", each.command)));
+    let text = fs::read_to_string(&path).unwrap_or_default();
+    if let Some(Ok(since_ms)) = text.strip_prefix(&prefix).map(str::parse) {
+        return Ok(since_ms);
+    }
+    fs::write(&path, format!("{prefix}{now_ms}"))
+        .with_context(|| format!("writing {} failed", path.display()))?;
+    Ok(now_ms)
 }
 
 /// The number of items in a state that belong to other inputs or versions. This call may overwrite their outputs.

@@ -28,6 +28,11 @@ pub(crate) struct FileContent {
     digest: Option<Digest>,
 }
 
+/// The id of one version of an input. It has no spare capacity, because a call keeps all ids in memory.
+pub(crate) fn input_id(name: &str, version: &str) -> String {
+    [name, &format!("@{:016x}", hash(version))].concat()
+}
+
 // === impl Digest ===
 
 impl Digest {
@@ -45,7 +50,7 @@ impl Digest {
 
     /// The id of an input with this content. `version` has all else that distinguishes inputs of this name.
     pub(crate) fn id(self, name: &str, version: &str) -> String {
-        format!("{name}@{:016x}", hash(&format!("{version} {}", self.0)))
+        input_id(name, &format!("{version} {}", self.0))
     }
 }
 

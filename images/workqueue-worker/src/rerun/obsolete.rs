@@ -51,6 +51,12 @@ impl Obsolete {
         Ok(Self(files))
     }
 
+    /// Leaves out the files that were published before this time, in milliseconds since 1970.
+    pub(crate) fn since(mut self, at_ms: u64) -> Self {
+        self.0.retain(|_, file| file.at_ms >= at_ms);
+        self
+    }
+
     /// Deletes the files if `prunes` is set, and otherwise names them. Returns how many remain.
     pub(crate) fn settle(&self, prunes: bool) -> Result<usize> {
         if prunes {
@@ -62,7 +68,7 @@ impl Obsolete {
         if !self.0.is_empty() {
             let files = count(self.0.len() as u64, "file");
             explain(&format!(
-                "written only for earlier versions of the inputs: {files}. To delete such files, add --prune"
+                "written only for earlier versions of the inputs or stages: {files}. To delete such files, add --prune"
             ));
         }
         Ok(self.0.len())

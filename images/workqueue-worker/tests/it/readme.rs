@@ -63,7 +63,8 @@ impl Addresses {
 /// `binary.md`.
 #[test]
 fn commands_of_the_manual_print_what_it_shows() {
-    let dir = tempfile::tempdir().unwrap();
+    // If the tests run in a container, outputs in its root file system would cause a warning.
+    let dir = tempfile::tempdir_in("/dev/shm").unwrap();
     let mut examples = examples(PROGRAM);
     examples.retain(|example| ![INPUTS_PAGE, REDIS_PAGE].contains(&example.page.as_str()));
 

@@ -1,6 +1,5 @@
 //! Gives the worker of `make` its inputs from where they are, so that the queue stores no copies of them.
 
-use std::collections::HashMap;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -18,14 +17,15 @@ use crate::server::local::Local;
 pub(super) struct InPlace {
     local: Local,
     inputs: Arc<Inputs>,
-    /// The position of each input, by the hash of its key.
-    positions: HashMap<u64, usize>,
+    /// The hash of each input's key with the input's position, sorted.
+    positions: Vec<(u64, usize)>,
 }
 
 impl InPlace {
     pub(super) fn new(local: Local, inputs: Arc<Inputs>) -> Self {
         let keys = inputs.files.iter().map(|input| hash(&input.key_in_place()));
-        let positions = keys.zip(0..).collect();
+        let mut positions: Vec<_> = keys.zip(0..).collect();
+        positions.sort_unstable();
         Self {
             local,
             inputs,
@@ -43,8 +43,11 @@ impl Source for InPlace {
         if !key.starts_with(IN_PLACE) {
             return self.local.fetch(key, to);
         }
-        let position = self.positions.get(&hash(key));
-        match position.map(|position| &self.inputs.files[*position].origin) {
+        let found = self
+            .positions
+            .binary_search_by_key(&hash(key), |(key, _)| *key);
+        let position = found.ok().map(|at| self.positions[at].1);
+        match position.map(|position| &self.inputs.files[position].origin) {
             Some(Origin::Row(row)) => Ok(fs::write(to, &row.text)?),
             Some(Origin::File(path, Some(content))) => {
                 let shown = path.display();
