@@ -92,8 +92,8 @@ pub struct Queue {
     leases: Leases,
     /// Names of `split` stages that had no route for a file of the item that is being passed on.
     unrouted: Vec<String>,
-    /// Whether a file of the item that is being passed on came to a group that had its result already.
-    has_late_part: bool,
+    /// Whether a file of the item that is being passed on was dropped, because a result of another shape has its place.
+    has_dropped_file: bool,
     causes: causes::CauseIndex,
     cache: cache::ReduceCache,
     /// Number of the last event for `notify` since the start.
@@ -247,7 +247,7 @@ impl Queue {
         }
         let mut queue = Self {
             shapes: shapes::Shapes::read(records, &pipeline, summary.shape)?,
-            has_late_part: false,
+            has_dropped_file: false,
             versions: pipeline.stage_versions(),
             gathers: pipeline.gathers_after(),
             pipeline: Arc::new(pipeline),
@@ -485,6 +485,11 @@ impl Queue {
         for (name, mut run) in std::mem::take(&mut self.runs) {
             self.notify_of_run(records, &name, &mut run)?;
             write(records, &key::run(&name), &run)?;
+        }
+        // An unused queue has only its summary, so that `import` takes it for empty.
+        if !self.shapes.is_stored && self.summary.next > 0 {
+            write(records, key::SHAPES, &self.shapes.all)?;
+            self.shapes.is_stored = true;
         }
         self.saved.now_ms = self.summary.now_ms;
         // A change of the time alone is not written.

@@ -6,7 +6,7 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use super::gather::name_of_root;
-use super::publications::directory_of_stage;
+use super::publications::{directory_of_stage, is_of_reduce};
 use super::{
     File, IDS_MAX, Item, Published, PublishedFile, PublishedQuery, Reply, State, Transaction, key,
     write,
@@ -29,7 +29,7 @@ impl Transaction<'_> {
         directory: &str,
         files: &[File],
     ) -> Result<()> {
-        let run = self.is_of_reduce(item).then(|| item.run.clone());
+        let run = is_of_reduce(item).then(|| item.run.clone());
         let owner = match &run {
             Some(run) => self.series_of(run)?,
             None => Some(input_of(item)),

@@ -209,13 +209,27 @@ impl Transaction<'_> {
     /// Gives a submitted item to all stages without `needs`.
     pub(super) fn enter_all(&mut self, item: &Item) -> Result<()> {
         let entries = self.entry_ids(&item.id);
-        let has_several = entries.len() > 1;
-        for (position, (stage, id)) in entries.into_iter().enumerate() {
-            let mut item = Item { id, ..item.clone() };
-            if has_several {
-                item.place = place_below("", position);
-            }
-            self.enter(stage, item)?;
+        if let [(stage, _)] = entries[..] {
+            return self.enter(stage, item.clone());
+        }
+
+        // A stage without a command must not complete a `join` that the other first stages feed too.
+        for (stage, _) in &entries {
+            self.enter_groups(Some(*stage), item)?;
+        }
+        for (position, (stage, id)) in entries.iter().cloned().enumerate() {
+            let place = place_below("", position);
+            self.enter(
+                stage,
+                Item {
+                    id,
+                    place,
+                    ..item.clone()
+                },
+            )?;
+        }
+        for (stage, _) in entries {
+            self.leave_entered(Some(stage), item)?;
         }
         Ok(())
     }
@@ -227,8 +241,10 @@ impl Transaction<'_> {
         self.enter_groups(Some(stage), &item)?;
         self.deliver(stage, item.clone())?;
 
-        let has_command = self.queue.pipeline.stages[stage].kind == Kind::Run;
-        if !has_command {
+        let settings = &self.queue.pipeline.stages[stage];
+        // In all but the first of these stages, the command of a `join` runs under the id of this item.
+        let is_joined = settings.run.is_some() && !settings.collects_runs() && item.id != item.root;
+        if settings.kind != Kind::Run && !is_joined {
             // The record makes the item known when it is submitted again.
             item.unrouted = std::mem::take(&mut self.queue.unrouted);
             self.insert_ended(stage, item.clone(), State::Done)?;
@@ -315,7 +331,8 @@ impl Transaction<'_> {
 
     /// Gives a new item its number and its stage. Returns nothing if the queue has the item already.
     fn admit(&mut self, stage: usize, mut item: Item) -> Result<Option<Item>> {
-        if self.records.get(&key::item(&item.id))?.is_some() {
+        if let Some(other) = self.item(&item.id)? {
+            self.queue.has_dropped_file |= self.has_other_shape(&other);
             return Ok(None);
         }
         item.number = self.next_sequence();

@@ -148,7 +148,7 @@ impl Transaction<'_> {
         let mut group: Group = read(self.records, &id.key)?.unwrap_or_default();
         if group.fired {
             // The group has not waited for the item, for example because its stage had other `needs`.
-            self.queue.has_late_part |= !item.shared_with.contains(&id.scope);
+            self.queue.has_dropped_file |= !item.shared_with.contains(&id.scope);
             return Ok(());
         }
 
@@ -196,7 +196,11 @@ impl Transaction<'_> {
         let pipeline = self.queue.pipeline.clone();
         let stage = &pipeline.stages[id.stage];
         if group.parts == 0 && group.dead == 0 {
-            return self.records.remove(&id.key);
+            // A later submission finds the parts of cancelled rounds through this record.
+            if group.rounds == 0 {
+                self.records.remove(&id.key)?;
+            }
+            return Ok(());
         }
         self.start_rounds(id, &mut group, last)?;
         if group.pending > 0 {

@@ -97,7 +97,7 @@ impl Transaction<'_> {
             origin: item.origin.clone(),
             yields_to_any_source: false,
         };
-        if self.is_of_reduce(item)
+        if is_of_reduce(item)
             && let Some(run) = self.run(&item.run)?
             && (run.sequence > 0 || run.overtaken)
         {
@@ -108,12 +108,6 @@ impl Transaction<'_> {
             rank.yields_to_any_source = run.overtaken;
         }
         Ok(rank)
-    }
-
-    /// Whether an item is the result of a `reduce`, or follows from one.
-    pub(super) fn is_of_reduce(&self, item: &Item) -> bool {
-        (self.queue.pipeline.stages.iter())
-            .any(|stage| stage.collects_runs() && item.root == below(&item.run, &stage.name))
     }
 
     /// The last publication at a path, if its worker has announced the content.
@@ -244,6 +238,11 @@ impl Transaction<'_> {
             .filter(|_| may_overwrite)
             .map(str::to_owned)
     }
+}
+
+/// Whether an item is the result of a `reduce`, or follows from one. That stage may have been edited since.
+pub(super) fn is_of_reduce(item: &Item) -> bool {
+    item.root.starts_with(&below(&item.run, ""))
 }
 
 /// The directory or bucket to which a stage publishes.

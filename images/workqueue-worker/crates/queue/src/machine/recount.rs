@@ -24,14 +24,13 @@ struct Tally {
 }
 
 impl Transaction<'_> {
-    /// Stores the shape of the pipeline, and adapts unfinished work to it.
+    /// Adapts unfinished work to the shape of the pipeline.
     pub(super) fn adopt_shape(&mut self) -> Result<()> {
         let current = self.queue.shapes.current;
         let previous = self.queue.summary.shape.replace(current);
         if previous == Some(current) {
             return Ok(());
         }
-        write(self.records, key::SHAPES, &self.queue.shapes.all)?;
 
         let is_kept: Vec<bool> = (0..self.queue.numbers.len())
             .map(|at| {

@@ -82,11 +82,11 @@ impl Transaction<'_> {
             return self.finish(stage, item, State::Done);
         }
         self.queue.unrouted.clear();
-        self.queue.has_late_part = false;
+        self.queue.has_dropped_file = false;
         for follower in self.followers(stage, &mut item, files) {
             self.deliver(follower.stage, follower.item)?;
         }
-        if self.queue.has_late_part && self.queue.shapes.all.len() > 1 {
+        if self.queue.has_dropped_file && self.queue.shapes.all.len() > 1 {
             item.routed_in = ShapeId::UNKNOWN;
         }
         if item.published.len() == item.outputs.len() {

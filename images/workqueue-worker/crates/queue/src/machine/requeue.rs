@@ -205,8 +205,11 @@ impl Transaction<'_> {
             }
             match self.item(&item.id)? {
                 Some(first) => first_items.push(first),
-                // The stage is new in the pipeline.
-                None => self.enter(stage, item)?,
+                // The stage is new in the pipeline, or its item was withdrawn.
+                None => {
+                    self.remove_group(self.number(stage), &known.id)?;
+                    self.enter(stage, item)?;
+                }
             }
         }
         Ok(first_items)

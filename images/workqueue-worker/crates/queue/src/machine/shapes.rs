@@ -14,6 +14,7 @@ use crate::records::Records;
 pub(super) struct Shapes {
     pub(super) all: Vec<Shape>,
     pub(super) current: ShapeId,
+    pub(super) is_stored: bool,
 }
 
 // === impl Shapes ===
@@ -32,11 +33,16 @@ impl Shapes {
             first.clone_from(&shape);
         }
         let position = all.iter().position(|it| *it == shape).unwrap_or(all.len());
+        let is_stored = previous.is_some() && position < all.len();
         if position == all.len() {
             all.push(shape);
         }
         let current = ShapeId(u32::try_from(position)?);
-        Ok(Self { all, current })
+        Ok(Self {
+            all,
+            current,
+            is_stored,
+        })
     }
 
     pub(super) fn stage(&self, shape: ShapeId, name: &str) -> Option<&StageShape> {

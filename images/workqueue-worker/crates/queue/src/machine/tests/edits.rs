@@ -279,6 +279,46 @@ fn a_reduce_that_expired_before_its_inputs_is_outdated_and_not_left_over() {
     assert_eq!(project.known(&["a"])[0].outdated, 1);
 }
 
+#[test]
+fn a_join_waits_for_all_first_stages_if_one_has_no_command() {
+    let mut stages = [
+        step("any", &[]),
+        step("ocr", &[]),
+        step("both", &["any", "ocr"]),
+    ];
+    stages[0].run = None;
+    stages[0].kind = Kind::Filter(Condition {
+        of: Property::Name,
+        not: true,
+        patterns: Vec::new(),
+    });
+    stages[2].kind = Kind::Gather {
+        per: Scope::Root,
+        on_dead: OnDead::Wait,
+        fan: None,
+    };
+    let mut project = Project::new(&stages);
+    project.call(&["a"], None);
+    assert_eq!(project.bench.item("a>both").unwrap().files.len(), 2);
+}
+
+#[test]
+fn a_join_without_needs_runs_beside_another_first_stage() {
+    let mut stages = [step("ocr", &[]), step("pack", &[])];
+    stages[1].kind = Kind::Gather {
+        per: Scope::Root,
+        on_dead: OnDead::Wait,
+        fan: None,
+    };
+    let mut project = Project::new(&stages);
+    assert_eq!(project.call(&["a"], None), ["ocr", "pack"]);
+    project.ask(ask::Requeue(Choice {
+        ids: vec!["a".to_owned()],
+        ..Choice::default()
+    }));
+    assert_eq!(project.work(9), ["ocr", "pack"]);
+}
+
 fn blocked_project() -> Project {
     let mut project = Project::new(&report());
     project.failing = Some("count".to_owned());

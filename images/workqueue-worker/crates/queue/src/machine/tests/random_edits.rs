@@ -197,3 +197,9 @@ fn a_rerun_equals_a_run_from_scratch() {
     let failed_seeds: Vec<u64> = seeds(20).filter(fails).collect();
     assert_eq!(failed_seeds, [0; 0]);
 }
+
+#[test]
+fn rare_sequences_equal_a_run_from_scratch() {
+    // A discarded round, a cancelled last round, a follower with the id of an old item, and a retried old `reduce`.
+    [68, 476, 500, 675].into_iter().for_each(check);
+}
