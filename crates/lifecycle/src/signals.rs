@@ -20,7 +20,7 @@ use crate::sequence::Request;
 pub enum Signal {
     /// SIGTERM starts the shutdown sequence. An image cannot replace this action.
     Term,
-    /// SIGINT (Ctrl-C) starts the shutdown sequence. An image cannot replace this action.
+    /// SIGINT (Ctrl-C) starts the shutdown sequence. An image's action runs in addition.
     Int,
     /// SIGHUP reopens the log file by default.
     Hup,
@@ -72,7 +72,7 @@ impl SignalActions {
         }
     }
 
-    /// Replaces the action of a signal. An action for SIGTERM or SIGINT is never run.
+    /// Replaces the action of a signal. An action for SIGTERM is never run, and one for SIGINT precedes the shutdown.
     pub fn set(&self, signal: Signal, action: impl Fn() + Send + Sync + 'static) {
         lock(&self.actions).insert(signal, Arc::new(action));
     }
@@ -82,6 +82,9 @@ impl SignalActions {
         while let Some(signal) = signals.recv().await {
             tracing::info!(target: "management", %signal, "signal received");
             if matches!(signal, Signal::Term | Signal::Int) {
+                if let Some(action) = self.action(signal).filter(|_| signal == Signal::Int) {
+                    action();
+                }
                 // `Request::StopSignal` is allowed in every state, so there is no error to handle.
                 let _ = self.lifecycle.request(Request::StopSignal);
             } else if let Some(action) = self.action(signal) {

@@ -282,7 +282,7 @@ impl Handle {
     }
 
     /// Runs `action` on a signal, on the management thread, instead of the default. SIGTERM and
-    /// SIGINT belong to the shutdown sequence: an action for them is never run.
+    /// SIGINT always start the shutdown sequence. An action for SIGINT runs before that, and one for SIGTERM never.
     pub fn on_signal(&self, signal: Signal, action: impl Fn() + Send + Sync + 'static) {
         self.parts.signals.set(signal, action);
     }

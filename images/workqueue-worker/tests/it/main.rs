@@ -17,6 +17,7 @@ mod fleet;
 mod full_disk;
 mod harness;
 mod inputs;
+mod interrupt;
 mod lines;
 mod make;
 mod management;
