@@ -1,5 +1,7 @@
 //! Reads the location of a store and the settings of new objects from a configuration file.
 
+mod endpoints;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -161,6 +163,7 @@ impl StoreConfig {
             environment: variables(env),
         };
         field.finish()?;
+        config.check_endpoints()?;
         Ok(config)
     }
 
@@ -211,8 +214,7 @@ fn split(url: &str) -> Option<(&str, &str, &str)> {
 }
 
 fn endpoint(text: &str) -> Option<String> {
-    let is_url = text.starts_with("http://") || text.starts_with("https://");
-    is_url.then(|| text.trim_end_matches('/').to_owned())
+    endpoints::is_url(text).then(|| text.trim_end_matches('/').to_owned())
 }
 
 impl Default for Timeout {
@@ -229,13 +231,17 @@ fn timeout(text: &str) -> Result<Time, String> {
 }
 
 /// The variables that stores read. Paths may begin with `~/`, as in Amazon's own tools.
+/// Empty variables count as unset, because Compose and Helm pass unset variables that way.
 fn variables(env: &dyn Environment) -> BTreeMap<String, String> {
     let home = env.get("HOME").unwrap_or_default();
     let mut variables = BTreeMap::new();
     for name in env.names() {
         let has_prefix = PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         let is_for_stores = has_prefix || name == AZURE_IDENTITY_ENDPOINT;
-        if is_for_stores && let Some(value) = env.get(&name) {
+        if is_for_stores
+            && let Some(value) = env.get(&name)
+            && !value.is_empty()
+        {
             let value = match value.strip_prefix("~/") {
                 Some(path) => format!("{home}/{path}"),
                 None => value,

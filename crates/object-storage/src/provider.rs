@@ -13,7 +13,7 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::local::LocalFileSystem;
-use object_store::{ClientConfigKey, ClientOptions, ObjectStore, RetryConfig};
+use object_store::{ClientConfigKey, ClientOptions, HeaderValue, ObjectStore, RetryConfig};
 use reqwest::{NoProxy, Proxy, Url};
 
 use crate::StoreConfig;
@@ -33,8 +33,22 @@ const AZURE_PUBLIC_SUFFIX: &str = "core.windows.net";
 /// Names of directory buckets, which S3 Express One Zone has, end like this.
 const EXPRESS_SUFFIX: &str = "--x-s3";
 
+/// The domains of Amazon's regions outside `amazonaws.com`, by the beginning of their names.
+const PARTITIONS: [(&str, &str); 6] = [
+    ("cn-", "amazonaws.com.cn"),
+    ("eusc-", "amazonaws.eu"),
+    ("eu-isoe-", "cloud.adc-e.uk"),
+    ("us-iso-", "c2s.ic.gov"),
+    ("us-isob-", "sc2s.sgov.gov"),
+    ("us-isof-", "csp.hci.ic.gov"),
+];
+
+/// Longest time without a response of Amazon's metadata service. Its responses do not reach containers unless their
+/// hop limit is raised. The services of other clouds may need longer, because they fetch a token first.
+const AMAZON_METADATA_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Ends of the host names of Amazon's servers.
-const AMAZON_DOMAINS: [&str; 2] = [".amazonaws.com", ".amazonaws.com.cn"];
+const AMAZON_DOMAINS: [&str; 3] = [".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu"];
 
 /// Options of the HTTP client that are used. Others have no effect, as requests are not sent by the
 /// library's own client.
@@ -67,6 +81,7 @@ pub(crate) fn open(config: &StoreConfig, service: Service) -> Result<Arc<dyn Obj
     if config.scheme == "file" {
         return dir(config);
     }
+    config.check_endpoints()?;
     let settings = config.objects.clone();
     let config = config.clone();
     let connect = move || match config.scheme.as_str() {
@@ -80,15 +95,51 @@ pub(crate) fn open(config: &StoreConfig, service: Service) -> Result<Arc<dyn Obj
 /// How to get credentials for a kind of store.
 pub(crate) fn credentials(config: &StoreConfig) -> Credentials {
     let advice = match config.scheme.as_str() {
-        "gs" => "set GOOGLE_SERVICE_ACCOUNT to the path of a service account's key",
+        "gs" => {
+            "check the metadata server and Workload Identity, or set GOOGLE_SERVICE_ACCOUNT to the path of a service account's key"
+        }
         "az" => "set AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY",
-        _ => "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+        _ => "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE",
     };
     let is_turned_off = config.environment.get("AWS_EC2_METADATA_DISABLED");
     Credentials {
         advice,
         may_query_cloud: !is_turned_off.is_some_and(|value| is_true(value)),
+        metadata_timeout: match config.scheme.as_str() {
+            "s3" => config.timeout.min(AMAZON_METADATA_TIMEOUT),
+            _ => config.timeout,
+        },
+        container_url: config
+            .environment
+            .get("AWS_CONTAINER_CREDENTIALS_FULL_URI")
+            .and_then(|url| url.parse().ok()),
+        container_token: container_token(config),
     }
+}
+
+/// The token for Amazon's container credentials endpoint, unless it comes from a file, which takes precedence.
+fn container_token(config: &StoreConfig) -> Option<HeaderValue> {
+    if config
+        .environment
+        .contains_key("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
+    {
+        return None;
+    }
+    let token = config
+        .environment
+        .get("AWS_CONTAINER_AUTHORIZATION_TOKEN")?;
+    let mut token = HeaderValue::from_str(token).ok()?;
+    token.set_sensitive(true);
+    Some(token)
+}
+
+/// The host of one of Amazon's services, if the region is outside the only domain that the library knows.
+fn partition_host(config: &StoreConfig, service: &str) -> Option<String> {
+    let region = config.region()?;
+    let (_, domain) = PARTITIONS
+        .iter()
+        .find(|(prefix, _)| region.starts_with(prefix))?;
+    Some(format!("{service}.{region}.{domain}"))
 }
 
 /// The HTTP proxy that the environment sets for this kind of store. Others have no effect, because they
@@ -101,7 +152,7 @@ pub(crate) fn proxy(config: &StoreConfig) -> Result<Option<Proxy>> {
         _ => return Ok(None),
     };
     let variable = |name: &str| config.environment.get(&format!("{prefix}_{name}"));
-    let Some(url) = variable("PROXY_URL").filter(|url| !url.is_empty()) else {
+    let Some(url) = variable("PROXY_URL") else {
         return Ok(None);
     };
     // The library's error is left out, because it may repeat a URL that has a password.
@@ -164,6 +215,17 @@ fn dir(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>> {
 fn s3(config: &StoreConfig, service: Service) -> Result<Client> {
     let bucket = &config.place;
     let mut builder = AmazonS3Builder::new();
+    if let Some(host) = partition_host(config, "sts") {
+        builder = builder.with_config(AmazonS3ConfigKey::StsEndpoint, format!("https://{host}"));
+    }
+    if container_token(config).is_some() {
+        // The library uses the endpoint only with a token file. `Service` replaces the empty token of this one.
+        builder = builder.with_config(
+            AmazonS3ConfigKey::ContainerAuthorizationTokenFile,
+            "/dev/null",
+        );
+    }
+
     let mut client_options = ClientOptions::new();
     let mut general_endpoint = None;
     let mut s3_endpoint = None;
@@ -226,10 +288,7 @@ fn s3(config: &StoreConfig, service: Service) -> Result<Client> {
 
 /// The file with credentials that the environment names, unless the environment has credentials itself.
 fn credentials_file(config: &StoreConfig) -> Option<CredentialsFile> {
-    let variable = |name: &str| {
-        let value = config.environment.get(name);
-        value.filter(|value| !value.is_empty())
-    };
+    let variable = |name: &str| config.environment.get(name);
     let has_others = ["AWS_ACCESS_KEY_ID", "AWS_WEB_IDENTITY_TOKEN_FILE"];
     if has_others.iter().any(|name| variable(name).is_some()) {
         return None;
@@ -250,9 +309,14 @@ fn s3_address(
 ) -> Result<S3Address> {
     let is_configured = config.endpoint.is_some();
     let Some(endpoint) = config.endpoint.clone().or(of_environment) else {
+        let is_virtual_hosted = !config.force_path_style.unwrap_or(!virtual_hosted);
+        let endpoint = partition_host(config, "s3").map(|host| match is_virtual_hosted {
+            true => format!("https://{}.{host}", config.place),
+            false => format!("https://{host}"),
+        });
         return Ok(S3Address {
-            endpoint: None,
-            is_virtual_hosted: !config.force_path_style.unwrap_or(!virtual_hosted),
+            endpoint,
+            is_virtual_hosted,
         });
     };
 
@@ -381,6 +445,12 @@ fn azure(config: &StoreConfig, service: Service) -> Result<Client> {
         let plain = endpoint.starts_with("http:");
         builder = builder.with_endpoint(endpoint).with_allow_http(plain);
     }
+    let option = |key| builder.get_config_value(&key);
+    ensure!(
+        option(AzureConfigKey::AccountName).is_some()
+            || option(AzureConfigKey::UseEmulator).is_some_and(|value| is_true(&value)),
+        "the storage account is not known: set AZURE_STORAGE_ACCOUNT_NAME"
+    );
     let store = builder
         .with_container_name(&config.place)
         .with_retry(no_retries())

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use http::StatusCode;
+use http::header::AUTHORIZATION;
+use http::{HeaderValue, Method, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
 use object_store::ClientOptions;
@@ -28,9 +29,6 @@ use crate::problem::{IdleTimeout, NoCredentials, Refusal, TransportError};
 
 /// Connect timeout for the metadata service of a cloud. If that service exists, it is close by.
 const METADATA_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Longest time without a response of a metadata service. On Amazon's machines, its responses do not reach
-/// containers unless their hop limit is raised.
-const METADATA_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Larger uploads may leave megabytes in the buffers of the system, which a slow line needs minutes
 /// to send. The upload looks idle meanwhile.
@@ -43,6 +41,9 @@ const ERROR_BYTES_MAX: usize = 64 * 1024;
 
 /// Path at which Amazon's metadata service gives tokens. The library reads the status of its responses.
 const METADATA_TOKEN_PATH: &str = "/latest/api/token";
+
+/// Address at which Amazon ECS gives credentials.
+const ECS_CREDENTIALS_HOST: &str = "169.254.170.2";
 
 /// Client of one store, and of the services that give credentials for it.
 #[derive(Clone, Debug)]
@@ -57,12 +58,18 @@ pub(crate) struct Service {
 }
 
 /// How to get credentials that the environment does not have.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Credentials {
     /// Which variables a user can set.
     pub(crate) advice: &'static str,
     /// Whether the metadata service of the cloud may be queried.
     pub(crate) may_query_cloud: bool,
+    /// Longest time without a response of the metadata service.
+    pub(crate) metadata_timeout: Duration,
+    /// Amazon's container credentials endpoint.
+    pub(crate) container_url: Option<Url>,
+    /// The token for that endpoint, if it does not come from a file.
+    pub(crate) container_token: Option<HeaderValue>,
 }
 
 /// Which server a client talks to.
@@ -135,13 +142,19 @@ impl Service {
     }
 
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (parts, body) = request.into_parts();
+        let (mut parts, body) = request.into_parts();
         let url = parts.uri.to_string();
         let url: Url = url
             .parse()
             .map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
         let server = url.origin().ascii_serialization();
         let path = url.path().to_owned();
+        let identity_service = self.identity_service(&parts.method, &url);
+        if let Some(token) = &self.credentials.container_token
+            && self.credentials.container_url.as_ref() == Some(&url)
+        {
+            parts.headers.insert(AUTHORIZATION, token.clone());
+        }
 
         // Services that give credentials may need TLS where the store does not.
         let client = self.client.for_url(url.as_str());
@@ -160,7 +173,7 @@ impl Service {
 
         let is_token = path == METADATA_TOKEN_PATH;
         if is_error(response.status()) && !is_token {
-            return read_error(response, &server).await;
+            return read_error(response, &server, identity_service).await;
         }
         let (parts, body) = http::Response::<reqwest::Body>::from(response).into_parts();
         let sender = Sender {
@@ -170,6 +183,20 @@ impl Service {
         let body = body.map_err(move |error| broken(&server, error.into()));
         let body = self.counted(body, &moved, |counters| &counters.received, Some(sender));
         Ok(HttpResponse::from_parts(parts, HttpResponseBody::new(body)))
+    }
+
+    /// Names the service from which a request fetches credentials. `None` for a request to the store.
+    fn identity_service(&self, method: &Method, url: &Url) -> Option<&'static str> {
+        let is_container = self.credentials.container_url.as_ref() == Some(url)
+            || url.host_str() == Some(ECS_CREDENTIALS_HOST);
+        match url.query() {
+            _ if self.role == Role::Metadata => Some("the metadata service"),
+            _ if is_container => Some("the container credentials endpoint"),
+            Some(query) if query.starts_with("Action=AssumeRole") => Some("STS"),
+            // Each POST to a store has a query.
+            None if method == Method::POST => Some("the token service"),
+            _ => None,
+        }
     }
 
     /// Waits for the head of a response.
@@ -251,7 +278,7 @@ impl HttpConnector for Service {
         })?;
         Ok(HttpClient::new(Self {
             client,
-            timeout: self.timeout.min(METADATA_IDLE_TIMEOUT),
+            timeout: self.credentials.metadata_timeout,
             role: Role::Metadata,
             ..self.clone()
         }))
@@ -293,6 +320,7 @@ impl Service {
         let Credentials {
             advice,
             may_query_cloud,
+            ..
         } = self.credentials;
         let missing = |reason: String| {
             HttpError::new(HttpErrorKind::Unknown, NoCredentials { advice, reason })
@@ -303,8 +331,11 @@ impl Service {
             ));
         }
         self.send(request).await.map_err(|error| {
-            let reason = std::error::Error::source(&error).map(ToString::to_string);
-            missing(reason.unwrap_or_default())
+            let cause = std::error::Error::source(&error);
+            match cause.and_then(|cause| cause.downcast_ref::<NoCredentials>()) {
+                Some(refusal) => missing(refusal.reason.clone()),
+                None => missing(cause.map(ToString::to_string).unwrap_or_default()),
+            }
         })
     }
 }
@@ -316,7 +347,11 @@ fn is_error(status: StatusCode) -> bool {
 }
 
 /// Reads a response with an error. The library gets it if it only reports whether an object exists.
-async fn read_error(response: reqwest::Response, server: &str) -> Result<HttpResponse, HttpError> {
+async fn read_error(
+    response: reqwest::Response,
+    server: &str,
+    identity_service: Option<&str>,
+) -> Result<HttpResponse, HttpError> {
     let status = response.status();
     let headers = response.headers().clone();
     let body = http_client::body(response, ERROR_BYTES_MAX).await;
@@ -327,6 +362,23 @@ async fn read_error(response: reqwest::Response, server: &str) -> Result<HttpRes
     };
 
     let refusal = Refusal::new(status, &headers, &body);
+    if let Some(service) = identity_service {
+        // The text of a refusal begins with a verdict about the store, which has not seen this request.
+        let text = refusal.to_string();
+        let (_, details) = text.split_once(": ").unwrap_or_default();
+        let reason = format!("{service} at {server} responded with {details}");
+        if matches!(status.as_u16(), 408 | 425 | 429 | 500..) {
+            return Err(HttpError::new(
+                HttpErrorKind::Unknown,
+                std::io::Error::other(reason),
+            ));
+        }
+        let advice = "check the token, and that the role or account trusts this identity";
+        return Err(HttpError::new(
+            HttpErrorKind::Unknown,
+            NoCredentials { advice, reason },
+        ));
+    }
     if refusal.is_about_existence() {
         let mut response = HttpResponse::new(HttpResponseBody::from(body.into_owned()));
         *response.status_mut() = status;

@@ -109,3 +109,40 @@ fn a_wrong_setting_is_reported_with_advice() {
         assert!(error.contains(advice), "{setting}: {error}");
     }
 }
+
+#[test]
+fn a_bad_endpoint_is_an_error_unless_it_is_empty_or_unused() {
+    let read = |text: &str, name: &str, value: &str| {
+        let path = Path::new("store.yml");
+        let node = Node::parse(path, text).unwrap();
+        let environment: &[(&str, &str)] = &[(name, value)];
+        StoreConfig::read(&Field::top(path, &node), &environment)
+    };
+    for (store, name) in [
+        ("url: s3://b", "AWS_ENDPOINT_URL"),
+        ("url: s3://b", "AWS_ENDPOINT_URL_S3"),
+        ("url: s3://b", "AWS_REGION"),
+        ("url: gs://b", "GOOGLE_BASE_URL"),
+        ("url: az://b", "AZURE_STORAGE_ENDPOINT"),
+    ] {
+        assert!(read(store, name, "").unwrap().environment.is_empty());
+        for value in [
+            "localhost:9000",
+            "http://",
+            "http://a b",
+            "http://localhost:99999",
+        ] {
+            let error = read(store, name, value).unwrap_err().to_string();
+            assert!(error.contains(name), "{error}");
+            assert!(read(&format!("{store}\nendpoint: '{value}'"), name, "").is_err());
+            assert!(
+                read(
+                    &format!("{store}\nendpoint: http://127.0.0.1:1"),
+                    name,
+                    value
+                )
+                .is_ok()
+            );
+        }
+    }
+}

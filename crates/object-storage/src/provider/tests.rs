@@ -114,3 +114,28 @@ fn the_suffix_of_a_connection_string_chooses_the_cloud_unless_an_endpoint_is_set
     let with_endpoint = ("AZURE_STORAGE_CONNECTION_STRING", text.as_str());
     assert_eq!(endpoint(None, &[with_endpoint]).as_deref(), Some(OWN));
 }
+
+/// The hosts are those that boto3 uses.
+#[test]
+fn a_region_chooses_the_domain() {
+    for (region, force_path_style, expected) in [
+        (
+            "cn-north-1",
+            None,
+            Some("https://s3.cn-north-1.amazonaws.com.cn"),
+        ),
+        (
+            "eusc-de-east-1",
+            Some(false),
+            Some("https://logs.s3.eusc-de-east-1.amazonaws.eu"),
+        ),
+        ("eu-west-1", None, None),
+    ] {
+        let mut config = config(None, force_path_style);
+        config
+            .environment
+            .insert("AWS_REGION".to_owned(), region.to_owned());
+        let address = s3_address(&config, None, false).unwrap();
+        assert_eq!(address.endpoint.as_deref(), expected);
+    }
+}
