@@ -2,12 +2,16 @@
 //! output.
 
 mod cat;
+mod keys;
 mod ls;
 mod read;
+mod request;
+mod restore;
 mod select;
 mod status;
 mod streams;
 mod verify;
+mod window;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -7,6 +7,7 @@ mod position;
 mod stamp;
 
 use std::io::{self, BufRead, BufReader, Read};
+use std::ops::RangeInclusive;
 
 use clap::ValueEnum;
 use jiff::Timestamp;
@@ -130,18 +131,34 @@ impl LineTimes {
         Ok(first_time.is_some())
     }
 
-    /// Whether the content has timestamps, and each of them names its time zone.
+    /// The earliest and the latest time in content that was `written` at this time at the latest. `None` if no line
+    /// has a time.
     ///
     /// # Errors
     /// The content cannot be read.
-    pub(crate) fn all_have_zones(&mut self, content: impl Read) -> io::Result<bool> {
+    pub(crate) fn span(
+        &mut self,
+        content: impl Read,
+        written: Timestamp,
+    ) -> io::Result<Option<RangeInclusive<Timestamp>>> {
+        self.written = written;
         let mut content = BufReader::new(content);
         let mut line = Vec::new();
-        while !self.lacks_zone && content.read_until(b'\n', &mut line)? > 0 {
-            self.of(&line);
+        let mut earliest = Timestamp::MAX;
+        let mut latest = Timestamp::MIN;
+        while content.read_until(b'\n', &mut line)? > 0 {
+            if let Some(time) = self.of(&line) {
+                earliest = earliest.min(time);
+                latest = latest.max(time);
+            }
             line.clear();
         }
-        Ok(self.last.is_some() && !self.lacks_zone)
+        Ok((earliest <= latest).then_some(earliest..=latest))
+    }
+
+    /// The time of the last line that had one.
+    pub(crate) fn last(&self) -> Option<Timestamp> {
+        self.last
     }
 
     /// Whether a timestamp of the file had no time zone.
@@ -223,6 +240,13 @@ impl LineTimes {
             previous: self.last,
         })
     }
+}
+
+/// Whether a line of text has a timestamp of its own. In an indented line, only a leading timestamp counts.
+pub(crate) fn has_timestamp(line: &[u8]) -> bool {
+    let text = line.trim_ascii_start();
+    let is_indented = text.len() < line.len();
+    own_stamp(text).is_some_and(|(_, position)| position == Position::Usual || !is_indented)
 }
 
 /// The first timestamp of a line that is not part of its message, or else the time of its event.

@@ -19,7 +19,7 @@ const TITLES: [&str; 6] = ["UPLOADED", "STREAM", "FILE", "FROM", "TO", "KEY"];
 
 impl StoreCommand<'_> {
     pub(super) async fn ls(&self) -> Result<bool> {
-        let Selection { saved, owners, .. } = self.selection().await?;
+        let Selection { saved, owners, .. } = self.selection(None).await?;
         let mut out = io::BufWriter::new(io::stdout().lock());
         if !self.json && (self.matches.get_flag("long") || io::stdout().is_terminal()) {
             writeln!(out, "{}", table(&rows(&saved)))?;

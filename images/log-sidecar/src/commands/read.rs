@@ -1,29 +1,25 @@
-//! `restore` and `export`: write saved logs to files. Also reads objects for the other commands.
+//! Downloads objects for the commands, and names the files to which they belong.
 
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::ffi::OsString;
-use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use bytes::Bytes;
-use flate2::write::GzEncoder;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 
 use super::{StoreCommand, print_note};
-use management::Progress;
-use tailing::archive::{Object, Saved, by_file};
+use tailing::archive::{Object, REQUESTS, Saved};
 use tailing::generation::{Compression, Origin, escaped, unescaped};
 use tailing::object::Label;
 use tailing::store::{Failure, Reader as _};
 
-/// Number of objects that are downloaded ahead of their use.
-const AHEAD: usize = 2;
+/// Size of the objects that are downloaded ahead of their use.
+const AHEAD_BYTES_MAX: u64 = 32 * 1024 * 1024;
 
 /// Longest file name that file systems accept.
 const NAME_BYTES_MAX: usize = 255;
@@ -49,182 +45,63 @@ struct Readable<'p> {
 }
 
 impl StoreCommand<'_> {
-    /// Downloads objects in order. An object that is gone yields `None`.
+    /// Downloads objects in parallel, and yields them in order. An object that is gone yields `None`.
     pub(super) fn download<'s>(
         &'s self,
         objects: impl Iterator<Item = &'s Object> + 's,
     ) -> impl Stream<Item = Result<(&'s Object, Option<Bytes>), Failure>> + Unpin + 's {
+        let objects: Vec<&Object> = objects.collect();
+        let largest = objects
+            .iter()
+            .map(|object| object.listed.bytes)
+            .fold(1, u64::max);
+        let ahead = usize::try_from(AHEAD_BYTES_MAX / largest).unwrap_or(REQUESTS);
         let fetch = async |object: &'s Object| {
             let compressed = self.store.read(&object.listed.key).await?;
             Ok((object, compressed))
         };
         stream::iter(objects)
             .map(fetch)
-            .buffered(AHEAD)
+            .buffered(ahead.clamp(2, REQUESTS))
             .boxed_local()
     }
+}
 
-    /// Passes objects to `take`, in order. Missing and damaged objects are reported and skipped; returns
-    /// whether there were any.
-    pub(super) async fn for_each_object<'s>(
-        &'s self,
-        objects: impl Iterator<Item = &'s Object> + 's,
-        mut take: impl FnMut(&Part<'_>) -> Result<()>,
-    ) -> Result<bool> {
-        let mut downloads = self.download(objects);
-        let mut is_incomplete = false;
-        while let Some((object, compressed)) = downloads.try_next().await? {
-            let key = &object.listed.key;
-            let compressed = compressed.unwrap_or_default();
-            let Some(label) = Label::parse(&compressed).filter(|label| label.is_at(key)) else {
-                print_note(&format!(
-                    "{key}: skipping this object: it is missing or damaged"
-                ));
-                is_incomplete = true;
-                continue;
-            };
-            let part = Part {
-                object,
-                label,
-                compressed: &compressed,
-                damage: RefCell::default(),
-            };
-            let result = take(&part);
-            if let Some(damage) = part.damage.take() {
-                print_note(&format!(
-                    "{key}: skipping the rest of this object: it is damaged: {damage}"
-                ));
-                is_incomplete = true;
-            } else {
-                result.with_context(|| {
-                    format!("the object {key} was downloaded, but its lines cannot be written")
-                })?;
-            }
+/// Passes objects to `take`, in order. Missing and damaged objects are reported and skipped; returns
+/// whether there were any.
+pub(super) async fn take_objects<'s>(
+    mut downloads: impl Stream<Item = Result<(&'s Object, Option<Bytes>), Failure>> + Unpin,
+    mut take: impl FnMut(&Part<'_>) -> Result<()>,
+) -> Result<bool> {
+    let mut is_incomplete = false;
+    while let Some((object, compressed)) = downloads.try_next().await? {
+        let key = &object.listed.key;
+        let compressed = compressed.unwrap_or_default();
+        let Some(part) = Part::new(object, &compressed) else {
+            print_note(&format!(
+                "{key}: skipping this object: it is missing or damaged"
+            ));
+            is_incomplete = true;
+            continue;
+        };
+        let result = take(&part);
+        if let Some(damage) = part.damage.take() {
+            print_note(&format!(
+                "{key}: skipping the rest of this object: it is damaged: {damage}"
+            ));
+            is_incomplete = true;
+        } else {
+            result.with_context(|| {
+                format!("the object {key} was downloaded, but its lines cannot be written")
+            })?;
         }
-        Ok(is_incomplete)
     }
-
-    pub(super) async fn restore(&self) -> Result<bool> {
-        let (saved, unreadable_prefixes) = self.saved().await?;
-        let dir = self.dir()?;
-        let mut is_incomplete = report_missing(&saved, &unreadable_prefixes);
-        let files = by_file(&saved);
-        let paths = paths(dir, &files)?;
-        let mut progress = Progress::new("files restored", files.len());
-        for (generations, path) in files.iter().zip(&paths) {
-            fs::create_dir_all(path.parent().unwrap_or(dir))?;
-            let mut file = begin(path)?;
-            let copy = |part: &Part<'_>| {
-                io::copy(&mut part.content()?, &mut file)?;
-                Ok(())
-            };
-            let is_damaged = self.for_each_object(objects(generations), copy).await?;
-
-            let modified_ns = generations
-                .last()
-                .map_or(0, |generation| generation.seal.modified_ns);
-            file.set_modified(UNIX_EPOCH + Duration::from_nanos(modified_ns))?;
-            // An incomplete file keeps its hidden name, so that no program reads it as a complete one.
-            if is_damaged {
-                let unfinished = unfinished(path);
-                print_note(&format!(
-                    "this file is incomplete: {}",
-                    unfinished.display()
-                ));
-            } else {
-                fs::rename(unfinished(path), path)?;
-            }
-            is_incomplete |= is_damaged;
-            progress.step(1);
-        }
-        self.print_totals("restore", &[("files", files.len() as u64)])?;
-        Ok(is_incomplete)
-    }
-
-    pub(super) async fn export(&self) -> Result<bool> {
-        let (saved, unreadable_prefixes) = self.saved().await?;
-        let dir = self.dir()?;
-        let gzip = self.matches.get_flag("gzip");
-        let mut is_incomplete = report_missing(&saved, &unreadable_prefixes);
-        let count = saved.iter().map(|saved| saved.objects.len()).sum();
-        let mut progress = Progress::new("objects exported", count);
-        let files = by_file(&saved);
-        let extension = if gzip { ".gz" } else { "" };
-        for (generations, name) in files.iter().zip(names(&files)) {
-            let log = dir.join(name);
-            fs::create_dir_all(log.parent().unwrap_or(dir))?;
-            let copy = |part: &Part<'_>| {
-                let mut path = log.clone().into_os_string();
-                path.push(format!(".{:020}{extension}", part.object.start));
-                let path = PathBuf::from(path);
-                let mut file = begin(&path)?;
-                if gzip {
-                    let mut file = GzEncoder::new(file, flate2::Compression::fast());
-                    io::copy(&mut part.content()?, &mut file)?;
-                    file.finish()?;
-                } else {
-                    io::copy(&mut part.content()?, &mut file)?;
-                }
-                fs::rename(unfinished(&path), path)?;
-                progress.step(1);
-                Ok(())
-            };
-            is_incomplete |= self.for_each_object(objects(generations), copy).await?;
-        }
-        self.print_totals("export", &[("objects", count as u64)])?;
-        Ok(is_incomplete)
-    }
-
-    fn dir(&self) -> Result<&Path> {
-        let dir = self
-            .matches
-            .get_one::<PathBuf>("folder")
-            .context("missing argument DIR: the directory to write to")?;
-        ensure!(
-            dir.is_dir() || !dir.exists(),
-            "{} is a file; name a directory to write to",
-            dir.display()
-        );
-        fs::create_dir_all(dir)
-            .with_context(|| format!("cannot create the output directory {}", dir.display()))?;
-        Ok(dir)
-    }
+    Ok(is_incomplete)
 }
 
 /// The objects of a file's generations, in order.
 pub(super) fn objects<'s>(generations: &[&'s Saved]) -> impl Iterator<Item = &'s Object> {
     generations.iter().flat_map(|saved| &saved.objects)
-}
-
-/// Creates a file under a hidden name, replacing any leftover of an interrupted command.
-fn begin(path: &Path) -> io::Result<File> {
-    let path = unfinished(path);
-    match fs::remove_file(&path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => File::create_new(path),
-    }
-}
-
-/// The hidden name that a file has until it is complete.
-fn unfinished(path: &Path) -> PathBuf {
-    let mut name = OsString::from(".");
-    name.push(path.file_name().unwrap_or_default());
-    path.with_file_name(name)
-}
-
-/// The paths of restored files. None of them may exist, so that no file is overwritten.
-fn paths(dir: &Path, files: &[Vec<&Saved>]) -> Result<Vec<PathBuf>> {
-    let mut paths = Vec::new();
-    for name in names(files) {
-        let path = dir.join(name);
-        ensure!(
-            !path.exists(),
-            "{} exists already; choose an empty directory",
-            path.display()
-        );
-        paths.push(path);
-    }
-    Ok(paths)
 }
 
 /// Returns the names of restored files, such as `web/0001-access.log`: the stream, the sequence number, and the
@@ -278,7 +155,7 @@ fn shortened(name: &[u8], bytes_max: usize) -> Vec<u8> {
 }
 
 /// Reports missing and damaged objects. Returns whether there are any.
-pub(super) fn report_missing(all: &[Saved], unreadable_prefixes: &[String]) -> bool {
+pub(super) fn report_missing(all: &[&Saved], unreadable_prefixes: &[String]) -> bool {
     for prefix in unreadable_prefixes {
         print_note(&format!(
             "{prefix}: skipping these logs: their last object is damaged"
@@ -302,6 +179,12 @@ pub(super) fn report_missing(all: &[Saved], unreadable_prefixes: &[String]) -> b
     is_incomplete
 }
 
+/// When an object was uploaded, by the clock of the store.
+pub(super) fn stored(object: &Object) -> Timestamp {
+    let milliseconds = i64::try_from(object.listed.stored_ms).unwrap_or(i64::MAX);
+    Timestamp::from_millisecond(milliseconds).unwrap_or(Timestamp::MAX)
+}
+
 /// The log lines of an object.
 pub(super) fn content<'p>(object: &Object, compressed: &'p Bytes) -> Result<Box<dyn Read + 'p>> {
     let key = &object.listed.key;
@@ -315,7 +198,23 @@ pub(super) fn content<'p>(object: &Object, compressed: &'p Bytes) -> Result<Box<
 
 // === impl Part ===
 
-impl Part<'_> {
+impl<'p> Part<'p> {
+    /// Returns `None` if the object does not end with its own label.
+    pub(super) fn new(object: &'p Object, compressed: &'p Bytes) -> Option<Self> {
+        let label = Label::parse(compressed).filter(|label| label.is_at(&object.listed.key))?;
+        Some(Self {
+            object,
+            label,
+            compressed,
+            damage: RefCell::default(),
+        })
+    }
+
+    /// Offset in the log file after the last byte of the object.
+    pub(super) fn end(&self) -> u64 {
+        self.label.end
+    }
+
     /// The log lines of the object, from the first one.
     pub(super) fn content(&self) -> Result<impl Read> {
         Ok(Readable {

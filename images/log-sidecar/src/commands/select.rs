@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use anyhow::Result;
 use management::ConfigError;
 use management::settings::Location;
-use tailing::archive::{self, Saved};
+use tailing::archive::{self, GenerationKey, Objects, Saved};
 
+use super::request::Request;
 use super::streams::one_of_nearest;
+use super::window::is_before_window;
 use super::{StoreCommand, print_note};
 use crate::owner::{KINDS, Owner, Templates, certain_names};
 use crate::pattern::NamePattern;
@@ -32,7 +34,7 @@ struct Filter<'a> {
 
 impl StoreCommand<'_> {
     /// Finds the selected logs by the list of the store, so no object of other logs is downloaded.
-    pub(super) async fn selection(&self) -> Result<Selection> {
+    pub(super) async fn selection(&self, request: Option<&Request<'_>>) -> Result<Selection> {
         let streams = self.config.logs.iter().map(|logs| logs.stream_template());
         let templates = Templates::new(&self.config.store.prefix, streams);
         let filters = self.filters(&templates)?;
@@ -53,7 +55,7 @@ impl StoreCommand<'_> {
         }
 
         listed.retain(|(_, _, prefix), _| candidates.contains_key(prefix));
-        let (saved, unreadable_prefixes) = archive::open_all(&self.store, listed).await?;
+        let (saved, unreadable_prefixes) = self.open(listed, request).await?;
         let owners = candidates
             .into_iter()
             .map(|(prefix, owners)| (prefix, certain_names(&owners)));
@@ -62,6 +64,18 @@ impl StoreCommand<'_> {
             unreadable_prefixes,
             owners: owners.collect(),
         })
+    }
+
+    /// Opens the listed generations, except those that ended before the requested time.
+    pub(super) async fn open(
+        &self,
+        mut listed: BTreeMap<GenerationKey, Objects>,
+        request: Option<&Request<'_>>,
+    ) -> Result<(Vec<Saved>, Vec<String>)> {
+        if let Some(request) = request {
+            listed.retain(|_, generation| !is_before_window(request, generation));
+        }
+        Ok(archive::open_all(&self.store, listed).await?)
     }
 
     /// Reads the flags, and refuses those for which the prefixes in the store have no name.

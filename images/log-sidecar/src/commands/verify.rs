@@ -266,7 +266,7 @@ impl Findings {
 
         let missing = saved.missing();
         self.holes += missing;
-        if saved.objects.is_empty() {
+        if saved.objects.is_empty() && seal.objects > 0 {
             print_note(&format!(
                 "{prefix}: all objects are missing; a lifecycle rule may have deleted them"
             ));

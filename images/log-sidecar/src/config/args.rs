@@ -23,16 +23,8 @@ pub(crate) struct Args {
 /// The command line.
 #[must_use]
 pub(crate) fn command() -> Command {
-    let flag = |name: &'static str, help: &'static str| Arg::new(name).long(name).help(help);
     let json = || flag("json", "Print JSON, one object per line").action(ArgAction::SetTrue);
     let stream = || flag("stream", "Use only the logs of this stream").value_name("STREAM");
-    // A time such as -1h begins with a hyphen.
-    let time = |name, help| {
-        flag(name, help)
-            .value_name("TIME")
-            .allow_hyphen_values(true)
-            .value_parser(TimeArg::parse)
-    };
     let dir = || {
         Arg::new("folder")
             .value_name("DIR")
@@ -62,35 +54,7 @@ pub(crate) fn command() -> Command {
             ),
         )
         .subcommand(reading("status", "Show unsaved bytes, lost bytes and unreadable files"))
-        .subcommand(reading("cat", "Print the saved log lines").args(KINDS.map(owner_flag)).args([
-            time(
-                "since",
-                "Print only lines that were written at this time or later: 2026-01-31T12:00:00Z, \"2026-01-31 12:00\", 2026-01-31, yesterday, or 2h for two hours ago",
-            ),
-            time("until", "Print only lines that were written before this time"),
-            flag("times", "Time source for --since and --until")
-                .value_name("FORMAT")
-                .default_value("auto")
-                .value_parser(clap::value_parser!(TimeFormat)),
-            flag(
-                "zone",
-                "Time zone for --since, --until and timestamps without one, such as Europe/Berlin or +05:30 [default: system zone; UTC with --times rfc3339]",
-            )
-            .value_name("ZONE")
-            .allow_hyphen_values(true)
-            .value_parser(times::parse_zone),
-            flag("grep", "Print only lines that match this regular expression")
-                .value_name("REGEX")
-                .value_parser(|text: &str| RegexBuilder::new(text).multi_line(true).build()),
-            flag(
-                "message",
-                "Print only what containers wrote, like `docker logs`: strip the runtime's fields and join split lines",
-            )
-            .action(ArgAction::SetTrue),
-            flag("only", "Print only what containers wrote to this output; implies --message")
-                .value_name("OUTPUT")
-                .value_parser(clap::value_parser!(Output)),
-        ]))
+        .subcommand(reading("cat", "Print the saved log lines").args(KINDS.map(owner_flag)).args(time_flags()).args(cat_flags()))
         .subcommand(
             reading("verify", "Check for missing or damaged objects; exit with 1 if there are any").args([
                 flag("deep", "Download all objects and check their content too").action(ArgAction::SetTrue),
@@ -99,10 +63,11 @@ pub(crate) fn command() -> Command {
                     .value_parser(clap::value_parser!(PathBuf)),
             ]),
         )
-        .subcommand(reading("restore", "Recreate the original log files in a directory").arg(dir()))
+        .subcommand(reading("restore", "Recreate the original log files in a directory").arg(dir()).args(time_flags()))
         .subcommand(
             reading("export", "Download each object to a separate file")
-                .args([dir(), flag("gzip", "Compress the files with gzip").action(ArgAction::SetTrue)]),
+                .args([dir(), flag("gzip", "Compress the files with gzip").action(ArgAction::SetTrue)])
+                .args(time_flags()),
         )
         .subcommand(
             reading("prune", "Delete old logs from the store").arg(
@@ -113,6 +78,72 @@ pub(crate) fn command() -> Command {
             ),
         )
         .subcommand(docs::subcommand())
+}
+
+fn flag(name: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).long(name).help(help)
+}
+
+/// The flags that select lines by time.
+fn time_flags() -> Vec<Arg> {
+    // A time such as -1h begins with a hyphen.
+    let time = |name, help| {
+        flag(name, help)
+            .value_name("TIME")
+            .allow_hyphen_values(true)
+            .value_parser(TimeArg::parse)
+    };
+    vec![
+        time(
+            "since",
+            "Select only lines that were written at this time or later: 2026-01-31T12:00:00Z, \"2026-01-31 12:00\", 2026-01-31, yesterday, or 2h for two hours ago",
+        ),
+        time("until", "Select only lines that were written before this time"),
+        flag("times", "Time source for --since and --until")
+            .value_name("FORMAT")
+            .default_value("auto")
+            .value_parser(clap::value_parser!(TimeFormat)),
+        flag(
+            "zone",
+            "Time zone for --since, --until and timestamps without one, such as Europe/Berlin or +05:30 [default: system zone; UTC with --times rfc3339]",
+        )
+        .value_name("ZONE")
+        .allow_hyphen_values(true)
+        .value_parser(times::parse_zone),
+        flag("unordered", "Also search logs whose timestamps go back by more than a day; downloads everything uploaded after --since")
+            .action(ArgAction::SetTrue),
+    ]
+}
+
+/// The flags of `cat` that select lines by text, and choose how they are printed.
+fn cat_flags() -> Vec<Arg> {
+    let switch = |name, help| flag(name, help).action(ArgAction::SetTrue);
+    let context = |name, letter, help| {
+        flag(name, help)
+            .short(letter)
+            .value_name("LINES")
+            .requires("grep")
+            .value_parser(clap::value_parser!(usize))
+    };
+    vec![
+        flag("grep", "Print only lines that match this regular expression")
+            .value_name("REGEX")
+            .value_parser(|text: &str| RegexBuilder::new(text).multi_line(true).build()),
+        flag(
+            "message",
+            "Print only what containers wrote, like `docker logs`: strip the runtime's fields and join split lines",
+        )
+        .action(ArgAction::SetTrue),
+        flag("only", "Print only what containers wrote to this output; implies --message")
+            .value_name("OUTPUT")
+            .value_parser(clap::value_parser!(Output)),
+        switch("multiline", "Keep a line and its stack trace together, for --grep and --sort"),
+        context("context", 'C', "Also print this many lines before and after each match"),
+        context("before-context", 'B', "Also print this many lines before each match"),
+        context("after-context", 'A', "Also print this many lines after each match"),
+        switch("sort", "Print the lines of all streams and files in time order"),
+        switch("with-source", "Print the stream, replica and file of each line"),
+    ]
 }
 
 /// The flag that selects logs by a name of this kind, such as `--pod`.

@@ -3,12 +3,15 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use jiff::Timestamp;
 use memchr::memchr;
-use serde_json::json;
 use tailing::generation::Origin;
 
-use super::{Notes, Request, stored};
-use crate::commands::read::Part;
+use super::Notes;
+use super::grep::Grep;
+use super::output::LineOutput;
+use crate::commands::read::{Part, stored};
+use crate::commands::request::Request;
 use crate::container::{Entry, Output};
 use crate::owner::Owner;
 use crate::times::{LineTimes, TimeFormat};
@@ -18,8 +21,9 @@ use crate::times::{LineTimes, TimeFormat};
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// A writer that receives the content of one file after the other and prints the selected lines.
-pub(super) struct Printer<'a, W> {
-    out: W,
+pub(in crate::commands) struct Printer<'a, W> {
+    out: LineOutput<'a, W>,
+    grep: Grep<'a>,
     request: &'a Request<'a>,
     /// Stream and name of the file.
     file: (String, String),
@@ -36,8 +40,10 @@ pub(super) struct Printer<'a, W> {
     line: Vec<u8>,
     /// Lines that a container wrote to each of its outputs, joined from the parts that were read so far.
     messages: [Message; 2],
-    /// Whether the last line that was printed has an end.
-    is_at_line_start: bool,
+    /// When the current object was uploaded.
+    uploaded: Timestamp,
+    /// Offset in the file at which the previous object ended.
+    end: u64,
     findings: FileFindings,
 }
 
@@ -58,15 +64,18 @@ struct Message {
     text: Vec<u8>,
     /// Whether the first part of the line was selected; `None` until that part has arrived.
     is_wanted: Option<bool>,
+    /// Time of the first part.
+    time: Timestamp,
 }
 
 // === impl Printer ===
 
 impl<'a, W: Write> Printer<'a, W> {
-    pub(super) fn new(out: W, request: &'a Request<'a>) -> Self {
+    pub(in crate::commands) fn new(out: W, request: &'a Request<'a>) -> Self {
         let times = request.line_times();
         Self {
-            out,
+            out: LineOutput::new(out, request),
+            grep: Grep::new(request),
             request,
             file: <(String, String)>::default(),
             owner: Owner::new(),
@@ -75,13 +84,14 @@ impl<'a, W: Write> Printer<'a, W> {
             is_uploaded_in_time: false,
             line: Vec::new(),
             messages: <[Message; 2]>::default(),
-            is_at_line_start: true,
+            uploaded: Timestamp::MIN,
+            end: 0,
             findings: FileFindings::default(),
         }
     }
 
     /// Adds the name of the current file to the notes that apply to it.
-    pub(super) fn add_notes(&self, file: &str, notes: &mut Notes) {
+    pub(in crate::commands) fn add_notes(&self, file: &str, notes: &mut Notes) {
         let findings = &self.findings;
         let is_auto = self.request.times == Some(TimeFormat::Auto);
         if findings.has_parts_without_times && (is_auto || !findings.has_parts_with_times) {
@@ -99,17 +109,16 @@ impl<'a, W: Write> Printer<'a, W> {
     }
 
     /// Ends the output of the previous file, and resets the state for the next one.
-    pub(super) fn begin_file(&mut self, origin: &Origin) -> io::Result<()> {
+    pub(in crate::commands) fn begin_file(&mut self, origin: &Origin) -> io::Result<()> {
         let file = (origin.stream.clone(), origin.name.clone());
         // When a runtime rotates its log, the parts of a line may be in two files of the same name.
         if self.file != file {
             self.end_messages()?;
         }
+        self.grep.interrupt();
 
         // The last line of the file before may have no line break.
-        if !self.is_at_line_start {
-            self.print(b"\n")?;
-        }
+        self.out.end_line()?;
         self.file = file;
         if let Some(times) = &mut self.times {
             times.begin_file();
@@ -119,13 +128,33 @@ impl<'a, W: Write> Printer<'a, W> {
         Ok(())
     }
 
-    /// Begins with the content of another object of the file.
-    pub(super) fn begin_part(&mut self, part: &Part<'_>, owner: &Owner) -> Result<()> {
+    /// Prints the wanted lines of the next object of the file.
+    pub(in crate::commands) fn print_part(&mut self, part: &Part<'_>, owner: &Owner) -> Result<()> {
+        self.begin_part(part, owner)?;
+        io::copy(&mut part.content()?, self)?;
+        Ok(())
+    }
+
+    /// Returns whether anything was printed since the last call.
+    pub(in crate::commands) fn take_has_printed(&mut self) -> bool {
+        self.out.take_has_printed()
+    }
+
+    fn begin_part(&mut self, part: &Part<'_>, owner: &Owner) -> Result<()> {
+        // Neither a line nor the context of a match continues across objects that were left out.
+        if part.object.start != self.end {
+            self.end_file()?;
+            self.grep.interrupt();
+        }
+        self.end = part.end();
+        self.uploaded = stored(part.object);
+
         // The replicas of a pod have files of the same stream and name.
         if self.owner != *owner {
             self.end_messages()?;
             self.owner.clone_from(owner);
         }
+        self.out.set_source(&self.file.0, &self.file.1, owner);
 
         let Some(times) = &mut self.times else {
             return Ok(());
@@ -142,7 +171,7 @@ impl<'a, W: Write> Printer<'a, W> {
     }
 
     /// Ends the last line of a file, which may have no line break.
-    pub(super) fn end_file(&mut self) -> io::Result<()> {
+    pub(in crate::commands) fn end_file(&mut self) -> io::Result<()> {
         let line = std::mem::take(&mut self.line);
         if line.is_empty() {
             return Ok(());
@@ -151,21 +180,23 @@ impl<'a, W: Write> Printer<'a, W> {
     }
 
     /// Prints what is left after the last file.
-    pub(super) fn finish(&mut self) -> io::Result<()> {
+    pub(in crate::commands) fn finish(&mut self) -> io::Result<()> {
         self.end_messages()?;
-        self.out.flush()
+        self.out.finish()
     }
 
     /// Takes a line with its line break.
     fn line(&mut self, line: &[u8]) -> io::Result<()> {
         let is_in_time = self.is_in_time(line);
+        let time = self.times.as_ref().and_then(LineTimes::last);
+        let time = time.unwrap_or(self.uploaded);
         self.findings.has_late_lines |= self.is_uploaded_in_time && !is_in_time;
         let entry = self.request.is_message.then(|| Entry::parse(line));
         let Some(entry) = entry.flatten() else {
             let is_wanted = self.request.output.is_none();
             self.findings.has_lines_without_output |= !is_wanted;
             if is_in_time && is_wanted {
-                self.text(line)?;
+                self.grep.line(line, time, &mut self.out)?;
             }
             return Ok(());
         };
@@ -174,6 +205,9 @@ impl<'a, W: Write> Printer<'a, W> {
         let only = self.request.output;
         let is_output_wanted = only.is_none_or(|output| output == entry.output);
         // All parts of a line belong to the time of the first one.
+        if message.is_wanted.is_none() {
+            message.time = time;
+        }
         let is_wanted = *message
             .is_wanted
             .get_or_insert(is_in_time && is_output_wanted);
@@ -194,7 +228,7 @@ impl<'a, W: Write> Printer<'a, W> {
             return is_part_wanted;
         }
         // Lines before the first timestamp are older than all others.
-        let time = times.of(line).unwrap_or(jiff::Timestamp::MIN);
+        let time = times.of(line).unwrap_or(Timestamp::MIN);
         self.request.contains(time)
     }
 
@@ -209,47 +243,21 @@ impl<'a, W: Write> Printer<'a, W> {
             return Ok(());
         }
         message.text.push(b'\n');
-        self.text(&message.text)
-    }
-
-    /// Prints a line of the wanted time, if its text is wanted too.
-    fn text(&mut self, line: &[u8]) -> io::Result<()> {
-        if let Some(pattern) = self.request.pattern
-            && !pattern.is_match(line)
-        {
-            return Ok(());
-        }
-        if !self.request.is_json {
-            return self.print(line);
-        }
-        let text = String::from_utf8_lossy(line.strip_suffix(b"\n").unwrap_or(line));
-        let mut object = json!({"stream": self.file.0, "line": text});
-        for (kind, name) in &self.owner {
-            object[kind] = json!(name);
-        }
-        writeln!(self.out, "{object}")
-    }
-
-    fn print(&mut self, text: &[u8]) -> io::Result<()> {
-        self.out.write_all(text)?;
-        self.is_at_line_start = text
-            .last()
-            .map_or(self.is_at_line_start, |byte| *byte == b'\n');
-        Ok(())
+        self.grep.line(&message.text, message.time, &mut self.out)
     }
 
     /// Whether content is printed without looking at its lines.
     fn prints_everything(&self) -> bool {
         let request = self.request;
         let looks_at_text = request.pattern.is_some() || request.is_message || request.is_json;
-        self.times.is_none() && !looks_at_text
+        self.times.is_none() && !looks_at_text && !request.is_sorted && !request.has_source
     }
 }
 
 impl<W: Write> Write for Printer<'_, W> {
     fn write(&mut self, content: &[u8]) -> io::Result<usize> {
         if self.prints_everything() {
-            self.print(content)?;
+            self.out.bytes(content)?;
             return Ok(content.len());
         }
         let mut rest = content;

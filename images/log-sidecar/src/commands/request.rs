@@ -1,0 +1,133 @@
+//! Reads the flags that say which saved lines a command wants, and how they are printed.
+
+use anyhow::Result;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use management::ConfigError;
+use management::settings::Location;
+use regex::bytes::Regex;
+
+use super::StoreCommand;
+use crate::container::Output;
+use crate::times::{TimeArg, TimeFormat};
+
+/// Which lines are printed, and how.
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each one is an independent flag"
+)]
+pub(super) struct Request<'a> {
+    pub(super) since: Timestamp,
+    pub(super) until: Timestamp,
+    /// The source of the times by which lines are selected; `None` if times are not needed.
+    pub(super) times: Option<TimeFormat>,
+    /// The time zone assumed for timestamps without one.
+    pub(super) zone: TimeZone,
+    /// Whether the zone of timestamps is only a guess, and a different zone would select different lines.
+    pub(super) is_zone_guessed: bool,
+    pub(super) pattern: Option<&'a Regex>,
+    /// Whether to print only the container's own text, without the fields that the runtime adds.
+    pub(super) is_message: bool,
+    /// Output of the container whose lines are printed; `None` for both.
+    pub(super) output: Option<Output>,
+    pub(super) is_json: bool,
+    /// Whether lines are printed in the order of their times.
+    pub(super) is_sorted: bool,
+    /// Whether each line is printed with its stream, replica and file.
+    pub(super) has_source: bool,
+    /// Whether a match selects its whole record, such as a message with its stack trace.
+    pub(super) is_multiline: bool,
+    /// Number of lines that are printed before a match.
+    pub(super) lines_before: usize,
+    /// Number of lines that are printed after a match.
+    pub(super) lines_after: usize,
+    /// Whether timestamps may go back by any amount within a file.
+    pub(super) is_unordered: bool,
+}
+
+impl StoreCommand<'_> {
+    /// Reads the flags that select lines by time, which `cat`, `restore` and `export` share.
+    pub(super) fn time_request(&self) -> Result<Request<'_>> {
+        let matches = self.matches;
+        let format = matches.get_one::<TimeFormat>("times").copied();
+        let format = format.unwrap_or_default();
+        let named_zone = matches.get_one::<TimeZone>("zone");
+        let zone = match named_zone {
+            Some(zone) => zone.clone(),
+            None if format == TimeFormat::Rfc3339 => TimeZone::UTC,
+            None => TimeZone::system(),
+        };
+        let now = Timestamp::now().to_zoned(zone.clone());
+
+        let since = matches.get_one::<TimeArg>("since");
+        let until = matches.get_one::<TimeArg>("until");
+        let mut limits = since.iter().chain(&until);
+        let is_zone_guessed = named_zone.is_none() && limits.any(|limit| limit.has_zone());
+        let request = Request {
+            since: since.map_or(Ok(Timestamp::MIN), |since| since.resolve(&now))?,
+            until: until.map_or(Ok(Timestamp::MAX), |until| until.resolve(&now))?,
+            times: (since.is_some() || until.is_some()).then_some(format),
+            zone,
+            is_zone_guessed,
+            pattern: None,
+            is_message: false,
+            output: None,
+            is_json: false,
+            is_sorted: false,
+            has_source: false,
+            is_multiline: false,
+            lines_before: 0,
+            lines_after: 0,
+            is_unordered: matches.get_flag("unordered"),
+        };
+        if request.since > request.until {
+            let message = format!(
+                "no line can be found, because {} is later than {}, the time of --until",
+                request.since, request.until
+            );
+            return Err(ConfigError::message(Location::Flag("since".to_owned()), message).into());
+        }
+        Ok(request)
+    }
+
+    /// Reads all flags of `cat`.
+    pub(super) fn cat_request(&self) -> Result<Request<'_>> {
+        let matches = self.matches;
+        let request = self.time_request()?;
+        let is_sorted = matches.get_flag("sort");
+        let format = matches.get_one::<TimeFormat>("times").copied();
+        let context_lines = |flag| {
+            let lines = matches
+                .get_one::<usize>(flag)
+                .or(matches.get_one("context"));
+            lines.copied().unwrap_or_default()
+        };
+        Ok(Request {
+            times: if is_sorted { format } else { request.times },
+            is_zone_guessed: request.is_zone_guessed || is_sorted && !matches.contains_id("zone"),
+            pattern: matches.get_one::<Regex>("grep"),
+            is_message: matches.get_flag("message") || matches.contains_id("only"),
+            output: matches.get_one::<Output>("only").copied(),
+            is_json: self.json,
+            is_sorted,
+            has_source: matches.get_flag("with-source"),
+            is_multiline: matches.get_flag("multiline"),
+            lines_before: context_lines("before-context"),
+            lines_after: context_lines("after-context"),
+            ..request
+        })
+    }
+}
+
+// === impl Request ===
+
+impl Request<'_> {
+    pub(super) fn contains(&self, time: Timestamp) -> bool {
+        (self.since..self.until).contains(&time)
+    }
+
+    /// The format of the timestamps by which lines are chosen.
+    pub(super) fn line_times(&self) -> Option<TimeFormat> {
+        self.times.filter(|times| *times != TimeFormat::Upload)
+    }
+}
