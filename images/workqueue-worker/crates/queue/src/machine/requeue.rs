@@ -368,7 +368,8 @@ impl Transaction<'_> {
         if group.fired {
             let result = self.result_of(id, item)?;
             let passed = self.passed(id, group)?;
-            withdrawn.add(&result);
+            // A part that came straight from the submitted item has the id of the result, and must stay.
+            withdrawn.add_followers(&result);
             self.remove_followers(&result, withdrawn)?;
             self.remove(&result.id)?;
             if let Some(passed) = passed {
@@ -511,9 +512,13 @@ impl Transaction<'_> {
 // === impl Withdrawn ===
 
 impl Withdrawn {
-    pub(super) fn add(&mut self, item: &Item) {
+    fn add_followers(&mut self, item: &Item) {
         let followers = below(&item.id, "");
         self.origins.insert((item.root.clone(), followers));
+    }
+
+    pub(super) fn add(&mut self, item: &Item) {
+        self.add_followers(item);
         // An intermediate step of a `fan` is a part of its own group, with its own id.
         self.origins
             .insert((item.root.clone(), format!("{}\0", item.id)));

@@ -319,6 +319,28 @@ fn a_join_without_needs_runs_beside_another_first_stage() {
     assert_eq!(project.work(9), ["ocr", "pack"]);
 }
 
+#[test]
+fn a_requeued_part_is_joined_with_the_output_of_the_first_stage() {
+    let mut stages = [
+        step("one", &[]),
+        step("two", &[]),
+        step("both", &["one", "two"]),
+    ];
+    stages[2].kind = Kind::Gather {
+        per: Scope::Root,
+        on_dead: OnDead::Wait,
+        fan: None,
+    };
+    let mut project = Project::new(&stages);
+    project.call(&["a"], None);
+    project.ask(ask::Requeue(Choice {
+        ids: vec!["a>two".to_owned()],
+        ..Choice::default()
+    }));
+    assert_eq!(project.work(9), ["both", "two"]);
+    assert_eq!(project.bench.item("a>both").unwrap().files.len(), 2);
+}
+
 fn blocked_project() -> Project {
     let mut project = Project::new(&report());
     project.failing = Some("count".to_owned());

@@ -1,10 +1,5 @@
 //! After random edits of the pipeline, also with unfinished and failed items, a call equals one on an empty queue.
 
-#![expect(
-    clippy::print_stderr,
-    reason = "a failed test shows its seed and its steps"
-)]
-
 use testing::rng::{Rng, seeds};
 
 use super::edits::{Project, step};
