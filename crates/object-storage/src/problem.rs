@@ -122,6 +122,20 @@ impl Problem {
         refusal.is_some_and(|it| it.status == 401 || codes.contains(&it.code.as_str()))
     }
 
+    /// Whether a read has failed for the state of this one object, which is archived or has lost its encryption key.
+    #[must_use]
+    pub fn is_unreadable_object(error: &object_store::Error) -> bool {
+        let codes = [
+            "BlobArchived",
+            "InvalidObjectState",
+            "KMS.DisabledException",
+            "KMS.KMSInvalidStateException",
+            "KMS.NotFoundException",
+        ];
+        let refusal = causes(error).find_map(|cause| cause.downcast_ref::<Refusal>());
+        refusal.is_some_and(|it| codes.contains(&it.code.as_str()))
+    }
+
     fn described(kind: ProblemKind, error: &(impl fmt::Display + ?Sized)) -> Self {
         // Some errors contain URLs, and some stores repeat the request in their response.
         let reason = settings::secret::redact_text(&error.to_string());

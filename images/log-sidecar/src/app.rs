@@ -27,7 +27,7 @@ use crate::disk::local::{self, Local};
 use crate::journal::{NamedLock, StateDir};
 use crate::stats::Snapshot;
 use crate::store::remote::Remote;
-use crate::{IMAGE, metrics, spare};
+use crate::{IMAGE, clock, metrics, spare};
 use tailer::Tailer;
 use work::Work;
 
@@ -141,7 +141,7 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
 /// unavailable.
 fn open(config: Config, runtime: tokio::runtime::Handle) -> Result<(Tailer, KnownFiles)> {
     local::ensure_descriptors()?;
-    let store = Remote::new(&config.store, runtime)?;
+    let store = Remote::new(&config.store, runtime)?.with_write_only(config.is_write_only);
     let (medium, mut recorded): (Box<dyn Medium>, _) = match opened(&config) {
         Ok((dir, recorded)) => (Box::new(dir), recorded),
         Err(error) if error.kind() == io::ErrorKind::Unsupported => return Err(error.into()),
@@ -158,7 +158,8 @@ fn open(config: Config, runtime: tokio::runtime::Handle) -> Result<(Tailer, Know
         );
     }
 
-    let known = KnownFiles::new(&recorded);
+    let now = Duration::from_millis(clock::wall_ms());
+    let known = KnownFiles::new(&recorded).ignoring_older(config.policy.ignore_older, now);
     let disk = Local::new(config.logs.clone()).with_writers();
     let url = config.store.id();
     // Objects in this store do not continue generations that are in another one.

@@ -32,6 +32,8 @@ pub(crate) struct Config {
     pub(crate) state: PathBuf,
     /// The store to which objects are uploaded.
     pub(crate) store: StoreConfig,
+    /// Whether the credentials may only create objects, so that the process never lists or reads the store.
+    pub(crate) is_write_only: bool,
     /// When lines are uploaded, and when saved files are deleted.
     pub(crate) policy: Policy,
     /// How objects are compressed.

@@ -4,6 +4,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, BufRead, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::UNIX_EPOCH;
 
 use management::{LoggedReasons, NamedMutex, lock};
 use rustix::fs::{FallocateFlags, fallocate};
@@ -70,6 +71,8 @@ impl StateDir {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(recorded),
             file => file?,
         };
+        let written = file.metadata()?.modified()?.duration_since(UNIX_EPOCH).ok();
+        recorded.written_ns = written.and_then(|time| time.as_nanos().try_into().ok());
         for line in BufReader::new(file).split(b'\n') {
             recorded.add(&line?);
         }

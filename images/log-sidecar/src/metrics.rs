@@ -89,7 +89,8 @@ fn read_incidents(snapshot: &Snapshot, families: &mut Families) {
     );
     let help = "Uploads that collided with another process's object; two sidecars share a prefix";
     add("log_sidecar_conflicts_total", help, Incident::Conflict);
-    let help = "Log files uploaded in full although they start like a known log, which may duplicate lines";
+    let help =
+        "Log files that may duplicate lines: they repeat a known log, or could not be compared";
     add("log_sidecar_saved_again_total", help, Incident::SavedAgain);
 }
 

@@ -16,6 +16,7 @@ use std::path::{Component, Path, PathBuf};
 
 use regex::bytes::Regex;
 use tailing::generation::escaped;
+use tailing::tail::unrotated_paths;
 
 pub(crate) use exclude::Exclude;
 pub(crate) use name::NamePattern;
@@ -143,6 +144,24 @@ impl Pattern {
     pub(crate) fn captures(&self, path: &Path) -> Option<Captures> {
         let names: Vec<&OsStr> = path.strip_prefix(&self.base).ok()?.iter().collect();
         captures_in(&self.parts, &names)
+    }
+
+    /// Whether the last part of the pattern has a name in braces.
+    pub(crate) fn has_placeholder_in_file_name(&self) -> bool {
+        matches!(self.parts.last(), Some(Part::Name(pattern, _)) if pattern.captures_len() > 1)
+    }
+
+    /// The captures of the existing log from which rotation has made `path`, as `web.log` for `web-2026-01-31.log.gz`.
+    pub(crate) fn captures_before_rotation(
+        &self,
+        path: &Path,
+        exists: impl Fn(&Path) -> bool,
+    ) -> Option<Captures> {
+        if !self.has_placeholder_in_file_name() {
+            return None;
+        }
+        let original = unrotated_paths(path).into_iter().find(|it| exists(it))?;
+        self.captures(&original)
     }
 
     /// Whether [`Pattern::walk`] would find a file at this path, if it is in a directory that the walk visits.

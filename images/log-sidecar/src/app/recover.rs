@@ -1,12 +1,17 @@
 //! Recovers from the store what earlier processes have saved. The files are already watched meanwhile.
 
-use tailing::recovery::{self, Encoding, KnownFiles};
+use jiff::tz::TimeZone;
+use tailing::disk::Found;
+use tailing::period::Timestamps;
+use tailing::recovery::{self, Encoding, KnownFiles, Recovered};
 use tailing::store::Failure;
 use tracing::warn;
 
 use super::tailer::Tailer;
+use crate::config::DateFrom;
 use crate::disk::local::Local;
 use crate::disk::mounts::is_ephemeral;
+use crate::times::PartitionTimes;
 
 impl Tailer {
     /// Recovers the logs that the journal does not know, tests the store, and then allows uploads. An earlier upload
@@ -39,18 +44,35 @@ impl Tailer {
 
     fn try_to_recover(&self, known: &KnownFiles) -> Result<(), Failure> {
         let disk = Local::new(self.config.logs.clone());
+        if self.config.is_write_only {
+            Recovered::without_store(&disk, known).apply(&mut self.lock(), self.now());
+            return Ok(());
+        }
+
+        let partition_times = PartitionTimes {
+            zone: TimeZone::system(),
+        };
+        let has_line_dates = self.config.date_from == DateFrom::Lines;
         let encoding = Encoding {
             redaction: &self.config.redaction,
             raw: self.config.policy.raw,
+            timestamps: has_line_dates.then_some(&partition_times as &dyn Timestamps),
         };
-        let logs = &self.config.logs;
-        let lasting_logs = logs.iter().filter(|logs| !is_ephemeral(logs.path.base()));
-        let pod_parents = lasting_logs
-            .filter_map(|logs| logs.pod_parent.clone())
-            .collect();
-        let request = recovery::recover(&self.store, &disk, encoding, known, &pod_parents);
-        let recovered = self.store.wait(request)?;
-        self.lock().learn(recovered, self.now());
+        let logs_of_pod = self
+            .config
+            .logs
+            .iter()
+            .filter(|logs| logs.pod_parent.is_some());
+        let dirs = logs_of_pod.map(|logs| logs.path.base());
+        let lasting_dirs: Vec<_> = dirs.filter(|dir| !is_ephemeral(dir)).collect();
+        let pod_prefix = |found: &Found| {
+            let outlives_pod = lasting_dirs.iter().any(|dir| found.path.starts_with(dir));
+            outlives_pod.then_some(self.config.store.prefix.as_str())
+        };
+        let request = recovery::recover(&self.store, &disk, encoding, known, &pod_prefix);
+        self.store
+            .wait(request)?
+            .apply(&mut self.lock(), self.now());
         Ok(())
     }
 

@@ -108,16 +108,24 @@ fn add_losses(snapshot: &Snapshot, facts: &mut Facts) {
 
 fn add_files(snapshot: &Snapshot, patterns: &str, facts: &mut Facts) {
     let files = snapshot.lag.files;
+    let ignored = snapshot.lag.ignored_files;
     let is_unmatched = snapshot
         .unmatched_since
         .is_some_and(|since| since.elapsed() > ROTATION_MAX);
-    if (files == 0 || is_unmatched) && snapshot.has_searched && snapshot.unread.is_empty() {
+    if (files + ignored == 0 || is_unmatched) && snapshot.has_searched && snapshot.unread.is_empty()
+    {
         let cause = format!("no log file matches {patterns}");
         let remedy =
             "mount the application's log volume in this container, or correct `path` and `exclude`";
         facts.report(Level::Warning, "files", &cause, remedy);
     } else {
         facts.note("files", &format!("{files} watched"));
+    }
+    if ignored > 0 {
+        facts.note(
+            "ignored",
+            &format!("{ignored} files older than `ignore-older`"),
+        );
     }
     if snapshot.lag.waiting_files > 0 {
         let text = format!(

@@ -129,6 +129,9 @@ impl Tailer {
 
     /// Allows uploads, once the offsets have been recovered from the store.
     pub(super) fn allow_uploads(&self) {
+        // A drain must see whether the recovered logs need another search.
+        let needs_search = self.lock().lag(self.now()).is_search_incomplete;
+        self.snapshot.lock().lag.is_search_incomplete |= needs_search;
         self.is_recovered.store(true, Ordering::Relaxed);
         // The thread that looks at files wakes the upload threads if lines are due.
         self.wake();
@@ -175,6 +178,7 @@ impl Tailer {
         let fixed_settings = [
             ("cut.raw", old.policy.raw != new.policy.raw),
             ("store", old.store != new.store),
+            ("store.write-only", old.is_write_only != new.is_write_only),
             ("state", old.state != new.state),
             ("compression", old.compression != new.compression),
             ("layout", old.layout != new.layout),
@@ -258,7 +262,9 @@ impl Drain for Tailer {
         let quiet_ms = self.now().ms.saturating_sub(draining_ms.max(lag.grown_ms));
         let needs_search =
             !snapshot.has_searched || snapshot.is_search_postponed || lag.is_search_incomplete;
-        let is_waiting = needs_search || !lag.draining || quiet_ms < QUIET_MS;
+        // Without a journal, only the store knows whether an ignored file is partly saved.
+        let needs_recovery = lag.ignored_files > 0 && !self.is_recovered.load(Ordering::Relaxed);
+        let is_waiting = needs_search || needs_recovery || !lag.draining || quiet_ms < QUIET_MS;
         let bytes_left = lag.unsaved_bytes - lag.unfinished_bytes;
         management::Load {
             // Without the record of a loss, `verify` would call the store complete.

@@ -13,7 +13,7 @@ use tailing::generation::PLACE_NAMES;
 use tailing::seal::Layout;
 use tailing::tail::{PartialLine, Policy};
 
-use super::keys::{FileKeys, LogKeys, NAME, Preset, RedactValue, SpareValue};
+use super::keys::{FileKeys, LogKeys, LogStoreKeys, NAME, Preset, RedactValue, SpareValue};
 use super::{Config, DateFrom, Logs, Spare, StoreConfig, names, placeholder_value};
 use crate::pattern::{Exclude, Pattern};
 
@@ -50,7 +50,9 @@ pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config,
     let keys: FileKeys = top.deserialize()?;
 
     let mut warnings = Vec::new();
-    let store = store(&keys.store.field(&top), env, &mut warnings)?;
+    let store_field = keys.store.field(&top);
+    let store_keys: LogStoreKeys = store_field.deserialize_keys(&["write-only"])?;
+    let store = store(&store_field, env, &mut warnings)?;
     let mut all_logs = Vec::new();
     for item in keys.logs.field(&top).items()? {
         all_logs.push(logs(&item, &store, env, &mut warnings)?);
@@ -84,12 +86,22 @@ pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config,
     {
         return Err(field.error("store.url has no date that the lines could fill; add one, as in s3://bucket/logs/dt={date}"));
     }
+    if store_keys.write_only && keys.delete_after.is_some() {
+        let message = "a file is deleted only after its seal was read from the store; remove this key or store.write-only";
+        return Err(top.at("delete-after").error(message));
+    }
+    let ignore_older = keys.ignore_older.map(|age| age.0);
+    if ignore_older.is_some_and(|age| age.is_zero()) {
+        let expected = "an age above zero, such as 7d; remove the key to save all files";
+        return Err(top.at("ignore-older").invalid_value(expected));
+    }
     let has_daily_prefixes = has_date || keys.roll.0 || keys.cut.roll.0;
     let policy = Policy {
         raw: keys.cut.raw.0,
         age_ms: keys.cut.age.millis(),
         idle_ms: keys.cut.idle.millis(),
         daily: has_daily_prefixes && date_from == DateFrom::Upload,
+        ignore_older,
         delete_ms: keys.delete_after.map(Time::millis),
         pinned_max: keys.max_pinned.map(|bytes| bytes.0),
         // A user who sets the size or the age of objects gets no smaller ones.
@@ -110,6 +122,7 @@ pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config,
         logs: all_logs,
         state,
         store,
+        is_write_only: store_keys.write_only,
         policy,
         compression: keys.compression.0,
         layout: keys.layout.0,

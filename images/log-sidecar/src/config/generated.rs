@@ -4,7 +4,7 @@ use config_docs::{FileSchema, Table};
 use object_storage::StoreKeys;
 
 use super::command;
-use super::keys::{CutKeys, FileKeys, LogKeys, SpareKeys};
+use super::keys::{CutKeys, FileKeys, LogKeys, LogStoreKeys, SpareKeys};
 use crate::IMAGE;
 
 #[test]
@@ -14,6 +14,7 @@ fn generated_files_are_current() {
         .assert_current(IMAGE.name);
     Table::of::<FileKeys>()
         .below::<LogKeys>("logs[]")
+        .below::<LogStoreKeys>("store")
         .below::<StoreKeys>("store")
         .below::<CutKeys>("cut")
         .below::<SpareKeys>("spare")

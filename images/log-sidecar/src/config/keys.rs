@@ -28,7 +28,7 @@ pub(super) struct FileKeys {
     /// Directory for the journal. Defaults to `.log-sidecar` in the first log directory.
     pub(super) state: Option<Deferred<FilePath>>,
     /// Destination of the logs.
-    pub(super) store: Deferred<StoreKeys>,
+    pub(super) store: Deferred<LogStoreKeys>,
     /// Thresholds for uploading and sealing.
     #[serde(default)]
     pub(super) cut: CutKeys,
@@ -47,6 +47,8 @@ pub(super) struct FileKeys {
     pub(super) date_from: DateFromWord,
     /// Rules that mask secrets before upload.
     pub(super) redact: Option<Deferred<Vec<RedactValue>>>,
+    /// Skip unknown files last written longer ago than this.
+    pub(super) ignore_older: Option<Time>,
     /// Delete rotated, fully uploaded files this long after their last line. Off by default.
     pub(super) delete_after: Option<Time>,
     /// Maximum disk space for deleted files that are held open. Beyond it, the oldest are closed, even with unsaved
@@ -55,6 +57,19 @@ pub(super) struct FileKeys {
     /// Resource limits that protect the application.
     #[schemars(with = "Option<SpareKeys>")]
     pub(super) spare: Option<SpareValue>,
+}
+
+/// An object store bucket or a local directory. Credentials come from the environment.
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct LogStoreKeys {
+    // `StoreConfig::read` reads the keys that all images share.
+    #[serde(skip)]
+    #[schemars(!skip, flatten, with = "StoreKeys")]
+    _shared: (),
+    /// Never list or read objects, so `s3:PutObject` is enough.
+    #[serde(default)]
+    pub(super) write_only: bool,
 }
 
 /// Files that are saved in the same way. An entry needs `path` and `stream`, or a `preset`.

@@ -7,12 +7,15 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use flate2::read::MultiGzDecoder;
 use management::lock;
 use tailing::disk::{Inode, Stat, WINDOW_BYTES, Window};
 use tailing::object::PIECE_BYTES;
 
 use super::archive_format::Format;
 use super::hole;
+use super::members::{Members, Position};
+use super::offset_reader::OffsetReader;
 use super::saved_holes::{Revision, SavedHoles};
 use crate::spare;
 
@@ -29,6 +32,7 @@ pub(super) struct Compressed {
     contents: Arc<Contents>,
     /// The reader of the last call, which can continue if the next call reads what follows.
     reading: Mutex<Option<Reading>>,
+    members: Mutex<Members>,
 }
 
 /// The uncompressed sizes of all compressed files. A thread with idle priority reads each file once to find
@@ -109,11 +113,12 @@ impl Compressed {
             format: Format::of(magic)?,
             contents: Arc::clone(contents),
             reading: Mutex::default(),
+            members: Mutex::default(),
         })
     }
 
     /// Replaces the compressed size by the uncompressed one. The result is `unclear` until the file is complete
-    /// and was read.
+    /// and was read, unless it is a growing gzip log.
     ///
     /// # Errors
     /// `InvalidData` for a damaged file.
@@ -127,13 +132,25 @@ impl Compressed {
             size: content.map_or(0, |content| content.size),
             unclear: content.is_none(),
             is_compressed: true,
+            // A part of a member changes the time and not the text, which must not count as written again.
+            is_touched: compressed.is_touched || lock(&self.members).has_partial(compressed.size),
             ..compressed
         })
     }
 
     /// Facts about the uncompressed content; `None` until the file was read.
     fn content(&self, compressed: &Stat) -> Option<Content> {
-        if may_be_incomplete(compressed) {
+        let is_quiet = !may_be_incomplete(compressed);
+        if self.format == Format::Gzip
+            && let Some(size) = lock(&self.members).text_size(&self.file, compressed.size, is_quiet)
+        {
+            // The windows of a growing log are read on demand.
+            return Some(Content {
+                size,
+                ..Content::default()
+            });
+        }
+        if !is_quiet {
             return None;
         }
         let version = (compressed.inode, compressed.size, compressed.modified_ns);
@@ -157,14 +174,17 @@ impl Compressed {
         let mut last_reading = lock(&self.reading);
         // The file may have been overwritten, as by `gzip -c app.log > app.log.1.gz`.
         let written = last_write(&self.file)?;
+        let start = lock(&self.members).start_before(&self.file, offset);
         let can_continue = |reading: &Reading| {
             reading.written == written
                 && reading.start() <= offset
+                && start.is_none_or(|start| start.text <= reading.end)
                 && !self.contents.is_stale(reading.hole)
         };
-        let mut reading = match last_reading.take().filter(can_continue) {
-            Some(reading) => reading,
-            None => Reading::new(self.format, &self.file, &self.contents.holes)?,
+        let mut reading = match (last_reading.take().filter(can_continue), start) {
+            (Some(reading), _) => reading,
+            (None, Some(start)) => Reading::from_member(&self.file, start)?,
+            (None, None) => Reading::new(self.format, &self.file, &self.contents.holes)?,
         };
         let length = reading.read_at(buffer, offset)?;
 
@@ -289,6 +309,18 @@ impl Reading {
             holes.includes(hole, |buffer, offset| whole.read_at(buffer, offset))
         })?;
         Ok(reading)
+    }
+
+    /// Begins to read a gzip file at one of its members.
+    fn from_member(file: &Arc<fs::File>, start: Position) -> io::Result<Self> {
+        let compressed = OffsetReader(Arc::clone(file), start.compressed);
+        Ok(Self {
+            written: last_write(file)?,
+            reader: Box::new(MultiGzDecoder::new(compressed)),
+            hole: None,
+            recent: Vec::new(),
+            end: start.text,
+        })
     }
 
     fn with_zeros(format: Format, file: &Arc<fs::File>) -> io::Result<Self> {

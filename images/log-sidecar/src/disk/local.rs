@@ -14,8 +14,8 @@ use management::{LoggedReasons, lock};
 use rustix::fs::OFlags;
 use rustix::process::{Resource, getrlimit};
 use tailing::disk::{
-    Beginning, Disk, File, Found, Inode, Neighbour, Recalled, Stat, Window, Writers, beginning_now,
-    has_compressed_extension,
+    Beginning, Destination, Disk, File, Found, Inode, Neighbour, Recalled, Stat, Window, Writers,
+    beginning_now, has_compressed_extension,
 };
 
 use super::archive_format::Format;
@@ -25,8 +25,8 @@ use super::hole::{HOLE_BYTES_MIN, LeadingHole};
 use super::offset_reader::OffsetReader;
 use super::saved_holes::{SavedHoles, SavedPart};
 use super::text_end::TextEnd;
-use super::writers::{Departure, WatchedFile, WriterWatch};
-use super::{metadata, mounts};
+use super::writers::{WatchedFile, WriterWatch};
+use super::{metadata, missed, mounts};
 use crate::config::Logs;
 use crate::pattern::Entry;
 
@@ -75,6 +75,7 @@ pub(crate) struct LocalFile {
     hole: Mutex<LeadingHole>,
     contents: Arc<Contents>,
     comparisons: Arc<Comparisons>,
+    /// This field is dropped last, because it checks whether the file has outlived its closing.
     watched: Option<WatchedFile>,
 }
 
@@ -221,6 +222,7 @@ impl Disk for Local {
                 Entry::Failed(path, error) => unread.push((path, error.to_string())),
                 Entry::Excluded(path) => excluded.push(path),
             });
+            join_rotated_files(logs, &mut found[earlier_count..]);
             // Paths are compared as plain bytes, which is much faster.
             found.sort_unstable_by(|a, b| a.path.as_os_str().cmp(b.path.as_os_str()));
             found.dedup_by(|a, b| a.path.as_os_str() == b.path.as_os_str());
@@ -253,11 +255,9 @@ impl Disk for Local {
     }
 
     fn take_missed(&self) -> Vec<PathBuf> {
-        let departures = self.writer_watch.iter().flat_map(|it| it.take_departures());
-        let is_missed = |it: &Departure| {
-            self.is_log(&it.from) && !it.to.as_ref().is_some_and(|to| self.is_log(to))
-        };
-        departures.filter(is_missed).map(|it| it.from).collect()
+        let watch = self.writer_watch.as_ref();
+        let departures = watch.map_or_else(Vec::new, |watch| watch.take_departures());
+        missed::logs(departures, |path| self.is_log(path))
     }
 
     fn is_excluded(&self, path: &Path) -> bool {
@@ -265,11 +265,27 @@ impl Disk for Local {
         !excluded.is_empty() && path.ancestors().any(|path| excluded.contains(path))
     }
 
-    fn dir(&self, path: &Path, stream: &str) -> Option<Arc<str>> {
-        self.logs.iter().find_map(|logs| {
-            let captures = logs.path.captures(path)?;
-            (*logs.stream(&captures) == *stream).then(|| logs.place(&captures))
+    fn destination(&self, path: &Path) -> Option<Destination> {
+        let mut entries = self
+            .logs
+            .iter()
+            .filter(|it| it.path.captures(path).is_some());
+        // An excluded file may be included again.
+        let included = entries.clone().find(|logs| logs.path.matches(path));
+        let logs = included.or_else(|| entries.next())?;
+
+        let is_found = |path: &Path| logs.path.matches(path) && path.exists();
+        let captures = logs.path.captures_before_rotation(path, is_found);
+        let captures = captures.or_else(|| logs.path.captures(path))?;
+        Some(Destination {
+            stream: logs.stream(&captures),
+            dir: logs.place(&captures),
         })
+    }
+
+    fn take_still_open(&self) -> Vec<PathBuf> {
+        let watch = self.writer_watch.as_ref();
+        watch.map_or_else(Vec::new, |watch| watch.take_still_open())
     }
 
     fn neighbours(&self, path: &Path) -> Vec<Neighbour> {
@@ -382,6 +398,24 @@ impl Disk for Local {
             Ok(false) | Err(_) => {}
         }
         result
+    }
+}
+
+/// Gives rotated files the stream of their log, if the date or number in their names has got into a placeholder.
+fn join_rotated_files(logs: &Logs, files: &mut [Found]) {
+    if !logs.path.has_placeholder_in_file_name() {
+        return;
+    }
+    files.sort_unstable_by(|a, b| a.path.as_os_str().cmp(b.path.as_os_str()));
+    for index in 0..files.len() {
+        let is_found = |path: &Path| has_path(files, path);
+        if let Some(captures) = logs
+            .path
+            .captures_before_rotation(&files[index].path, is_found)
+        {
+            files[index].stream = logs.stream(&captures);
+            files[index].dir = logs.place(&captures);
+        }
     }
 }
 
@@ -566,6 +600,11 @@ impl File for LocalFile {
     fn was_closed(&self) -> bool {
         let watched = self.watched.as_ref();
         watched.is_some_and(|watched| watched.counted_writers(&self.file) == Writers::Closed)
+    }
+
+    fn check_when_closed(&self, path: &Path) -> bool {
+        let watched = self.watched.as_ref();
+        watched.is_some_and(|watched| watched.check_when_closed(path))
     }
 
     fn sync(&self) {

@@ -74,6 +74,12 @@ impl WriterWatch {
         openings.map_or_else(Vec::new, |it| lock(it).take_departures())
     }
 
+    /// See [`tailing::disk::Disk::take_still_open`].
+    pub(super) fn take_still_open(&self) -> Vec<PathBuf> {
+        let openings = self.openings.as_ref();
+        openings.map_or_else(Vec::new, |it| lock(it).take_still_open())
+    }
+
     /// Begins to observe a file that this process has just opened at `path`.
     pub(super) fn watch_file(self: &Arc<Self>, path: &Path, file: &fs::File) -> WatchedFile {
         let openings = self.openings.as_ref();
@@ -87,6 +93,15 @@ impl WriterWatch {
 // === impl WatchedFile ===
 
 impl WatchedFile {
+    /// See [`tailing::disk::File::check_when_closed`].
+    pub(super) fn check_when_closed(&self, path: &Path) -> bool {
+        let (Some(openings), Some(number)) = (&self.watch.openings, self.number) else {
+            return false;
+        };
+        lock(openings).check_when_released(number, path);
+        true
+    }
+
     /// Returns the state of the file's writers according to inotify events.
     pub(super) fn counted_writers(&self, file: &fs::File) -> Writers {
         match (&self.watch.openings, self.number) {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures_util::future::join_all;
 use object_store::PutMode;
-use tailing::store::{Failure, Fencing};
+use tailing::store::{Failure, Fencing, Store};
 
 use super::remote::Remote;
 use crate::clock::wall_ms;
@@ -22,7 +22,7 @@ impl Remote {
         let name = format!("{root}/.probe/{}-{}", wall_ms(), std::process::id());
         let key = name.trim_start_matches('/');
         let fencing = self.race(key).await;
-        if !matches!(fencing, Err(Failure::Timeout { .. })) {
+        if !self.is_write_only() && !matches!(fencing, Err(Failure::Timeout { .. })) {
             // The result is valid even if deleting the test object fails.
             let _ = self.delete(key).await;
         }

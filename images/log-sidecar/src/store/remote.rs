@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, TryStreamExt};
 use management::lock;
 use object_storage::{Counters, Problem, ProblemKind, StoreConfig};
 use object_store::path::Path;
@@ -45,6 +45,8 @@ pub(crate) struct Remote {
     dir: Option<StoreDir>,
     permissions: Permissions,
     hedging: Hedging,
+    /// Whether the credentials allow nothing but creating objects.
+    is_write_only: bool,
 }
 
 /// A directory that serves as store.
@@ -88,7 +90,16 @@ impl Remote {
             counters,
             dir,
             permissions: Permissions::new(config),
+            is_write_only: false,
         })
+    }
+
+    /// Sets whether uploads must do without reading the store.
+    pub(crate) fn with_write_only(self, is_write_only: bool) -> Self {
+        Self {
+            is_write_only,
+            ..self
+        }
     }
 
     /// Prefix in the store that has the objects of all writers.
@@ -187,6 +198,30 @@ impl Remote {
         Ok(meta.map(|meta| meta.size))
     }
 
+    /// Lists the wanted objects below a prefix, and stops after `count` of them.
+    async fn list_up_to(
+        &self,
+        prefix: &str,
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
+        count: usize,
+    ) -> Result<Vec<Listed>, Failure> {
+        let prefix =
+            Path::parse(prefix).map_err(|error| Failure::unavailable(error.to_string()))?;
+        let list = async || {
+            let objects = self.inner.list(Some(&prefix)).map_ok(|meta| Listed {
+                key: meta.location.to_string(),
+                bytes: meta.size,
+                stored_ms: u64::try_from(meta.last_modified.timestamp_millis()).unwrap_or_default(),
+            });
+            let objects = objects.try_filter(|object| std::future::ready(is_wanted(&object.key)));
+            let objects = objects.take(count).try_collect::<Vec<_>>().await;
+            objects.map_err(|error| failure(&error, self.permissions.list))
+        };
+        let mut objects = self.with_retries(list).await?;
+        objects.sort();
+        Ok(objects)
+    }
+
     /// Retries a request a few times while the store is busy or unreachable.
     pub(super) async fn with_retries<T>(
         &self,
@@ -213,21 +248,25 @@ impl Reader for Remote {
         prefix: &str,
         is_wanted: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<Vec<Listed>, Failure> {
-        let prefix =
-            Path::parse(prefix).map_err(|error| Failure::unavailable(error.to_string()))?;
-        let list = async || {
-            let objects = self.inner.list(Some(&prefix)).map_ok(|meta| Listed {
-                key: meta.location.to_string(),
-                bytes: meta.size,
-                stored_ms: u64::try_from(meta.last_modified.timestamp_millis()).unwrap_or_default(),
-            });
-            let objects = objects.try_filter(|object| std::future::ready(is_wanted(&object.key)));
-            let objects = objects.try_collect::<Vec<_>>().await;
-            objects.map_err(|error| failure(&error, self.permissions.list))
+        self.list_up_to(prefix, is_wanted, usize::MAX).await
+    }
+
+    async fn list_first(&self, dir: &str, count: usize) -> Result<Vec<Listed>, Failure> {
+        self.list_up_to(dir, &|_| true, count).await
+    }
+
+    async fn list_dirs(&self, dir: &str) -> Result<Vec<String>, Failure> {
+        let list = async || self.inner.list_with_delimiter(Some(&path(dir)?)).await;
+        let request = async || {
+            list()
+                .await
+                .map_err(|error| failure(&error, self.permissions.list))
         };
-        let mut objects = self.with_retries(list).await?;
-        objects.sort();
-        Ok(objects)
+        let dirs = self.with_retries(request).await?.common_prefixes;
+        let names = dirs.iter().filter_map(Path::filename);
+        let mut names: Vec<String> = names.map(str::to_owned).collect();
+        names.sort();
+        Ok(names)
     }
 
     async fn read(&self, key: &str) -> Result<Option<Bytes>, Failure> {
@@ -253,14 +292,19 @@ impl Store for Remote {
     fn create(&self, key: &str, object: &Bytes) -> Result<(), Failure> {
         self.wait(async {
             let fencing = self.fencing().await;
-            if fencing == Ok(Fencing::Atomic) {
+            // The credentials may not allow test objects, and still allow this one.
+            let is_untested = matches!(fencing, Err(Failure::Refused { .. }));
+            if fencing == Ok(Fencing::Atomic) || is_untested && self.is_write_only {
                 let create = async || self.put(key, object, PutMode::Create).await;
                 return self.hedging.send(&create).await;
             }
-            // The credentials may not allow test objects, and still allow this one.
-            let is_untested = matches!(fencing, Err(Failure::Refused { .. }));
             if !is_untested {
                 fencing?;
+            }
+            if self.is_write_only {
+                let reason = "the store lacks conditional writes, so an upload could replace saved lines; remove \
+                              `write-only`, and allow reading the store";
+                return Err(Failure::Refused { reason: reason.to_owned() });
             }
 
             if self.length(key).await?.is_some() {
@@ -273,6 +317,10 @@ impl Store for Remote {
             }
             Ok(())
         })
+    }
+
+    fn is_write_only(&self) -> bool {
+        self.is_write_only
     }
 
     fn find(&self, key: &str) -> Result<Option<Stored>, Failure> {
@@ -294,6 +342,9 @@ fn path(key: &str) -> object_store::Result<Path> {
 fn found<T>(response: object_store::Result<T>, permission: &str) -> Result<Option<T>, Failure> {
     match response {
         Err(object_store::Error::NotFound { .. }) => Ok(None),
+        Err(error) if Problem::is_unreadable_object(&error) => Err(Failure::Unreadable {
+            reason: Problem::new(&error).reason,
+        }),
         Err(error) => Err(failure(&error, permission)),
         Ok(found) => Ok(Some(found)),
     }

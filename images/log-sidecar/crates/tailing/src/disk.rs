@@ -103,6 +103,12 @@ pub trait File: Send + Sync {
         matches!(self.writers(), Writers::Closed | Writers::Gone)
     }
 
+    /// Requests that [`Disk::take_still_open`] returns `path` if this deleted file outlives its closing by this process.
+    /// Returns `false` if that cannot be observed.
+    fn check_when_closed(&self, _path: &Path) -> bool {
+        false
+    }
+
     /// Reads the window before `end`. Returns `None` if the file is shorter.
     ///
     /// # Errors
@@ -188,6 +194,15 @@ pub struct Found {
     pub dir: Arc<str>,
 }
 
+/// Where the lines of a file are saved.
+#[derive(Clone, Debug)]
+pub struct Destination {
+    /// See [`Found::stream`].
+    pub stream: Arc<str>,
+    /// See [`Found::dir`].
+    pub dir: Arc<str>,
+}
+
 /// Directories with logs.
 pub trait Disk {
     /// An open file.
@@ -208,10 +223,14 @@ pub trait Disk {
         false
     }
 
-    /// The directory in the store that [`Disk::find`] would name for a file at `path`. `None` if no pattern of this
-    /// stream matches the path.
-    fn dir(&self, _path: &Path, _stream: &str) -> Option<Arc<str>> {
+    /// The stream and the directory that [`Disk::find`] would name for a file at `path`. `None` if no pattern matches.
+    fn destination(&self, _path: &Path) -> Option<Destination> {
         None
+    }
+
+    /// The files of [`File::check_when_closed`] that another program still had open, since the last call.
+    fn take_still_open(&self) -> Vec<PathBuf> {
+        Vec::new()
     }
 
     /// Lists the files to which rotation may have moved `path`: those in and below its directory, and in and below

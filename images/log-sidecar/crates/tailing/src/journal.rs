@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use flate2::Crc;
 use serde::{Deserialize, Serialize};
 
-use crate::generation::{Cause, Generation};
+use crate::generation::{Cause, Generation, GenerationId};
 use crate::store::Fencing;
 
 /// Space that is reserved on the disk, so that lines can be added when logs have filled the disk.
@@ -59,10 +59,14 @@ pub struct JournalState {
     pub stores: BTreeMap<String, Fencing>,
     /// Number of the last generation in each stream, unless `generations` has it.
     pub sequences: BTreeMap<String, u32>,
+    /// The last round in the store of files that have many, by their streams and the ids of their first rounds.
+    pub last_rounds: BTreeMap<(Arc<str>, GenerationId), u32>,
     /// Number of damaged lines.
     pub damaged_lines: usize,
     /// Format of the lines; 0 for the first format.
     pub format: u32,
+    /// Time of the last write to the journal in nanoseconds since the epoch, if it is known.
+    pub written_ns: Option<u64>,
 }
 
 /// The storage to which journal lines are written. The simulation has its own implementation.

@@ -1,41 +1,51 @@
 //! Restores a lost or damaged journal from the objects in the store.
 //!
 //! The id of a generation has the inode number of its file, so the generations of existing files are found by their
-//! ids. The generation of a copy that rotation has made is searched for among the last ones of its stream. In both
-//! cases, the file must have the same content as the objects, because other machines may save similar logs to the same
-//! place.
+//! ids. The generation of a copy that rotation has made is searched for near the time of its last write. In both cases,
+//! the file must have the same content as the objects, because other machines may save similar logs to the same place.
+//!
+//! Recovery only avoids duplicates. A file that cannot be compared is saved, and reported as a possible duplicate.
 
+mod catalog;
+mod comparison;
 mod content;
-mod earlier_pods;
+mod known;
+mod search;
+mod template;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use redaction::Redaction;
 
-use crate::archive::{self, GenerationKey, Object, Objects, REQUESTS, Saved};
+use crate::archive::{GenerationKey, Saved};
 use crate::disk::{Disk, File, Found, Inode, Source, WINDOW_BYTES};
-use crate::generation::{Generation, GenerationId, Origin, Phase, time_in_dir, unescaped};
+use crate::generation::{Generation, GenerationId, Phase, time_in_dir};
 use crate::journal::JournalState;
 use crate::object::Encoder;
-use crate::prefix::Prefix;
+use crate::period::Timestamps;
 use crate::store::{Failure, Reader};
-use crate::tail::{may_be_copy, may_be_heir};
+use crate::tail::{Now, Tail};
+use catalog::{Catalog, FileId};
+use comparison::Common;
 pub use content::same_content;
+pub use known::KnownFiles;
+use search::Search;
+use template::Hour;
 
-/// How many of the latest generations of its stream a possible copy is compared with.
-const COMPARED: usize = 32;
 /// How many times files are searched for. Rotation may rename them meanwhile.
 const PASSES: usize = 5;
-
-/// The files that the journal knows, and that need no recovery from the store.
-pub struct KnownFiles {
-    /// Whether the journal may lack logs that this sidecar has saved.
-    is_journal_lost: bool,
-    inodes: BTreeSet<Inode>,
-}
+/// How many directories before the known times of a file are listed, if its lines may be older.
+const OLDER_DIRS: usize = 32;
+/// How many of the latest generations of a stream are read for its last sequence number.
+const NUMBERED: usize = 8;
+/// Up to this many rounds of a file are left for its upload to try, which may still find its lines in one of them.
+const TRIED_ROUNDS_MAX: u32 = 8;
+/// Number of streams whose directories are listed at a time.
+const STREAMS_AT_ONCE: usize = 2;
 
 /// The settings with which objects are made, so that files can be compared with them.
 #[derive(Clone, Copy)]
@@ -44,99 +54,95 @@ pub struct Encoding<'a> {
     pub redaction: &'a Redaction,
     /// Maximum number of bytes in an object before compression.
     pub raw: u64,
+    /// Set if the times in the lines choose the directory.
+    pub timestamps: Option<&'a dyn Timestamps>,
 }
 
-/// Generations in the store, and the ones that were found in files of this machine.
+/// The result of a recovery.
+#[derive(Default)]
+pub struct Recovered {
+    state: JournalState,
+    unverified: BTreeMap<Inode, Unverified>,
+}
+
+/// A file whose lines from `offset` on will be saved, although the store may have them.
+struct Unverified {
+    path: PathBuf,
+    offset: u64,
+}
+
 struct Recovery<'a, R> {
     store: &'a R,
-    encoding: Encoding<'a>,
-    /// Generations that were not found in any file yet.
-    open: BTreeMap<GenerationKey, Objects>,
-    /// The generations of `open` in each stream, beginning with the one that was uploaded last.
-    latest: BTreeMap<String, BTreeSet<LatestFirst>>,
-    /// Number and time of birth of each file that the last search found.
-    existing_files: BTreeSet<(u64, u64)>,
-    recovered: JournalState,
+    known: &'a KnownFiles,
+    encoder: Encoder<'a>,
+    timestamps: Option<&'a dyn Timestamps>,
+    /// The streams that have unknown files, by the templates of their directories.
+    catalogs: BTreeMap<Arc<str>, Catalog>,
+    /// The files that the last search found.
+    existing_files: BTreeSet<FileId>,
+    decided_inodes: BTreeSet<Inode>,
+    recovered: Recovered,
 }
 
-/// A generation, preceded by the time of its last upload, so that the latest one sorts first.
-type LatestFirst = (Reverse<Option<u64>>, GenerationKey);
-
-/// How a file is related to a generation.
+/// How a file may be related to a generation.
 #[derive(Clone, Copy, PartialEq)]
 enum Relation {
     /// The id of the generation has the number of this file.
     Own,
-    /// The file may be a copy that rotation has made.
+    /// The file is a copy that rotation has made.
     Copy,
 }
 
-/// Finds the generations of existing files that the journal does not know. `pod_parents` are the directories of the
-/// store in which each pod has a directory of its own.
+/// Finds the generations of existing files that the journal does not know. `pod_prefix` returns the prefix of
+/// `store.url` for a file that an earlier pod may have saved in its own directory.
 ///
 /// # Errors
-/// The store does not respond.
-pub async fn recover(
+/// The store does not respond, or denies access.
+pub async fn recover<'a>(
     store: &impl Reader,
     disk: &impl Disk,
     encoding: Encoding<'_>,
     known: &KnownFiles,
-    pod_parents: &BTreeSet<Arc<str>>,
-) -> Result<JournalState, Failure> {
-    let is_journal_lost = known.is_journal_lost;
-    let mut decided_inodes = known.inodes.clone();
+    pod_prefix: &dyn Fn(&Found) -> Option<&'a str>,
+) -> Result<Recovered, Failure> {
     let mut recovery = Recovery {
         store,
-        encoding,
-        open: BTreeMap::new(),
-        latest: BTreeMap::new(),
+        known,
+        encoder: Encoder::new(encoding.redaction, encoding.raw, &|_| ()),
+        timestamps: encoding.timestamps,
+        catalogs: BTreeMap::new(),
         existing_files: BTreeSet::new(),
-        recovered: JournalState::default(),
+        decided_inodes: BTreeSet::new(),
+        recovered: Recovered::default(),
     };
-    for pass in 0..PASSES {
-        let (mut found, _) = disk.find();
-        let inodes = found.iter().map(|found| found.stat.inode);
-        recovery.existing_files = inodes.map(|inode| (inode.number, inode.born_ns)).collect();
-        // With an intact journal, an upload finds existing objects by itself, unless the directory has a
-        // placeholder such as the date.
-        found.retain(|candidate| is_journal_lost || candidate.dir.contains('{'));
-        found.retain(|candidate| !decided_inodes.contains(&candidate.stat.inode));
-        if pass == 0 {
-            for dir in dirs(&found) {
-                let listed = archive::list(store, dir, None).await?;
-                recovery.open.extend(listed);
-            }
-            for parent in pod_parents.iter().filter(|_| is_journal_lost) {
-                let listed = earlier_pods::list(store, parent, &found).await?;
-                recovery.open.extend(listed);
-            }
+    for _ in 0..PASSES {
+        let (mut files, _) = disk.find();
+        recovery.existing_files = files.iter().map(file_id).collect();
+        files.retain(|it| {
+            known.needs_search(it) && !recovery.decided_inodes.contains(&it.stat.inode)
+        });
+        // Empty files only need the sequence numbers of their streams, so the others choose where to search.
+        files.sort_unstable_by_key(|it| (it.stat.size == 0, Reverse(it.stat.modified_ns)));
+        for found in &files {
+            let may_be_saved = known.is_journal_lost && found.stat.size > 0;
+            recovery.add_stream(found, pod_prefix(found).filter(|_| may_be_saved));
         }
-        if recovery.open.is_empty() || found.is_empty() {
+        recovery.list_latest().await?;
+
+        files.retain(|found| found.stat.size > 0 && recovery.may_have_objects(found));
+        recovery.find_all(disk, &files, Relation::Own).await?;
+        recovery.sort().await?;
+        recovery.find_all(disk, &files, Relation::Copy).await?;
+        if files.is_empty() {
             break;
         }
-
-        recovery.sort_by_upload();
-        found.sort_by_key(|found| found.stat.modified_ns);
-        let mut may_be_copies = Vec::new();
-        for found in found {
-            let Some(views) = open(disk, &found) else {
-                continue;
-            };
-            if recovery.find(&found, &views, Relation::Own).await? {
-                decided_inodes.insert(found.stat.inode);
-            } else {
-                may_be_copies.push(found);
-            }
-        }
-        for found in may_be_copies {
-            if let Some(views) = open(disk, &found) {
-                decided_inodes.insert(found.stat.inode);
-                recovery.find(&found, &views, Relation::Copy).await?;
-            }
-        }
     }
-    recovery.recovered.sequences = sequences(store, recovery.open).await?;
+    recovery.read_sequences().await?;
     Ok(recovery.recovered)
+}
+
+fn file_id(found: &Found) -> FileId {
+    (found.stat.inode.number, found.stat.inode.born_ns)
 }
 
 /// Opens a file that was found, unless another has its name by now. Returns each view of the file that may have been
@@ -153,43 +159,96 @@ fn open<D: Disk>(disk: &D, found: &Found) -> Option<Vec<Source<D::File>>> {
     Some(views)
 }
 
-/// Returns the directories in the store that may have objects of these files. Listing only these directories saves
-/// time, because other writers may have saved much more beside them.
-fn dirs(found: &[Found]) -> BTreeSet<&str> {
-    let dir = |found: &'_ Found| match found.dir.find('{') {
-        Some(placeholder_start) => found.dir[..placeholder_start].rfind('/').unwrap_or(0),
-        None => found.dir.len(),
-    };
-    let all: BTreeSet<&str> = found.iter().map(|file| &file.dir[..dir(file)]).collect();
-    let is_outermost = |dir: &&str| {
-        let outer_ends = dir.match_indices('/').map(|(end, _)| end).chain([0]);
-        let mut outer_dirs = outer_ends.map(|end| &dir[..end]);
-        dir.is_empty() || !outer_dirs.any(|outer| all.contains(outer))
-    };
-    all.iter().copied().filter(is_outermost).collect()
-}
+// === impl Recovered ===
 
-// === impl KnownFiles ===
-
-impl KnownFiles {
-    /// Takes the files from the content of a journal.
+impl Recovered {
+    /// The result for a store that may not be read: each file that the journal cannot vouch for may repeat lines.
     #[must_use]
-    pub fn new(recorded: &JournalState) -> Self {
-        let generations = recorded.generations.values();
-        // A process that exited before the store had responded has left a journal that only lists files.
-        let has_uploads = generations.clone().any(|generation| generation.is_begun());
-        let is_decided = |generation: &&Generation| has_uploads || generation.id.round > 0;
-        let decided = generations.filter(is_decided);
-        Self {
-            is_journal_lost: !has_uploads || recorded.damaged_lines > 0,
-            inodes: decided.map(|generation| generation.inode).collect(),
+    pub fn without_store(disk: &impl Disk, known: &KnownFiles) -> Self {
+        let mut recovered = Self::default();
+        let (files, _) = disk.find();
+        for found in files
+            .iter()
+            .filter(|it| known.would_save(it) && known.needs_search(it))
+        {
+            recovered.doubt(found, 0);
         }
+        recovered
+    }
+
+    /// Continues the recovered logs, and counts the files that may be saved twice.
+    pub fn apply<D: Disk>(self, tail: &mut Tail<D>, now: Now) {
+        tail.learn(self.state, now);
+        for (inode, Unverified { path, offset }) in self.unverified {
+            tail.report_unverified(inode, offset, &path);
+        }
+    }
+
+    fn doubt(&mut self, found: &Found, offset: u64) {
+        let path = found.path.clone();
+        self.unverified
+            .insert(found.stat.inode, Unverified { path, offset });
     }
 }
 
 // === impl Recovery ===
 
 impl<R: Reader> Recovery<'_, R> {
+    fn add_stream(&mut self, found: &Found, pod_prefix: Option<&str>) {
+        self.catalogs
+            .entry(Arc::clone(&found.dir))
+            .or_insert_with(|| {
+                let shared_place =
+                    pod_prefix.map(|prefix| template::of_all_pods(&found.dir, prefix));
+                Catalog::new(&found.stream, &found.dir, shared_place.as_deref())
+            });
+    }
+
+    async fn list_latest(&mut self) -> Result<(), Failure> {
+        let store = self.store;
+        let listings =
+            stream::iter(self.catalogs.values_mut()).map(|catalog| catalog.list_latest(store));
+        listings
+            .buffer_unordered(STREAMS_AT_ONCE)
+            .try_collect()
+            .await
+    }
+
+    fn may_have_objects(&self, found: &Found) -> bool {
+        let catalog = self.catalogs.get(&found.dir);
+        catalog.is_some_and(|it| !it.is_empty() || it.has_more_than(0))
+    }
+
+    async fn sort(&mut self) -> Result<(), Failure> {
+        let catalogs = self.catalogs.values();
+        let earlier_pods = catalogs
+            .flat_map(|it| it.pods_with(&self.existing_files))
+            .collect();
+        for catalog in self.catalogs.values_mut() {
+            catalog
+                .sort(self.store, &earlier_pods, &self.existing_files)
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn find_all(
+        &mut self,
+        disk: &impl Disk,
+        files: &[Found],
+        relation: Relation,
+    ) -> Result<(), Failure> {
+        for found in files {
+            if !self.decided_inodes.contains(&found.stat.inode)
+                && let Some(views) = open(disk, found)
+                && (self.find(found, &views, relation).await? || relation == Relation::Copy)
+            {
+                self.decided_inodes.insert(found.stat.inode);
+            }
+        }
+        Ok(())
+    }
+
     /// Searches for the generation whose content a file has. Returns whether there is one.
     async fn find(
         &mut self,
@@ -197,221 +256,75 @@ impl<R: Reader> Recovery<'_, R> {
         views: &[Source<impl File>],
         relation: Relation,
     ) -> Result<bool, Failure> {
-        let candidates = match relation {
-            Relation::Own => self.named_after(found),
-            Relation::Copy => self.last_of_stream(&found.stream),
+        let Some(catalog) = self.catalogs.get_mut(&found.dir) else {
+            return Ok(false);
         };
-        let pairs: Vec<_> = candidates
-            .iter()
-            .flat_map(|key| views.iter().map(move |file| (key.clone(), file)))
-            .collect();
-        for (key, file) in pairs {
-            let stat = file.stat().unwrap_or_default();
-            // If the file of a generation still exists and has other content, it was emptied.
-            let is_emptied = self.existing_files.contains(&(key.1.file, key.1.born_ns));
-            let is_related = |name: &str| {
-                let name = unescaped(name);
-                let is_copy = may_be_copy(&name, &found.path, &stat)
-                    && (is_emptied || may_be_heir(&name, &found.path, &stat, false));
-                relation == Relation::Own || is_copy
-            };
-            let comparison = compare(
-                self.store,
-                self.encoding,
+        // A new log in this file would otherwise try each round that is taken, with a request for each.
+        if let Some(&(_, last, _)) = catalog.of_file(file_id(found)).next_back()
+            && last.round > TRIED_ROUNDS_MAX
+        {
+            let first = (Arc::clone(&found.stream), GenerationId { round: 0, ..last });
+            self.recovered
+                .state
+                .last_rounds
+                .entry(first)
+                .or_insert(last.round);
+        }
+        for file in views {
+            let mut search = Search {
+                store: self.store,
+                catalog,
+                encoder: &mut self.encoder,
+                timestamps: self.timestamps,
+                existing_files: &self.existing_files,
+                found,
                 file,
-                &key,
-                &is_related,
-                &self.open,
-            );
-            let Some(common) = comparison.await? else {
-                continue;
+                is_incomplete: false,
             };
-            let Some(objects) = self.open.get(&key) else {
-                continue;
+            let common = match relation {
+                Relation::Own => search.as_original().await?,
+                Relation::Copy => search.as_copy().await?,
             };
-            let saved = archive::open(self.store, key.clone(), objects.clone()).await?;
-            if let Some(saved) = saved {
-                if let Some(objects) = self.open.remove(&key)
-                    && let Some(latest) = self.latest.get_mut(&key.0)
-                {
-                    latest.remove(&(Reverse(last_upload_ms(&objects)), key));
-                }
-                let Some(generation) = generation(found, file, saved, common) else {
-                    return Ok(false);
-                };
-                let dir = generation.dir();
-                self.recovered.generations.insert(dir, generation);
+            let generation = common.and_then(|common| generation(found, file, common));
+            if search.is_incomplete && (generation.is_some() || self.known.would_save(found)) {
+                self.recovered
+                    .doubt(found, generation.as_ref().map_or(0, |it| it.saved));
+            }
+            if let Some(generation) = generation {
+                self.recovered
+                    .state
+                    .generations
+                    .insert(generation.dir(), generation);
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// The generations of a file, by the number and the birth in their ids. The last one comes first.
-    fn named_after(&self, found: &Found) -> Vec<GenerationKey> {
-        let Inode {
-            number, born_ns, ..
-        } = found.stat.inode;
-        let first_id = GenerationId {
-            file: number,
-            born_ns,
-            round: 0,
-        };
-        let is_of_file = |(stream, id, _): &&GenerationKey| {
-            **stream == *found.stream && id.file == number && id.born_ns == born_ns
-        };
-        let first_key = (found.stream.to_string(), first_id, String::new());
-        let keys = self.open.range(first_key..).map(|(key, _)| key);
-        let mut keys: Vec<GenerationKey> = keys.take_while(is_of_file).cloned().collect();
-        keys.reverse();
-        keys
-    }
+    /// Finds the number of the last generation in each stream.
+    async fn read_sequences(&mut self) -> Result<(), Failure> {
+        for catalog in self.catalogs.values_mut() {
+            let youngest = catalog.born_before(u64::MAX).take(NUMBERED);
+            let latest = catalog.saved_before(Hour::UNKNOWN).take(NUMBERED);
+            let emptied = catalog.emptied().take(NUMBERED);
+            let keys: Vec<GenerationKey> = youngest.chain(latest).chain(emptied).cloned().collect();
+            catalog.take_samples(self.store, &keys).await?;
 
-    fn sort_by_upload(&mut self) {
-        for (key, objects) in &self.open {
-            let latest = self.latest.entry(key.0.clone()).or_default();
-            latest.insert((Reverse(last_upload_ms(objects)), key.clone()));
-        }
-    }
-
-    /// The generations of a stream that were uploaded last, as many as a copy is compared with.
-    fn last_of_stream(&self, stream: &str) -> Vec<GenerationKey> {
-        let latest = self.latest.get(stream).into_iter().flatten();
-        latest.take(COMPARED).map(|(_, key)| key.clone()).collect()
-    }
-}
-
-fn last_upload_ms(listing: &Objects) -> Option<u64> {
-    listing.objects.last().map(|last| last.listed.stored_ms)
-}
-
-/// How much of a file equals a saved generation.
-struct Common {
-    /// End offset of the last object whose content is also in the file.
-    end: u64,
-    /// Fingerprint of the file's content before `end`. `None` if the first objects are gone.
-    content: Option<Prefix>,
-}
-
-/// Compares a file with all objects of a generation, if the name of the log in which it began is related to
-/// that of the file. A copy may lack the last lines, and so the last object.
-async fn compare(
-    store: &impl Reader,
-    encoding: Encoding<'_>,
-    file: &Source<impl File>,
-    place: &GenerationKey,
-    is_related: &(dyn Fn(&str) -> bool + Sync),
-    all: &BTreeMap<GenerationKey, Objects>,
-) -> Result<Option<Common>, Failure> {
-    let mut encoder = Encoder::new(encoding.redaction, encoding.raw, &|_| ());
-    let label =
-        |object: Object| async move { store.label(&object.listed.key, object.listed.bytes).await };
-    let Some(listing) = all.get(place) else {
-        return Ok(None);
-    };
-    let mut objects = listing.objects.clone();
-    // The last two objects are compared first, because most unrelated files differ there.
-    let mut end = None;
-    for _ in 0..2 {
-        let Some(last) = objects.last() else { break };
-        if let Some(label) = label(last.clone())
-            .await?
-            .filter(|label| is_related(&label.origin.name))
-        {
-            let object = (&last.listed, &label);
-            let content = same_content(store, &mut encoder, file, object, None).await?;
-            end = content.map(|_| label.end);
-        }
-        if end.is_some() {
-            break;
-        }
-        objects.pop();
-    }
-
-    let Some(end) = end else { return Ok(None) };
-    let is_shorter = listing.objects.len() > objects.len();
-    if is_shorter && file.stat().is_ok_and(|stat| stat.size > end) {
-        // The rest of the file may have other lines than the store.
-        return Ok(None);
-    }
-
-    // Generations that had the same file before come first.
-    while let Some(first) = objects.first().filter(|first| first.start > 0).cloned() {
-        let Some(first_label) = label(first.clone()).await? else {
-            break;
-        };
-        let Some(predecessor) = predecessor(store, &first_label.origin, all).await? else {
-            break;
-        };
-        let is_earlier = |object: &&Object| object.start < first.start;
-        let earlier: Vec<Object> = predecessor
-            .objects
-            .iter()
-            .filter(is_earlier)
-            .cloned()
-            .collect();
-        if earlier.is_empty() {
-            break;
-        }
-        objects.splice(0..0, earlier);
-    }
-
-    let mut content = Some(Prefix::default());
-    let labels = stream::iter(objects.clone()).map(label).buffered(REQUESTS);
-    let mut labels = stream::iter(&objects).zip(labels);
-    while let Some((object, label)) = labels.next().await {
-        let Some(label) = label? else {
-            content = None;
-            continue;
-        };
-        let object = (&object.listed, &label);
-        match same_content(store, &mut encoder, file, object, content).await? {
-            Some(found) => content = found.original,
-            None => return Ok(None),
-        }
-    }
-    Ok(Some(Common { end, content }))
-}
-
-/// Finds the objects of the generation that had the same file before this one.
-async fn predecessor<'a>(
-    store: &impl Reader,
-    origin: &Origin,
-    all: &'a BTreeMap<GenerationKey, Objects>,
-) -> Result<Option<&'a Objects>, Failure> {
-    let Some(id) = origin.follows else {
-        return Ok(None);
-    };
-    let first_key = (origin.stream.clone(), id, String::new());
-    let candidates = all
-        .range(first_key..)
-        .take_while(|(key, _)| key.0 == origin.stream && key.1 == id);
-    let candidates: Vec<&Objects> = candidates.map(|(_, objects)| objects).collect();
-
-    // Another log may have the same id in the directory of another day.
-    if candidates.len() > 1 {
-        for candidate in &candidates {
-            if let Some(Object { listed, .. }) = candidate.objects.last()
-                && let Some(label) = store.label(&listed.key, listed.bytes).await?
-                && label.origin.sequence == origin.sequence
-            {
-                return Ok(Some(candidate));
+            let sequences = &mut self.recovered.state.sequences;
+            for label in keys.iter().filter_map(|key| catalog.label(key)) {
+                let last = sequences.entry(label.origin.stream.clone()).or_default();
+                *last = label.origin.sequence.max(*last);
             }
         }
+        Ok(())
     }
-    Ok(candidates.first().copied())
 }
 
 /// The state of the generation, as the journal would record it.
-fn generation(
-    found: &Found,
-    file: &Source<impl File>,
-    saved: Saved,
-    common: Common,
-) -> Option<Generation> {
+fn generation(found: &Found, file: &Source<impl File>, common: Common) -> Option<Generation> {
     let Saved {
         seal, sealed, dir, ..
-    } = saved;
+    } = common.saved;
     let origin = seal.origin;
     let window = |end| file.window(end).ok().flatten();
     let (day, hour) = time_in_dir(&found.dir, &origin.name, &dir);
@@ -448,25 +361,4 @@ fn generation(
         generation.place = place.into();
     }
     Some(generation)
-}
-
-/// Number of the last generation in each stream.
-async fn sequences(
-    store: &impl Reader,
-    all: BTreeMap<GenerationKey, Objects>,
-) -> Result<BTreeMap<String, u32>, Failure> {
-    let mut by_upload: Vec<_> = all.iter().collect();
-    by_upload.sort_by_key(|(_, listing)| last_upload_ms(listing));
-    let mut last_of_streams = BTreeMap::new();
-    for (place, objects) in by_upload {
-        last_of_streams.insert(&place.0, (place, objects));
-    }
-
-    let mut sequences = BTreeMap::new();
-    for (stream, (place, objects)) in last_of_streams {
-        if let Some(saved) = archive::open(store, place.clone(), objects.clone()).await? {
-            sequences.insert(stream.clone(), saved.seal.origin.sequence);
-        }
-    }
-    Ok(sequences)
 }

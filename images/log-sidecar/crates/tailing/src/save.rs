@@ -7,7 +7,7 @@
 //! 4. Create the object unless its key exists, and retry until that succeeds. The key is the offset at which
 //!    the part begins, so a retry never makes a second object.
 //! 5. If the key exists, read the object's label. The object is ours if the label has the same range and
-//!    digest.
+//!    digest. If it cannot be read, the lines are saved under another key and counted.
 
 use bytes::Bytes;
 
@@ -62,6 +62,8 @@ pub enum Outcome {
     Rewritten,
     /// The store has an object with this key and other content.
     Conflict,
+    /// The store has an object with this key that cannot be read, so it may have the same lines.
+    Unreadable,
     /// Either an upload that a crash interrupted never arrived and its lines are gone from the disk, or the
     /// seal of a log is missing in the store.
     Lost,
@@ -88,8 +90,13 @@ pub struct Saver<'a, S> {
     pub wait: &'a dyn Fn(u32, &Failure) -> bool,
 }
 
-/// The error of a request that was abandoned because the process is shutting down.
-struct Stopped;
+/// Why a request is not retried.
+enum Abandoned {
+    /// The process is shutting down.
+    Stopped,
+    /// The object can never be read.
+    Unreadable,
+}
 
 /// Lines that were read for an upload.
 struct Lines {
@@ -117,11 +124,15 @@ impl<S: Store> Saver<'_, S> {
             (Phase::Ending, _) => self.seal(part),
             (Phase::Sealed, _) => self.find_seal(part),
         };
-        result.unwrap_or(Outcome::Stopped)
+        match result {
+            Ok(outcome) => outcome,
+            Err(Abandoned::Stopped) => Outcome::Stopped,
+            Err(Abandoned::Unreadable) => Outcome::Unreadable,
+        }
     }
 
     /// Uploads lines for the first time.
-    fn upload_new<F: File>(&mut self, part: &Part<F>, now_ms: u64) -> Result<Outcome, Stopped> {
+    fn upload_new<F: File>(&mut self, part: &Part<F>, now_ms: u64) -> Result<Outcome, Abandoned> {
         let generation = &part.generation;
         if !has_saved_content(part) {
             // The file may have been emptied just now. The next check will show that.
@@ -203,7 +214,7 @@ impl<S: Store> Saver<'_, S> {
         &mut self,
         part: &Part<F>,
         intent: Intent,
-    ) -> Result<Outcome, Stopped> {
+    ) -> Result<Outcome, Abandoned> {
         let range = Range {
             from: part.generation.saved,
             to: intent.end,
@@ -305,7 +316,7 @@ impl<S: Store> Saver<'_, S> {
     }
 
     /// Creates the object. If its key exists, checks whether the existing object has the same lines.
-    fn upload<F: File>(&mut self, part: &Part<F>, upload: Upload) -> Result<Outcome, Stopped> {
+    fn upload<F: File>(&mut self, part: &Part<F>, upload: Upload) -> Result<Outcome, Abandoned> {
         let Upload {
             mut generation,
             label,
@@ -358,7 +369,7 @@ impl<S: Store> Saver<'_, S> {
     }
 
     /// Checks in the store whether an interrupted upload has arrived, if its lines are not on the disk any more.
-    fn confirm<F>(&self, part: &Part<F>) -> Result<Outcome, Stopped> {
+    fn confirm<F>(&self, part: &Part<F>) -> Result<Outcome, Abandoned> {
         let mut generation = part.generation.clone();
         if let Some(intent) = &generation.intent
             && intent.tail.end > 0
@@ -369,7 +380,7 @@ impl<S: Store> Saver<'_, S> {
         // If there is a file, it has other content, and is compared next.
         generation.modified_ns = UNCERTAIN_NS;
 
-        let Some(existing) = self.retry(|| self.store.find(&generation.key()))? else {
+        let Some(existing) = self.retry(|| self.find(&generation.key()))? else {
             return Ok(Outcome::Lost);
         };
         let intent = part.generation.intent.as_deref();
@@ -389,27 +400,32 @@ impl<S: Store> Saver<'_, S> {
     }
 
     /// Looks up the seal of a log in the store, before its file is deleted.
-    fn find_seal<F>(&self, part: &Part<F>) -> Result<Outcome, Stopped> {
+    fn find_seal<F>(&self, part: &Part<F>) -> Result<Outcome, Abandoned> {
         if !self.is_sealed(&part.generation)? {
             return Ok(Outcome::Lost);
         }
         Ok(Outcome::Saved(Box::new(part.generation.clone())))
     }
 
-    fn is_sealed(&self, generation: &Generation) -> Result<bool, Stopped> {
+    fn is_sealed(&self, generation: &Generation) -> Result<bool, Abandoned> {
+        if self.store.is_write_only() {
+            return Ok(false);
+        }
         // An earlier process may have had another layout or compression.
         let dir = generation.dir();
         for name in seal::NAMES {
             let key = format!("{dir}/{name}");
-            if self.retry(|| self.store.find(&key))?.is_some() {
-                return Ok(true);
+            match self.retry(|| self.store.find(&key)) {
+                Ok(None) => {}
+                Ok(Some(_)) | Err(Abandoned::Unreadable) => return Ok(true),
+                Err(stopped) => return Err(stopped),
             }
         }
         Ok(false)
     }
 
     /// Writes the seal, which marks the log as complete.
-    fn seal<F>(&self, part: &Part<F>) -> Result<Outcome, Stopped> {
+    fn seal<F>(&self, part: &Part<F>) -> Result<Outcome, Abandoned> {
         let generation = part.generation.clone();
         let seal = Seal {
             origin: generation.origin(),
@@ -428,7 +444,9 @@ impl<S: Store> Saver<'_, S> {
         let (name, object) = self.layout.object(&seal, self.compression);
         let key = format!("{}/{name}", generation.dir());
         // An existing seal is not a conflict: log-sidecar wrote it before a crash.
-        self.create(&key, &object.into())?;
+        if let Err(Abandoned::Stopped) = self.create(&key, &object.into()) {
+            return Err(Abandoned::Stopped);
+        }
         Ok(Outcome::Saved(Box::new(Generation {
             phase: Phase::Sealed,
             ..generation
@@ -436,10 +454,10 @@ impl<S: Store> Saver<'_, S> {
     }
 
     /// Creates an object. Returns the existing one if the key is taken.
-    fn create(&self, key: &str, object: &Bytes) -> Result<Option<Stored>, Stopped> {
+    fn create(&self, key: &str, object: &Bytes) -> Result<Option<Stored>, Abandoned> {
         self.retry(|| match self.store.create(key, object) {
             Ok(()) => Ok(None),
-            Err(Failure::Exists) => match self.store.find(key)? {
+            Err(Failure::Exists) => match self.find(key)? {
                 Some(found) => Ok(Some(found)),
                 // Some stores report a conflict while another request is still creating the object.
                 None => Err(Failure::unavailable(
@@ -450,16 +468,25 @@ impl<S: Store> Saver<'_, S> {
         })
     }
 
-    /// Retries a request until it succeeds or the process shuts down.
-    fn retry<T>(&self, request: impl Fn() -> Result<T, Failure>) -> Result<T, Stopped> {
+    fn find(&self, key: &str) -> Result<Option<Stored>, Failure> {
+        if self.store.is_write_only() {
+            let reason = "the store is write-only".to_owned();
+            return Err(Failure::Unreadable { reason });
+        }
+        self.store.find(key)
+    }
+
+    /// Retries a request until it succeeds, can never succeed, or the process shuts down.
+    fn retry<T>(&self, request: impl Fn() -> Result<T, Failure>) -> Result<T, Abandoned> {
         for attempt in 0.. {
             match request() {
                 Ok(response) => return Ok(response),
-                Err(failure) if !(self.wait)(attempt, &failure) => return Err(Stopped),
+                Err(Failure::Unreadable { .. }) => return Err(Abandoned::Unreadable),
+                Err(failure) if !(self.wait)(attempt, &failure) => return Err(Abandoned::Stopped),
                 Err(_) => {}
             }
         }
-        Err(Stopped)
+        Err(Abandoned::Stopped)
     }
 }
 

@@ -1,8 +1,8 @@
 //! Runs log-sidecar's core in a simulated world, one world for each seed. Applications write, rotate, copy, compress
 //! and delete logs. The process crashes at any step, the disk loses what was not synced, and the store loses
 //! responses or carries out requests late. Further worlds have quiet periods and the file times of logrotate, have
-//! quiet workers with numbered logs, have fewer descriptors than files, or end with a stop during an outage of the
-//! store.
+//! quiet workers with numbered logs, have fewer descriptors than files, end with a stop during an outage of the
+//! store, or recover beside an old archive that is partly unreadable.
 //!
 //! `judge` defines which lines must be in the store exactly once. `TEST_SEEDS=100000` runs that many worlds, and
 //! `TEST_SEED=7` begins with seed 7. A single seed prints every event.
@@ -13,8 +13,10 @@ mod world;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use redaction::Redaction;
 use testing::rng::{amount, seeds};
 
@@ -22,6 +24,7 @@ use crate::generation::Compression;
 use crate::journal::{Journal, JournalState};
 use crate::object::Encoder;
 use crate::period::Timestamps;
+use crate::recovery::{self, Encoding, KnownFiles};
 use crate::save::{Outcome, Saver};
 use crate::seal::Layout;
 use crate::store::Failure;
@@ -69,6 +72,9 @@ enum Extra {
     Dates,
     /// Logs are quiet for long, and archives get the time of their log's last write, as with logrotate.
     Logrotate,
+    /// The store has old objects of another machine, most of them unreadable. Each start runs a recovery, and the last
+    /// one has no journal.
+    OldArchive,
 }
 
 /// A step of the simulated process. Each turn has one.
@@ -99,12 +105,22 @@ fn play(seed: u64, life: Life, bug: Option<Bug>, prints_events: bool) {
     if has_dates {
         dates::check_dirs(&worlds[0]);
     }
-    if seed.is_multiple_of(8) {
+    let has_old_archive = life.extra == Some(Extra::OldArchive);
+    if has_old_archive || seed.is_multiple_of(8) {
         // Another machine saves its logs to the same place. Its files have the same names, and where the file
         // system knows no times of birth, the same numbers.
         let objects = worlds[0].objects();
         worlds.push(World::new(seed + 1, bug, prints_events, 'n', objects));
+        if has_old_archive {
+            worlds[1].age_archive(200);
+        }
         play_lives(&worlds[1], life);
+    }
+    if has_old_archive {
+        judge::check_store(&worlds);
+        println!("JOURNAL LOST");
+        worlds[1].delete_journal();
+        live(&worlds[1], Some(0), life);
     }
     judge::check_store(&worlds);
 }
@@ -130,7 +146,12 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
     let has_dates = life.extra == Some(Extra::Dates);
     policy.daily &= !has_dates;
     let disk = SimDisk(Arc::clone(world));
+    let known = KnownFiles::new(&recorded);
     let mut tail = Tail::new(disk, policy, Arc::clone(&journal), recorded, now(world));
+    if life.extra == Some(Extra::OldArchive) {
+        tail.scan(now(world));
+        recover(world, &mut tail, &known, policy.raw);
+    }
 
     let store = SimStore(Arc::clone(world));
     let redaction = Redaction::default();
@@ -224,6 +245,31 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
     }
 }
 
+/// Searches the store for the files that the journal does not know, as the process does before its first upload.
+fn recover(world: &Arc<World>, tail: &mut Tail<SimDisk>, known: &KnownFiles, raw: u64) {
+    let store = SimStore(Arc::clone(world));
+    let disk = SimDisk(Arc::clone(world));
+    let encoding = Encoding {
+        redaction: &Redaction::default(),
+        raw,
+        timestamps: None,
+    };
+    world.set_saving(true);
+    let recovered = (0..1_000).find_map(|_| {
+        let mut request = pin!(recovery::recover(&store, &disk, encoding, known, &|_| None));
+        std::iter::repeat_with(|| request.as_mut().now_or_never())
+            .flatten()
+            .next()?
+            .ok()
+    });
+    world.set_saving(false);
+    if !world.has_crashed() {
+        recovered
+            .expect("the recovery ends")
+            .apply(tail, now(world));
+    }
+}
+
 /// Chooses what the process does next. Two parts may be uploaded at the same time.
 fn random_action(world: &World, uploads: usize) -> Action {
     match world.below(6) {
@@ -250,6 +296,7 @@ fn random_policy(world: &World) -> Policy {
         daily: world.below(3) == 0,
         delete_ms: (world.below(3) == 0).then_some(2_000),
         pinned_max: None,
+        ignore_older: None,
         uploads_early: true,
         partial_line: match world.below(4) {
             1 => PartialLine::AtEndOfLog,
@@ -311,6 +358,11 @@ fn with_fewer_descriptors_than_files_every_loss_and_duplicate_is_counted() {
 #[test]
 fn every_line_is_saved_once_in_the_dir_of_its_day() {
     play_seeds(SEEDS / 4, Some(Extra::Dates));
+}
+
+#[test]
+fn beside_old_and_unreadable_objects_every_line_is_saved_once() {
+    play_seeds(SEEDS / 4, Some(Extra::OldArchive));
 }
 
 fn life_of(seed: u64, extra: Option<Extra>) -> Life {

@@ -70,6 +70,12 @@ pub enum Failure {
         /// The error message for users, which explains what to change.
         reason: String,
     },
+    /// The object cannot be read, and waiting does not help, as with the storage class GLACIER.
+    #[error("{reason}")]
+    Unreadable {
+        /// The error message for users.
+        reason: String,
+    },
     /// The store does not support the requested operation.
     #[error("{reason}")]
     NotSupported {
@@ -91,6 +97,11 @@ pub trait Store: Sync {
     /// # Errors
     /// The request failed, so it is unknown whether the object exists.
     fn find(&self, key: &str) -> Result<Option<Stored>, Failure>;
+
+    /// Whether objects can only be created, so that [`Store::find`] must not be called.
+    fn is_write_only(&self) -> bool {
+        false
+    }
 }
 
 /// An object store from which saved logs are read. Several requests may be in progress at a time.
@@ -112,6 +123,22 @@ pub trait Reader {
         dir: &str,
         is_wanted: &(dyn Fn(&str) -> bool + Sync),
     ) -> impl Future<Output = Result<Vec<Listed>, Failure>>;
+
+    /// Lists at most `count` objects of a directory, sorted by their keys. Most stores return the first ones.
+    ///
+    /// # Errors
+    /// The store does not respond, or refuses.
+    fn list_first(
+        &self,
+        dir: &str,
+        count: usize,
+    ) -> impl Future<Output = Result<Vec<Listed>, Failure>>;
+
+    /// Lists the sorted names of the directories in a directory, without visiting their objects.
+    ///
+    /// # Errors
+    /// The store does not respond, or refuses.
+    fn list_dirs(&self, dir: &str) -> impl Future<Output = Result<Vec<String>, Failure>>;
 
     /// Reads an object. Returns `None` if the key does not exist.
     ///

@@ -6,7 +6,7 @@
 //! 1. Only content permits skipping: bytes are left out only if their fingerprint equals that of saved bytes.
 //! 2. The same file continues its log, unless it was rewritten (`observe`).
 //! 3. A log that has lost its file has one heir at a time (`identity`). A copy of a live log waits (`copies`).
-//! 4. In doubt, a file is saved from its first byte, and counted if it begins like a known log (`identify`).
+//! 4. In doubt, a file is saved from its first byte, and counted if it repeats a known log (`identify`, `repeats`).
 //! 5. Every known file ends in a seal or a counted loss (`incidents`). Unsaved lines are in an open file
 //!    (`descriptors`) and in memory (`buffer`).
 //!
@@ -23,6 +23,7 @@ mod copies;
 mod descriptors;
 mod identify;
 mod identity;
+mod ignored;
 mod incidents;
 mod indexed;
 mod lists;
@@ -34,15 +35,18 @@ mod opening;
 mod order;
 mod recent;
 mod remove;
+mod repeats;
 mod restart;
 mod rotation;
 mod scan;
 mod schedule;
+mod streams;
 mod unidentified;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::disk::{Disk, File, Found, Inode, Stat, Writers};
 use crate::generation::{Cause, Generation, Phase, UNCERTAIN_NS};
@@ -53,12 +57,15 @@ use crate::store::Fencing;
 use buffer::{BUFFER_BYTES, SAVED_BYTES_MAX, SAVED_MS};
 use copies::ROTATION_MS;
 pub(crate) use identity::{may_be_copy, may_be_heir};
+use ignored::Ignored;
 pub use incidents::Incident;
 use indexed::{Indexed, List};
 use log::{Event, Log, Proof, State, Trust};
 use lookup::Key;
+pub use names::unrotated_paths;
 use observe::{Observation, Seen};
 use recent::Recent;
+use repeats::Repeats;
 use unidentified::UnidentifiedFile;
 
 /// The name by which users of log-sidecar select the log lines of this module.
@@ -86,6 +93,8 @@ pub struct Policy {
     pub idle_ms: u64,
     /// Whether each day has generations of its own.
     pub daily: bool,
+    /// Age from which a file that continues no known log is not saved.
+    pub ignore_older: Option<Duration>,
     /// Age at which a rotated file is deleted, if all of it is saved.
     pub delete_ms: Option<u64>,
     /// Limit on the unsaved bytes of deleted files, which use disk space only because this process has them
@@ -131,6 +140,8 @@ pub struct Job<F> {
 pub struct Lag {
     /// Number of files that are followed.
     pub files: usize,
+    /// Number of files that `ignore-older` skips.
+    pub ignored_files: usize,
     /// Number of files that must be read, and wait for a free descriptor.
     pub waiting_files: usize,
     /// Bytes that the store has not acknowledged.
@@ -165,6 +176,9 @@ pub struct Tail<D: Disk> {
     owners: BTreeMap<Inode, usize>,
     /// Files that are not assigned to a log yet.
     unidentified_files: Indexed<Inode, UnidentifiedFile<D::File>>,
+    /// Files that `ignore-older` skips.
+    ignored: BTreeMap<Inode, Ignored>,
+    repeats: Repeats,
     /// The lengths of all file names that logs and unidentified files have had.
     name_lengths: BTreeSet<usize>,
     /// The files in and below some directories by their inode numbers; see [`Tail::path_beside`].
@@ -180,6 +194,8 @@ pub struct Tail<D: Disk> {
     unread: BTreeMap<PathBuf, String>,
     lost: BTreeMap<Cause, u64>,
     incidents: BTreeMap<Incident, u64>,
+    /// The files and offsets that [`Tail::report_unverified`] has counted.
+    unverified: BTreeSet<(Inode, u64)>,
     /// The file of each incident, and of each loss of known size, for the judge of the simulation.
     #[cfg(test)]
     pub(crate) reported: Vec<(Option<Incident>, PathBuf)>,
@@ -219,6 +235,8 @@ impl<D: Disk> Tail<D> {
             next_slot: 0,
             owners: BTreeMap::new(),
             unidentified_files: Indexed::new(),
+            ignored: BTreeMap::new(),
+            repeats: Repeats::default(),
             name_lengths: BTreeSet::new(),
             paths_beside: BTreeMap::new(),
             grown_ms: 0,
@@ -228,6 +246,7 @@ impl<D: Disk> Tail<D> {
             unread: BTreeMap::new(),
             lost: recorded.lost,
             incidents: BTreeMap::new(),
+            unverified: BTreeSet::new(),
             #[cfg(test)]
             reported: Vec::new(),
             last_ticket: 0,
@@ -247,6 +266,7 @@ impl<D: Disk> Tail<D> {
     pub fn reconfigure(&mut self, disk: D, policy: Policy) {
         self.disk = disk;
         self.policy = policy;
+        self.apply_changed_streams();
         self.outdate_lists();
         self.rescan = true;
     }
@@ -356,6 +376,9 @@ impl<D: Disk> Tail<D> {
 
     /// Ends a look or a scan by deciding which uploads must not wait for their usual time.
     fn plan_uploads(&mut self, now: Now) {
+        for path in self.disk.take_still_open() {
+            self.report(Incident::ClosedWithUnknownWriters, &path);
+        }
         self.paths_beside.clear();
         self.note_shortage(now);
         self.request_early_uploads(now);
@@ -521,6 +544,8 @@ impl<D: Disk> Tail<D> {
 
         followed.stat = stat;
         followed.edge = seen.edge;
+        self.repeats.add_seen(seen.head);
+        self.repeats.add_seen(seen.edge);
         if stat.size > previous_size {
             log.grown_ms = now.ms;
             if log.upload.unfinished == previous_size {
@@ -564,11 +589,12 @@ impl<D: Disk> Tail<D> {
         // `shred` overwrites a log before it deletes it, and the log's new name may not be known yet. If the file
         // stays, a search finds it as a new one.
         let is_wiped = stat.size >= log.end() && is_random(file.as_ref());
+        let destination = log.new_destination.as_ref();
         let found = Found {
             path: generation.path.clone(),
             stat,
-            stream: Arc::clone(&generation.stream),
-            dir: Arc::clone(log.new_place.as_ref().unwrap_or(&generation.place)),
+            stream: Arc::clone(log.stream()),
+            dir: Arc::clone(destination.map_or(&generation.place, |it| &it.dir)),
         };
         let was_rotated = log.is_rotated();
         log.apply(Event::Replaced, now.ms, self.scans);
@@ -664,7 +690,8 @@ impl<D: Disk> Tail<D> {
         self.scans >= ended.scans + 2
             && self.is_quiet_for_long(log, now)
             && !may_continue(Key::CopyOf(slot))
-            && !may_continue(Key::Unsaved(&generation.stream))
+            && !may_continue(Key::Unsaved(log.stream()))
+            && !may_continue(Key::Path(&generation.path))
             && !self.has_predecessor(generation)
     }
 
@@ -691,7 +718,7 @@ impl<D: Disk> Tail<D> {
         match outcome {
             Outcome::Saved(generation) => self.saved(slot, *generation, begun_ms, now),
             Outcome::Nothing => log.upload.unfinished = log.upload.tried,
-            Outcome::PeriodEnded(period) => self.succeed_in(slot, period, now),
+            Outcome::PeriodEnded(period) => self.succeed_in(slot, period, 0, now),
             Outcome::Changed => log.upload.retry_ms = now.ms + RETRY_MS,
             Outcome::Rewritten => {
                 log.doubt();
@@ -719,6 +746,15 @@ impl<D: Disk> Tail<D> {
                     self.report(Incident::Conflict, &path);
                 }
                 self.succeed(slot, now);
+            }
+            Outcome::Unreadable => {
+                log.generation.intent = None;
+                let Generation { inode, saved, .. } = log.generation;
+                let path = log.generation.path.clone();
+                self.report_unverified(inode, saved, &path);
+                // The store cannot tell which rounds are used, so the time gives an unused one.
+                let round_min = u32::try_from(now.wall_ms / 1000).unwrap_or_default();
+                self.succeed_in(slot, Period::at(now.wall_ms), round_min, now);
             }
         }
 
@@ -758,6 +794,7 @@ impl<D: Disk> Tail<D> {
             ..saved
         };
         let is_uncertain = generation.modified_ns == UNCERTAIN_NS;
+        self.repeats.add_saved(&generation);
         log.generation = generation;
         if let Some(followed) = log.state.followed()
             && followed.has_vague_time
@@ -793,11 +830,11 @@ impl<D: Disk> Tail<D> {
     /// Begins a new log for the lines that the file gets from here on. If nothing was saved of the old one,
     /// the new one takes its place.
     fn succeed(&mut self, slot: usize, now: Now) {
-        self.succeed_in(slot, Period::at(now.wall_ms), now);
+        self.succeed_in(slot, Period::at(now.wall_ms), 0, now);
     }
 
     /// Begins a new log as [`Tail::succeed`] does, in the directory of this day or hour.
-    fn succeed_in(&mut self, slot: usize, period: Period, now: Now) {
+    fn succeed_in(&mut self, slot: usize, period: Period, round_min: u32, now: Now) {
         let Some(old_log) = self.logs.get_mut(&slot) else {
             return;
         };
@@ -816,11 +853,13 @@ impl<D: Disk> Tail<D> {
             new_generation.gaps = std::mem::take(&mut old_log.generation.gaps);
         }
 
-        let new_place = old_log.new_place.take();
+        let new_destination = old_log.new_destination.clone();
         // Another pod may still add to the log in the old directory, so this process writes no seal there.
-        let leaves_unsealed = new_place.is_some() && old_log.is_open();
-        if let Some(place) = new_place {
-            new_generation.place = place;
+        // After an unreadable object, which sets `round_min`, the totals for a seal are unknown.
+        let leaves_unsealed = (new_destination.is_some() || round_min > 0) && old_log.is_open();
+        if let Some(destination) = new_destination {
+            new_generation.stream = destination.stream;
+            new_generation.place = destination.dir;
         }
 
         let recent = old_log.recent.take();
@@ -829,7 +868,7 @@ impl<D: Disk> Tail<D> {
         let opening = old_log.opening;
         let is_unwatched = std::mem::take(&mut old_log.is_unwatched);
         let state = old_log.state.hand_over();
-        new_generation.id.round = self.next_round(&new_generation, now);
+        new_generation.id.round = self.next_round(&new_generation, now).max(round_min);
         new_generation.day = period.day;
         new_generation.hour = period.hour;
         let inode = new_generation.inode;

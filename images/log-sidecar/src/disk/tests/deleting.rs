@@ -232,6 +232,6 @@ fn a_deleted_log_with_a_successor_is_closed_within_a_minute() {
         volume.run(45);
         assert_eq!(volume.lag().held_bytes, 0, "{old}");
         assert_eq!(volume.lag().files, 1, "{old}");
-        assert_eq!(volume.count(Incident::ClosedWithUnknownWriters), 1);
+        assert_eq!(volume.count(Incident::ClosedWithUnknownWriters), 0);
     }
 }

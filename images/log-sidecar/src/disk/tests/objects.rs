@@ -18,11 +18,13 @@ pub(super) struct Objects {
 }
 
 impl Objects {
-    /// All lines in the store, sorted.
-    pub(super) fn lines(&self) -> Vec<String> {
+    /// The lines of one stream or of all, sorted.
+    pub(super) fn lines(&self, stream: Option<&str>) -> Vec<String> {
         let mut text = String::new();
         for object in lock(&self.contents).iter() {
-            if Label::parse(object).is_some() {
+            if Label::parse(object)
+                .is_some_and(|label| stream.is_none_or(|it| it == label.origin.stream))
+            {
                 let mut reader = Compression::Zstd.decompress(&object[..]).unwrap();
                 reader.read_to_string(&mut text).unwrap();
             }

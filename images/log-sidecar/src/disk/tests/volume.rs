@@ -66,6 +66,27 @@ impl Volume {
         }
     }
 
+    /// Replaces a text in the configuration, which a running log-sidecar reloads.
+    pub(super) fn reconfigure(&mut self, old: &str, new: &str) {
+        let path = self.dir.path().join("config.yml");
+        fs::write(&path, fs::read_to_string(&path).unwrap().replace(old, new)).unwrap();
+        self.config = Config::load(Some(&path)).unwrap();
+        if let Some(Process { tail, .. }) = &mut self.process {
+            let disk = tail.disk().with_patterns(self.config.logs.clone());
+            tail.reconfigure(disk, self.config.policy);
+        }
+    }
+
+    /// Replaces a log by an archive that is old enough to count as complete.
+    pub(super) fn compress(&self, name: &str, archive_name: &str) {
+        let text = fs::read_to_string(self.path(name)).unwrap();
+        let archive = self.open_compressed(archive_name, &text);
+        archive
+            .set_modified(SystemTime::now() - Duration::from_secs(3))
+            .unwrap();
+        self.remove(name);
+    }
+
     pub(super) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join("logs").join(name)
     }
@@ -206,7 +227,12 @@ impl Volume {
 
     /// All lines in the store, sorted.
     pub(super) fn saved(&self) -> Vec<String> {
-        self.store.lines()
+        self.store.lines(None)
+    }
+
+    /// The lines of one stream, sorted.
+    pub(super) fn saved_in(&self, stream: &str) -> Vec<String> {
+        self.store.lines(Some(stream))
     }
 
     /// The names of all files, sorted.

@@ -37,6 +37,10 @@ pub(super) struct OpenCounter {
     /// The watches of directories.
     dirs: BTreeMap<PathBuf, i32>,
     counts: Counts,
+    /// The last paths of deleted files that are about to be closed, by their watches.
+    closing: BTreeMap<i32, PathBuf>,
+    /// The files of `closing` that have outlived their closing.
+    still_open: Vec<PathBuf>,
 }
 
 /// A file that was renamed or deleted before this process had opened it.
@@ -87,6 +91,8 @@ impl OpenCounter {
             events: inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).ok()?,
             dirs: BTreeMap::new(),
             counts: Counts::default(),
+            closing: BTreeMap::new(),
+            still_open: Vec::new(),
         })
     }
 
@@ -153,9 +159,20 @@ impl OpenCounter {
         count.own -= 1;
         if count.own == 0 {
             self.counts.files.remove(&number);
-            // The kernel has removed the watch already if the file is gone.
-            let _ = inotify::remove_watch(&self.events, number);
+            // The kernel removes the watch of a deleted file when the last process of any container closes it.
+            let still_exists = inotify::remove_watch(&self.events, number).is_ok();
+            let path = self.closing.remove(&number);
+            self.still_open.extend(path.filter(|_| still_exists));
         }
+    }
+
+    /// Lets [`OpenCounter::release`] note whether another program still has this deleted file open.
+    pub(super) fn check_when_released(&mut self, number: i32, path: &Path) {
+        self.closing.insert(number, path.to_owned());
+    }
+
+    pub(super) fn take_still_open(&mut self) -> Vec<PathBuf> {
+        std::mem::take(&mut self.still_open)
     }
 
     pub(super) fn writers(&mut self, number: i32, file: &fs::File) -> Writers {

@@ -3,7 +3,10 @@
 use std::fs;
 use std::process::Command;
 
-use super::{compare_program, is_installed};
+use testing::Signal;
+
+use super::{Program, compare_program, is_installed};
+use crate::harness::{Rig, lines};
 
 /// Matches `current`, and rotated logs such as `@4000000069493e2a.s`, but not svlogd's own `config`.
 const LOGS: &str = "*[tsu]";
@@ -33,6 +36,28 @@ fn svlogd_with_gzip() {
         svlogd.arg(logs);
         svlogd
     });
+}
+
+#[test]
+fn the_state_files_of_svlogd_are_not_reported_as_lost() {
+    if !is_installed("runit", "/usr/bin/svlogd") {
+        return;
+    }
+    let rig = Rig::new("cut: {age: 100ms}");
+    rig.configure("{current,newstate,@*}");
+    fs::write(rig.logs().join("config"), "s4096\nn50\n!gzip\n").unwrap();
+    let mut sidecar = rig.start();
+    let mut svlogd = Command::new("svlogd");
+    svlogd.arg(rig.logs());
+    let mut svlogd = Program::start(svlogd);
+    svlogd.write(0..300);
+    svlogd.finish();
+
+    sidecar.signal(Signal::SIGTERM);
+    assert!(sidecar.end().success());
+    let log = sidecar.log().join("\n");
+    assert!(!log.contains("lost"), "{log}");
+    assert_eq!(rig.text(), lines(0..300));
 }
 
 #[test]

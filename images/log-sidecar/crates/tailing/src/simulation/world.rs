@@ -2,13 +2,14 @@
 //! applications do to their logs is in `applications`.
 
 mod applications;
+mod archive;
 mod disk;
 mod inode;
 mod outage;
 mod store;
 mod workers;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -106,6 +107,8 @@ struct State {
     synced_journal: Vec<u8>,
     unsynced_journal: Vec<u8>,
     objects: BTreeMap<String, Bytes>,
+    /// Keys of the objects that can be listed, but never read.
+    unreadable: BTreeSet<String>,
     /// Uploads that the store carries out later.
     late_uploads: Vec<(String, Bytes)>,
     /// The store has no conditional writes, so that an upload replaces an object.
@@ -193,6 +196,7 @@ impl World {
             synced_journal: Vec::new(),
             unsynced_journal: Vec::new(),
             objects,
+            unreadable: BTreeSet::new(),
             late_uploads: Vec::new(),
             replaces_objects,
             outage: None,

@@ -7,6 +7,7 @@ use tracing::debug;
 
 use super::copies::{is_archived, is_snapshot};
 use super::identity::Verdict;
+use super::ignored::Ignored;
 use super::incidents::Incident;
 use super::indexed::List;
 use super::log::{Followed, Log, State};
@@ -122,6 +123,10 @@ impl<D: Disk> Tail<D> {
                 self.rescan = true;
                 Identity::Unknown
             }
+            Identity::New if self.was_found_old(&unidentified, now) => {
+                self.ignored.insert(inode, Ignored::Compared);
+                return;
+            }
             identity => identity,
         };
         if let Identity::CopyOf(slot) = identity
@@ -186,9 +191,28 @@ impl<D: Disk> Tail<D> {
             return identity;
         }
 
+        let own_stream = Arc::clone(&unidentified.found.stream);
+        let original_stream = self.stream_of_original(&unidentified.found, file);
+        match self.identify_in(&own_stream, unidentified, file, now) {
+            Identity::New if original_stream != own_stream => {
+                self.identify_in(&original_stream, unidentified, file, now)
+            }
+            identity => identity,
+        }
+    }
+
+    /// Compares a file with the logs of one stream.
+    fn identify_in(
+        &self,
+        stream: &Arc<str>,
+        unidentified: &mut UnidentifiedFile<D::File>,
+        file: &D::File,
+        now: Now,
+    ) -> Identity {
+        let stat = unidentified.stat;
         let mut is_comparing = false;
         let mut slot_with_same_head = None;
-        let Found { path, stream, .. } = &unidentified.found;
+        let path = &unidentified.found.path;
         let related_slots =
             self.related_logs(stream, path, &stat, || read_opening(file, stat.size));
         for slot in &related_slots {
@@ -196,7 +220,7 @@ impl<D: Disk> Tail<D> {
                 continue;
             };
             let has_lost_file = matches!(log.state, State::Missing(_) | State::Replaced(_));
-            if !has_lost_file || log.generation.stream != unidentified.found.stream {
+            if !has_lost_file || log.stream() != stream {
                 continue;
             }
             if log.is_barely_known() {
@@ -231,7 +255,7 @@ impl<D: Disk> Tail<D> {
             return Identity::Unknown;
         }
 
-        match self.original_of(unidentified, file, &related_slots, now) {
+        match self.original_of(stream, unidentified, file, &related_slots, now) {
             Identity::CopyOf(original) => {
                 unidentified.copy_of = Some((original, stat.size));
                 return Identity::CopyOf(original);
@@ -281,6 +305,7 @@ impl<D: Disk> Tail<D> {
     /// Searches for the log of which this file is a copy, while the log's own file can still be read.
     fn original_of(
         &self,
+        stream: &Arc<str>,
         unidentified: &UnidentifiedFile<D::File>,
         file: &D::File,
         related_slots: &BTreeSet<usize>,
@@ -301,7 +326,7 @@ impl<D: Disk> Tail<D> {
                 continue;
             };
             // Names are compared first, because windows are read from the disk.
-            let is_related = generation.stream == found.stream
+            let is_related = log.stream() == stream
                 && (log.may_be_copied_to(&found.path, stat) || is_archived(stat, log));
             if !is_related || !self.may_be_left_out(unidentified, log, now) {
                 continue;
@@ -387,7 +412,7 @@ impl<D: Disk> Tail<D> {
         let logs = slots.iter().filter_map(|slot| self.logs.get(slot));
         stat.size > 0
             && logs
-                .filter(|log| log.generation.stream == found.stream)
+                .filter(|log| *log.stream() == found.stream)
                 .any(begins_alike)
     }
 
@@ -405,7 +430,7 @@ impl<D: Disk> Tail<D> {
         let sequence = sequence.unwrap_or_else(|| self.next_sequence(&found.stream));
         let sequence = self.order_before_original(&found, sequence, now);
         self.update_lists(now);
-        if self.begins_like_known_log(&found, &file) {
+        if self.begins_like_known_log(&found, &file) || self.repeats.is_in(file.as_ref()) {
             self.report(Incident::SavedAgain, &found.path);
         }
 

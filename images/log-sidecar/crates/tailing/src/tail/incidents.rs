@@ -5,14 +5,14 @@ use std::path::Path;
 use tracing::{error, info, warn};
 
 use super::{LOG_TARGET, Tail};
-use crate::disk::Disk;
+use crate::disk::{Disk, Inode};
 use crate::generation::{Cause, Gap};
 use crate::journal::Entry;
 
 /// An event that may have repeated or lost lines of a file.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Incident {
-    /// The file is saved from its first byte, although it begins like a known log.
+    /// The file is saved, although it repeats a part of a known log or could not be compared with the store.
     SavedAgain,
     /// Another process has saved an object under a key that this process needed.
     Conflict,
@@ -34,7 +34,7 @@ impl<D: Disk> Tail<D> {
         let path = path.display();
         match incident {
             Incident::SavedAgain => {
-                info!(target: LOG_TARGET, %path, "saving a file from its first line, although it begins like a known log; lines may be saved twice");
+                info!(target: LOG_TARGET, %path, "saving a file that repeats a part of a known log or could not be compared with the store; lines may be saved twice");
             }
             Incident::Conflict => {
                 error!(target: LOG_TARGET, %path, "another log-sidecar saves to the same place in the store; give each its own store.url");
@@ -46,8 +46,15 @@ impl<D: Disk> Tail<D> {
                 warn!(target: LOG_TARGET, %path, "a log was deleted while it was closed for lack of file descriptors, so its last lines may be lost; raise the limit (`ulimit -n`, or `--ulimit nofile=65536` with docker run)");
             }
             Incident::ClosedWithUnknownWriters => {
-                info!(target: LOG_TARGET, %path, "closed a deleted log to free its space; no program is known to have it open");
+                info!(target: LOG_TARGET, %path, "closed a deleted log that another program may still have open; further lines in it cannot be saved");
             }
+        }
+    }
+
+    /// Counts a file that is saved from `offset`, although the store may have these lines. Each case counts once.
+    pub fn report_unverified(&mut self, inode: Inode, offset: u64, path: &Path) {
+        if self.unverified.insert((inode, offset)) {
+            self.report(Incident::SavedAgain, path);
         }
     }
 

@@ -16,6 +16,7 @@ impl<D: Disk> Tail<D> {
         let waiting_new_files = self.unidentified_files.count(List::AwaitsDescriptor);
         Lag {
             files: self.owners.len() + waiting_new_files,
+            ignored_files: self.ignored.len(),
             waiting_files: logs.count(List::AwaitsDescriptor) + waiting_new_files,
             unsaved_bytes: logs.sum(List::Unsaved) + self.unidentified_files.sum(List::Unsaved),
             unfinished_bytes: logs.sum(List::Unfinished),

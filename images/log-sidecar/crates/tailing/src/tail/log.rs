@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::names::file_name;
 use super::opening::Opening;
 use super::recent::Recent;
-use crate::disk::{Source, Stat, Window};
+use crate::disk::{Destination, Source, Stat, Window};
 use crate::generation::{Cause, Generation, Phase, UNCERTAIN_NS, unescaped};
 use crate::prefix::Prefix;
 
@@ -38,9 +38,9 @@ pub(super) struct Log<F> {
     pub(super) rotated_ms: Option<u64>,
     /// Whether `delete-after` has spared the file, because a program may write to it.
     pub(super) is_kept: bool,
-    /// The directory in the store for further lines, if an earlier process has saved the log in another one. That
-    /// happens when a new pod takes over a volume.
-    pub(super) new_place: Option<Arc<str>>,
+    /// The destination of further lines, if the log was saved to another one so far. That happens when a new pod takes
+    /// over a volume, and when `stream` is changed.
+    pub(super) new_destination: Option<Box<Destination>>,
 }
 
 /// The signs that an application has moved from a log to another file.
@@ -306,8 +306,14 @@ impl<F> Log<F> {
             rotation: Rotation::None,
             rotated_ms: None,
             is_kept: false,
-            new_place: None,
+            new_destination: None,
         }
+    }
+
+    /// The stream of further lines, in which the copies of the log's file are found too.
+    pub(super) fn stream(&self) -> &Arc<str> {
+        let destination = self.new_destination.as_ref();
+        destination.map_or(&self.generation.stream, |it| &it.stream)
     }
 
     pub(super) fn apply(&mut self, event: Event<F>, now_ms: u64, scans: u64) {

@@ -11,7 +11,7 @@ use std::path::Path;
 use super::Tail;
 use super::indexed::{Entry, List};
 use super::log::{Log, State};
-use super::names::{dir_of, file_name};
+use super::names::{archived_paths, dir_of, file_name};
 use super::opening::{OPENING_BYTES, Opening, hashed};
 use super::unidentified::UnidentifiedFile;
 use crate::disk::{Disk, Found, Stat};
@@ -32,6 +32,8 @@ pub(super) enum Key<'k> {
     Opening(&'k str, u32),
     /// Number and time of birth of the file in which a log began.
     FirstFile(&'k str, u64, u64),
+    /// The last path of a log. Unidentified archives have the paths of their possible originals.
+    Path(&'k Path),
     /// The last path of a log that has lost its file.
     LostPath(&'k [u8]),
     /// The inode number of the file that a log has lost.
@@ -178,6 +180,14 @@ impl<F> Log<F> {
         let generation = &self.generation;
         let mut add = |key: Key<'_>| entries.push((List::Keys, key.hashed()));
         add(Key::first_file(generation));
+        if *self.stream() != generation.stream {
+            add(Key::FirstFile(
+                self.stream(),
+                generation.id.file,
+                generation.id.born_ns,
+            ));
+        }
+        add(Key::Path(&generation.path));
 
         let has_lost_file = matches!(self.state, State::Missing(_) | State::Replaced(_));
         if has_lost_file {
@@ -190,10 +200,7 @@ impl<F> Log<F> {
         let name = file_name(&generation.path);
         let first_name = self.is_renamed().then(|| unescaped(&generation.name));
         let is_empty = self.end() == 0 && generation.head.end == 0 && !self.is_unseen();
-        let streams = [
-            Some(&*generation.stream),
-            has_lost_file.then_some(LOST_LOGS),
-        ];
+        let streams = [Some(&**self.stream()), has_lost_file.then_some(LOST_LOGS)];
         for stream in streams.into_iter().flatten() {
             for name in [Some(name), first_name.as_deref()].into_iter().flatten() {
                 name_lengths.insert(name.len());
@@ -207,7 +214,7 @@ impl<F> Log<F> {
             add(Key::Name(&dir_of(&generation.path).to_string_lossy(), name));
         }
         if self.is_barely_known() {
-            add(Key::BarelyKnown(&generation.stream));
+            add(Key::BarelyKnown(self.stream()));
         }
     }
 }
@@ -227,6 +234,9 @@ impl<F> UnidentifiedFile<F> {
         }
         if self.unsaved() > 0 {
             add(Key::Unsaved(stream));
+            for original in archived_paths(&self.found.path) {
+                add(Key::Path(&original));
+            }
         }
         if let Some((slot, _)) = self.copy_of {
             add(Key::CopyOf(slot));

@@ -1,10 +1,50 @@
 //! Relates the name of a log to the names that rotation gives its copies.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use memchr::memrchr;
 
 use crate::disk::has_compressed_extension;
+
+/// A number of at least this many digits in a name is taken for a date, and not for the number of a process.
+const DATE_DIGITS: usize = 8;
+/// How many directories below its log an archive is expected at most, as in `archive/2026-01/`.
+const ARCHIVE_DEPTH_MAX: usize = 2;
+
+/// The logs that log4j2 or logback may have rotated to `path`, the likeliest first: `web.log` for `web-2026-01-31.log`
+/// and for `old/web-1.log.gz`. There is none for `web-1.log`, which may be the log of another program.
+#[must_use]
+pub fn unrotated_paths(path: &Path) -> Vec<PathBuf> {
+    let decompressed = without_compressed_extension(file_name(path));
+    let plain = decompressed.unwrap_or(file_name(path));
+    let (stem, extension) = plain.split_at(memrchr(b'.', plain).unwrap_or(plain.len()));
+
+    let mut paths = Vec::new();
+    let shorter_stems: Vec<&[u8]> = numbered_original(stem).collect();
+    for shorter in shorter_stems.into_iter().rev() {
+        let digits = stem[shorter.len()..]
+            .iter()
+            .filter(|it| it.is_ascii_digit());
+        if decompressed.is_some() || digits.count() >= DATE_DIGITS {
+            let name = [shorter, extension].concat();
+            let dirs = path.ancestors().skip(1).take(1 + ARCHIVE_DEPTH_MAX);
+            paths.extend(dirs.map(|dir| dir.join(OsStr::from_bytes(&name))));
+        }
+    }
+    paths
+}
+
+/// The files that may have been compressed to `path`, the likeliest first. Empty unless `path` names an archive.
+pub(super) fn archived_paths(path: &Path) -> Vec<PathBuf> {
+    if !has_compressed_extension(file_name(path)) {
+        return Vec::new();
+    }
+    let mut paths = vec![path.with_extension("")];
+    paths.extend(unrotated_paths(path));
+    paths
+}
 
 pub(super) fn dir_of(path: &Path) -> PathBuf {
     path.parent().unwrap_or(Path::new(".")).to_owned()

@@ -28,15 +28,20 @@ impl<D: Disk> Tail<D> {
         let succeeded_ids = referenced_ids(|generation| generation.follows.as_deref().copied());
         let replaced_ids = referenced_ids(|generation| generation.replaces.as_deref().copied());
         for generation in generations {
-            let id = key(&generation);
-            if replaced_ids.contains(&id) {
+            // The next log in the file may be in the stream that is configured now.
+            let new_id = self
+                .destination(&generation)
+                .map(|it| (it.stream, generation.id));
+            let ids = [Some(key(&generation)), new_id];
+            let is_in = |set: &BTreeSet<Key>| ids.iter().flatten().any(|id| set.contains(id));
+            if is_in(&replaced_ids) {
                 self.journal.write(&Entry::Forgotten(generation.dir()));
                 continue;
             }
             let Some(slot) = self.remember(generation, now) else {
                 continue;
             };
-            if succeeded_ids.contains(&id)
+            if is_in(&succeeded_ids)
                 && let Some(log) = self.logs.get_mut(&slot)
             {
                 log.state = State::Succeeded;
@@ -82,12 +87,14 @@ impl<D: Disk> Tail<D> {
             scans: self.scans,
             cause: Cause::Gone,
         });
-        let place = self.disk.dir(&generation.path, &generation.stream);
-        let new_place = place.filter(|place| *place != generation.place);
+        let destination = self.destination(&generation);
+        self.repeats.add_saved(&generation);
         let slot = self.add(generation, missing, now);
         if let Some(log) = self.logs.get_mut(&slot) {
-            log.new_place = new_place;
             log.due_since = due_since;
+        }
+        if let Some(destination) = destination {
+            self.redirect(slot, destination);
         }
 
         // Without a time of birth, another file may have reused the inode number, so only the content can
@@ -102,6 +109,7 @@ impl<D: Disk> Tail<D> {
     /// them is saved yet.
     pub fn learn(&mut self, found: JournalState, now: Now) {
         self.number_after(&found);
+        self.reconsider_ignored();
 
         let begun_logs = self.logs.values().filter(|log| log.generation.is_begun());
         let begun_ids: BTreeSet<_> = begun_logs.map(|log| key(&log.generation)).collect();
@@ -117,7 +125,7 @@ impl<D: Disk> Tail<D> {
         }
 
         // The logs that stay must not have the id of an adopted one, as the emptied original of a copy would.
-        let mut last_rounds = BTreeMap::new();
+        let mut last_rounds = found.last_rounds;
         for (generation, _) in &adopted {
             let last_round = last_rounds.entry(first_key(generation)).or_default();
             *last_round = generation.id.round.max(*last_round);
@@ -195,7 +203,7 @@ impl<D: Disk> Tail<D> {
                 && !generation.is_begun()
             {
                 self.journal.write(&Entry::Forgotten(generation.dir()));
-                generation.id.round += last_round + 1;
+                generation.id.round = last_round.saturating_add(generation.id.round + 1);
                 // The replaced log is forgotten, and its id may be that of an adopted one.
                 generation.replaces = None;
                 moved_slots.push(*slot);

@@ -165,11 +165,15 @@ impl<D: Disk> Tail<D> {
         self.may_get_lines(writers, &followed.stat, since_ms, now)
     }
 
-    /// Reports a deleted file that is about to be closed, if a program may still have it open.
+    /// Reports a deleted file that is about to be closed, if a program may still have it open. If the closing itself
+    /// will show that, the report waits for it.
     pub(super) fn report_unknown_writers(&mut self, slot: usize) {
         if let Some(log) = self.logs.get(&slot)
-            && matches!(log.state, State::Deleted(..))
+            && let State::Deleted(followed, _) = &log.state
             && log.writers() == Writers::Unknown
+            && !followed
+                .file()
+                .is_some_and(|it| it.check_when_closed(&log.generation.path))
         {
             let path = log.generation.path.clone();
             self.report(Incident::ClosedWithUnknownWriters, &path);
@@ -292,5 +296,5 @@ impl<'t> Successors<'t> {
 fn series<F>(log: &Log<F>) -> Series<'_> {
     let generation = &log.generation;
     let name = letters(&unescaped(&generation.name));
-    (&generation.stream, generation.path.parent(), name)
+    (log.stream(), generation.path.parent(), name)
 }

@@ -37,6 +37,7 @@ impl<D: Disk> Tail<D> {
     pub fn scan(&mut self, now: Now) {
         self.look_at_due(now);
         self.rescan = false;
+        self.repeats.begin_scan();
         for slot in self.logs.all(List::AwaitsSearch) {
             if let Some(log) = self.logs.get_mut(&slot) {
                 log.upload.awaits_search = false;
@@ -49,11 +50,17 @@ impl<D: Disk> Tail<D> {
         let inodes: BTreeSet<Inode> = found.iter().map(|found| found.stat.inode).collect();
         // At the start all files are new, and a list that grows would take twice the memory.
         let mut new_files = Vec::with_capacity(found.len().saturating_sub(self.owners.len()));
+        let mut old_files = Vec::new();
         for found in found {
             if self.is_known(&found, now) {
                 continue;
             }
             self.forget_if_reused(&found);
+            let is_old = self.is_old(&found.stat, now.wall_ms);
+            if is_old && !self.unidentified_files.contains_key(&found.stat.inode) {
+                old_files.push(found);
+                continue;
+            }
             // Files have their places in the order in which they were written, however long it takes to know
             // what is in them.
             let unidentified = self.unidentified_files.get(&found.stat.inode);
@@ -86,6 +93,7 @@ impl<D: Disk> Tail<D> {
         self.forget_vanished_files(&inodes, now);
         let wants_rescan = std::mem::take(&mut self.rescan);
         self.is_current = true;
+        self.ignore(old_files, now);
         self.check_unidentified(now);
         for (found, sequence) in new_files {
             self.add_unidentified(found, sequence, now);
@@ -352,16 +360,15 @@ impl<D: Disk> Tail<D> {
     /// Whether no other log has the content of this file. Many files may begin with the same lines.
     fn is_free_copy(&self, slot: usize, candidate: &Candidate<D::File>) -> Verdict {
         let Candidate { path, stat, file } = candidate;
-        let Some(stream) = self.logs.get(&slot).map(|log| &log.generation.stream) else {
+        let Some(stream) = self.logs.get(&slot).map(Log::stream) else {
             return Verdict::No;
         };
         for other in &self.related_logs(stream, path, stat, || read_opening(file, stat.size)) {
             let Some(log) = self.logs.get(other) else {
                 continue;
             };
-            let may_be_copied = *other != slot
-                && log.generation.stream == *stream
-                && log.may_be_copied_to(path, stat);
+            let may_be_copied =
+                *other != slot && log.stream() == stream && log.may_be_copied_to(path, stat);
             if !may_be_copied {
                 continue;
             }

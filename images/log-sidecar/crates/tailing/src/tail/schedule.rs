@@ -62,7 +62,8 @@ impl<D: Disk> Tail<D> {
             let period = Period::at(now.wall_ms);
             let is_of_this_hour = log.generation.is_of_hour(period.day, period.hour);
             let may_end = log.is_open() && log.generation.intent.is_none();
-            let needs_new_dir = self.policy.daily && !is_of_this_hour || log.new_place.is_some();
+            let needs_new_dir =
+                self.policy.daily && !is_of_this_hour || log.new_destination.is_some();
             if !needs_new_dir || !may_end {
                 break slot;
             }

@@ -217,6 +217,7 @@ fn tail(files: &Files, delete_ms: Option<u64>) -> Tail<Files> {
         raw: 1 << 20,
         age_ms: 1000,
         idle_ms: DAY_MS,
+        ignore_older: None,
         daily: true,
         delete_ms,
         pinned_max: None,

@@ -65,7 +65,7 @@ impl Store for SimStore {
         if !state.is_calm && state.rng.one_in(10) {
             return Err(Failure::unavailable("refused"));
         }
-        Ok(state.objects.get(key).map(|object| Stored {
+        Ok(state.read_object(key)?.map(|object| Stored {
             label: Label::parse(object),
             bytes: object.len() as u64,
         }))

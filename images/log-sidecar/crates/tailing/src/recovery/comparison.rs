@@ -1,0 +1,206 @@
+//! Compares a file with all that is saved of a log. The chained digest of a generation covers all its objects, so one
+//! label or seal is usually enough.
+
+use futures_util::{StreamExt, stream};
+
+use super::catalog::Catalog;
+use super::same_content;
+use super::template::Hour;
+use crate::archive::{self, GenerationKey, Object, Objects, REQUESTS, Saved};
+use crate::digest::Digest;
+use crate::disk::{File, Source};
+use crate::generation::Origin;
+use crate::object::{Encoder, Label};
+use crate::prefix::Prefix;
+use crate::store::{Failure, Reader};
+
+/// Compares one file with generations in the store.
+pub(super) struct Comparison<'a, 'e, R, F> {
+    pub(super) store: &'a R,
+    pub(super) catalog: &'a mut Catalog,
+    pub(super) encoder: &'a mut Encoder<'e>,
+    pub(super) file: &'a Source<F>,
+}
+
+/// How much of a file equals a saved generation.
+pub(super) struct Common {
+    pub(super) saved: Saved,
+    /// The generations before this one in the same file.
+    pub(super) predecessors: Vec<GenerationKey>,
+    /// End offset of the last object whose content is also in the file.
+    pub(super) end: u64,
+    /// Fingerprint of the file's content before `end`. `None` if the first objects are gone.
+    pub(super) content: Option<Prefix>,
+}
+
+/// The part of a file that one generation has.
+struct Span {
+    key: GenerationKey,
+    origin: Origin,
+    /// The offset of each object.
+    starts: Vec<u64>,
+    end: u64,
+    chain: Digest,
+}
+
+impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
+    /// Compares the file with a generation whose label `is_related` accepts, and with its predecessors in the
+    /// directories from `since` on.
+    pub(super) async fn run(
+        &mut self,
+        key: &GenerationKey,
+        since: Hour,
+        is_related: &dyn Fn(&Label) -> bool,
+    ) -> Result<Option<Common>, Failure> {
+        let listing = self.list(key).await?;
+        let Some(label) = self.last_common(&listing.objects, is_related).await? else {
+            return Ok(None);
+        };
+        let mut spans = vec![Span {
+            key: key.clone(),
+            origin: label.origin.clone(),
+            starts: starts_before(&listing.objects, label.end),
+            end: label.end,
+            chain: label.chain,
+        }];
+        while let Some(earliest) = spans.last()
+            && let Some(predecessor) = self.predecessor(earliest, since).await?
+        {
+            spans.push(predecessor);
+        }
+
+        let mut content = Some(Prefix::default());
+        for span in spans.iter().rev() {
+            if !self.has_chain(span, &label, &mut content)
+                && !self.has_objects(span, &mut content).await?
+            {
+                return Ok(None);
+            }
+        }
+        let saved = archive::open(self.store, key.clone(), listing).await?;
+        Ok(saved.map(|saved| Common {
+            saved,
+            predecessors: spans.into_iter().skip(1).map(|span| span.key).collect(),
+            end: label.end,
+            content,
+        }))
+    }
+
+    async fn list(&self, key: &GenerationKey) -> Result<Objects, Failure> {
+        let mut listed = archive::list(self.store, &key.2, None).await?;
+        Ok(listed.remove(key).unwrap_or_default())
+    }
+
+    /// The label of the last object, if the file has its lines. A copy may end one object earlier.
+    async fn last_common(
+        &mut self,
+        objects: &[Object],
+        is_related: &dyn Fn(&Label) -> bool,
+    ) -> Result<Option<Label>, Failure> {
+        for (skipped, Object { listed, .. }) in objects.iter().rev().take(2).enumerate() {
+            let label = self.store.label(&listed.key, listed.bytes).await?;
+            let Some(label) = label.filter(is_related) else {
+                continue;
+            };
+            let content = same_content(self.store, self.encoder, self.file, (listed, &label), None);
+            if content.await?.is_some() {
+                let has_other_lines =
+                    skipped > 0 && self.file.stat().is_ok_and(|stat| stat.size > label.end);
+                return Ok((!has_other_lines).then_some(label));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Finds the generation that had the same file before this one.
+    async fn predecessor(&mut self, span: &Span, since: Hour) -> Result<Option<Span>, Failure> {
+        let (Some(id), Some(&start @ 1..)) = (span.origin.follows, span.starts.first()) else {
+            return Ok(None);
+        };
+        let keys = loop {
+            let keys = self.catalog.of_file((id.file, id.born_ns));
+            let keys: Vec<_> = keys.filter(|key| key.1 == id).cloned().collect();
+            if !keys.is_empty() || !self.catalog.list_next(self.store, since).await? {
+                break keys;
+            }
+        };
+
+        // Another log may have the same id in the directory of another day.
+        let is_ambiguous = keys.len() > 1;
+        for key in keys.into_iter().rev() {
+            let listing = self.list(&key).await?;
+            let starts = starts_before(&listing.objects, start);
+            if !starts.is_empty()
+                && let Some(Saved { seal, .. }) =
+                    archive::open(self.store, key.clone(), listing).await?
+                && (!is_ambiguous || seal.origin.sequence == span.origin.sequence)
+            {
+                return Ok(Some(Span {
+                    key,
+                    origin: seal.origin,
+                    starts,
+                    end: seal.end.min(start),
+                    chain: seal.chain,
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether the file gives the chained digest of a generation, if it is redacted like the object with the label
+    /// `model`. If so, extends `content`.
+    fn has_chain(&mut self, span: &Span, model: &Label, content: &mut Option<Prefix>) -> bool {
+        let mut label = model.clone();
+        let mut chain = Digest::default();
+        let mut extended = content.clone();
+        let ends = span.starts.iter().skip(1).chain([&span.end]);
+        for (&start, &end) in span.starts.iter().zip(ends) {
+            label.start = start;
+            label.end = end;
+            let Some(lines) = self.encoder.like(self.file, &label, extended) else {
+                return false;
+            };
+            chain = chain.chained(lines.sha256, start, end);
+            extended = lines.original;
+        }
+        if chain == span.chain {
+            *content = extended;
+        }
+        chain == span.chain
+    }
+
+    /// Compares object by object, and extends `content`. This works after objects have expired or `redact` has changed.
+    async fn has_objects(
+        &mut self,
+        span: &Span,
+        content: &mut Option<Prefix>,
+    ) -> Result<bool, Failure> {
+        let store = self.store;
+        let mut objects = self.list(&span.key).await?.objects;
+        objects.retain(|object| object.start < span.end);
+        let labels = stream::iter(&objects).map(|it| store.label(&it.listed.key, it.listed.bytes));
+        let mut labels = stream::iter(&objects).zip(labels.buffered(REQUESTS));
+        while let Some((object, label)) = labels.next().await {
+            let before = content.take();
+            let Some(label) = label? else { continue };
+            match same_content(
+                store,
+                self.encoder,
+                self.file,
+                (&object.listed, &label),
+                before,
+            )
+            .await?
+            {
+                Some(lines) => *content = lines.original,
+                None => return Ok(false),
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn starts_before(objects: &[Object], end: u64) -> Vec<u64> {
+    let starts = objects.iter().map(|object| object.start);
+    starts.filter(|start| *start < end).collect()
+}

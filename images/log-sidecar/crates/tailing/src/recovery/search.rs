@@ -1,0 +1,267 @@
+//! Chooses the generations with which one file is compared. Their number does not depend on the size of the archive.
+
+use std::collections::BTreeSet;
+
+use super::catalog::{Catalog, FileId, SAMPLED_AT_ONCE, Sample};
+use super::comparison::{Common, Comparison};
+use super::template::Hour;
+use super::{OLDER_DIRS, file_id, same_content};
+use crate::archive::GenerationKey;
+use crate::disk::{File, Found, Source, Stat};
+use crate::generation::unescaped;
+use crate::object::{Encoder, Label};
+use crate::period::Timestamps;
+use crate::store::{Failure, Reader};
+use crate::tail::{may_be_copy, may_be_heir};
+
+/// Minimum number of generations that a file is compared with, for each sign by which they are chosen.
+const COMPARED: usize = 32;
+/// Each file of the volume adds one to that number, up to this limit.
+const COMPARED_MAX: usize = 256;
+/// How many other rounds of a file may lie between a generation and its successor.
+const ROUNDS_BETWEEN_MAX: usize = 4;
+/// How far the clock of a file system may be ahead of that of the process.
+const CLOCK_SKEW_NS: u64 = 3600 * 1_000_000_000;
+/// Bytes at the beginning of a file in which the earliest timestamp is sought.
+const DATED_BYTES: usize = 256 * 1024;
+
+/// The search for the generation whose content one file has.
+pub(super) struct Search<'a, 'e, R, F> {
+    pub(super) store: &'a R,
+    pub(super) catalog: &'a mut Catalog,
+    pub(super) encoder: &'a mut Encoder<'e>,
+    pub(super) timestamps: Option<&'a dyn Timestamps>,
+    pub(super) existing_files: &'a BTreeSet<FileId>,
+    pub(super) found: &'a Found,
+    pub(super) file: &'a Source<F>,
+    /// Whether a generation that may have lines of the file could not be compared.
+    pub(super) is_incomplete: bool,
+}
+
+impl<R: Reader, F: File> Search<'_, '_, R, F> {
+    /// Searches among the generations whose ids name the file. If none matches, lists the directories that
+    /// [`Search::as_copy`] needs.
+    pub(super) async fn as_original(&mut self) -> Result<Option<Common>, Failure> {
+        let id = file_id(self.found);
+        let born_ns = self.found.stat.inode.born_ns;
+        let since = self.earliest_hour(born_ns);
+        if self.timestamps.is_some() || born_ns == 0 {
+            self.catalog
+                .list_since(self.store, since, OLDER_DIRS)
+                .await?;
+        }
+        while self.catalog.of_file(id).next().is_none()
+            && self.catalog.list_next(self.store, since).await?
+        {}
+        if let Some(latest) = self
+            .catalog
+            .of_file(id)
+            .map(|key| self.catalog.hour(key))
+            .max()
+        {
+            // Another directory of the same time may have a later generation, and so may any date if this one has none.
+            let latest = if latest == Hour::UNKNOWN {
+                since
+            } else {
+                latest
+            };
+            self.catalog.list_since(self.store, latest, 0).await?;
+        }
+
+        let mut keys: Vec<_> = self.catalog.of_file(id).cloned().collect();
+        if self.timestamps.is_none() {
+            // Rounds may begin anew in the directory of a later day.
+            keys.sort_by_key(|key| {
+                Some(self.catalog.hour(key)).filter(|hour| *hour != Hour::UNKNOWN)
+            });
+        }
+        for key in keys.iter().rev().take(COMPARED) {
+            if let Some(common) = self.compare(key, &|_| true).await? {
+                return Ok(Some(common));
+            }
+        }
+        if self.may_replace_original() {
+            self.catalog
+                .list_since(self.store, since, OLDER_DIRS)
+                .await?;
+        }
+        Ok(None)
+    }
+
+    /// Searches among the generations of which rotation may have made this copy.
+    pub(super) async fn as_copy(&mut self) -> Result<Option<Common>, Failure> {
+        let candidates = self.originals();
+        let mut has_unreadable = false;
+        for keys in candidates.chunks(SAMPLED_AT_ONCE) {
+            self.catalog.take_samples(self.store, keys).await?;
+            for key in keys {
+                has_unreadable |= matches!(self.catalog.sample(key), Sample::Unreadable);
+                if self.has_sample(key).await?
+                    && let Some(common) = self.compare_copy(key).await?
+                {
+                    return Ok(Some(common));
+                }
+            }
+        }
+        let has_skipped =
+            self.may_replace_original() && self.catalog.has_more_than(candidates.len());
+        self.is_incomplete |= has_unreadable || has_skipped;
+        Ok(None)
+    }
+
+    /// Whether the file may be the copy of a file that is gone. [`may_be_heir`] accepts no other file for that.
+    fn may_replace_original(&self) -> bool {
+        let stat = self.file.stat().unwrap_or_default();
+        let path = self.found.path.as_os_str().as_encoded_bytes();
+        stat.is_compressed || stat.has_kept_time() || path.last().is_some_and(u8::is_ascii_digit)
+    }
+
+    /// The generations that are nearest to the last write of the file, and then the latest ones.
+    fn originals(&self) -> Vec<GenerationKey> {
+        let count = (COMPARED + self.existing_files.len()).min(COMPARED_MAX);
+        let count_by_time = if self.may_replace_original() {
+            count
+        } else {
+            0
+        };
+        let written_ns = self.found.stat.modified_ns;
+        let day = Hour::at(written_ns).end_of_day();
+
+        let mut keys: Vec<_> = self
+            .catalog
+            .born_before(written_ns)
+            .take(count_by_time)
+            .collect();
+        keys.extend(self.catalog.emptied().take(count));
+        keys.extend(self.catalog.saved_before(day).take(count_by_time));
+        keys.extend(self.catalog.born_before(u64::MAX).take(count_by_time));
+        let mut seen = BTreeSet::new();
+        keys.into_iter()
+            .filter(|key| seen.insert(*key))
+            .cloned()
+            .collect()
+    }
+
+    /// Whether the name and the lines of the file fit the sample of a generation.
+    async fn has_sample(&mut self, key: &GenerationKey) -> Result<bool, Failure> {
+        let Sample::Object(object) = self.catalog.sample(key) else {
+            return Ok(false);
+        };
+        let (listed, label) = &**object;
+        let stat = self.file.stat().unwrap_or_default();
+        if !may_be_copy(&unescaped(&label.origin.name), &self.found.path, &stat) {
+            return Ok(false);
+        }
+        let content =
+            same_content(self.store, self.encoder, self.file, (listed, label), None).await;
+        Ok(self.unless_unreadable(content)?.is_some())
+    }
+
+    /// Compares a copy with the log to which a generation belongs, beginning with its last generation.
+    async fn compare_copy(&mut self, key: &GenerationKey) -> Result<Option<Common>, Failure> {
+        let stat = self.file.stat().unwrap_or_default();
+        let path = &self.found.path;
+        // If the file of a generation still exists and has other content, it was emptied.
+        let is_emptied = self.existing_files.contains(&(key.1.file, key.1.born_ns));
+        let is_related = |label: &Label| {
+            // The size of a compressed file may not be known yet.
+            let stat = Stat {
+                size: stat.size.max(label.end),
+                ..stat
+            };
+            is_emptied || may_be_heir(&unescaped(&label.origin.name), path, &stat, false)
+        };
+        for key in self.with_successors(key).await?.iter().rev() {
+            if let Some(common) = self.compare(key, &is_related).await? {
+                return Ok(Some(common));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn with_successors(
+        &mut self,
+        first: &GenerationKey,
+    ) -> Result<Vec<GenerationKey>, Failure> {
+        let rounds = self.catalog.of_file((first.1.file, first.1.born_ns));
+        let later: Vec<_> = rounds.filter(|key| key.1 > first.1).cloned().collect();
+        let mut log = vec![first.clone()];
+        let mut rounds_between = 0;
+        for key in later {
+            self.catalog
+                .take_samples(self.store, std::slice::from_ref(&key))
+                .await?;
+            self.is_incomplete |= matches!(self.catalog.sample(&key), Sample::Unreadable);
+            let follows = self
+                .catalog
+                .label(&key)
+                .and_then(|label| label.origin.follows);
+            if log.iter().any(|earlier| Some(earlier.1) == follows) {
+                log.push(key);
+                rounds_between = 0;
+            } else if rounds_between == ROUNDS_BETWEEN_MAX {
+                break;
+            } else {
+                rounds_between += 1;
+            }
+        }
+        Ok(log)
+    }
+
+    /// Compares the file with a generation and its predecessors, and claims them if they match.
+    async fn compare(
+        &mut self,
+        key: &GenerationKey,
+        is_related: &dyn Fn(&Label) -> bool,
+    ) -> Result<Option<Common>, Failure> {
+        let since = self.earliest_hour(key.1.born_ns);
+        let mut comparison = Comparison {
+            store: self.store,
+            catalog: self.catalog,
+            encoder: self.encoder,
+            file: self.file,
+        };
+        let result = comparison.run(key, since, is_related).await;
+        let common = self.unless_unreadable(result)?;
+        for key in common
+            .iter()
+            .flat_map(|it| it.predecessors.iter().chain([key]))
+        {
+            self.catalog.claim(key.clone());
+        }
+        Ok(common)
+    }
+
+    /// Takes an object that can never be read for one that does not match.
+    fn unless_unreadable<T>(
+        &mut self,
+        result: Result<Option<T>, Failure>,
+    ) -> Result<Option<T>, Failure> {
+        if let Err(Failure::Unreadable { .. }) = result {
+            self.is_incomplete = true;
+            return Ok(None);
+        }
+        result
+    }
+
+    /// The earliest directory in which lines of the file are expected, if its log began in a file born at `born_ns`.
+    fn earliest_hour(&self, born_ns: u64) -> Hour {
+        let written_ns = self.found.stat.modified_ns;
+        let known_birth = Some(born_ns).filter(|ns| *ns > 0);
+        let earliest_ns = known_birth
+            .into_iter()
+            .chain(self.earliest_line_ns())
+            .fold(written_ns, u64::min);
+        Hour::at(earliest_ns.saturating_sub(CLOCK_SKEW_NS))
+    }
+
+    fn earliest_line_ns(&self) -> Option<u64> {
+        let timestamps = self.timestamps?;
+        let mut text = vec![0; DATED_BYTES];
+        let length = self.file.read_at(&mut text, 0).ok()?;
+        text.truncate(length);
+        let clock = timestamps.clock(&text, self.found.stat.modified_ns);
+        let lines = text.split_inclusive(|byte| *byte == b'\n');
+        lines.filter_map(clock).min()?.checked_mul(1_000_000)
+    }
+}

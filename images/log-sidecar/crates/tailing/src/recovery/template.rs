@@ -1,0 +1,90 @@
+//! Matches the names of directories in the store with the segments of `store.url`, and reads their dates.
+
+use jiff::Timestamp;
+use jiff::tz::Offset;
+
+/// Year, month, day and hour in UTC. A field that a directory does not name has the highest value, so the directory
+/// sorts at the end of the time that it may cover.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(super) struct Hour([i16; 4]);
+
+/// The placeholders for the fields of [`Hour`], with their numbers of digits.
+const FIELDS: [(&str, usize); 4] = [("{year}", 4), ("{month}", 2), ("{day}", 2), ("{hour}", 2)];
+
+impl Hour {
+    pub(super) const UNKNOWN: Self = Self([i16::MAX; 4]);
+
+    /// The hour of a time in nanoseconds since the epoch.
+    pub(super) fn at(ns: u64) -> Self {
+        let time =
+            Offset::UTC.to_datetime(Timestamp::from_nanosecond(ns.into()).unwrap_or_default());
+        Self([
+            time.year(),
+            time.month().into(),
+            time.day().into(),
+            time.hour().into(),
+        ])
+    }
+
+    /// The latest value of the same day.
+    pub(super) fn end_of_day(mut self) -> Self {
+        self.0[3] = i16::MAX;
+        self
+    }
+
+    /// Adds the fields that the name of a directory has. `None` if the name does not match the segment.
+    pub(super) fn refined(mut self, segment: &str, name: &str) -> Option<Self> {
+        let Some(start) = segment.find('{') else {
+            return (segment == name).then_some(self);
+        };
+        let name = name.strip_prefix(&segment[..start])?;
+        let Some(end) = segment[start..].find('}') else {
+            return (segment[start..] == *name).then_some(self);
+        };
+        let (placeholder, rest) = segment[start..].split_at(end + 1);
+        if placeholder == "{date}" {
+            return self.refined(&["{year}-{month}-{day}", rest].concat(), name);
+        }
+
+        let Some(field) = FIELDS.iter().position(|(known, _)| *known == placeholder) else {
+            return (1..=name.len()).find_map(|length| self.refined(rest, name.get(length..)?));
+        };
+        let (digits, name) = name.split_at_checked(FIELDS[field].1)?;
+        self.0[field] = digits.parse().ok()?;
+        self.refined(rest, name)
+    }
+}
+
+/// Whether each pod has its own name for this segment.
+pub(super) fn names_pod(segment: &str) -> bool {
+    segment.contains("{pod}") || segment.contains("{host}")
+}
+
+/// The template of a stream's directories for all pods. `prefix` is that of `store.url`, from which `place` was made.
+pub(super) fn of_all_pods(place: &str, prefix: &str) -> String {
+    let mut unfilled = prefix.split('/');
+    let segments = place
+        .split('/')
+        .map(|filled| unfilled.next().filter(|it| names_pod(it)).unwrap_or(filled));
+    segments.collect::<Vec<_>>().join("/")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dates_are_read_from_names_that_match() {
+        let hour = Hour::at(1_700_000_000_000_000_000);
+        for (segment, name, expected) in [
+            ("dt={date}", "dt=2023-11-14", Some(hour.end_of_day())),
+            ("{file}-{date}T{hour}", "a-1.log-2023-11-14T22", Some(hour)),
+            ("{hour}.{day}{month}{year}", "22.14112023", Some(hour)),
+            ("{pod}", "é", Some(Hour::UNKNOWN)),
+            ("dt={date}", ".probe", None),
+            ("{date}", "2023-11-14x", None),
+        ] {
+            assert_eq!(Hour::UNKNOWN.refined(segment, name), expected, "{name}");
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Skips the files that are older than `ignore-older`.
+//!
+//! Only files that would begin a new log are skipped. A known log is saved to its end, even from an old archive. A
+//! skipped file belongs to no log, so it is never deleted.
+
+use std::time::Duration;
+
+use super::unidentified::UnidentifiedFile;
+use super::{LOG_TARGET, Now, Tail};
+use crate::disk::{Disk, Found, Stat};
+
+/// How much is known about a file that is skipped.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Ignored {
+    /// The file was not read, because no log is searched that it could continue.
+    Unread,
+    /// The content of the file continues no log.
+    Compared,
+}
+
+impl<D: Disk> Tail<D> {
+    /// Whether a file had content and was older than `ignore-older` at this time.
+    pub(super) fn is_old(&self, stat: &Stat, wall_ms: u64) -> bool {
+        let modified = Duration::from_nanos(stat.modified_ns);
+        let age = Duration::from_millis(wall_ms).saturating_sub(modified);
+        stat.size > 0 && self.policy.ignore_older.is_some_and(|limit| age > limit)
+    }
+
+    /// Whether a file was old when it was found. The time that it has waited for its identification does not count.
+    pub(super) fn was_found_old(&self, file: &UnidentifiedFile<D::File>, now: Now) -> bool {
+        let waited_ms = now.ms.saturating_sub(file.found_ms);
+        self.is_old(&file.stat, now.wall_ms.saturating_sub(waited_ms))
+    }
+
+    /// Skips the old files that a search has found, but first identifies those that may have the rest of a log.
+    pub(super) fn ignore(&mut self, old_files: Vec<Found>, now: Now) {
+        let earlier = std::mem::take(&mut self.ignored);
+        if old_files.is_empty() {
+            return;
+        }
+        let searched_logs = self.logs.values().filter(|log| log.state.is_searched());
+        let first_birth_ns = searched_logs.map(|log| log.generation.id.born_ns).min();
+
+        for found in old_files {
+            let inode = found.stat.inode;
+            let state = earlier.get(&inode).copied();
+            // A file that was complete before a log began cannot be its copy.
+            let completed_ns = found.stat.modified_ns.max(inode.born_ns);
+            let may_be_heir = first_birth_ns.is_some_and(|born_ns| born_ns <= completed_ns);
+            if may_be_heir && state != Some(Ignored::Compared) {
+                self.add_unidentified(found, None, now);
+                continue;
+            }
+            if state.is_none() && self.scans > 0 {
+                // A new file that was never opened would count as missed when it is deleted.
+                drop(self.disk.open(&found.path));
+            }
+            self.ignored.insert(inode, state.unwrap_or(Ignored::Unread));
+        }
+
+        let files = self.ignored.len();
+        if files > earlier.len() {
+            tracing::info!(target: LOG_TARGET, files, "skipping files that are older than `ignore-older`");
+        }
+    }
+
+    /// Lets the next search compare the skipped files again, because further logs have become known.
+    pub(super) fn reconsider_ignored(&mut self) {
+        for state in self.ignored.values_mut() {
+            *state = Ignored::Unread;
+            self.is_search_incomplete = true;
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Follows a log from one stream to another: the configuration may change, and so may the name that fills a placeholder.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::Tail;
+use super::lookup::Key;
+use super::names::archived_paths;
+use crate::disk::{Destination, Disk, Found};
+use crate::generation::{Generation, unescaped};
+
+impl<D: Disk> Tail<D> {
+    /// Where the configuration saves the further lines of a log. The first name decides, because rotation does not
+    /// move a log to another stream.
+    pub(super) fn destination(&self, generation: &Generation) -> Option<Destination> {
+        let by_first_name = self.disk.destination(&first_path(generation));
+        by_first_name.or_else(|| self.disk.destination(&generation.path))
+    }
+
+    /// Saves the further lines of a log to this destination.
+    pub(super) fn redirect(&mut self, slot: usize, destination: Destination) {
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        let generation = &log.generation;
+        // The log keeps its number, so files that are found later must get higher ones.
+        let last_sequence = self
+            .sequences
+            .entry(destination.stream.to_string())
+            .or_default();
+        *last_sequence = generation.sequence.max(*last_sequence);
+
+        let is_new = destination.stream != generation.stream || destination.dir != generation.place;
+        log.new_destination = is_new.then(|| Box::new(destination));
+    }
+
+    /// Redirects the logs to which a reloaded configuration gives another stream.
+    pub(super) fn apply_changed_streams(&mut self) {
+        for slot in self.logs.select(|_, _| true) {
+            if let Some(log) = self.logs.get(&slot)
+                && let Some(destination) = self.destination(&log.generation)
+                && destination.stream != *log.stream()
+            {
+                self.redirect(slot, destination);
+            }
+        }
+    }
+
+    /// The stream in which the original of a file is searched. An archive's name may suggest another stream than that
+    /// of the log whose name and first lines it has.
+    pub(super) fn stream_of_original(&self, found: &Found, file: &D::File) -> Arc<str> {
+        for path in archived_paths(&found.path) {
+            for log in self.logs_with(&Key::Path(&path)) {
+                let head = log.generation.head;
+                if head.end > 0 && head.is_in(file).unwrap_or(false) {
+                    return Arc::clone(log.stream());
+                }
+            }
+        }
+        Arc::clone(&found.stream)
+    }
+}
+
+/// The path of a log's file with the name that it had when the log began.
+fn first_path(generation: &Generation) -> PathBuf {
+    let name = unescaped(&generation.name);
+    generation.path.with_file_name(OsStr::from_bytes(&name))
+}

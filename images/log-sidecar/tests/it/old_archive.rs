@@ -1,0 +1,258 @@
+//! Tests starts beside an archive that is large, old and partly unreadable.
+
+mod store;
+
+use std::fs::{self, File};
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+
+use testing::{free_address, http, wait};
+
+use crate::harness::{Rig, assert_same, lines};
+use store::Store;
+
+const DATED: &str = "logs/dt={date}";
+const PREFIXES: [&str; 3] = ["logs", DATED, "logs/{date}/{hour}"];
+
+fn rig(store: &Store, prefix: &str, is_write_only: bool) -> Rig {
+    let mut rig = Rig::s3(&store.endpoint(), "bucket", "cut: {raw: 1KiB, age: 100ms}");
+    if is_write_only {
+        rig = rig.with_store_keys("write-only: true");
+    }
+    rig.configure("*.log*");
+    let config = fs::read_to_string(rig.config()).unwrap();
+    fs::write(
+        rig.config(),
+        config.replace("bucket/logs", &format!("bucket/{prefix}")),
+    )
+    .unwrap();
+    rig
+}
+
+fn old_store(prefix: &str) -> Store {
+    let store = Store::start();
+    let retired = rig(&store, prefix, false);
+    retired.write("app.log", "a line of long ago\n");
+    retired.drain();
+    store.bucket().grow_old(prefix);
+    store
+}
+
+/// Checks that the new objects have exactly these lines, in any order.
+#[track_caller]
+fn assert_saved(store: &Store, expected: &str) {
+    let mut objects = store.bucket().objects.clone();
+    objects.retain(|key, _| key.ends_with(".zst"));
+    let text = objects
+        .values()
+        .flat_map(|it| zstd::decode_all(&it[..]).unwrap());
+    let text = String::from_utf8(text.collect()).unwrap();
+    assert_same(&sorted(&text), &sorted(expected), "in the store");
+}
+
+fn sorted(text: &str) -> String {
+    let mut lines: Vec<_> = text.split_inclusive('\n').collect();
+    lines.sort_unstable();
+    lines.concat()
+}
+
+/// Saves everything, and checks `saved_again_total`.
+fn save_and_count(rig: &Rig, expected: usize) {
+    let probe = free_address();
+    let child = rig.start_at(probe);
+    let line = format!("\nlog_sidecar_saved_again_total {expected}\n");
+    wait::until("the duplicates are counted", || {
+        let page = http::get(probe, "/metrics").unwrap().text();
+        page.contains(&line) && page.contains("\nlog_sidecar_unsaved_bytes 0\n")
+    });
+    assert_eq!(rig.stop(child), 0);
+}
+
+fn refuse_reads(store: &Store, code: &'static str) {
+    let mut bucket = store.bucket();
+    bucket.refusals = bucket
+        .objects
+        .keys()
+        .map(|key| (key.clone(), code))
+        .collect();
+}
+
+fn compress_all(rig: &Rig) {
+    assert!(
+        Command::new("gzip")
+            .arg("-r")
+            .arg(rig.logs())
+            .status()
+            .unwrap()
+            .success()
+    );
+}
+
+#[test]
+fn with_a_journal_nothing_is_listed_for_known_empty_and_new_files() {
+    let store = old_store(DATED);
+    let rig = rig(&store, DATED, false);
+    rig.write("error.log", "");
+    rig.write("app.log", &lines(0..10));
+    rig.drain();
+
+    store.take_counts();
+    rig.write("app.log", &lines(10..20));
+    rig.write("new.log", &lines(20..30));
+    rig.drain();
+    assert_eq!(store.take_counts().lists, 0);
+    assert_saved(&store, &lines(0..30));
+}
+
+#[test]
+fn without_a_journal_few_of_two_million_objects_are_listed_or_read() {
+    for prefix in PREFIXES {
+        let store = old_store(prefix);
+        let rig = rig(&store, prefix, false);
+        rig.write("error.log", "");
+        rig.write("app.log", &lines(0..1000));
+        rig.drain();
+
+        fs::remove_dir_all(rig.state()).unwrap();
+        store.take_counts();
+        rig.write("app.log", &lines(1000..1010));
+        rig.write("new.log", &lines(1010..1020));
+        rig.drain();
+        let counts = store.take_counts();
+        println!("{prefix}: {counts:?}");
+        assert!(counts.lists <= 70 && counts.reads <= 30 && counts.listed_keys <= 20_000);
+        assert_saved(&store, &lines(0..1020));
+    }
+}
+
+#[test]
+fn a_log_that_was_truncated_daily_for_years_does_not_try_each_round() {
+    let store = Store::start();
+    let rig = rig(&store, "logs", false);
+    rig.write("app.log", &lines(0..10));
+    rig.drain();
+    let (key, object) = store.bucket().objects.pop_first().unwrap();
+    for round in 0..1000 {
+        let key = key.replace("-0/", &format!("-{round}/"));
+        store.bucket().objects.insert(key, object.clone());
+    }
+
+    fs::remove_dir_all(rig.state()).unwrap();
+    fs::write(rig.logs().join("app.log"), lines(10..20)).unwrap();
+    store.take_counts();
+    rig.drain();
+    let counts = store.take_counts();
+    assert!(counts.lists + counts.reads <= 150, "{counts:?}");
+    assert_eq!(counts.uploads, 1);
+}
+
+#[test]
+fn compressed_files_are_saved_once_after_a_lost_journal() {
+    let store = old_store(DATED);
+    let rig = rig(&store, DATED, false);
+    for day in 0..50 {
+        rig.write(&format!("app-{day}.log"), &lines(day * 30..day * 30 + 30));
+    }
+    rig.drain();
+    compress_all(&rig);
+
+    fs::remove_dir_all(rig.state()).unwrap();
+    store.take_counts();
+    rig.drain();
+    let counts = store.take_counts();
+    assert!(counts.lists <= 4 * 50, "{counts:?}");
+    assert_saved(&store, &lines(0..1500));
+}
+
+#[test]
+fn a_compressed_file_is_found_in_the_dirs_of_several_old_days() {
+    let rig = Rig::new("date-from: lines").with_store_prefix("{year}/{month}/{day}");
+    let days = (1..=3).flat_map(|month| (1..=20).map(move |day| (month, day)));
+    let text: String = days
+        .map(|(month, day)| format!("2024-{month:02}-{day:02}T12:00:00Z a line\n"))
+        .collect();
+    rig.write("app.log", &text);
+    rig.drain();
+    compress_all(&rig);
+
+    fs::remove_dir_all(rig.state()).unwrap();
+    rig.drain();
+    assert_eq!(rig.text(), text);
+}
+
+#[test]
+fn a_file_from_the_unreadable_past_is_saved_and_counted() {
+    let store = old_store("logs");
+    let rig = rig(&store, "logs", false);
+    rig.write("app.log.9", &lines(0..10));
+    let file = File::open(rig.logs().join("app.log.9")).unwrap();
+    file.set_modified(SystemTime::now() - Duration::from_hours(100 * 24))
+        .unwrap();
+
+    save_and_count(&rig, 1);
+    let counts = store.take_counts();
+    assert!(counts.refused > 0 && counts.lists <= 80, "{counts:?}");
+    assert_saved(&store, &lines(0..10));
+}
+
+#[test]
+fn a_file_whose_objects_are_unreadable_is_saved_again_and_counted() {
+    let store = Store::start();
+    let rig = rig(&store, DATED, false);
+    rig.write("app.log", &lines(0..100));
+    rig.drain();
+
+    fs::remove_dir_all(rig.state()).unwrap();
+    refuse_reads(&store, "InvalidObjectState");
+    rig.write("app.log", &lines(100..110));
+    save_and_count(&rig, 1);
+    assert_saved(&store, &(lines(0..100) + &lines(0..110)));
+}
+
+#[test]
+fn denied_access_is_waited_out() {
+    let store = Store::start();
+    let rig = rig(&store, DATED, false);
+    rig.write("app.log", &lines(0..10));
+    rig.drain();
+
+    fs::remove_dir_all(rig.state()).unwrap();
+    refuse_reads(&store, "AccessDenied");
+    store.take_counts();
+    rig.write("app.log", &lines(10..20));
+    let child = rig.start();
+    wait::until("the read is retried", || store.bucket().counts.refused >= 3);
+    assert_eq!(store.take_counts().uploads, 0);
+    store.bucket().refusals.clear();
+    rig.finish(child, 20);
+}
+
+#[test]
+fn write_only_credentials_save_every_line_and_count_duplicates() {
+    let store = Store::start();
+    store.bucket().is_write_only = true;
+    let rig = rig(&store, DATED, true);
+    rig.write("app.log", &lines(0..10));
+    rig.drain();
+    fs::write(rig.logs().join("app.log"), lines(10..20)).unwrap();
+    rig.drain();
+    assert_saved(&store, &lines(0..20));
+
+    store.bucket().loses_response = true;
+    rig.write("app.log", &lines(20..30));
+    save_and_count(&rig, 1);
+    let mut expected = lines(0..30) + &lines(20..30);
+    assert_saved(&store, &expected);
+
+    fs::remove_dir_all(rig.state()).unwrap();
+    save_and_count(&rig, 1);
+    expected += &lines(10..30);
+    assert_saved(&store, &expected);
+    assert_eq!(store.take_counts().refused, 0);
+
+    store.bucket().is_write_only = false;
+    for command in [&["cat"][..], &["verify", "--deep"]] {
+        let output = rig.run(command);
+        assert!(output.status.success(), "{output:?}");
+    }
+}
