@@ -338,3 +338,69 @@ async fn refused_credentials_are_renewed() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
+
+#[tokio::test]
+async fn the_token_of_a_container_may_be_a_variable() {
+    let agent = Server::start(|request| {
+        let credentials = r#"{"AccessKeyId": "of-agent", "SecretAccessKey": "any", "Token": "any",
+            "Expiration": "2100-01-01T00:00:00Z"}"#;
+        match request.header("authorization") {
+            Some("right") => (200, credentials.to_owned()),
+            _ => (403, String::new()),
+        }
+    });
+    let (server, requests) = recorder();
+    let url = format!("http://{}/credentials", agent.address);
+    let with_token = |token| {
+        let environment = [
+            ("AWS_METADATA_ENDPOINT", "http://127.0.0.1:1"),
+            ("AWS_CONTAINER_CREDENTIALS_FULL_URI", url.as_str()),
+            ("AWS_CONTAINER_AUTHORIZATION_TOKEN", token),
+        ];
+        config(
+            "s3",
+            Some(format!("http://{}", server.address)),
+            &environment,
+        )
+    };
+
+    let problem = problem(&with_token("wrong")).await;
+    assert!(
+        problem
+            .reason
+            .contains("the container credentials endpoint at"),
+        "{problem:?}"
+    );
+
+    let (store, _) = connect(&with_token("right")).unwrap();
+    store.put(&Path::from("a"), "a".into()).await.unwrap();
+    assert!(
+        requests.lock().unwrap()[0]
+            .head
+            .contains("Credential=of-agent/")
+    );
+}
+
+#[tokio::test]
+async fn a_failure_of_sts_is_not_blamed_on_the_store() {
+    let token = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&token, "private").unwrap();
+    for (status, kind) in [(403, ProblemKind::Refused), (503, ProblemKind::Unavailable)] {
+        let sts = Server::start(move |_| (status, "<Code>Why</Code>".to_owned()));
+        let url = format!("http://{}", sts.address);
+        let environment = [
+            ("AWS_METADATA_ENDPOINT", "http://127.0.0.1:1"),
+            ("AWS_ENDPOINT_URL_STS", url.as_str()),
+            ("AWS_ROLE_ARN", "arn:aws:iam::1:role/logs"),
+            (
+                "AWS_WEB_IDENTITY_TOKEN_FILE",
+                token.path().to_str().unwrap(),
+            ),
+        ];
+        let problem = problem(&config("s3", Some(url.clone()), &environment)).await;
+        let expected = format!("STS at {url} responded with status {status}, Why");
+        assert_eq!(problem.kind, kind);
+        assert!(problem.reason.contains(&expected), "{problem:?}");
+        assert!(!problem.reason.contains("private"), "{problem:?}");
+    }
+}

@@ -38,6 +38,49 @@ fn duckdb_counts_each_record_once_and_counts_the_parts_of_a_split_record() {
     });
 }
 
+#[test]
+fn all_queries_of_the_manual_work_with_a_probe_object_and_broken_lines() {
+    let rig = Rig::new("layout: lines").with_store_prefix("dt={date}");
+    fs::write(
+        rig.config(),
+        fs::read_to_string(rig.config()).unwrap() + "date-from: lines",
+    )
+    .unwrap();
+    let text = "{\"id\":1}\n2026/01/31 12:00:00 [notice] a, \"b\n\"id\":2}\n{\"id\":3}\r\n";
+    rig.write("app.log", text);
+    rig.drain();
+    // The test of the store leaves this object if the credentials may not delete it.
+    fs::create_dir_all(rig.path("store/.probe")).unwrap();
+    fs::write(rig.path("store/.probe/1-1"), "").unwrap();
+
+    let blocks = PAGE.split("```sql\n").skip(1);
+    let queries = blocks.map(|block| {
+        block
+            .split_once("```")
+            .unwrap()
+            .0
+            .replace("s3://bucket/logs", "store")
+    });
+    let lines: Vec<_> = text.lines().map(|line| [line]).collect();
+    for packages in [python::DUCKDB, "duckdb==1.5.1"] {
+        let Some(programs) = python::programs(packages) else {
+            return;
+        };
+        let mut reader = child::command(
+            programs.join("python"),
+            &["-c", include_str!("in_place/query.py")],
+        );
+        reader
+            .current_dir(rig.path(""))
+            .args(queries.clone())
+            .arg("SELECT line FROM 'day.parquet'");
+        let output = checked(&mut reader).unwrap_or_else(|error| panic!("{error}"));
+        let rows: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let expected = json!([[["2026-01-31", 2, 2, 2]], [["2026-01-31", 4]], [[4]], lines]);
+        assert_eq!(rows, expected, "{packages}");
+    }
+}
+
 fn save_and_read(programs: &Path, endpoint: &str, compression: &str, decompressor: &str) {
     let keys =
         format!("layout: lines\ndate-from: lines\ncompression: {compression}\ncut: {{age: 50ms}}");

@@ -9,7 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 use crate::harness::Rig;
 
 /// Saves these files.
-fn saved(files: &[(&str, &str)]) -> Rig {
+pub(crate) fn saved(files: &[(&str, &str)]) -> Rig {
     let rig = Rig::new("");
     rig.configure("*");
     for (name, text) in files {

@@ -1,0 +1,230 @@
+//! Reads a short time window of a long archive, and counts what is downloaded.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
+
+use jiff::{SignedDuration, Timestamp};
+use testing::server::{Server, respond};
+
+use crate::harness::Rig;
+use crate::reading::{errors, printed};
+
+/// Minutes of a day. All times are minutes since the beginning of the archive.
+const DAY: i64 = 24 * 60;
+
+/// The content of a read-only S3, in which the test chooses the upload times.
+#[derive(Default)]
+struct Bucket {
+    objects: BTreeMap<String, (Vec<u8>, Timestamp)>,
+    /// Keys of objects in GLACIER.
+    cold: BTreeSet<String>,
+    /// Number of reads of objects with lines, whole or in part.
+    downloads: usize,
+}
+
+fn at(minute: i64) -> Timestamp {
+    "2024-03-01T00:00:00Z".parse::<Timestamp>().unwrap() + SignedDuration::from_mins(minute)
+}
+
+/// One line every ten minutes.
+fn log(minutes: Range<i64>) -> String {
+    minutes
+        .step_by(10)
+        .map(|minute| format!("{} {}\n", at(minute), "x".repeat(80)))
+        .collect()
+}
+
+/// Saves a log, and serves its objects as if each was uploaded after its newest line, but not before `first_upload`.
+fn archive(text: &str, has_dates: bool, first_upload: i64) -> (Rig, Arc<Mutex<Bucket>>) {
+    let (prefix, keys) = if has_dates {
+        ("logs/dt={date}", "date-from: lines")
+    } else {
+        ("logs", "")
+    };
+    let writer = Rig::new("cut: {raw: 1KiB}").with_store_prefix(prefix);
+    fs::write(
+        writer.config(),
+        fs::read_to_string(writer.config()).unwrap() + keys,
+    )
+    .unwrap();
+    writer.write("app.log", text);
+    writer.drain();
+
+    let mut objects: Vec<_> = writer.objects().into_iter().collect();
+    objects.sort_by_key(|(key, _)| key.rsplit('/').next().map(str::to_owned));
+    let mut bucket = Bucket::default();
+    let mut uploaded = at(first_upload);
+    for (key, object) in objects {
+        let text = String::from_utf8(zstd::decode_all(&object[..]).unwrap_or_default()).unwrap();
+        uploaded = text
+            .lines()
+            .map(|line| line[..20].parse().unwrap())
+            .fold(uploaded, Timestamp::max);
+        bucket.objects.insert(key, (object, uploaded));
+    }
+
+    let bucket = Arc::new(Mutex::new(bucket));
+    let reader = Rig::s3(
+        &format!("http://{}", serve(Arc::clone(&bucket)).address),
+        "bucket",
+        "",
+    );
+    let config = fs::read_to_string(reader.config()).unwrap();
+    fs::write(
+        reader.config(),
+        config.replace("bucket/logs", &format!("bucket/{prefix}")) + keys,
+    )
+    .unwrap();
+    (reader, bucket)
+}
+
+fn serve(bucket: Arc<Mutex<Bucket>>) -> Server {
+    Server::streaming(move |request, client| {
+        let mut bucket = bucket.lock().unwrap();
+        if request.path.contains("list-type") {
+            let mut entries = String::new();
+            for (key, (object, uploaded)) in &bucket.objects {
+                let size = object.len();
+                entries += &format!(
+                    "<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>{uploaded}</LastModified></Contents>"
+                );
+            }
+            return respond(
+                client,
+                200,
+                "",
+                format!("<ListBucketResult>{entries}</ListBucketResult>"),
+            );
+        }
+
+        let key = request.path["/bucket/".len()..].replace("%3D", "=");
+        if bucket.cold.contains(&key) {
+            return respond(client, 403, "", "<Code>InvalidObjectState</Code>");
+        }
+        bucket.downloads += usize::from(!key.ends_with("seal"));
+        let (object, _) = &bucket.objects[&key];
+        let headers = "ETag: \"1\"\r\nLast-Modified: Tue, 01 Jan 2030 00:00:00 GMT\r\n";
+        if request.header("range").is_none() {
+            return respond(client, 200, headers, object);
+        }
+        // The range of a label covers these small objects entirely.
+        let size = object.len();
+        respond(
+            client,
+            206,
+            &format!("{headers}Content-Range: bytes 0-{}/{size}\r\n", size - 1),
+            object,
+        )
+    })
+}
+
+/// Runs a command for the ten minutes from `since`.
+#[track_caller]
+fn window(rig: &Rig, command: &[&str], since: i64) -> String {
+    let limits = [
+        "--since",
+        &at(since).to_string(),
+        "--until",
+        &at(since + 10).to_string(),
+    ];
+    printed(rig, &[command, &limits].concat())
+}
+
+#[test]
+fn ten_minutes_of_thirty_days_download_at_most_a_tenth() {
+    for has_dates in [true, false] {
+        let (rig, bucket) = archive(&log(0..30 * DAY), has_dates, 0);
+        for since in [DAY + 600, 15 * DAY - 10, 29 * DAY] {
+            assert_eq!(window(&rig, &["cat"], since), log(since..since + 10));
+            let mut bucket = bucket.lock().unwrap();
+            let total = bucket
+                .objects
+                .keys()
+                .filter(|key| !key.ends_with("seal"))
+                .count();
+            let downloads = std::mem::take(&mut bucket.downloads);
+            println!("downloaded {downloads} of {total}");
+            assert!(downloads * 10 <= total);
+        }
+    }
+}
+
+#[test]
+fn lines_that_were_uploaded_late_are_found() {
+    for has_dates in [true, false] {
+        let (rig, _) = archive(&log(0..7 * DAY), has_dates, 6 * DAY);
+        for since in [0, DAY - 10, 3 * DAY, 5 * DAY + 600] {
+            assert_eq!(window(&rig, &["cat"], since), log(since..since + 10));
+        }
+    }
+}
+
+#[test]
+fn an_old_line_among_later_ones_is_found() {
+    for (has_dates, first_upload, written, command) in [
+        (false, 0, DAY - 10, &["cat"][..]),
+        (false, 0, 4 * DAY, &["cat"]),
+        (false, 4 * DAY, 4 * DAY - 300, &["cat"]),
+        (true, 0, 3 * DAY, &["cat"]),
+        (false, 0, 3 * DAY, &["cat", "--unordered"]),
+    ] {
+        let text = log(0..written) + &log(5..6) + &log(written..4 * DAY);
+        let (rig, _) = archive(&text, has_dates, first_upload);
+        assert_eq!(
+            window(&rig, command, 0),
+            log(0..1) + &log(5..6),
+            "{written}"
+        );
+    }
+}
+
+#[test]
+fn cold_objects_before_the_window_are_not_read() {
+    let (rig, bucket) = archive(&log(0..4 * DAY), true, 0);
+    let mut content = bucket.lock().unwrap();
+    content.cold = content
+        .objects
+        .keys()
+        .filter(|key| key.contains("2024-03-01"))
+        .cloned()
+        .collect();
+    drop(content);
+    assert_eq!(window(&rig, &["cat"], 3 * DAY), log(3 * DAY..3 * DAY + 10));
+    assert!(!rig.run(&["cat"]).status.success());
+}
+
+#[test]
+fn a_missing_object_is_damage_unless_it_came_before_the_window() {
+    for first_upload in [0, DAY] {
+        let (rig, bucket) = archive(&log(0..DAY), false, first_upload);
+        let assert_damage = |since| {
+            let output = rig.run(&["cat", "--since", &at(since).to_string()]);
+            assert_eq!(output.status.code(), Some(1), "{}", errors(&output));
+        };
+        bucket.lock().unwrap().objects.pop_first();
+        assert_eq!(window(&rig, &["cat"], 600), log(600..610));
+        assert_damage(10);
+
+        let key = bucket.lock().unwrap().objects.keys().nth(10).cloned();
+        bucket.lock().unwrap().objects.remove(&key.unwrap());
+        assert_damage(600);
+    }
+}
+
+#[test]
+fn restore_writes_the_lines_of_a_window_and_export_its_objects() {
+    let (rig, _) = archive(&log(0..DAY), false, 0);
+    for (command, expected) in [("restore", log(620..630)), ("export", log(600..700))] {
+        let dir = rig.path(command);
+        let args = [command, dir.to_str().unwrap()];
+        assert!(window(&rig, &args, -60).ends_with("=0\n"));
+        assert!(window(&rig, &args, 620).ends_with("=1\n"));
+        let files = fs::read_dir(dir.join("web")).unwrap();
+        let texts: Vec<_> = files
+            .map(|file| fs::read_to_string(file.unwrap().path()).unwrap())
+            .collect();
+        assert_eq!(texts, [expected]);
+    }
+}
