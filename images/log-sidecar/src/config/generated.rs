@@ -20,3 +20,10 @@ fn generated_files_are_current() {
         .below::<SpareKeys>("spare")
         .assert_current(IMAGE.name, "keys");
 }
+
+#[test]
+fn the_schema_of_the_store_has_shared_and_own_keys() {
+    let schema = schemars::schema_for!(LogStoreKeys).to_value();
+    assert!(schema["properties"]["url"].is_object(), "{schema}");
+    assert!(schema["properties"]["write-only"].is_object(), "{schema}");
+}
