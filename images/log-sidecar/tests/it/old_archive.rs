@@ -181,6 +181,26 @@ fn a_compressed_file_is_found_in_the_dirs_of_several_old_days() {
 }
 
 #[test]
+fn a_compressed_copy_that_lacks_the_last_saved_lines_is_not_saved_again() {
+    for copied in [5, 55] {
+        let store = Store::start();
+        let rig = rig(&store, DATED, false);
+        rig.write("app.log", &lines(0..copied + 2));
+        rig.drain();
+        rig.write("app.log.1", &lines(0..copied));
+        let gzip = Command::new("gzip")
+            .arg(rig.logs().join("app.log.1"))
+            .status();
+        assert!(gzip.unwrap().success());
+        fs::write(rig.logs().join("app.log"), lines(copied + 2..70)).unwrap();
+
+        fs::remove_dir_all(rig.state()).unwrap();
+        rig.drain();
+        assert_saved(&store, &lines(0..70));
+    }
+}
+
+#[test]
 fn a_file_from_the_unreadable_past_is_saved_and_counted() {
     let store = old_store("logs");
     let rig = rig(&store, "logs", false);

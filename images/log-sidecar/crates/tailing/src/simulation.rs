@@ -22,7 +22,7 @@ use testing::rng::{amount, seeds};
 
 use crate::generation::Compression;
 use crate::journal::{Journal, JournalState};
-use crate::object::Encoder;
+use crate::object::{Encoder, Label};
 use crate::period::Timestamps;
 use crate::recovery::{self, Encoding, KnownFiles};
 use crate::save::{Outcome, Saver};
@@ -116,13 +116,28 @@ fn play(seed: u64, life: Life, bug: Option<Bug>, prints_events: bool) {
         }
         play_lives(&worlds[1], life);
     }
-    if has_old_archive {
-        judge::check_store(&worlds);
-        println!("JOURNAL LOST");
-        worlds[1].delete_journal();
-        live(&worlds[1], Some(0), life);
-    }
     judge::check_store(&worlds);
+    if has_old_archive {
+        check_lost_journal(&worlds[1], life);
+    }
+}
+
+/// Starts without a journal when everything is saved. Panics if lines are uploaded again without being counted.
+fn check_lost_journal(world: &Arc<World>, life: Life) {
+    let before = world.objects();
+    world.start_over();
+    live(world, Some(0), life);
+
+    let counted = world.record().counted_duplicates;
+    for (key, object) in world.objects() {
+        if let Some(label) = Label::parse(&object).filter(|_| !before.contains_key(&key)) {
+            println!("{key} repeats {}", label.origin.name);
+            assert!(
+                counted.contains(&judge::stream_of(&label.origin.stream)),
+                "{key} is not counted"
+            );
+        }
+    }
 }
 
 fn play_lives(world: &Arc<World>, life: Life) {

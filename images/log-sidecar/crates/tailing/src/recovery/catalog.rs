@@ -175,6 +175,12 @@ impl Catalog {
         keys.filter(|key| !self.claimed.contains(key))
     }
 
+    /// Whether the file of a generation has had another one since.
+    pub(super) fn has_later_round(&self, key: &GenerationKey) -> bool {
+        let next = self.generations.range(key.clone()..).nth(1);
+        next.is_some_and(|((_, id, _), _)| (id.file, id.born_ns) == (key.1.file, key.1.born_ns))
+    }
+
     /// The time that the directory of a generation names.
     pub(super) fn hour(&self, key: &GenerationKey) -> Hour {
         self.generations

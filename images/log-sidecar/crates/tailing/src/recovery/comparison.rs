@@ -4,11 +4,11 @@
 use futures_util::{StreamExt, stream};
 
 use super::catalog::Catalog;
-use super::same_content;
+use super::content::{end_within, same_content};
 use super::template::Hour;
 use crate::archive::{self, GenerationKey, Object, Objects, REQUESTS, Saved};
 use crate::digest::Digest;
-use crate::disk::{File, Source};
+use crate::disk::{File, FileReader, Source};
 use crate::generation::Origin;
 use crate::object::{Encoder, Label};
 use crate::prefix::Prefix;
@@ -20,6 +20,8 @@ pub(super) struct Comparison<'a, 'e, R, F> {
     pub(super) catalog: &'a mut Catalog,
     pub(super) encoder: &'a mut Encoder<'e>,
     pub(super) file: &'a Source<F>,
+    /// Whether the file may be a copy that lacks the last saved lines.
+    pub(super) may_end_early: bool,
 }
 
 /// How much of a file equals a saved generation.
@@ -37,6 +39,7 @@ pub(super) struct Common {
 struct Span {
     key: GenerationKey,
     origin: Origin,
+    start: u64,
     /// The offset of each object.
     starts: Vec<u64>,
     end: u64,
@@ -53,14 +56,17 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
         is_related: &dyn Fn(&Label) -> bool,
     ) -> Result<Option<Common>, Failure> {
         let listing = self.list(key).await?;
-        let Some(label) = self.last_common(&listing.objects, is_related).await? else {
+        let Some((label, end)) = self.last_common(&listing.objects, is_related).await? else {
             return Ok(None);
         };
+        // An object that the file has only in part is compared already.
+        let whole_end = if end < label.end { label.start } else { end };
         let mut spans = vec![Span {
             key: key.clone(),
             origin: label.origin.clone(),
-            starts: starts_before(&listing.objects, label.end),
-            end: label.end,
+            start: listing.objects.first().map_or(0, |first| first.start),
+            starts: starts_before(&listing.objects, whole_end),
+            end: whole_end,
             chain: label.chain,
         }];
         while let Some(earliest) = spans.last()
@@ -77,11 +83,18 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
                 return Ok(None);
             }
         }
+        if end > whole_end && content.is_some() {
+            let reader = FileReader {
+                file: self.file,
+                at: 0,
+            };
+            content = Prefix::read(reader, end).ok().flatten();
+        }
         let saved = archive::open(self.store, key.clone(), listing).await?;
         Ok(saved.map(|saved| Common {
             saved,
             predecessors: spans.into_iter().skip(1).map(|span| span.key).collect(),
-            end: label.end,
+            end,
             content,
         }))
     }
@@ -91,12 +104,12 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
         Ok(listed.remove(key).unwrap_or_default())
     }
 
-    /// The label of the last object, if the file has its lines. A copy may end one object earlier.
+    /// The label of the last object, if the file has its lines, and the end of the common lines. A copy may end earlier.
     async fn last_common(
         &mut self,
         objects: &[Object],
         is_related: &dyn Fn(&Label) -> bool,
-    ) -> Result<Option<Label>, Failure> {
+    ) -> Result<Option<(Label, u64)>, Failure> {
         for (skipped, Object { listed, .. }) in objects.iter().rev().take(2).enumerate() {
             let label = self.store.label(&listed.key, listed.bytes).await?;
             let Some(label) = label.filter(is_related) else {
@@ -104,17 +117,36 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
             };
             let content = same_content(self.store, self.encoder, self.file, (listed, &label), None);
             if content.await?.is_some() {
-                let has_other_lines =
-                    skipped > 0 && self.file.stat().is_ok_and(|stat| stat.size > label.end);
-                return Ok((!has_other_lines).then_some(label));
+                let has_other_lines = skipped > 0 && self.has_bytes_after(label.end);
+                let end = label.end;
+                return Ok((!has_other_lines).then_some((label, end)));
+            }
+            if self.may_end_early
+                && let Some(end) = end_within(self.store, self.file, (listed, &label)).await?
+            {
+                let is_related = is_related(&Label {
+                    end,
+                    ..label.clone()
+                });
+                return Ok(is_related.then_some((label, end)));
             }
         }
         Ok(None)
     }
 
+    fn has_bytes_after(&self, end: u64) -> bool {
+        match self.file.stat() {
+            Ok(stat) if !stat.unclear => stat.size > end,
+            _ => self
+                .file
+                .read_at(&mut [0], end)
+                .is_ok_and(|length| length > 0),
+        }
+    }
+
     /// Finds the generation that had the same file before this one.
     async fn predecessor(&mut self, span: &Span, since: Hour) -> Result<Option<Span>, Failure> {
-        let (Some(id), Some(&start @ 1..)) = (span.origin.follows, span.starts.first()) else {
+        let (Some(id), start @ 1..) = (span.origin.follows, span.start) else {
             return Ok(None);
         };
         let keys = loop {
@@ -130,7 +162,7 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
         for key in keys.into_iter().rev() {
             let listing = self.list(&key).await?;
             let starts = starts_before(&listing.objects, start);
-            if !starts.is_empty()
+            if let Some(&first_start) = starts.first()
                 && let Some(Saved { seal, .. }) =
                     archive::open(self.store, key.clone(), listing).await?
                 && (!is_ambiguous || seal.origin.sequence == span.origin.sequence)
@@ -138,6 +170,7 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
                 return Ok(Some(Span {
                     key,
                     origin: seal.origin,
+                    start: first_start,
                     starts,
                     end: seal.end.min(start),
                     chain: seal.chain,

@@ -41,12 +41,40 @@ pub async fn same_content<F: File>(
     let part = FileReader { file, at }.take(label.end.saturating_sub(at));
     let is_same = Compression::of_key(&object.key)
         .and_then(|compression| compression.decompress(&compressed[..]).ok())
-        .is_some_and(|saved| has_same_lines(part, saved).unwrap_or(false));
+        .is_some_and(|saved| has_same_lines(part, saved, false).unwrap_or(false));
     Ok(is_same.then_some(content))
 }
 
+/// Returns the size of a file that ends within an object and has its first lines. `copytruncate` makes such a copy if
+/// lines are written between the copying and the truncation.
+pub(super) async fn end_within<F: File>(
+    store: &impl Reader,
+    file: &Source<F>,
+    (object, label): (&Listed, &Label),
+) -> Result<Option<u64>, Failure> {
+    let part = || {
+        FileReader {
+            file,
+            at: label.start,
+        }
+        .take(label.end.saturating_sub(label.start))
+    };
+    let length = io::copy(&mut part(), &mut io::sink()).unwrap_or_default();
+    let end = label.start + length;
+    if length == 0 || end == label.end {
+        return Ok(None);
+    }
+    let Some(compressed) = store.read(&object.key).await? else {
+        return Ok(None);
+    };
+    let is_same = Compression::of_key(&object.key)
+        .and_then(|compression| compression.decompress(&compressed[..]).ok())
+        .is_some_and(|saved| has_same_lines(part().take(length), saved, true).unwrap_or(false));
+    Ok(is_same.then_some(end))
+}
+
 /// Whether the original lines differ from the saved ones only where redaction has put the name of a rule.
-fn has_same_lines(original: impl Read, saved: impl Read) -> io::Result<bool> {
+fn has_same_lines(original: impl Read, saved: impl Read, may_end_early: bool) -> io::Result<bool> {
     let mut original = BufReader::new(original);
     let mut saved = BufReader::new(saved);
     let mut comparison = Comparison::default();
@@ -58,7 +86,7 @@ fn has_same_lines(original: impl Read, saved: impl Read) -> io::Result<bool> {
         original.read_until(b'\n', &mut line)?;
         saved.read_until(b'\n', &mut saved_line)?;
         if line.is_empty() || saved_line.is_empty() {
-            return Ok(line.is_empty() && saved_line.is_empty());
+            return Ok(line.is_empty() && (may_end_early || saved_line.is_empty()));
         }
         if !comparison.may_be_same(&line, &saved_line) {
             return Ok(false);

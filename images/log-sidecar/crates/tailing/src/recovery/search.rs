@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::catalog::{Catalog, FileId, SAMPLED_AT_ONCE, Sample};
 use super::comparison::{Common, Comparison};
+use super::content::end_within;
 use super::template::Hour;
 use super::{OLDER_DIRS, file_id, same_content};
 use crate::archive::GenerationKey;
@@ -34,7 +35,7 @@ pub(super) struct Search<'a, 'e, R, F> {
     pub(super) existing_files: &'a BTreeSet<FileId>,
     pub(super) found: &'a Found,
     pub(super) file: &'a Source<F>,
-    /// Whether a generation that may have lines of the file could not be compared.
+    /// Whether a generation that may have lines of the file could not be compared or continued.
     pub(super) is_incomplete: bool,
 }
 
@@ -91,21 +92,24 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
     /// Searches among the generations of which rotation may have made this copy.
     pub(super) async fn as_copy(&mut self) -> Result<Option<Common>, Failure> {
         let candidates = self.originals();
-        let mut has_unreadable = false;
+        let mut may_repeat = false;
         for keys in candidates.chunks(SAMPLED_AT_ONCE) {
             self.catalog.take_samples(self.store, keys).await?;
             for key in keys {
-                has_unreadable |= matches!(self.catalog.sample(key), Sample::Unreadable);
-                if self.has_sample(key).await?
-                    && let Some(common) = self.compare_copy(key).await?
-                {
+                may_repeat |= matches!(self.catalog.sample(key), Sample::Unreadable);
+                if !self.has_sample(key).await? {
+                    continue;
+                }
+                if let Some(common) = self.compare_copy(key).await? {
                     return Ok(Some(common));
                 }
+                // The file repeats saved lines, although its name or its other lines are not those of a copy.
+                may_repeat = true;
             }
         }
         let has_skipped =
             self.may_replace_original() && self.catalog.has_more_than(candidates.len());
-        self.is_incomplete |= has_unreadable || has_skipped;
+        self.is_incomplete |= may_repeat || has_skipped;
         Ok(None)
     }
 
@@ -142,19 +146,29 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
             .collect()
     }
 
-    /// Whether the name and the lines of the file fit the sample of a generation.
+    /// Whether the file has the lines of a generation's sample.
     async fn has_sample(&mut self, key: &GenerationKey) -> Result<bool, Failure> {
         let Sample::Object(object) = self.catalog.sample(key) else {
             return Ok(false);
         };
         let (listed, label) = &**object;
-        let stat = self.file.stat().unwrap_or_default();
-        if !may_be_copy(&unescaped(&label.origin.name), &self.found.path, &stat) {
-            return Ok(false);
-        }
         let content =
             same_content(self.store, self.encoder, self.file, (listed, label), None).await;
+        let stat = self.file.stat().unwrap_or_default();
+        let has_name_of_copy = may_be_copy(&unescaped(&label.origin.name), &self.found.path, &stat);
+        if matches!(content, Ok(None)) && has_name_of_copy && self.may_end_early(key) {
+            let end = end_within(self.store, self.file, (listed, label)).await;
+            return Ok(self.unless_unreadable(end)?.is_some());
+        }
         Ok(self.unless_unreadable(content)?.is_some())
+    }
+
+    /// Whether a generation is of another file, which may have been truncated after it was copied to this one.
+    fn may_end_early(&self, key: &GenerationKey) -> bool {
+        let original = (key.1.file, key.1.born_ns);
+        let may_be_emptied =
+            self.existing_files.contains(&original) || self.catalog.has_later_round(key);
+        original != file_id(self.found) && may_be_emptied
     }
 
     /// Compares a copy with the log to which a generation belongs, beginning with its last generation.
@@ -169,7 +183,9 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
                 size: stat.size.max(label.end),
                 ..stat
             };
-            is_emptied || may_be_heir(&unescaped(&label.origin.name), path, &stat, false)
+            let name = unescaped(&label.origin.name);
+            may_be_copy(&name, path, &stat)
+                && (is_emptied || may_be_heir(&name, path, &stat, false))
         };
         for key in self.with_successors(key).await?.iter().rev() {
             if let Some(common) = self.compare(key, &is_related).await? {
@@ -216,6 +232,7 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
     ) -> Result<Option<Common>, Failure> {
         let since = self.earliest_hour(key.1.born_ns);
         let mut comparison = Comparison {
+            may_end_early: self.may_end_early(key),
             store: self.store,
             catalog: self.catalog,
             encoder: self.encoder,

@@ -15,8 +15,11 @@ impl World {
         state.now_ms += days * 86_400_000;
     }
 
-    pub(in crate::simulation) fn delete_journal(&self) {
+    /// Deletes the journal, forgets the counted duplicates, and makes all objects readable.
+    pub(in crate::simulation) fn start_over(&self) {
         let mut state = self.state();
+        state.unreadable.clear();
+        state.record.counted_duplicates.clear();
         state.synced_journal.clear();
         state.unsynced_journal.clear();
     }
