@@ -186,7 +186,7 @@ impl Transaction<'_> {
         Ok(Some(by_root))
     }
 
-    fn round_prefix(&self, id: &GroupId) -> String {
+    pub(super) fn round_prefix(&self, id: &GroupId) -> String {
         below(&id.scope, &format!("{}:", self.stage_name(id.stage)))
     }
 

@@ -97,6 +97,13 @@ impl Transaction<'_> {
             origin: item.origin.clone(),
             yields_to_any_source: false,
         };
+        let mut reduces = self
+            .queue
+            .pipeline
+            .stages
+            .iter()
+            .filter(|it| it.collects_runs());
+        let has_its_reduce = reduces.any(|stage| item.root == below(&item.run, &stage.name));
         if is_of_reduce(item)
             && let Some(run) = self.run(&item.run)?
             && (run.sequence > 0 || run.overtaken)
@@ -105,7 +112,7 @@ impl Transaction<'_> {
                 source: rank.origin.map_or_else(|| item.run.clone(), |it| it.source),
                 sequence: run.sequence,
             });
-            rank.yields_to_any_source = run.overtaken;
+            rank.yields_to_any_source = run.overtaken || !has_its_reduce;
         }
         Ok(rank)
     }

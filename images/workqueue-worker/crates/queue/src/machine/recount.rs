@@ -39,6 +39,9 @@ impl Transaction<'_> {
             })
             .collect();
         self.recount_groups(&is_kept)?;
+        for stage in (0..self.queue.pipeline.stages.len()).filter(|&at| !is_kept[at]) {
+            self.cancel_orphaned_rounds(stage)?;
+        }
 
         if self.queue.pipeline.discards_unfinished {
             let mut ids = Vec::new();
@@ -48,6 +51,22 @@ impl Transaction<'_> {
             ids.iter().try_for_each(|id| self.discard(id))?;
         }
         Ok(())
+    }
+
+    /// Cancels the intermediate steps of a stage that has changed its kind. No group would take their results, and no
+    /// rerun of an input would find them.
+    fn cancel_orphaned_rounds(&mut self, stage: usize) -> Result<()> {
+        let mut orphans = Vec::new();
+        self.each_without_result(stage, |item| {
+            let is_own = |id: &GroupId| item.id.starts_with(&self.round_prefix(id));
+            if item.partial && !self.groups(Some(stage), &item).iter().any(is_own) {
+                orphans.push(item);
+            }
+        })?;
+        for orphan in &orphans {
+            self.discard(&orphan.id)?;
+        }
+        self.cancel_unfinished(orphans).map(drop)
     }
 
     /// Cancels an unfinished item, and everything that would lack its results.
@@ -68,6 +87,16 @@ impl Transaction<'_> {
             let mut group: Group = read(self.records, &key)?.unwrap_or_default();
             if group.pending == tally.pending && group.dead >= tally.dead {
                 continue;
+            }
+            if !group.fired
+                && group.pending == 0
+                && tally.pending > 0
+                && let Some(run) = self.run(&key::scope_of_group(&key))?
+            {
+                // A new `reduce` would lack the results of the items that are done already.
+                run.superseded |= run.done > 0;
+                // It may also lack inputs that were known then, so its result must not replace a later one.
+                run.overtaken = true;
             }
             let stops_waiting = !group.fired && group.pending > 0 && tally.pending == 0;
             group.pending = tally.pending;

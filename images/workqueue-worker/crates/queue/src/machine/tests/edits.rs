@@ -75,8 +75,12 @@ impl Project {
         let known = self.known(ids);
         let is_current = |it: &KnownItem| it.run == known[0].run && it.outdated + it.replaced == 0;
         let is_repetition = known.len() == ids.len() && known.iter().all(is_current) && {
-            let run = self.ask(ask::Run(known[0].run.clone()));
-            run.submitted == ids.len() as u64 && !run.superseded && run.cancelled == 0
+            // The submission may have expired.
+            let reply = self.bench.ask(ask::Run(known[0].run.clone()).into());
+            let run: Option<Run> = ask::FromReply::from_reply(reply);
+            run.is_some_and(|run| {
+                run.submitted == ids.len() as u64 && !run.superseded && run.cancelled == 0
+            })
         };
         let joins = !is_repetition
             && self

@@ -197,4 +197,6 @@ fn a_rerun_equals_a_run_from_scratch() {
 fn rare_sequences_equal_a_run_from_scratch() {
     // A discarded round, a cancelled last round, a follower with the id of an old item, and a retried old `reduce`.
     [68, 476, 500, 675].into_iter().for_each(check);
+    // Unfinished work in a stage that becomes a `reduce`, or stops being one.
+    [209, 468, 732, 855, 881].into_iter().for_each(check);
 }
