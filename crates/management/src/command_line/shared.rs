@@ -145,7 +145,9 @@ impl SharedArgs {
             config: effective.file.clone(),
             replicate: replicate::Flags::from_arg_matches_mut(matches)?
                 .into_settings(effective, env)?,
-            kubernetes: env.get("KUBERNETES_SERVICE_HOST").is_some(),
+            kubernetes: env
+                .get("KUBERNETES_SERVICE_HOST")
+                .is_some_and(|host| !host.is_empty()),
             no_color: env.get("NO_COLOR").is_some_and(|value| !value.is_empty()),
             ..Self::from_arg_matches_mut(matches)?
         };

@@ -150,10 +150,9 @@ fn kubernetes(target: &str, url: String) -> Option<Executor> {
 
 /// The URL of the API server that Kubernetes gives to each container.
 fn server_of_pod(env: &dyn Environment) -> String {
-    let port = env
-        .get("KUBERNETES_SERVICE_PORT")
-        .unwrap_or_else(|| "443".to_owned());
-    match env.get("KUBERNETES_SERVICE_HOST") {
+    let variable = |name| env.get(name).filter(|value| !value.is_empty());
+    let port = variable("KUBERNETES_SERVICE_PORT").unwrap_or_else(|| "443".to_owned());
+    match variable("KUBERNETES_SERVICE_HOST") {
         Some(host) if host.contains(':') => format!("https://[{host}]:{port}"),
         Some(host) => format!("https://{host}:{port}"),
         None => "https://kubernetes.default.svc".to_owned(),
