@@ -131,7 +131,6 @@ fn check_lost_journal(world: &Arc<World>, life: Life) {
     let counted = world.record().counted_duplicates;
     for (key, object) in world.objects() {
         if let Some(label) = Label::parse(&object).filter(|_| !before.contains_key(&key)) {
-            println!("{key} repeats {}", label.origin.name);
             assert!(
                 counted.contains(&judge::stream_of(&label.origin.stream)),
                 "{key} is not counted"
@@ -428,6 +427,7 @@ fn seeds_that_found_bugs_pass() {
 #[test]
 fn seeds_that_found_duplicates_pass() {
     for (seed, extra) in [
+        (89, Some(Extra::OldArchive)),
         (120, None),
         (220, Some(Extra::Logrotate)),
         (374, Some(Extra::Dates)),

@@ -90,7 +90,7 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
             };
             content = Prefix::read(reader, end).ok().flatten();
         }
-        let saved = archive::open(self.store, key.clone(), listing).await?;
+        let saved = self.open(key, listing).await?;
         Ok(saved.map(|saved| Common {
             saved,
             predecessors: spans.into_iter().skip(1).map(|span| span.key).collect(),
@@ -102,6 +102,24 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
     async fn list(&self, key: &GenerationKey) -> Result<Objects, Failure> {
         let mut listed = archive::list(self.store, &key.2, None).await?;
         Ok(listed.remove(key).unwrap_or_default())
+    }
+
+    /// Reads how a generation ends. Without times of birth, the seal may be that of an empty log of another machine.
+    async fn open(&self, key: &GenerationKey, listing: Objects) -> Result<Option<Saved>, Failure> {
+        match archive::open(self.store, key.clone(), listing).await? {
+            Some(Saved { seal, objects, .. }) if seal.objects == 0 => {
+                let listing = Objects {
+                    objects,
+                    seal_keys: Vec::new(),
+                };
+                let saved = archive::open(self.store, key.clone(), listing).await?;
+                Ok(saved.map(|saved| Saved {
+                    sealed: true,
+                    ..saved
+                }))
+            }
+            saved => Ok(saved),
+        }
     }
 
     /// The label of the last object, if the file has its lines, and the end of the common lines. A copy may end earlier.
@@ -163,8 +181,7 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
             let listing = self.list(&key).await?;
             let starts = starts_before(&listing.objects, start);
             if let Some(&first_start) = starts.first()
-                && let Some(Saved { seal, .. }) =
-                    archive::open(self.store, key.clone(), listing).await?
+                && let Some(Saved { seal, .. }) = self.open(&key, listing).await?
                 && (!is_ambiguous || seal.origin.sequence == span.origin.sequence)
             {
                 return Ok(Some(Span {
