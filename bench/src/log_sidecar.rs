@@ -1,11 +1,12 @@
 //! Compares `log-sidecar` with rsyslog, which also reads log files and writes them elsewhere.
 //!
 //! In reading order: `saver` has logs, log-sidecar and a store for them. The groups of measurements
-//! are `saving` (one large log), `many_files` (a drain of 1,000 and of 10,000 files) and `memory`
-//! (following 10,100 files).
+//! are `saving` (one large log), `many_files` (a drain of 1,000 and of 10,000 files), `memory`
+//! (following 10,100 files) and `old_archive` (a start beside two million objects).
 
 mod many_files;
 mod memory;
+mod old_archive;
 mod saver;
 mod saving;
 
@@ -28,6 +29,7 @@ pub(crate) const IMAGE: Image = Image {
         ("saving", saving::run),
         ("many-files", many_files::run),
         ("memory", memory::run),
+        ("old-archive", old_archive::run),
     ],
     soak: None,
 };

@@ -116,7 +116,13 @@ impl<'b> Saver<'b> {
         Self::new(bench, program, dir, &settings)
     }
 
-    fn new(bench: &'b Bench, program: &'b Program, dir: TempDir, settings: &str) -> Result<Self> {
+    /// `settings` name the store.
+    pub(super) fn new(
+        bench: &'b Bench,
+        program: &'b Program,
+        dir: TempDir,
+        settings: &str,
+    ) -> Result<Self> {
         let home = dir.path().display();
         let configuration = format!(
             "logs: [{{stream: web, path: \"{home}/logs/*.log\"}}]\nstate: {home}/state\n{settings}\n"
@@ -135,6 +141,10 @@ impl<'b> Saver<'b> {
 
     pub(super) fn logs(&self) -> PathBuf {
         self.dir.path().join("logs")
+    }
+
+    pub(super) fn remove_journal(&self) -> Result<()> {
+        fs::remove_dir_all(self.dir.path().join("state")).context("cannot remove the journal")
     }
 
     /// Appends text to the log with this number, and creates the log if it is missing.
