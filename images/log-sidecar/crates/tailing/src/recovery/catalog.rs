@@ -39,6 +39,8 @@ pub(super) struct Catalog {
     emptied: BTreeSet<(usize, GenerationKey)>,
     claimed: BTreeSet<GenerationKey>,
     samples: BTreeMap<GenerationKey, Sample>,
+    /// The first bytes of the samples that were downloaded.
+    pub(super) openings: BTreeMap<GenerationKey, Vec<u8>>,
 }
 
 /// A directory of the stream, or one on the way there.

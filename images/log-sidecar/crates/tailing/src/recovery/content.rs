@@ -10,6 +10,9 @@ use crate::object::{Content, Encoder, Label};
 use crate::prefix::Prefix;
 use crate::store::{Failure, Listed, Reader};
 
+/// Maximum length of an [`opening`].
+const OPENING_BYTES: u64 = 256;
+
 /// Reads the range of a file that an object covers. Returns `None` if the file has other lines there.
 ///
 /// # Errors
@@ -71,6 +74,28 @@ pub(super) async fn end_within<F: File>(
         .and_then(|compression| compression.decompress(&compressed[..]).ok())
         .is_some_and(|saved| has_same_lines(part().take(length), saved, true).unwrap_or(false));
     Ok(is_same.then_some(end))
+}
+
+/// Reads the first bytes of an object, as far as redaction cannot have changed them.
+pub(super) async fn opening(
+    store: &impl Reader,
+    (object, label): (&Listed, &Label),
+) -> Result<Vec<u8>, Failure> {
+    let compressed = store.read(&object.key).await?.unwrap_or_default();
+    let mut bytes = Vec::new();
+    if let Some(Ok(text)) =
+        Compression::of_key(&object.key).map(|it| it.decompress(&compressed[..]))
+    {
+        // The complete comparison notices a damaged object.
+        let _ = text.take(OPENING_BYTES).read_to_end(&mut bytes);
+    }
+    if label.redaction.is_some() {
+        // The name of a rule is written in brackets, which may be quoted.
+        let bracket = memchr::memchr(b'[', &bytes).unwrap_or(bytes.len());
+        let unchanged = bytes[..bracket].iter().rposition(u8::is_ascii_alphanumeric);
+        bytes.truncate(unchanged.unwrap_or_default());
+    }
+    Ok(bytes)
 }
 
 /// Whether the original lines differ from the saved ones only where redaction has put the name of a rule.

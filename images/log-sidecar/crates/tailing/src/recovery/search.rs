@@ -1,10 +1,11 @@
 //! Chooses the generations with which one file is compared. Their number does not depend on the size of the archive.
 
 use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
 
 use super::catalog::{Catalog, FileId, SAMPLED_AT_ONCE, Sample};
 use super::comparison::{Common, Comparison};
-use super::content::end_within;
+use super::content::{end_within, opening};
 use super::template::Hour;
 use super::{OLDER_DIRS, file_id, same_content};
 use crate::archive::GenerationKey;
@@ -12,7 +13,7 @@ use crate::disk::{File, Found, Source, Stat};
 use crate::generation::unescaped;
 use crate::object::{Encoder, Label};
 use crate::period::Timestamps;
-use crate::store::{Failure, Reader};
+use crate::store::{Failure, Listed, Reader};
 use crate::tail::{may_be_copy, may_be_heir};
 
 /// Minimum number of generations that a file is compared with, for each sign by which they are chosen.
@@ -156,11 +157,41 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
             same_content(self.store, self.encoder, self.file, (listed, label), None).await;
         let stat = self.file.stat().unwrap_or_default();
         let has_name_of_copy = may_be_copy(&unescaped(&label.origin.name), &self.found.path, &stat);
-        if matches!(content, Ok(None)) && has_name_of_copy && self.may_end_early(key) {
-            let end = end_within(self.store, self.file, (listed, label)).await;
+        if matches!(content, Ok(None)) && has_name_of_copy {
+            let object = object.clone();
+            let end = self.end_within_sample(key, &object).await;
             return Ok(self.unless_unreadable(end)?.is_some());
         }
         Ok(self.unless_unreadable(content)?.is_some())
+    }
+
+    /// Calls [`end_within`] if the first bytes fit, so that a sample is not downloaded for each short file.
+    async fn end_within_sample(
+        &mut self,
+        key: &GenerationKey,
+        (listed, label): &(Listed, Label),
+    ) -> Result<Option<u64>, Failure> {
+        let has_byte = |offset| {
+            self.file
+                .read_at(&mut [0], offset)
+                .is_ok_and(|length| length > 0)
+        };
+        if !has_byte(label.start) || has_byte(label.end.saturating_sub(1)) {
+            return Ok(None);
+        }
+        let saved = match self.catalog.openings.entry(key.clone()) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(opening(self.store, (listed, label)).await?),
+        };
+        let mut bytes = vec![0; saved.len()];
+        let length = self
+            .file
+            .read_at(&mut bytes, label.start)
+            .unwrap_or_default();
+        if !saved.starts_with(&bytes[..length]) {
+            return Ok(None);
+        }
+        end_within(self.store, self.file, (listed, label)).await
     }
 
     /// Whether a generation is of another file, which may have been truncated after it was copied to this one.
