@@ -43,6 +43,7 @@ use crate::server::api::{self, Api};
 use crate::server::broker::Broker;
 use crate::server::local::Local;
 use crate::server::metrics;
+use crate::server::pipeline_file::PipelineFile;
 use crate::storage::blobs::{self, Blobs};
 use crate::worker::exec::shim::Shim;
 use crate::worker::exec::{ExecTarget, memory, supervisor};
@@ -153,14 +154,13 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
                 shared_queue::add_checks(&handle, &broker, &state);
             }
             reload(&handle, &broker, &config);
-            crate::server::pipeline_file::follow(
-                &handle,
-                &broker,
-                &loaded.shared,
-                &config.pipeline,
-            );
+            let pipeline_file =
+                PipelineFile::new(&handle, &loaded.shared, &config.pipeline, |path| {
+                    Ok(Config::load(Some(path))?.pipeline)
+                });
 
             let api = Arc::new(Api {
+                pipeline_file,
                 broker: broker.clone(),
                 blobs: blobs.clone(),
                 tokens,

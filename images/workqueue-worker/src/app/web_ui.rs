@@ -46,6 +46,7 @@ impl RunWebUi {
 
         let (outcome, receiver) = watch::channel(None);
         let api = Arc::new(Api {
+            pipeline_file: None,
             broker: broker.clone(),
             blobs: blobs.clone(),
             tokens,

@@ -49,6 +49,8 @@ const RUNS_LISTED_MAX: usize = 50;
 /// The queue, as its HTTP API uses it.
 pub(crate) struct Api {
     pub(crate) broker: Broker,
+    /// The configuration file, which is checked before each submission.
+    pub(crate) pipeline_file: Option<super::pipeline_file::PipelineFile>,
     pub(crate) blobs: Blobs,
     pub(crate) tokens: Tokens,
     /// Whether only programs on this machine can reach the API.
@@ -169,7 +171,7 @@ impl Api {
 
     /// Reads the configuration file before a submission, and before the empty query with which `submit` begins.
     async fn check_file(&self, request: &Request, headers: &HeaderMap) -> Option<UnusedEdit> {
-        let file = self.broker.pipeline_file.get()?;
+        let file = self.pipeline_file.as_ref()?;
         match request {
             Request::Submit(_) => {
                 file.reload_if_edited(&self.broker).await;

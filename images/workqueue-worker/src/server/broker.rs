@@ -11,7 +11,7 @@ mod workers;
 use std::io::{self, PipeWriter, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -26,7 +26,6 @@ use self::owner_link::OwnerLink;
 use self::thread::QueueThread;
 use self::workers::WaitingWorkers;
 pub(crate) use self::workers::WorkerList;
-use super::pipeline_file::PipelineFile;
 use crate::protocol::reply::{Pending, ReplyReceiver, ReplyTo, Unavailable};
 use crate::protocol::tokens::Tokens;
 use queue_store::QueueStore;
@@ -42,8 +41,6 @@ pub(crate) struct Broker {
     latest: Arc<Latest>,
     /// See [`QueueStore::shared_name`].
     pub(crate) shared_name: Option<Arc<str>>,
-    /// The configuration file, if the queue can reload it.
-    pub(super) pipeline_file: Arc<OnceLock<PipelineFile>>,
     /// Runs the requests to another process.
     runtime: tokio::runtime::Handle,
 }
@@ -142,7 +139,6 @@ impl Broker {
                 is_ending: store.ending_flag(),
             }),
             shared_name: store.shared_name().map(Arc::from),
-            pipeline_file: Arc::default(),
             runtime: tokio::runtime::Handle::current(),
         };
         let thread = QueueThread::open(store, pipeline, &broker, receiver, tokens, handle)?;

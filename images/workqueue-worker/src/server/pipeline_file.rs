@@ -1,10 +1,10 @@
 //! Compares the configuration file with the pipeline in use, so that a submission right after an edit does not silently
 //! get the old pipeline.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use management::{Handle, SharedArgs};
+use management::{ConfigError, Handle, SharedArgs};
 use queue::pipeline::Pipeline;
 use queue::{UnusedEdit, ask};
 use tokio::sync::Mutex;
@@ -12,7 +12,6 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use super::broker::Broker;
-use crate::config::Config;
 
 /// A file system that hangs delays a submission for this long.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,6 +24,7 @@ const READS_MAX: usize = 10;
 pub(crate) struct PipelineFile {
     handle: Handle,
     path: PathBuf,
+    load: Load,
     is_watched: bool,
     seen: Mutex<Seen>,
 }
@@ -51,13 +51,21 @@ struct Edit {
     version: Result<String, String>,
 }
 
-/// Makes the queue check its configuration file before each submission. `pipeline` is the one that it has started with.
-pub(crate) fn follow(handle: &Handle, broker: &Broker, shared: &SharedArgs, pipeline: &Pipeline) {
-    // A pipe can be read only once.
-    if let Some(path) = shared.config.clone().filter(|path| path.is_file()) {
-        broker.pipeline_file.get_or_init(|| PipelineFile {
+/// Reads the pipeline in a configuration file.
+type Load = fn(&Path) -> Result<Pipeline, ConfigError>;
+
+impl PipelineFile {
+    /// `pipeline` is the one that the queue has started with. Returns `None` for a pipe, which can be read only once.
+    pub(crate) fn new(
+        handle: &Handle,
+        shared: &SharedArgs,
+        pipeline: &Pipeline,
+        load: Load,
+    ) -> Option<Self> {
+        Some(Self {
             handle: handle.clone(),
-            path,
+            path: shared.config.clone().filter(|path| path.is_file())?,
+            load,
             is_watched: !shared.watch_interval.is_zero(),
             seen: Mutex::new(Seen {
                 text: None,
@@ -68,11 +76,9 @@ pub(crate) fn follow(handle: &Handle, broker: &Broker, shared: &SharedArgs, pipe
                 has_failed: false,
                 reading: None,
             }),
-        });
+        })
     }
-}
 
-impl PipelineFile {
     /// Reloads a watched file if its pipeline was edited.
     pub(super) async fn reload_if_edited(&self, broker: &Broker) {
         if self.is_watched {
@@ -154,13 +160,14 @@ impl PipelineFile {
             return None;
         }
         let path = self.path.clone();
+        let load = self.load;
         let previous = seen.text.clone();
         let mut reading = spawn_blocking(move || {
             let text = std::fs::read(&path)
                 .ok()
                 .filter(|text| Some(text) != previous.as_ref())?;
-            let config = Config::load(Some(&path)).map_err(|error| error.to_string());
-            let version = config.map(|config| config.pipeline.version);
+            let pipeline = load(&path).map_err(|error| error.to_string());
+            let version = pipeline.map(|pipeline| pipeline.version);
             Some(Edit { text, version })
         });
         let Ok(edit) = timeout(READ_TIMEOUT, &mut reading).await else {

@@ -3,28 +3,17 @@
 //! Parts that the input has contributed are copied from the earlier submission. An unfinished input belongs to both
 //! submissions, and delivers its remaining parts to both. A finished one moves to the later submission.
 
+use std::collections::BTreeSet;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
-use super::cache::PartCache;
+use super::cache::{Contribution, PartCache, PartsByRoot};
 use super::gather::{GroupId, Passed};
 use super::report::{below, following, whole};
-use super::{File, Item, Part, State, Transaction, read};
+use super::{Item, State, Transaction, read};
 use crate::item::Group;
 use crate::pipeline::OnDead;
-
-/// The parts of a submission's `reduce` stages, by the id of their submitted item.
-pub(super) type PartsByRoot = BTreeMap<String, Vec<Contribution>>;
-
-/// Files that a stage has received.
-#[derive(Clone)]
-pub(super) struct Contribution {
-    pub(super) stage: usize,
-    pub(super) part: Part,
-    pub(super) files: Vec<File>,
-}
 
 impl Transaction<'_> {
     /// Adds `root` and its results to the submission of `like`. Returns `false`, and changes nothing, if the

@@ -8,12 +8,22 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use serde_json::value::RawValue;
 
-use super::adoption::PartsByRoot;
 use super::report::below;
-use super::{Item, Transaction, key};
+use super::{File, Item, Part, Transaction, key};
 
 /// Size from which the record of a `reduce` is cached. It is small in tests, so that they reach it.
 const LARGE_BYTES: usize = if cfg!(test) { 1024 } else { 256 * 1024 };
+
+/// The parts of a submission's `reduce` stages, by the id of their submitted item.
+pub(super) type PartsByRoot = BTreeMap<String, Vec<Contribution>>;
+
+/// Files that a stage has received.
+#[derive(Clone)]
+pub(super) struct Contribution {
+    pub(super) stage: usize,
+    pub(super) part: Part,
+    pub(super) files: Vec<File>,
+}
 
 /// Everything in the cache can be read again from the records. Each `gc` empties it.
 #[derive(Default)]

@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
-use super::adoption::Contribution;
-use super::cache::PartCache;
+use super::cache::{Contribution, PartCache};
 use super::gather::GroupId;
 use super::report::below;
 use super::{Item, Part, State, Transaction, key};
