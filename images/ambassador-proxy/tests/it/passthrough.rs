@@ -131,7 +131,7 @@ fn without_passthrough_errors_and_warnings_recommend_it() {
     let mut client = Client::connect(port);
     assert_eq!(client.query(&["SELECT", "1"]), OK);
     assert_eq!(client.query(&["SET", "k", "1"]), OK);
-    assert!(!status().contains(PASSTHROUGH));
+    assert!(!status().contains("databases 0 and 1"));
 
     // Libraries send no `SELECT` for database 0.
     assert_eq!(Client::query_once(port, &["SET", "k", "0"]), OK);
