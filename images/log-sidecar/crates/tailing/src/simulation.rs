@@ -432,6 +432,7 @@ fn seeds_that_found_duplicates_pass() {
         (220, Some(Extra::Logrotate)),
         (374, Some(Extra::Dates)),
         (534, Some(Extra::OldArchive)),
+        (660, Some(Extra::OldArchive)),
         (575, Some(Extra::Dates)),
         (1_141, Some(Extra::Outage)),
         (2_820, Some(Extra::Outage)),

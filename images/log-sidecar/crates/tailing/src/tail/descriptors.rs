@@ -276,7 +276,9 @@ impl<D: Disk> Tail<D> {
         let may_close = log.state.followed().is_some_and(|it| it.file().is_some())
             && log.proof == Proof::Unchecked
             && log.grown_ms + ROTATED_OPEN_MS <= now.ms;
-        if !may_close || !self.needs_no_descriptor(log, now) {
+        // An empty file without a birth time could not be told from the next file with its inode number.
+        let is_recognisable = log.generation.inode.born_ns > 0 || log.end() > 0;
+        if !may_close || !is_recognisable || !self.needs_no_descriptor(log, now) {
             return;
         }
 
