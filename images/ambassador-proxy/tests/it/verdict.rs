@@ -1,5 +1,7 @@
 //! The status leaves `ok` while servers fail, or while the proxy rejects requests that a setting would allow.
 
+mod discovery;
+
 use std::net::SocketAddr;
 
 use serde_json::Value;

@@ -1,5 +1,7 @@
 //! The status leaves `ok` while the application's lines do not reach a lasting archive.
 
+mod bucket;
+
 use std::fs::{self, Permissions};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;

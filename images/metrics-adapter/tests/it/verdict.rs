@@ -1,5 +1,7 @@
 //! The status leaves `ok` while the application's metrics do not reach the metrics endpoint.
 
+mod jvm;
+
 use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex};
 
