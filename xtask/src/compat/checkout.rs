@@ -10,6 +10,9 @@ use crate::nextest::Nextest;
 use crate::process::{cargo, command, run as run_command};
 use crate::release::target::Target;
 
+/// The generated tables of the old manual cannot list today's flags.
+const WITHOUT_THE_MANUAL: &str = "--filterset=not test(/::readme_is_fresh$/)";
+
 pub(super) struct Checkout {
     pub(super) commit: &'static str,
     dir: PathBuf,
@@ -82,25 +85,32 @@ impl Checkout {
             replace(&self.built(image), &self.binaries().join(image))?;
             replace(&binaries.join(image), &self.built(image))?;
         }
-        let arguments = vec![format!("--binaries-metadata={}", tests.display())];
+        // New flags and keys are no break: the tests add them to their lists, and still fail for a missing one. The
+        // additions of the previous run are undone first.
+        self.extract(&["images/*/tests/offered/*.txt"], &self.dir)?;
+        let arguments = vec![
+            format!("--binaries-metadata={}", tests.display()),
+            WITHOUT_THE_MANUAL.to_owned(),
+        ];
         Ok(Nextest {
             workspace: self.source(),
+            variables: vec![("OFFERED_ADD", "1".to_owned())],
             ..Nextest::new("default", arguments)
         })
     }
 
     fn unpack(&self) -> Result<()> {
         let staging = tempfile::tempdir_in(&self.dir)?;
-        let archive = staging.path().join("source.tar");
-        run_command(
-            command(
-                "git",
-                &["archive", "--prefix=source/", self.commit, "--output"],
-            )
-            .arg(&archive),
-        )?;
-        tar::Archive::new(File::open(archive)?).unpack(&staging)?;
+        self.extract(&[], staging.path())?;
         Ok(fs::rename(staging.path().join("source"), self.source())?)
+    }
+
+    /// Writes these files of the commit, or else all, into the directory `source` below `parent`.
+    fn extract(&self, paths: &[&str], parent: &Path) -> Result<()> {
+        let archive = tempfile::NamedTempFile::new_in(&self.dir)?;
+        let mut git = command("git", &["archive", "--prefix=source/", "--output"]);
+        run_command(git.arg(archive.path()).arg(self.commit).args(paths))?;
+        Ok(tar::Archive::new(File::open(&archive)?).unpack(parent)?)
     }
 
     fn source(&self) -> PathBuf {
