@@ -47,6 +47,7 @@ struct Session<'a> {
     runtime: tokio::runtime::Handle,
     broker: Broker,
     blobs: Blobs,
+    retention: Duration,
 }
 
 pub(super) fn run(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
@@ -95,6 +96,7 @@ fn make(loaded: &Loaded<Args>, matches: &ArgMatches, mut config: Config) -> Resu
         runtime: runtime.clone(),
         broker,
         blobs,
+        retention: Duration::from_millis(config.keep_ms),
     };
     let result = session.run(make, is_dry_run);
     if is_shared {
@@ -211,7 +213,7 @@ impl Session<'_> {
             status = self.broker.ask(ask::Status).await?;
         }
         progress.print_summary(&status);
-        let code = queued.end().await?;
+        let code = queued.end(self.retention).await?;
 
         let needed = self.broker.ask(ask::Blobs).await?;
         if let Err(error) = self.blobs.sweep(&needed, SystemTime::now()).await {

@@ -7,6 +7,7 @@ mod source;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::ArgMatches;
@@ -167,9 +168,13 @@ impl Queued<'_> {
         Arc::new(InPlace::new(local, Arc::clone(&self.inputs)))
     }
 
-    /// Reports the result after all items have ended, and returns the exit code.
-    pub(crate) async fn end(&self) -> Result<u8> {
+    /// Reports the result after all items have ended, and returns the exit code. Replaced results stay for `retention`.
+    pub(crate) async fn end(&self, retention: Duration) -> Result<u8> {
         let ending = self.command.end(&self.call, &self.inputs.files).await?;
+        self.command
+            .client
+            .ask(ask::ForgetReplaced(retention))
+            .await?;
         if ending.code == 0 && ending.obsolete == 0 {
             let awaited = &self.call.awaited;
             let tally = self.command.tally(awaited).await?;

@@ -166,6 +166,7 @@ pub(crate) fn may_be_repeated(request: &Request) -> bool {
             | Request::Requeue(_)
             | Request::Cancel(_)
             | Request::Forget(_)
+            | Request::ForgetReplaced(_)
             | Request::Collect
     )
 }

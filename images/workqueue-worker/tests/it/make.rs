@@ -176,3 +176,35 @@ fn a_missing_program_ends_the_call() {
     dir.write("text.sh", SCRIPT);
     make(&dir, &[], 0, &["a", "b", "report"]);
 }
+
+#[test]
+fn replaced_results_expire_and_current_ones_do_not() {
+    let dir = project();
+    dir.write(
+        "pipeline.yml",
+        &format!("retention: {{done: 1ms}}\n{PIPELINE}").replace(", publish: texts", ""),
+    );
+    make(&dir, &[], 0, &["a", "b", "report"]);
+    let stored_blobs = || {
+        let found = Command::new("find")
+            .arg(dir.path(".workqueue"))
+            .args(["-path", "*/blobs/*", "-size", "+100k"])
+            .output();
+        String::from_utf8(found.unwrap().stdout)
+            .unwrap()
+            .lines()
+            .count()
+    };
+
+    let mut counts = Vec::new();
+    for letter in ["x", "y", "z", "x"] {
+        let content = letter.repeat(200_000);
+        dir.write("in/a", &content);
+        make(&dir, &[], 0, &["a", "report"]);
+        assert!(dir.files("out")["all"] == content.to_uppercase() + "B");
+        counts.push(stored_blobs());
+    }
+    assert!(counts[0] > 0);
+    assert_eq!(counts, [counts[0]; 4]);
+    make(&dir, &[], 0, &[]);
+}

@@ -26,6 +26,7 @@ mod gather;
 mod key;
 mod known;
 mod message;
+mod old_versions;
 mod order;
 mod publications;
 mod recount;
@@ -451,6 +452,7 @@ impl Queue {
                 Ok(Reply::Changed(Changed::default()))
             }
             Request::Forget(keep_ms) => transaction.forget_old(keep_ms),
+            Request::ForgetReplaced(retention) => transaction.forget_replaced(retention),
             Request::Blobs => transaction.blobs().map(Reply::Blobs),
             // The server handles these, because it has the blobs and knows the time of retention. They only come here
             // if a server that was passing them on has taken the queue over meanwhile.

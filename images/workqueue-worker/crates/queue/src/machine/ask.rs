@@ -4,6 +4,7 @@
 //! requests of all kinds on together, as [`Request`] and [`Reply`].
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::{Changed, Claimed, Collected, Reply};
 
@@ -87,6 +88,8 @@ requests! {
     Check -> super::Checked;
     /// Removes items that ended more than this number of milliseconds ago.
     Forget(keep_ms: u64) -> Changed;
+    /// Removes only those items that later calls have replaced, and that ended longer ago than this.
+    ForgetReplaced(retention: Duration) -> Changed;
     /// Returns the keys of all blobs that an item needs.
     Blobs -> BTreeSet<String>;
     /// Removes expired items, and the blobs that no item needs. The server does this with [`Forget`] and [`Blobs`].

@@ -159,6 +159,12 @@ fn check(seed: u64) {
             continue;
         }
         finish(&mut project, inputs, &expected);
+        if seed.is_multiple_of(3) {
+            project
+                .bench
+                .ask(Request::ForgetReplaced(std::time::Duration::ZERO));
+            assert_eq!(project.call(inputs, None), [""; 0]);
+        }
         if rng.one_in(8) {
             eprintln!("expiry");
             project.bench.ask(Request::Forget(rng.below(30) as u64));
