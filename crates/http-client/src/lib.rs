@@ -41,14 +41,26 @@ pub enum Error {
 /// The CA certificates of the system are loaded only if one of the URLs begins with `https:`, because many container
 /// images have none. If the URLs are not known in advance, use [`Client`].
 pub fn builder(urls: &[impl AsRef<str>]) -> ClientBuilder {
-    tls::install_provider();
-    let builder = reqwest::Client::builder()
-        .redirect(reqwest::redirect::Policy::none())
-        .no_proxy();
-    match urls.iter().any(|url| needs_tls(url.as_ref())) {
-        true => builder,
-        false => builder.tls_certs_only([]),
+    if !urls.iter().any(|url| needs_tls(url.as_ref())) {
+        return builder_trusting([]);
     }
+    if tls::has_empty_bundle_variable() {
+        let bundle = tls::system_certificates();
+        return builder_trusting(bundle.iter().flat_map(|der| Certificate::from_der(der)));
+    }
+    plain_builder()
+}
+
+/// Like [`builder`], for a client that trusts these CAs and no others.
+pub fn builder_trusting(authorities: impl IntoIterator<Item = Certificate>) -> ClientBuilder {
+    plain_builder().tls_certs_only(authorities)
+}
+
+fn plain_builder() -> ClientBuilder {
+    tls::install_provider();
+    reqwest::Client::builder()
+        .redirect(reqwest::redirect::Policy::none())
+        .no_proxy()
 }
 
 /// Whether a URL begins with `https:`, in upper or lower case.
@@ -65,7 +77,7 @@ pub fn build(builder: ClientBuilder) -> Result<reqwest::Client, Error> {
     builder.build().map_err(Error::from)
 }
 
-/// Reads CA certificates from a PEM file, for [`ClientBuilder::tls_certs_only`].
+/// Reads CA certificates from a PEM file, for [`builder_trusting`].
 ///
 /// # Errors
 /// The file cannot be read, or is not a PEM file.

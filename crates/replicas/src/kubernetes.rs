@@ -74,7 +74,7 @@ impl Workload {
         let mut token_file = None;
         if base.scheme() == "https" {
             let authority = server.service_account.join("ca.crt");
-            http = http.tls_certs_only(http_client::authorities(&authority)?);
+            http = http_client::builder_trusting(http_client::authorities(&authority)?);
             token_file = Some(server.service_account.join("token"));
         }
 

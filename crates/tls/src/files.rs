@@ -80,7 +80,19 @@ pub fn read_identity(cert: &Path, key: &Path) -> Result<Identity, FileError> {
 /// Reads the system's CA bundle, or the file in `SSL_CERT_FILE`. Returns an empty list if no bundle is installed.
 #[must_use]
 pub fn system_certificates() -> Vec<CertificateDer<'static>> {
-    rustls_native_certs::load_native_certs().certs
+    if !has_empty_bundle_variable() {
+        return rustls_native_certs::load_native_certs().certs;
+    }
+    let bundle = openssl_probe::probe().cert_file;
+    rustls_native_certs::load_certs_from_paths(bundle.as_deref(), None).certs
+}
+
+/// Whether `SSL_CERT_FILE` is empty, as a template may leave it, and nothing else replaces the system's CA bundle. TLS
+/// libraries take the empty value for the name of a file.
+#[must_use]
+pub fn has_empty_bundle_variable() -> bool {
+    std::env::var_os("SSL_CERT_FILE").is_some_and(|path| path.is_empty())
+        && std::env::var_os("SSL_CERT_DIR").is_none_or(|path| path.is_empty())
 }
 
 fn identity(cert: &Pem, key: &Pem) -> Result<Identity, FileError> {

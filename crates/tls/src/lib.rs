@@ -22,7 +22,10 @@ use rustls::{
 };
 
 pub use errors::{distrusts, in_words, speaks_no_tls};
-pub use files::{ClientFiles, FileError, Role, read_ca, read_identity, system_certificates};
+pub use files::{
+    ClientFiles, FileError, Role, has_empty_bundle_variable, read_ca, read_identity,
+    system_certificates,
+};
 pub use verifier::{NameCheck, Verifier};
 
 /// The certificate with which one side of a connection authenticates itself.

@@ -71,3 +71,18 @@ fn a_dir_needs_no_certificates() {
     let child = start(&rig, &NO_CERTIFICATES);
     rig.finish(child, 300);
 }
+
+#[test]
+fn an_empty_variable_does_not_hide_the_ca_bundle() {
+    let endpoint = format!("https://{}", free_address());
+    for (file, lacks_bundle) in [("", false), ("/nonexistent/ca.crt", true)] {
+        let rig = Rig::s3(&endpoint, "bucket", "").with_variable("SSL_CERT_FILE", file);
+        let output = rig.run(&["probe"]);
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(
+            message.contains("needs CA certificates"),
+            lacks_bundle,
+            "{message}"
+        );
+    }
+}

@@ -285,14 +285,15 @@ async fn within<T>(
 
 /// Creates a client with the present certificates.
 fn client(config: &EtcdConfig) -> anyhow::Result<Client> {
-    let mut builder = http_client::builder(&config.endpoints)
+    let trusting = match &config.ca {
+        Some(path) => http_client::builder_trusting(http_client::authorities(path)?),
+        None => http_client::builder(&config.endpoints),
+    };
+    let mut builder = trusting
         .connect_timeout(CONNECT_TIMEOUT)
         .tcp_keepalive(KEEPALIVE)
         .tcp_keepalive_interval(KEEPALIVE)
         .tcp_keepalive_retries(2);
-    if let Some(path) = &config.ca {
-        builder = builder.tls_certs_only(http_client::authorities(path)?);
-    }
     if let Some((cert, key)) = &config.identity {
         builder = builder.identity(http_client::identity(cert, key)?);
     }
