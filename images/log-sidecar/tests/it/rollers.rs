@@ -11,12 +11,13 @@ mod python;
 
 use std::fs;
 use std::io::Write;
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use testing::wait;
+use testing::{free_address, http, wait};
 
 use crate::harness::{Rig, assert_same, lines};
 
@@ -31,8 +32,10 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Runs the three parts of a test. `write` gets the numbers of the lines that it must write, and rotates
 /// the logs meanwhile.
 fn run_three_parts(rig: &Rig, case: &str, mut write: impl FnMut(Range<u32>)) {
-    let sidecar = rig.start();
+    let probe = free_address();
+    let sidecar = rig.start_at(probe);
     write(0..LINES);
+    assert_no_loss_is_counted(probe, case);
     assert_eq!(rig.stop(sidecar), 0, "{case}");
 
     write(LINES..2 * LINES);
@@ -40,6 +43,26 @@ fn run_three_parts(rig: &Rig, case: &str, mut write: impl FnMut(Range<u32>)) {
     let sidecar = rig.start();
     write(2 * LINES..3 * LINES);
     assert_eq!(rig.stop(sidecar), 0, "{case}");
+}
+
+fn assert_no_loss_is_counted(probe: SocketAddr, case: &str) {
+    let page = http::get(probe, "/metrics").unwrap().text();
+    for counter in [
+        "lost_bytes",
+        "missed_files",
+        "deleted_while_closed",
+        "closed_with_unknown_writers",
+    ] {
+        let name = format!("log_sidecar_{counter}_total");
+        let samples: Vec<&str> = page
+            .lines()
+            .filter(|line| line.starts_with(&name))
+            .collect();
+        assert!(
+            !samples.is_empty() && samples.iter().all(|it| it.ends_with(" 0")),
+            "{case}: {samples:?}"
+        );
+    }
 }
 
 /// Runs the three parts of a test, and compares the saved lines with the written ones.
