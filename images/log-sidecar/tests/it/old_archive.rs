@@ -276,3 +276,54 @@ fn write_only_credentials_save_every_line_and_count_duplicates() {
         assert!(output.status.success(), "{output:?}");
     }
 }
+
+#[test]
+fn a_log_is_found_under_an_earlier_notation_of_the_date() {
+    for earlier in [
+        "logs",
+        "logs/{date}/{hour}",
+        "logs/{year}/{month}/{day}",
+        "logs/y={year}/{month}{day}",
+    ] {
+        let store = Store::start();
+        let rig = rig(&store, earlier, false);
+        rig.write("app.log", &lines(0..10));
+        rig.drain();
+
+        let config = fs::read_to_string(rig.config()).unwrap();
+        fs::write(
+            rig.config(),
+            config.replace(&format!("bucket/{earlier}"), &format!("bucket/{DATED}")),
+        )
+        .unwrap();
+        fs::remove_dir_all(rig.state()).unwrap();
+        rig.write("app.log", &lines(10..20));
+        rig.drain();
+        assert_saved(&store, &lines(0..20));
+    }
+}
+
+#[test]
+fn an_old_file_with_unreadable_objects_is_not_ignored() {
+    let store = Store::start();
+    let rig = rig(&store, "logs", false);
+    rig.write("app.log", &lines(0..10));
+    rig.drain();
+
+    rig.write("app.log", &lines(10..20));
+    rig.write("unknown.log", &lines(20..30));
+    for name in ["app.log", "unknown.log"] {
+        let file = File::open(rig.logs().join(name)).unwrap();
+        file.set_modified(SystemTime::now() - Duration::from_hours(48))
+            .unwrap();
+    }
+    fs::write(
+        rig.config(),
+        fs::read_to_string(rig.config()).unwrap() + "\nignore-older: 1d\n",
+    )
+    .unwrap();
+    fs::remove_dir_all(rig.state()).unwrap();
+    refuse_reads(&store, "InvalidObjectState");
+    rig.drain();
+    assert_saved(&store, &(lines(0..10) + &lines(0..20)));
+}

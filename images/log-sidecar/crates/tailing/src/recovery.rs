@@ -286,7 +286,9 @@ impl<R: Reader> Recovery<'_, R> {
                 Relation::Copy => search.as_copy().await?,
             };
             let generation = common.and_then(|common| generation(found, file, common));
-            if search.is_incomplete && (generation.is_some() || self.known.would_save(found)) {
+            // `ignore-older` must not skip a file that has objects, because they may lack its end.
+            let has_objects = generation.is_some() || relation == Relation::Own;
+            if search.is_incomplete && (has_objects || self.known.would_save(found)) {
                 self.recovered
                     .doubt(found, generation.as_ref().map_or(0, |it| it.saved));
             }

@@ -20,6 +20,9 @@ const PAGE_KEYS: usize = 1000;
 /// Maximum number of generations that are sampled only because neither their ids nor their directories name a time.
 const TIMELESS_MAX: usize = 1024;
 
+/// A segment that matches no name, so that each directory is either the stream or a further part of a date.
+const ANY_NOTATION: &str = "/";
+
 /// Inode number and time of birth of a file.
 pub(super) type FileId = (u64, u64);
 
@@ -350,7 +353,12 @@ impl Dir {
             Some(hour) => child.hour = hour,
             // An earlier `store.url` has ended before this segment.
             None if name == stream => child.rest.clear(),
-            None => return None,
+            // It may also have written the date in another way.
+            None => {
+                child.hour = self.hour.refined_by_numbers(name)?;
+                child.rest = vec![ANY_NOTATION.to_owned()];
+                return Some(child);
+            }
         }
         // Below a date, all pods share the stream, as they do without a directory of their own.
         if names_pod(&segment) && self.owner == Owner::AnyPod && child.hour == Hour::UNKNOWN {

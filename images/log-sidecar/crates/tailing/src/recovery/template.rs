@@ -1,5 +1,7 @@
 //! Matches the names of directories in the store with the segments of `store.url`, and reads their dates.
 
+use std::ops::RangeInclusive;
+
 use jiff::Timestamp;
 use jiff::tz::Offset;
 
@@ -30,6 +32,26 @@ impl Hour {
     pub(super) fn end_of_day(mut self) -> Self {
         self.0[3] = i16::MAX;
         self
+    }
+
+    /// Takes the numbers in a name of unknown form for the next fields, as in `dt=2023-11-14`, `20231114` or `month=11`.
+    pub(super) fn refined_by_numbers(mut self, name: &str) -> Option<Self> {
+        const VALID: [RangeInclusive<i16>; 4] = [1970..=2999, 1..=12, 1..=31, 0..=23];
+
+        let digits: String = name.chars().filter(char::is_ascii_digit).collect();
+        let mut rest = digits.as_str();
+        loop {
+            let field = self.0.iter().position(|value| *value == i16::MAX)?;
+            let number;
+            (number, rest) = rest.split_at_checked(FIELDS[field].1)?;
+            self.0[field] = number
+                .parse()
+                .ok()
+                .filter(|value| VALID[field].contains(value))?;
+            if rest.is_empty() {
+                return Some(self);
+            }
+        }
     }
 
     /// Adds the fields that the name of a directory has. `None` if the name does not match the segment.

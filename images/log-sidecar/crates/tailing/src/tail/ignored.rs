@@ -23,7 +23,10 @@ impl<D: Disk> Tail<D> {
     pub(super) fn is_old(&self, stat: &Stat, wall_ms: u64) -> bool {
         let modified = Duration::from_nanos(stat.modified_ns);
         let age = Duration::from_millis(wall_ms).saturating_sub(modified);
-        stat.size > 0 && self.policy.ignore_older.is_some_and(|limit| age > limit)
+        let may_be_partly_saved = self.unverified.contains(&(stat.inode, 0));
+        stat.size > 0
+            && self.policy.ignore_older.is_some_and(|limit| age > limit)
+            && !may_be_partly_saved
     }
 
     /// Whether a file was old when it was found. The time that it has waited for its identification does not count.
