@@ -430,9 +430,11 @@ fn obvious_command(bytes: &[u8]) -> Found {
     if bytes.first() == Some(&0x80) {
         return Found::Error("the binary protocol is not supported");
     }
-    let shown = &bytes[..bytes.len().min(LINE_BYTES_MAX)];
+    let is_get = bytes.starts_with(b"get ") || bytes.starts_with(b"gets ");
+    let limit = if is_get { usize::MAX } else { LINE_BYTES_MAX };
+    let shown = &bytes[..bytes.len().min(limit)];
     let Some(end) = shown.iter().position(|&byte| byte == b'\n') else {
-        return match bytes.len() < LINE_BYTES_MAX {
+        return match bytes.len() < limit {
             true => Found::More,
             false => Found::Error("line too long"),
         };

@@ -23,13 +23,12 @@ mod tests;
 
 use std::fmt;
 
-/// Maximum number of elements in one request (`*N`). Redis itself accepts more.
-pub(crate) const ELEMENTS_MAX: i64 = 1_048_576;
+/// Maximum number of elements in one request (`*N`). Many more would not fit into Redis's query buffer of 1 GiB.
+pub(crate) const ELEMENTS_MAX: i64 = 1 << 27;
 /// Maximum size in bytes of one bulk string or memcached value, as in Redis (`proto-max-bulk-len`).
 pub(crate) const BULK_BYTES_MAX: i64 = 512 * 1024 * 1024;
-/// Longest line of a request, in bytes: an inline Redis command or a memcached command line.
-///
-/// A memcached `get` of 250 keys of 250 bytes fits; Redis has the same limit for inline commands.
+/// Longest line of a request, in bytes: an inline command, as in Redis, or a memcached command other than `get`
+/// and `gets`.
 pub(crate) const LINE_BYTES_MAX: usize = 64 * 1024;
 /// Longest line of a reply, in bytes.
 pub(crate) const REPLY_LINE_BYTES_MAX: usize = 1024 * 1024;

@@ -120,12 +120,12 @@ impl RequestScan {
         let line = match self.line {
             Some(line) => line,
             None => match memchr::memchr(b'\n', &bytes[self.searched..]) {
-                Some(at) if self.searched + at < LINE_BYTES_MAX => {
+                Some(at) if is_allowed_line(bytes, self.searched + at) => {
                     let line = parse(&bytes[..self.searched + at + 1], &mut self.keys);
                     self.line = Some(line);
                     line
                 }
-                None if bytes.len() < LINE_BYTES_MAX => {
+                None if is_allowed_line(bytes, bytes.len()) => {
                     self.searched = bytes.len();
                     return Ok(Scan::longer_than(bytes.len()));
                 }
@@ -317,6 +317,14 @@ fn parse(with_end: &[u8], keys: &mut Vec<Span>) -> Line {
         parsed.strict_closes = true;
     }
     parsed
+}
+
+/// Whether the line at the beginning of `bytes` may have this length. memcached takes any number of keys in a `get`.
+#[inline]
+fn is_allowed_line(bytes: &[u8], length: usize) -> bool {
+    length < LINE_BYTES_MAX
+        || ((bytes.starts_with(b"get ") || bytes.starts_with(b"gets "))
+            && length < BULK_BYTES_MAX as usize)
 }
 
 /// Reads the keys of a `get`. `tokens` are the words after the command and its other arguments.

@@ -37,7 +37,7 @@ const REQUESTS: Pieces = (
         b"*0\r\n",
         b"*-1\r\n",
         b"*1048576\r\n",
-        b"*1048577\r\n",
+        b"*134217729\r\n",
         b"$536870912\r\n",
         b"$536870913\r\n",
         b"999999999999999999",
@@ -252,7 +252,7 @@ fn announced_sizes_allocate_no_memory() {
         request_error(b"*2000000000\r\n"),
         "invalid multibulk length"
     );
-    assert_eq!(request_error(b"*1048577\r\n"), "invalid multibulk length");
+    assert_eq!(request_error(b"*134217729\r\n"), "invalid multibulk length");
     assert_eq!(
         request_error(b"*1\r\n$600000000\r\n"),
         "invalid bulk length"
