@@ -395,6 +395,7 @@ impl Worker {
         if self.core.client_ends_with_output(index) {
             connection.socket.send_with_end();
         }
+        connection.writable = connection.writable || self.core.client_needs_write_probe(index);
         while connection.writable && !self.core.client_output(index).is_empty() {
             match connection.write(self.core.client_output(index)) {
                 Ok(sent) => self.core.client_sent(index, sent),

@@ -1,11 +1,15 @@
 //! One client connection: its input, and the parts that hold its other state.
 
+mod backlog;
 pub(crate) mod flow;
 pub(crate) mod replies;
 pub(crate) mod session;
 
+use std::time::Duration;
+
 use cache_protocol::{Protocol, Span, memcache, resp};
 
+use self::backlog::Backlog;
 use self::flow::FlowControl;
 use self::replies::{CloseState, ReplyQueue};
 use self::session::Session;
@@ -37,6 +41,8 @@ pub(crate) struct Client {
     pub(crate) scanner: Scanner,
     /// Received bytes of requests that are not complete, or that cannot be handled yet.
     pub(crate) remainder: Vec<u8>,
+    /// While this is set, all new input goes here.
+    pub(crate) backlog: Option<Box<Backlog>>,
     /// Whether the client has sent memcached requests with `noreply`. Without replies, the proxy
     /// does not know when the server has executed them.
     pub(crate) sends_noreply: bool,
@@ -69,6 +75,7 @@ impl Client {
                 Protocol::Memcache => Scanner::Memcache(memcache::RequestScan::default()),
             },
             remainder: Vec::new(),
+            backlog: None,
             sends_noreply: false,
             redirects: None,
             busy_slots: None,
@@ -85,6 +92,24 @@ impl Client {
         self.replies.ending() == CloseState::Open
             && self.flow.allows_request(self.replies.in_flight())
             && self.replies.output().len() + self.replies.waiting_bytes() < OUT_BYTES_HIGH
+    }
+
+    #[inline]
+    pub(crate) fn backlog_bytes(&self) -> usize {
+        self.backlog.as_ref().map_or(0, |backlog| backlog.bytes())
+    }
+
+    /// Whether the client has sent more than the proxy has looked at.
+    pub(crate) fn is_in_long_pipeline(&self) -> bool {
+        self.flow.has_unread_input() || self.backlog_bytes() > 0
+    }
+
+    /// For how long the client has left its replies unread.
+    pub(crate) fn stalled_for(&self, now_us: u64) -> Duration {
+        if self.replies.output().is_empty() {
+            return Duration::ZERO;
+        }
+        Duration::from_micros(now_us.saturating_sub(self.flow.last_output_us()))
     }
 
     /// The connection that gets all bytes of the client unchanged.
@@ -122,7 +147,10 @@ impl Client {
         let transaction = self.session.transaction();
         let transaction_bytes = transaction.map_or(0, |transaction| transaction.footprint());
         let refused_bytes = self.redirects.as_ref().map_or(0, |each| each.footprint());
-        let kept_bytes = transaction_bytes + refused_bytes + self.session.dedicated_bytes();
+        let kept_bytes = transaction_bytes
+            + refused_bytes
+            + self.session.dedicated_bytes()
+            + self.backlog_bytes();
         if self.remainder.is_empty() {
             return kept_bytes;
         }
@@ -193,6 +221,7 @@ impl Client {
     pub(crate) fn discard_everything(&mut self) {
         self.replies.discard();
         self.remainder = Vec::new();
+        self.backlog = None;
         self.session.take_transaction();
         self.redirects = None;
     }

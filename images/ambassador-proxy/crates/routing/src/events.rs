@@ -15,6 +15,7 @@ mod handshake;
 mod messages;
 mod passthrough;
 mod pause;
+mod read_ahead;
 mod redirects;
 mod reload;
 mod server_failures;
@@ -30,6 +31,7 @@ use std::sync::Arc;
 
 use slab::Slab;
 
+use self::clients::unblock_upstreams;
 use crate::client::Client;
 use crate::client::replies::CloseState;
 use crate::connection::dedicated::disconnect;
@@ -59,6 +61,8 @@ pub struct Core {
     active_clients: u32,
     /// When to look for clients that delay others by not reading their replies, in µs.
     slow_client_check_us: u64,
+    /// When to look for clients that write and do not read, in µs.
+    writer_check_us: u64,
     /// When the next request that a node of a cluster has refused is sent again, in µs.
     next_retry_us: u64,
     /// Whether the proxy is paused, so that the requests of all clients are held.
@@ -91,6 +95,7 @@ impl Core {
                 stats: Arc::clone(&stats),
                 spare_plan: Default::default(),
                 redirected_clients: Vec::new(),
+                has_met_long_queue: false,
             },
             clients_to_flush: Vec::new(),
             clients_to_resume: Vec::new(),
@@ -99,6 +104,7 @@ impl Core {
             active_clients_now: 0,
             active_clients: 0,
             slow_client_check_us: NEVER,
+            writer_check_us: NEVER,
             next_retry_us: NEVER,
             holds_requests: false,
             next_memory_warning_us: 0,
@@ -153,6 +159,7 @@ impl Core {
         self.upstreams
             .next_deadline_us
             .min(self.slow_client_check_us)
+            .min(self.writer_check_us)
             .min(self.next_retry_us)
     }
 
@@ -167,6 +174,9 @@ impl Core {
         }
         if now_us >= self.slow_client_check_us {
             self.disconnect_slow_clients(now_us);
+        }
+        if now_us >= self.writer_check_us {
+            self.check_writers();
         }
     }
 
@@ -189,6 +199,12 @@ impl Core {
                 delays_others |= now_us >= limit_us && up.others_wait(client.id);
             }
 
+            if delays_others && client.is_in_long_pipeline() {
+                // The client may be unable to read before it has written everything.
+                client.flow.set_stores_replies(true);
+                unblock_upstreams(client, &mut self.upstreams);
+                continue;
+            }
             if delays_others {
                 self.stats.slow_clients.add(1);
                 client.replies.end(CloseState::Now);
@@ -251,6 +267,7 @@ impl Core {
             let is_idle = client.replies.in_flight() == 0
                 && !client.flow.is_held()
                 && client.remainder.is_empty()
+                && client.backlog_bytes() == 0
                 && client.streaming.is_none()
                 && now_us >= client.flow.last_input_us() + idle_us;
             if is_idle {

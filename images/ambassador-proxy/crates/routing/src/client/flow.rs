@@ -20,6 +20,10 @@ pub(crate) struct FlowControl {
     needs_flush: bool,
     /// Whether the client has closed its side of the connection, so that no more requests come.
     eof: bool,
+    /// Whether the socket was readable when the worker last had to stop reading.
+    has_unread_input: bool,
+    /// Whether the replies in flight are stored, instead of making their servers wait.
+    stores_replies: bool,
     /// Connections to servers that are not read, because this client does not read its replies fast
     /// enough.
     blocked_upstreams: Vec<u32>,
@@ -110,6 +114,16 @@ impl FlowControl {
     pub(crate) fn resume(&mut self) {
         self.needs_resume = false;
         self.paused = false;
+        self.has_unread_input = false;
+    }
+
+    pub(crate) fn has_unread_input(&self) -> bool {
+        self.has_unread_input
+    }
+
+    #[inline]
+    pub(crate) fn set_unread_input(&mut self, has_unread_input: bool) {
+        self.has_unread_input = has_unread_input;
     }
 
     /// Returns whether the caller must add the client to `Core::clients_to_flush`.
@@ -148,6 +162,10 @@ impl FlowControl {
         self.last_input_us
     }
 
+    pub(crate) fn last_output_us(&self) -> u64 {
+        self.last_output_us
+    }
+
     /// When the client last sent or read something, in µs.
     pub(crate) fn last_progress_us(&self) -> u64 {
         self.last_input_us.max(self.last_output_us)
@@ -167,9 +185,10 @@ impl FlowControl {
         self.blocking_since_us
     }
 
-    /// Notes that a connection is not read because of this client. Returns false if that is known.
+    /// Notes that a connection is not read because of this client. Returns false if that is known, or if
+    /// the connection need not wait.
     pub(crate) fn block_upstream(&mut self, upstream: u32, now_us: u64) -> bool {
-        if self.blocked_upstreams.contains(&upstream) {
+        if self.stores_replies || self.blocked_upstreams.contains(&upstream) {
             return false;
         }
         if self.blocked_upstreams.is_empty() {
@@ -177,6 +196,11 @@ impl FlowControl {
         }
         self.blocked_upstreams.push(upstream);
         true
+    }
+
+    #[inline]
+    pub(crate) fn set_stores_replies(&mut self, stores_replies: bool) {
+        self.stores_replies = stores_replies;
     }
 
     /// Forgets a connection that was closed.

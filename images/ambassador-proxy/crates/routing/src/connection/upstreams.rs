@@ -6,6 +6,7 @@ use slab::Slab;
 
 use super::upstream::{PendingReply, ReplyTarget, Upstream};
 use crate::client::Client;
+use crate::client::replies::CloseState;
 use crate::counters::{PoolStats, WorkerStats};
 use crate::failure::Failure;
 use crate::limits::{NEVER, STREAMING_BYTES_HIGH, UPSTREAM_BYTES_MAX, UPSTREAM_REQUESTS_MAX};
@@ -18,6 +19,8 @@ use crate::state::transaction::push_transaction;
 
 /// A connection that holds at most this many bytes gets requests even if other queues have used up their memory.
 const SHORT_QUEUE_BYTES: usize = 64 * 1024;
+/// A client that adds to a longer queue waits for its replies, so that its pipeline alone never fills the queue.
+const LONG_QUEUE_BYTES: usize = UPSTREAM_BYTES_MAX / 4;
 
 #[derive(Debug)]
 pub(crate) struct Upstreams {
@@ -41,6 +44,8 @@ pub(crate) struct Upstreams {
     pub(crate) spare_plan: SplitPlan,
     /// The clients with requests that a node of a cluster has refused.
     pub(crate) redirected_clients: Vec<ClientId>,
+    /// Whether the input that is being handled has added a request to a queue of more than [`LONG_QUEUE_BYTES`].
+    pub(crate) has_met_long_queue: bool,
 }
 
 // === impl Upstreams ===
@@ -87,6 +92,7 @@ impl Upstreams {
         if up.out.len() > UPSTREAM_BYTES_MAX || up.pending_replies.len() >= UPSTREAM_REQUESTS_MAX {
             return Err(Failure::QueueFull);
         }
+        self.has_met_long_queue |= up.out.len() > LONG_QUEUE_BYTES;
         self.check_memory_to_queue(request_bytes)
     }
 
@@ -419,6 +425,23 @@ impl Upstreams {
     pub(crate) fn account_requests(&mut self, client: &mut Client) {
         client.request_bytes = client.count_request_bytes();
         client.account(&mut self.budget);
+    }
+
+    /// Disconnects a client whose requests and replies need more memory than it can get.
+    #[cold]
+    pub(crate) fn close_for_memory(&mut self, client: &mut Client) {
+        if client.replies.ending() == CloseState::Now {
+            return;
+        }
+        self.stats.over_memory.add(1);
+        client.replies.end(CloseState::Now);
+        tracing::warn!(
+            target: "ambassador_proxy::routing",
+            pool = self.pool(client.pool).plan.conf.name,
+            bytes = client.footprint(),
+            "closed a client whose requests and unread replies exceed the memory limit; send shorter pipelines, or \
+             raise --memory-max, of which one client can use up to 256 MiB"
+        );
     }
 
     /// Updates the number of bytes that a connection holds in memory.

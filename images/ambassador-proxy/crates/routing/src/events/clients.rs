@@ -67,6 +67,14 @@ impl Core {
     #[inline]
     pub fn client_wants_read(&mut self, index: u32) -> bool {
         let client = &mut self.clients[index as usize];
+        client.flow.set_unread_input(false);
+        (client.backlog.is_none() && self.takes_input(index)) || self.reads_ahead(index)
+    }
+
+    /// Whether more input of a client can be handled now. Pauses the client otherwise.
+    #[inline]
+    pub(super) fn takes_input(&mut self, index: u32) -> bool {
+        let client = &mut self.clients[index as usize];
         let is_full = |upstream| self.upstreams.streaming_is_full(upstream);
         let has_room = (client.streaming.is_some() || client.takes_requests())
             && !client.streaming_upstream().is_some_and(is_full);
@@ -80,6 +88,14 @@ impl Core {
     /// Handles bytes that a client has sent.
     #[inline]
     pub fn client_input(&mut self, index: u32, bytes: &[u8]) {
+        if self.clients[index as usize].backlog.is_some() {
+            return self.store_input(index, bytes);
+        }
+        self.handle_input(index, bytes);
+    }
+
+    #[inline]
+    pub(super) fn handle_input(&mut self, index: u32, bytes: &[u8]) {
         let client = &mut self.clients[index as usize];
         if client.flow.last_input_us() / 1_000 != self.current_ms {
             self.active_clients_now += 1;
@@ -105,6 +121,9 @@ impl Core {
         let first_new_seq = client.replies.next_seq();
         handle_remainder(client, &mut self.upstreams);
         self.after_client_input(index, first_new_seq);
+        if self.clients[index as usize].backlog.is_some() {
+            self.handle_backlog(index);
+        }
     }
 
     /// Counts the memory of a client after its requests were handled, keeps the limits for memory, and lists the
@@ -128,12 +147,13 @@ impl Core {
 
         self.upstreams.account_requests(client);
         // A pipeline that arrives faster than the servers work waits in the buffers of the kernel.
-        if self.upstreams.budget.is_congested() {
+        if std::mem::take(&mut self.upstreams.has_met_long_queue)
+            || self.upstreams.budget.is_congested()
+        {
             client.flow.await_replies();
         }
         if client.is_over_limit() {
-            self.stats.over_memory.add(1);
-            client.replies.end(CloseState::Now);
+            self.upstreams.close_for_memory(client);
         }
         if !client.replies.output().is_empty() || client.is_finished() {
             list_for_flush(client, &mut self.clients_to_flush);
@@ -144,6 +164,10 @@ impl Core {
     /// Handles the end of the stream: the client will send nothing more, but may still read replies.
     pub fn client_eof(&mut self, index: u32) {
         let client = &mut self.clients[index as usize];
+        if let Some(backlog) = &mut client.backlog {
+            backlog.has_eof = true;
+            return;
+        }
         let pool = self.upstreams.pool(client.pool);
         if !client.flow.has_eof() && client.replies.ending() == CloseState::Open {
             pool.plan.counters.pool.client_eof.add(1);
@@ -192,10 +216,11 @@ impl Core {
         client.flow.note_output(self.upstreams.now_us);
         record_latency(client, client.replies.first_seq(), &mut self.upstreams);
         client.account(&mut self.upstreams.budget);
-        if !client.flow.blocked_upstreams().is_empty()
-            && client.replies.output().len() < OUT_BYTES_LOW
-        {
-            unblock_upstreams(client, &mut self.upstreams);
+        if client.replies.output().len() < OUT_BYTES_LOW {
+            client.flow.set_stores_replies(false);
+            if !client.flow.blocked_upstreams().is_empty() {
+                unblock_upstreams(client, &mut self.upstreams);
+            }
         }
         if client.flow.is_paused() && client.takes_requests() {
             list_for_resume(client, &mut self.clients_to_resume);
@@ -290,7 +315,7 @@ fn record_latency(client: &mut Client, end_seq: u64, upstreams: &mut Upstreams) 
 }
 
 /// Lets the worker read again from the servers that had to wait for this client.
-fn unblock_upstreams(client: &mut Client, upstreams: &mut Upstreams) {
+pub(super) fn unblock_upstreams(client: &mut Client, upstreams: &mut Upstreams) {
     for upstream in client.flow.unblock_upstreams() {
         let Some(up) = upstreams.connections.get_mut(upstream as usize) else {
             continue;

@@ -7,7 +7,6 @@ use cache_protocol::Scan;
 use cache_protocol::memcache::ReplyKind;
 
 use super::{Core, list_for_flush, list_for_resume};
-use crate::client::replies::CloseState;
 use crate::connection::upstream::{ConnectionState, PendingReply, ReplyTarget};
 use crate::ejection::Server;
 use crate::failure::Failure;
@@ -476,8 +475,7 @@ impl Core {
         let client = &mut self.clients[index as usize];
         client.account(&mut self.upstreams.budget);
         if client.is_over_limit() {
-            self.stats.over_memory.add(1);
-            client.replies.end(CloseState::Now);
+            self.upstreams.close_for_memory(client);
         }
         let output_bytes = client.replies.output().len();
         // A passthrough client must stay readable, so that it can finish writing a long pipeline.

@@ -8,7 +8,7 @@
 //! | an incomplete request | the rest is discarded while it arrives, and the request gets an error |
 //! | a transaction | its further commands and `EXEC` get an error |
 //! | requests that wait until earlier ones have their replies | the connection is closed after these replies |
-//! | replies that it has not read | the connection is closed |
+//! | replies that it has not read, or input that was read ahead | the connection is closed |
 //! | subscriptions, watched keys, or requests behind a blocking command | the connection is closed |
 //! | bytes that pass through | the connection is closed |
 
@@ -108,7 +108,10 @@ impl Core {
         let has_dedicated_connections = client.session.blocked().is_some()
             || client.passthrough.is_some()
             || client.session.dedicated_bytes() > holding.requests / 2;
-        if holding.replies > holding.requests || has_dedicated_connections {
+        if holding.replies > holding.requests
+            || has_dedicated_connections
+            || client.backlog_bytes() > 0
+        {
             dedicated::close_all(client, &mut self.upstreams);
             client.discard_everything();
         } else {

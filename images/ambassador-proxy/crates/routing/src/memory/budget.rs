@@ -9,6 +9,7 @@
 //! | requests that wait for servers | 1/4 | a client is read only after its earlier replies have arrived |
 //! | requests that wait for servers | 1/2 | servers with long queues get only small requests |
 //! | requests that wait for servers | 7/8 | servers with long queues get no requests |
+//! | everything | 3/4 | no input is read ahead, see `read_ahead` |
 //! | everything | 7/8 | clients lose their memory until 3/4 are in use, see `shedding` |
 //! | everything | 1 | all new requests fail |
 
@@ -97,6 +98,11 @@ impl Budget {
         } else {
             self.raise_limit_to(self.server_bytes * 2)
         }
+    }
+
+    /// Whether input may be stored that could also wait in the buffers of the kernel.
+    pub(crate) fn has_room_to_read_ahead(&mut self) -> bool {
+        self.raise_limit_to(self.bytes / 3 * 4)
     }
 
     /// Whether enough bytes are queued for servers that clients have to slow down.

@@ -1,0 +1,121 @@
+//! Goes on reading from a client that writes a long pipeline before it reads any reply.
+//!
+//! Backpressure would deadlock such a client. From outside, it differs from a slow reader only in how long its replies
+//! stay unread. So the input that is stored for a client grows with that time, and a slow reader gets little.
+
+use std::time::Duration;
+
+use super::{Core, list_for_flush, list_for_resume};
+use crate::client::Client;
+use crate::limits::{CLIENT_BYTES_MAX, NEVER, OUT_BYTES_HIGH};
+use crate::memory::budget::Budget;
+
+/// How often clients with unread input are checked. The input that may be stored doubles in this time.
+const STEP: Duration = Duration::from_millis(100);
+/// The input that may be stored after the first step.
+const FIRST_BYTES: usize = 512 * 1024;
+/// A client that has used up its memory is disconnected when it has read nothing for this long.
+const STALL_MAX: Duration = Duration::from_secs(4);
+/// The memory of a client that stays free for its replies.
+const REPLY_RESERVE_BYTES: usize = 16 * OUT_BYTES_HIGH;
+
+impl Core {
+    /// Whether the worker should try to write to a client although its socket was full. The kernel reports free space
+    /// only when there is much of it, which would make a slow reader look stalled.
+    pub fn client_needs_write_probe(&self, index: u32) -> bool {
+        let client = &self.clients[index as usize];
+        client.flow.has_unread_input() && client.stalled_for(self.upstreams.now_us) >= STEP
+    }
+
+    /// Whether the worker may read from a client whose input cannot be handled now.
+    pub(super) fn reads_ahead(&mut self, index: u32) -> bool {
+        let client = &mut self.clients[index as usize];
+        if client.flow.has_eof() || client.backlog.as_ref().is_some_and(|it| it.has_eof) {
+            return false;
+        }
+        let is_allowed =
+            client.backlog_bytes() < allowance(client.stalled_for(self.upstreams.now_us));
+        if is_allowed && has_memory(client, &mut self.upstreams.budget) {
+            client.backlog.get_or_insert_default();
+            client.flow.set_paused(true);
+            return true;
+        }
+        client.flow.set_unread_input(true);
+        self.schedule_writer_check();
+        false
+    }
+
+    /// Stores input that was read ahead. A client that is being disconnected only has to get rid of it.
+    #[cold]
+    pub(super) fn store_input(&mut self, index: u32, bytes: &[u8]) {
+        let client = &mut self.clients[index as usize];
+        if client.accepts_input() {
+            client.flow.note_input(self.upstreams.now_us);
+            client.backlog.get_or_insert_default().push(bytes);
+            self.upstreams.account_requests(client);
+        }
+    }
+
+    /// Handles stored input for as long as the worker could read it from the socket.
+    #[cold]
+    pub(super) fn handle_backlog(&mut self, index: u32) {
+        while self.takes_input(index) {
+            let client = &mut self.clients[index as usize];
+            let Some(piece) = client.backlog.as_mut().and_then(|it| it.pop()) else {
+                if client.backlog.take().is_some_and(|it| it.has_eof) {
+                    self.client_eof(index);
+                }
+                return;
+            };
+            self.handle_input(index, &piece);
+        }
+    }
+
+    /// Lets the worker read more from stalled clients, and disconnects those that need too much memory.
+    pub(super) fn check_writers(&mut self) {
+        self.writer_check_us = NEVER;
+        let mut has_writers = false;
+        for (_, client) in &mut self.clients {
+            if !client.flow.has_unread_input() {
+                continue;
+            }
+            has_writers = true;
+            let stalled_for = client.stalled_for(self.upstreams.now_us);
+            if stalled_for < STEP {
+                continue;
+            }
+
+            if stalled_for >= STALL_MAX && !has_memory(client, &mut self.upstreams.budget) {
+                self.upstreams.close_for_memory(client);
+            }
+            client.flow.set_paused(true);
+            list_for_flush(client, &mut self.clients_to_flush);
+            list_for_resume(client, &mut self.clients_to_resume);
+        }
+        if has_writers {
+            self.schedule_writer_check();
+        }
+    }
+
+    fn schedule_writer_check(&mut self) {
+        let due_us = self.upstreams.now_us + STEP.as_micros() as u64;
+        self.writer_check_us = self.writer_check_us.min(due_us);
+    }
+}
+
+/// How much input may be stored for a client that has read nothing for this long.
+fn allowance(stalled_for: Duration) -> usize {
+    match stalled_for.as_millis() / STEP.as_millis() {
+        0 => 0,
+        steps @ ..=10 => FIRST_BYTES << (steps - 1),
+        _ => usize::MAX,
+    }
+}
+
+/// Whether more input can be read without making any client lose its memory.
+fn has_memory(client: &Client, budget: &mut Budget) -> bool {
+    let is_discarded = !client.accepts_input();
+    is_discarded
+        || (client.footprint() + REPLY_RESERVE_BYTES < CLIENT_BYTES_MAX
+            && budget.has_room_to_read_ahead())
+}
