@@ -165,6 +165,8 @@ pub struct PoolConfig {
     pub keyspace_commands: bool,
     /// Whether each client has a dedicated connection to the only server, and all commands pass unchanged.
     pub passthrough: bool,
+    /// Whether a request that meets a lost server or `CLUSTERDOWN` closes its client's connection.
+    pub disconnect_on_server_loss: bool,
     /// Whether the servers are nodes of a Redis Cluster. The caller queries the cluster for its primaries, and then
     /// gives the core a configuration with these as `servers`.
     pub cluster: bool,
@@ -279,6 +281,7 @@ impl Default for PoolConfig {
             split_transactions: false,
             keyspace_commands: false,
             passthrough: false,
+            disconnect_on_server_loss: false,
             cluster: false,
             slots: Vec::new(),
             sentinel: None,

@@ -167,3 +167,8 @@ pub(crate) fn is_demotion(error: &[u8]) -> bool {
 pub(crate) fn is_forced_unblock(error: &[u8]) -> bool {
     error.starts_with(b"-UNBLOCKED force unblock")
 }
+
+/// Whether a node has refused a request because its cluster has lost a primary, or because it has just started.
+pub(crate) fn is_cluster_down(reply: &[u8]) -> bool {
+    reply.starts_with(b"-CLUSTERDOWN ")
+}

@@ -79,7 +79,9 @@ pub(crate) fn fail_fragment(
     expected: ExpectedReply,
     failure: Failure,
 ) {
-    if upstreams.pool(client.pool).disconnects_after(failure) {
+    if upstreams.pool(client.pool).disconnects_after(failure)
+        && !client.replies.survives_lost_server(expected.seq)
+    {
         return fail_by_closing(client, upstreams, expected.seq);
     }
     let error = failure.reply(client.protocol);

@@ -12,7 +12,7 @@ use retry_policy::RetryPolicy;
 use crate::config::{Compat, EjectMode, PoolConfig};
 use crate::counters::PoolCounters;
 use crate::ejection::{PoolHealth, Version};
-use crate::failure::Failure;
+use crate::failure::{Failure, is_cluster_down};
 use crate::latency::Sampler;
 use crate::placement::{Distribution, Placement};
 use crate::slots::{SlotTable, slot_of};
@@ -205,8 +205,14 @@ impl Pool {
     ///
     /// A pool that has never had a primary is probably misconfigured, and an error reply points that out.
     pub(crate) fn disconnects_after(&self, failure: Failure) -> bool {
-        let has_sentinels = self.plan.conf.sentinel.is_some();
-        has_sentinels && failure.is_lost_server() && failure != Failure::NoPrimary
+        let conf = &self.plan.conf;
+        let disconnects = conf.disconnect_on_server_loss || conf.sentinel.is_some();
+        disconnects && failure.is_lost_server() && failure != Failure::NoPrimary
+    }
+
+    /// Whether a client is disconnected instead of getting this reply of a server.
+    pub(crate) fn disconnects_after_reply(&self, reply: &[u8]) -> bool {
+        self.plan.conf.disconnect_on_server_loss && is_cluster_down(reply)
     }
 
     /// The servers that are not ejected.

@@ -354,6 +354,11 @@ impl ReplyQueue {
         self.end(CloseState::AfterReplies);
     }
 
+    /// Whether request `seq` can succeed although one of the servers that it waits for is lost.
+    pub(crate) fn survives_lost_server(&mut self, seq: u64) -> bool {
+        matches!(self.slot(seq), Some(Slot::Merged(merged)) if merged.survives_lost_server())
+    }
+
     /// Whether a part of the reply to request `seq` was sent to the client already.
     pub(crate) fn has_started(&mut self, seq: u64) -> bool {
         matches!(self.slot(seq), Some(Slot::Streaming))

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use super::{Core, list_for_flush, list_for_resume};
 use crate::connection::upstream::{PendingReply, ReplyTarget};
 use crate::failure::Failure;
+use crate::forward::fail_by_closing;
 use crate::limits::NEVER;
 use crate::redis::redirects::{keep, read};
 use crate::redis::resend::follow;
@@ -17,8 +18,8 @@ use crate::state::request::{ClientId, ExpectedReply};
 // === impl Core ===
 
 impl Core {
-    /// Looks at the complete reply of a node to a request that was kept. Returns whether the reply is a redirect, which
-    /// the client must not get.
+    /// Looks at the complete reply of a node to a request that was kept. Returns whether the client must not get the
+    /// reply, as with a redirect.
     #[inline]
     pub(super) fn take_redirect(
         &mut self,
@@ -51,6 +52,11 @@ impl Core {
         let earlier_error = up.unread_error.clone().filter(|_| reply.starts_with(b"-"));
         let purpose = up.owner.as_ref().map(|owner| owner.purpose);
         let error = earlier_error.as_deref().unwrap_or(reply);
+        let pool = up.pool;
+        if self.upstreams.pool(pool).disconnects_after_reply(error) {
+            self.take_cluster_down(upstream, id, seq);
+            return true;
+        }
         let Some(redirect) = read(&self.upstreams, upstream, error) else {
             self.fail_overtaken_requests(id, seq, &request);
             return false;
@@ -80,6 +86,19 @@ impl Core {
             }
         });
         true
+    }
+
+    /// Disconnects the client whose request `seq` has met a cluster that is down.
+    fn take_cluster_down(&mut self, upstream: u32, id: ClientId, seq: u64) {
+        let up = &mut self.upstreams.connections[upstream as usize];
+        up.unread_error = None;
+        up.server.hooks.request_discovery();
+        if up.owner.is_some() {
+            self.upstreams.close_dedicated(upstream);
+        }
+        self.update_client(id, |client, upstreams| {
+            fail_by_closing(client, upstreams, seq)
+        });
     }
 
     /// Fails refused requests if a later request for one of their keys was executed. This needs a node that gets a

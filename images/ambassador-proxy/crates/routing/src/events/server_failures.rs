@@ -4,7 +4,7 @@ use super::{Core, list_for_resume};
 use crate::connection::dedicated::disconnect;
 use crate::connection::upstream::{ConnectionState, PendingReply, ReplyTarget};
 use crate::failure::Failure;
-use crate::forward::{fail_by_closing, fail_with};
+use crate::forward::{fail_by_closing, fail_fragment, fail_with};
 use crate::limits::NEVER;
 use crate::redis::{command_discovery, continuity};
 use crate::state::request::{ClientId, ExpectedReply};
@@ -106,6 +106,10 @@ impl Core {
         let pool_index = up.pool;
         let resp3 = up.resp3;
         let pool = self.upstreams.pool(pool_index);
+        if pool.plan.conf.sentinel.is_none() {
+            // These clients may use only other shards.
+            return;
+        }
         let count = pool.plan.connections_per_server as u32;
         let place = (0..count).find(|&it| pool.connection(server, resp3, it) == Some(upstream));
 
@@ -174,6 +178,9 @@ impl Core {
                 let expected = ExpectedReply::new(seq, fragment, pending.kind);
                 self.update_client(id, |client, upstreams| match error {
                     Some(error) => fail_with(client, upstreams, expected, error),
+                    None if client.replies.survives_lost_server(seq) => {
+                        fail_fragment(client, upstreams, expected, failure)
+                    }
                     None => fail_by_closing(client, upstreams, seq),
                 });
             }

@@ -6,7 +6,7 @@ use cache_pools::rejections::Remedy;
 
 use super::Core;
 use crate::connection::dedicated::disconnect;
-use crate::failure::{Failure, is_demotion, is_forced_unblock, is_overload_error};
+use crate::failure::{Failure, is_cluster_down, is_demotion, is_forced_unblock, is_overload_error};
 use crate::state::continuity::RunId;
 use crate::state::request::ClientId;
 
@@ -48,7 +48,7 @@ impl Core {
         }
 
         up.server.note_reply();
-        if error.starts_with(b"-CLUSTERDOWN ") {
+        if is_cluster_down(error) {
             up.server.hooks.request_discovery();
         }
         if is_demotion(error) {

@@ -344,6 +344,10 @@ fn refuse(client: &mut Client, upstreams: &mut Upstreams, new: NewSubscriptions)
     } else {
         new.error.unwrap_or_default()
     };
+    if upstreams.pool(client.pool).disconnects_after_reply(&error) {
+        fail_by_closing(client, upstreams, new.seq);
+        return false;
+    }
     if !new.has_confirmation {
         client.replies.reply(new.seq, &error);
         return true;

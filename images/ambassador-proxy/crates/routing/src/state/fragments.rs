@@ -370,6 +370,16 @@ impl MergedReply {
         Some(())
     }
 
+    /// Whether the reply of any one server is enough, and another server has sent it or still can.
+    pub(crate) fn survives_lost_server(&self) -> bool {
+        self.merge == Merge::LeastOfWorking
+            && (self.missing_replies > 1
+                || self
+                    .fragments
+                    .iter()
+                    .any(|it| !it.bytes.is_empty() && it.works()))
+    }
+
     fn merge_values(&mut self, out: &mut Vec<u8>) -> Option<()> {
         out.reserve(self.bytes() + 16);
         for (key, &index) in self.key_spans.iter().zip(&self.order) {

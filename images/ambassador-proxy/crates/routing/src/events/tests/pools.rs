@@ -49,6 +49,7 @@ fn set(pool: &mut PoolConfig, key: &str, value: &str) {
             pool.slots = vec![half(0..=8191, 0), half(8192..=16383, 1)];
         }
         ("compat", "strict") => pool.compat = Compat::Strict,
+        ("disconnect_on_server_loss", "true") => pool.disconnect_on_server_loss = true,
         ("eject_mode", "fail_fast") => pool.eject_mode = EjectMode::FailFast,
         ("keyspace_commands", _) => pool.keyspace_commands = value.parse().unwrap(),
         ("own_connections", _) => pool.own_connections = value.parse().unwrap(),
