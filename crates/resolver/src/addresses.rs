@@ -78,6 +78,11 @@ impl Addresses {
         is_first
     }
 
+    /// Moves an address behind the others.
+    pub(crate) fn try_last(&mut self, address: SocketAddr) {
+        self.0.sort_by_key(|(known, _)| *known == address);
+    }
+
     /// Records a new connection.
     pub(crate) fn accept(&mut self, address: SocketAddr) {
         if self.trust(address) != Some(Trust::Contested) {

@@ -4,6 +4,7 @@
 //!
 //! - After a server was lost or out of contact, its name is resolved again before a new connection is used.
 //! - If DNS does not respond, the last address stays in use, unless another [`Name`] of the process has moved to it.
+//! - So it does if DNS says that the name does not exist, except with [`Name::existing`].
 //!
 //! The system's resolver reports no TTL, so the caller sets the interval of periodic lookups.
 

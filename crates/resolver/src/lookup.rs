@@ -4,6 +4,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 use std::{io, thread};
 
+use dns_lookup::{AddrInfoHints, LookupError, LookupErrorKind, SockType};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
@@ -13,6 +14,11 @@ pub const LOOKUP_WITHIN: Duration = Duration::from_secs(5);
 /// Limits the threads for lookups. The lookup of a stopped container can hang for many seconds, and a few of those
 /// would fill the small blocking pool of a runtime.
 static THREADS: Semaphore = Semaphore::const_new(64);
+
+/// DNS has responded that a name does not exist or has no address.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct NoSuchName(LookupError);
 
 /// Resolves a name once. The name has the form `host:port`, and an IPv6 address is in brackets.
 ///
@@ -48,10 +54,39 @@ async fn look_up_on_thread(name: String) -> io::Result<Vec<SocketAddr>> {
 }
 
 pub(crate) fn look_up_blocking(name: &str) -> io::Result<Vec<SocketAddr>> {
-    let addresses: Vec<SocketAddr> = name.to_socket_addrs()?.collect();
+    let parts = name.rsplit_once(':').filter(|_| !name.starts_with('['));
+    let addresses = match parts.map(|(host, port)| (host, port.parse())) {
+        Some((host, Ok(port))) => look_up_host(host, port)?,
+        _ => name.to_socket_addrs()?.collect(),
+    };
     if addresses.is_empty() {
         let message = "the host name has no address";
         return Err(io::Error::new(io::ErrorKind::NotFound, message));
     }
     Ok(addresses)
+}
+
+/// The errors of the standard library do not distinguish a missing name from a DNS outage.
+fn look_up_host(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    let hints = AddrInfoHints {
+        socktype: SockType::Stream.into(),
+        ..AddrInfoHints::default()
+    };
+    match dns_lookup::getaddrinfo(Some(host), Some(&port.to_string()), Some(hints)) {
+        Ok(found) => Ok(found.flatten().map(|info| info.sockaddr).collect()),
+        Err(error)
+            if matches!(
+                error.kind(),
+                LookupErrorKind::NoName | LookupErrorKind::NoData
+            ) =>
+        {
+            Err(io::Error::other(NoSuchName(error)))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Whether a lookup has failed because DNS says that the name has no address.
+pub(crate) fn is_no_such_name(error: &io::Error) -> bool {
+    matches!(error.get_ref(), Some(cause) if cause.is::<NoSuchName>())
 }

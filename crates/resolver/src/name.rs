@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tracing::warn;
 
 use crate::addresses::Addresses;
-use crate::lookup::{LOOKUP_WITHIN, look_up, look_up_blocking};
+use crate::lookup::{LOOKUP_WITHIN, is_no_such_name, look_up, look_up_blocking};
 
 /// Minimum pause between periodic lookups, and the pause while the name has no address.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -29,6 +29,8 @@ const SHARED_FOR: Duration = Duration::from_millis(20);
 const OUTAGE_WAIT_MAX: Duration = Duration::from_millis(100);
 /// Maximum number of concurrent lookups per name.
 const RUNNING_MAX: usize = 4;
+/// Maximum number of former addresses that are remembered per name.
+const DEPARTURES_MAX: usize = 256;
 
 /// All names that the process uses.
 static NAMES: Mutex<BTreeMap<String, Weak<Name>>> = Mutex::new(BTreeMap::new());
@@ -59,6 +61,12 @@ struct State {
     /// Whether a lookup has failed or was late since the last successful one.
     is_failing: bool,
     error: Option<String>,
+    /// Whether the last response of DNS was that the name does not exist.
+    is_denied: bool,
+    /// Whether such a response makes the last addresses unusable.
+    must_exist: bool,
+    /// The former addresses, each with the first lookup that did not return it. The latest one is last.
+    departures: Vec<(SocketAddr, Instant)>,
 }
 
 impl Name {
@@ -66,6 +74,14 @@ impl Name {
     #[must_use]
     pub fn new(text: &str) -> Arc<Name> {
         Name::with_lookup(text, |name| Box::pin(async move { look_up(&name).await }))
+    }
+
+    /// Like [`Name::new`], for a name that gets no new connection while DNS says that it does not exist.
+    #[must_use]
+    pub fn existing(text: &str) -> Arc<Name> {
+        let name = Name::new(text);
+        name.update(|state| state.must_exist = true);
+        name
     }
 
     /// Like [`Name::new`], with another way to resolve the name.
@@ -97,7 +113,7 @@ impl Name {
         &self.text
     }
 
-    /// The known addresses. The first one stays first for as long as DNS returns it.
+    /// The known addresses. The first one stays first for as long as DNS returns it, or until [`Name::try_last`].
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.state.borrow().addresses.all()
     }
@@ -109,7 +125,27 @@ impl Name {
 
     /// Whether a connection to this address needs no lookup.
     pub fn is_trusted(&self, address: SocketAddr) -> bool {
-        self.lookup.is_none() || self.state.borrow().addresses.is_trusted(address)
+        let state = self.state.borrow();
+        self.lookup.is_none() || (state.addresses.is_trusted(address) && !state.is_gone())
+    }
+
+    /// For how long lookups have returned only other addresses. `None` if the name has this one.
+    pub fn absent_for(&self, address: SocketAddr) -> Option<Duration> {
+        let state = self.state.borrow();
+        if state.addresses.all().contains(&address) {
+            return None;
+        }
+        let departure = state
+            .departures
+            .iter()
+            .find(|(former, _)| *former == address);
+        Some(departure.map_or(Duration::MAX, |(_, since)| since.elapsed()))
+    }
+
+    /// Records that connecting to this address has failed, so that the next connection begins with another one.
+    pub fn try_last(&self, address: SocketAddr) {
+        self.lose(address);
+        self.update(|state| state.addresses.try_last(address));
     }
 
     /// Records that a connection to this address has failed, or that the server has closed it unexpectedly.
@@ -269,7 +305,7 @@ impl Name {
         let mut states = self.state.subscribe();
         let state = self.state.borrow();
         let started = state.started;
-        if state.is_failing && !state.addresses.all().is_empty() {
+        if state.is_failing && !state.addresses.all().is_empty() && !state.is_gone() {
             wait_max = wait_max.min(OUTAGE_WAIT_MAX);
         }
         let deadline = started.unwrap_or_else(Instant::now) + wait_max;
@@ -309,7 +345,7 @@ impl Name {
         } else {
             state.addresses.all()
         };
-        if addresses.is_empty() {
+        if addresses.is_empty() || state.is_gone() {
             let error = state.error.as_deref().unwrap_or("DNS has not responded");
             return Err(io::Error::new(io::ErrorKind::NotFound, error));
         }
@@ -334,6 +370,26 @@ impl Name {
 }
 
 impl State {
+    fn is_gone(&self) -> bool {
+        self.is_denied && self.must_exist
+    }
+
+    /// Takes the addresses that a lookup has found. Returns those that are new.
+    fn replace_addresses(&mut self, found: &[SocketAddr], started: Instant) -> Vec<SocketAddr> {
+        self.is_denied = false;
+        self.departures.extend(
+            self.addresses
+                .all()
+                .into_iter()
+                .map(|address| (address, started)),
+        );
+        self.departures
+            .retain(|(address, _)| !found.contains(address));
+        self.departures
+            .drain(..self.departures.len().saturating_sub(DEPARTURES_MAX));
+        self.addresses.replace(found)
+    }
+
     /// Applies the result of a lookup, unless a later one has overtaken it. Returns the addresses that are new.
     fn take_result(
         &mut self,
@@ -347,10 +403,12 @@ impl State {
         self.is_failing = result.is_err();
         let previous_error = self.error.take();
         let error = match result {
-            Ok(found) => return self.addresses.replace(&found),
-            Err(error) => error.to_string(),
+            Ok(found) => return self.replace_addresses(&found, started),
+            Err(error) => error,
         };
 
+        self.is_denied |= is_no_such_name(&error);
+        let error = error.to_string();
         if previous_error.as_ref() != Some(&error) {
             warn!(target: "resolver", name, error, "resolving a host name failed; retrying");
         }

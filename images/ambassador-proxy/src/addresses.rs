@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use resolver::{LOOKUP_WITHIN, Name};
+use routing::ejection::Server;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 use tracing::info;
 
 use crate::source::{PoolSource, name_of};
@@ -39,14 +41,24 @@ pub(crate) async fn run(workers: Arc<Workers>, interval: Duration) {
             };
             let workers = Arc::clone(&workers);
             let server = Arc::clone(server);
-            let mut previous = link.resolved();
+            let mut previous = name.addresses();
+            let mut rechecks = JoinSet::new();
             let changed = move |addresses: Vec<_>| {
                 if let Some(&address) = addresses.first()
-                    && previous.replace(address) != Some(address)
+                    && previous
+                        .first()
+                        .is_none_or(|first| !addresses.contains(first))
                 {
                     info!(server = %server.label, %address, "a server has a new address; connections to the old one are closed after their last replies");
                 }
-                workers.leave_address(&server);
+                previous = addresses;
+                workers.leave_address(&server, interval);
+                while rechecks.try_join_next().is_some() {}
+                rechecks.spawn(leave_after(
+                    interval,
+                    Arc::clone(&workers),
+                    Arc::clone(&server),
+                ));
             };
             tasks.spawn(async move { name.follow(interval, changed).await });
         }
@@ -54,4 +66,10 @@ pub(crate) async fn run(workers: Arc<Workers>, interval: Duration) {
             return;
         }
     }
+}
+
+/// Closes the `passthrough` connections whose address has not come back within `grace`.
+async fn leave_after(grace: Duration, workers: Arc<Workers>, server: Arc<Server>) {
+    sleep(grace).await;
+    workers.leave_address(&server, grace);
 }

@@ -191,7 +191,6 @@ async fn refresh(source: &PoolSource, discovery: &Discovery) -> bool {
 fn target<'a>(source: &'a PoolSource, address: &'a Address) -> Target<'a> {
     Target {
         address,
-        only_first_address: false,
         access: &source.access,
         timeout: QUERY_TIMEOUT,
     }

@@ -170,7 +170,6 @@ async fn query(pool: &ServedPool, index: usize, probe: Probe) -> Result<String, 
     let server = &pool.health.servers[index];
     let target = Target {
         address: &server.address,
-        only_first_address: true,
         access: &pool.source.access,
         timeout: pool.conf.timeout.unwrap_or(DEFAULT_TIMEOUT),
     };

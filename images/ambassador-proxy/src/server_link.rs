@@ -21,6 +21,7 @@ use crate::access::{Access, ServerError};
 use crate::source::{PoolSource, name_of};
 
 const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(1);
+const ADDRESS_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The state of a server that the workers share with [`crate::addresses`], [`crate::health_check`] and
 /// [`crate::discovery`].
@@ -91,7 +92,7 @@ impl ServerLink {
         lock(&self.source).discovery_error()
     }
 
-    /// The address that all connections to the server use.
+    /// The address that a new connection tries first.
     pub(crate) fn resolved(&self) -> Option<SocketAddr> {
         self.name.as_ref()?.addresses().first().copied()
     }
@@ -100,6 +101,14 @@ impl ServerLink {
     pub(crate) fn lookup_wait_max(&self) -> Duration {
         let timeout = lock(&self.source).configured.timeout;
         timeout.map_or(LOOKUP_WAIT_MAX, |timeout| LOOKUP_WAIT_MAX.min(timeout / 4))
+    }
+
+    /// How long a new connection waits for one address before it tries the next one.
+    pub(crate) fn address_wait_max(&self) -> Duration {
+        let timeout = lock(&self.source).configured.timeout;
+        timeout.map_or(ADDRESS_WAIT_MAX, |timeout| {
+            ADDRESS_WAIT_MAX.min(timeout / 5 * 2)
+        })
     }
 
     /// Unix time at which the server was last ejected, in µs. 0 if never.
@@ -178,7 +187,8 @@ impl ServerLink {
 
 impl ServerHooks for ServerLink {
     fn connection_lost(&self) {
-        if let (Some(name), Some(address)) = (&self.name, self.resolved()) {
+        let Some(name) = &self.name else { return };
+        for address in name.addresses() {
             name.lose(address);
         }
     }

@@ -37,8 +37,6 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Target<'a> {
     pub address: &'a Address,
-    /// Whether to try only the first address of the host name, as the workers do.
-    pub only_first_address: bool,
     pub access: &'a Access,
     /// Longest time for each step, such as connecting or a reply.
     pub timeout: Duration,
@@ -128,18 +126,15 @@ impl Target<'_> {
             let stream = within(self.timeout, UnixStream::connect(path)).await?;
             return Ok(Box::new(stream));
         }
-        let name = Name::new(&self.address.to_string());
+        let name = Name::existing(&self.address.to_string());
         let wait_max = if name.is_new() {
             LOOKUP_WITHIN
         } else {
             self.timeout
         };
         let resolved = name.resolve(wait_max).await;
-        let mut addresses =
+        let addresses =
             resolved.map_err(|error| ServerError::new(Failure::HostDown, error.to_string()))?;
-        if self.only_first_address {
-            addresses.truncate(1);
-        }
 
         let mut last_error = Failure::HostDown.into();
         for address in addresses {

@@ -86,5 +86,5 @@ fn has_same_seeds(old: &PoolConfig, new: &PoolConfig) -> bool {
 /// The name to resolve. `None` for a Unix socket, and for a primary that is not known yet.
 pub(crate) fn name_of(address: &Address) -> Option<Arc<Name>> {
     let has_name = matches!(address, Address::Tcp { .. }) && !address.is_unknown_primary();
-    has_name.then(|| Name::new(&address.to_string()))
+    has_name.then(|| Name::existing(&address.to_string()))
 }

@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, mpsc};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use management::{Latency, NamedMutex};
 use routing::config::{Listen, PoolConfig};
@@ -319,8 +319,11 @@ impl Workers {
 
     /// Notifies the workers that the address of a server has changed. Connections to the old address finish their
     /// requests and close.
-    pub(crate) fn leave_address(&self, server: &Arc<Server>) {
-        self.broadcast(|| Command::LeaveAddress(Arc::clone(server)));
+    pub(crate) fn leave_address(&self, server: &Arc<Server>, grace: Duration) {
+        self.broadcast(|| Command::LeaveAddress {
+            server: Arc::clone(server),
+            grace,
+        });
     }
 
     /// Stops accepting clients. Connected clients are still served.

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::{Arc, mpsc};
 use std::task::Waker;
+use std::time::Duration;
 
 use mio::Token;
 use routing::PoolPlan;
@@ -31,7 +32,11 @@ pub(crate) enum Command {
         done: mpsc::SyncSender<()>,
     },
     /// The address of this server has changed. Connections to the old address finish their requests and close.
-    LeaveAddress(Arc<Server>),
+    LeaveAddress {
+        server: Arc<Server>,
+        /// How long `passthrough` connections outlive their address.
+        grace: Duration,
+    },
     /// This server has stopped being a primary. Close all connections to it, also if requests wait for replies.
     Disconnect(Arc<Server>),
     /// Hold the requests of all clients. New clients are still accepted.
@@ -76,7 +81,7 @@ impl Worker {
                     self.reload(pools)?;
                     let _ = done.send(());
                 }
-                Command::LeaveAddress(server) => self.leave_address(&server),
+                Command::LeaveAddress { server, grace } => self.leave_address(&server, grace),
                 Command::Disconnect(server) => self.disconnect(&server),
                 Command::Pause => self.core.hold_requests(),
                 Command::Resume => self.core.release_requests(),

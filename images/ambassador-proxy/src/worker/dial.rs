@@ -10,6 +10,7 @@ use std::task::{Context, Poll, Wake};
 use mio::{Interest, Token};
 use routing::config::Address;
 use routing::{ConnectionState, Failure};
+use tokio::time::{Sleep, sleep};
 
 use super::connection::{Connection, insert};
 use super::opening::Opening;
@@ -23,10 +24,19 @@ type Lookup<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// The step at which a new connection waits.
 pub(super) enum Dial {
-    Resolving(Lookup<Option<SocketAddr>>),
-    /// The address is `None` for a Unix socket.
-    Connecting(Option<SocketAddr>),
+    Resolving(Lookup<Vec<SocketAddr>>),
+    ConnectingUnix,
+    Connecting(Attempt),
     Confirming(SocketAddr, Lookup<bool>),
+}
+
+/// A TCP connection that its server has not accepted yet.
+pub(super) struct Attempt {
+    address: SocketAddr,
+    /// The other addresses of the name, in the order in which they are tried.
+    untried: Vec<SocketAddr>,
+    /// Ends when it is the turn of the next address. `None` if there is no other.
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 /// Wakes the event loop of a worker.
@@ -68,21 +78,30 @@ impl Worker {
             let next = match step {
                 Dial::Resolving(lookup) => match lookup.as_mut().poll(&mut context) {
                     Poll::Pending => return Ok(false),
-                    Poll::Ready(address) => {
-                        self.connect_tcp(index, address.ok_or(Failure::HostDown)?)?
+                    Poll::Ready(addresses) => {
+                        self.connect_tcp(index, &addresses, Failure::HostDown.into())?
                     }
                 },
-                &mut Dial::Connecting(address) => {
+                Dial::ConnectingUnix => {
                     if !self.connection(index)?.socket.connected()? {
                         return Ok(false);
                     }
-                    let link = ServerLink::of(self.core.server(index));
-                    let Some((name, address)) = link.name.clone().zip(address) else {
-                        break;
+                    break;
+                }
+                Dial::Connecting(attempt) => {
+                    let is_late = attempt
+                        .timer
+                        .as_mut()
+                        .is_some_and(|timer| timer.as_mut().poll(&mut context).is_ready());
+                    let address = attempt.address;
+                    let untried = attempt.untried.clone();
+                    let result = match self.connection(index)?.socket.connected() {
+                        Ok(true) => Ok(()),
+                        Ok(false) if is_late => Err(Failure::TimedOut.into()),
+                        Ok(false) => return Ok(false),
+                        Err(error) => Err(error.into()),
                     };
-                    let wait_max = link.lookup_wait_max();
-                    let lookup = async move { name.confirm(address, wait_max).await };
-                    Dial::Confirming(address, Box::pin(lookup))
+                    self.after_attempt(index, address, &untried, result)?
                 }
                 Dial::Confirming(address, lookup) => match lookup.as_mut().poll(&mut context) {
                     Poll::Pending => return Ok(false),
@@ -103,7 +122,7 @@ impl Worker {
         let server = self.core.server(index);
         if let Address::Unix(path) = &server.address {
             self.add_socket(index, Socket::connect_unix(path)?)?;
-            return Ok(Dial::Connecting(None));
+            return Ok(Dial::ConnectingUnix);
         }
 
         let link = ServerLink::of(server);
@@ -111,17 +130,54 @@ impl Worker {
             let tls_error = link.discovery_error().filter(|it| is_about_tls(it.failure));
             return Err(tls_error.unwrap_or(Failure::NoPrimary.into()));
         };
-        if let Some(address) = link.resolved().filter(|&it| name.is_trusted(it)) {
-            return self.connect_tcp(index, address);
+        if link
+            .resolved()
+            .is_some_and(|address| name.is_trusted(address))
+        {
+            return self.connect_tcp(index, &name.addresses(), Failure::HostDown.into());
         }
         let wait_max = link.lookup_wait_max();
-        let lookup = async move { Some(name.resolve(wait_max).await.ok()?[0]) };
+        let lookup = async move { name.resolve(wait_max).await.unwrap_or_default() };
         Ok(Dial::Resolving(Box::pin(lookup)))
     }
 
-    fn connect_tcp(&mut self, index: u32, address: SocketAddr) -> Result<Dial, ServerError> {
-        self.add_socket(index, Socket::connect_tcp(address)?)?;
-        Ok(Dial::Connecting(Some(address)))
+    /// Confirms an address that has accepted the connection, or else goes on with the next one.
+    fn after_attempt(
+        &mut self,
+        index: u32,
+        address: SocketAddr,
+        untried: &[SocketAddr],
+        result: Result<(), ServerError>,
+    ) -> Result<Dial, ServerError> {
+        let link = ServerLink::of(self.core.server(index));
+        let name = link.name.clone().ok_or(Failure::HostDown)?;
+        if let Err(error) = result {
+            name.try_last(address);
+            return self.connect_tcp(index, untried, error);
+        }
+        let wait_max = link.lookup_wait_max();
+        let lookup = async move { name.confirm(address, wait_max).await };
+        Ok(Dial::Confirming(address, Box::pin(lookup)))
+    }
+
+    /// Begins to connect to the first of these addresses. Returns `last_error` if there is none.
+    fn connect_tcp(
+        &mut self,
+        index: u32,
+        addresses: &[SocketAddr],
+        last_error: ServerError,
+    ) -> Result<Dial, ServerError> {
+        let (&address, untried) = addresses.split_first().ok_or(last_error)?;
+        match Socket::connect_tcp(address) {
+            Ok(socket) => self.add_socket(index, socket)?,
+            Err(error) => return self.after_attempt(index, address, untried, Err(error.into())),
+        }
+        let link = ServerLink::of(self.core.server(index));
+        Ok(Dial::Connecting(Attempt {
+            address,
+            untried: untried.to_vec(),
+            timer: (!untried.is_empty()).then(|| Box::pin(sleep(link.address_wait_max()))),
+        }))
     }
 
     fn add_socket(&mut self, index: u32, mut socket: Socket) -> Result<(), ServerError> {

@@ -1,6 +1,8 @@
 //! Opens, reads and writes the connections of a worker to servers.
 
+use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use routing::ejection::Server;
 use routing::{ConnectionState, Failure};
@@ -109,14 +111,23 @@ impl Worker {
         }
     }
 
-    /// Retires the connections to a server that lead to another address than its present one.
-    pub(super) fn leave_address(&mut self, server: &Arc<Server>) {
-        let present = ServerLink::of(server).resolved();
-        self.core.leave_address(server, |index| {
-            let connection = self.upstreams.get(index as usize).and_then(Option::as_ref);
-            let address = connection.and_then(|it| it.address.as_deref());
-            address.is_some_and(|&address| Some(address) != present)
-        });
+    /// Retires the connections to addresses that the name of a server has left. Those of `passthrough` stay for `grace`,
+    /// because closing one disconnects a client, and DNS may return only some of the addresses each time.
+    pub(super) fn leave_address(&mut self, server: &Arc<Server>, grace: Duration) {
+        let Some(name) = &ServerLink::of(server).name else {
+            return;
+        };
+        let mut outdated = HashSet::new();
+        for (index, connection) in (0..).zip(&self.upstreams) {
+            if let Some(address) = connection.as_ref().and_then(|it| it.address.as_deref())
+                && let Some(absence) = name.absent_for(*address)
+                && (absence >= grace || !self.core.is_passthrough(index))
+            {
+                outdated.insert(index);
+            }
+        }
+        self.core
+            .leave_address(server, |index| outdated.contains(&index));
     }
 
     /// Goes on with a new connection, and gives it to the core when it is ready for requests.

@@ -16,6 +16,13 @@ use crate::state::passthrough::Passthrough;
 use crate::state::request::ClientId;
 
 impl Core {
+    /// Whether the bytes of one client pass through this connection.
+    pub fn is_passthrough(&self, upstream: u32) -> bool {
+        self.upstreams.connections[upstream as usize]
+            .passthrough_client()
+            .is_some()
+    }
+
     /// Whether the worker has to close the sending side of a connection now. Returns `true` at most once.
     #[inline]
     pub fn take_half_close(&mut self, upstream: u32) -> bool {
