@@ -150,6 +150,11 @@ fn frame_requests(
                 let name = match scanner.args[..] {
                     [] => request[..length].trim_ascii(),
                     [name] => name.of(request),
+                    [name, word, _] if word.of(request).eq_ignore_ascii_case(b"reply") => {
+                        // After `CLIENT REPLY`, some replies never come.
+                        state.may_block |= name.of(request).eq_ignore_ascii_case(b"client");
+                        continue;
+                    }
                     _ => continue,
                 };
                 // An inline command has its arguments on the same line, and an empty line gets no reply.

@@ -51,11 +51,14 @@ impl Core {
             .sentinel
             .is_some();
         let up = &mut self.upstreams.connections[upstream as usize];
+        let previously_owed = state.owed_replies;
         let (used, result) = frame_replies(state, up, bytes, needs_primary);
+        let has_progress =
+            state.owed_replies < previously_owed || up.streams_reply || state.is_opaque;
         up.stats.response_bytes.add(used as u64);
         up.server.note_reply();
         let is_closing = client.replies.ending() != CloseState::Open;
-        if is_closing {
+        if is_closing && has_progress {
             up.idle_until_us = self.upstreams.now_us + CLOSING_US_MAX;
         }
 
@@ -90,7 +93,7 @@ fn frame_replies(
                 if kind == Some(b'-') && needs_primary && is_demotion(&reply[..length]) {
                     return (used, Err(Failure::NotPrimary));
                 }
-                if kind != Some(b'>') {
+                if kind != Some(b'>') || is_confirmation(&reply[..length]) {
                     state.owed_replies = state.owed_replies.saturating_sub(1);
                 }
                 up.stats.responses.add(1);
@@ -106,6 +109,12 @@ fn frame_replies(
         }
     }
     (bytes.len(), Ok(()))
+}
+
+/// Whether a push message of RESP3 stands for the reply to a command that subscribes or unsubscribes.
+fn is_confirmation(push: &[u8]) -> bool {
+    let kind = push.split(|&byte| byte == b'\n').nth(2);
+    kind.is_some_and(|kind| kind.ends_with(b"subscribe\r"))
 }
 
 /// Lets a client continue if `replies` end with the reply to its `RESET`.
