@@ -48,6 +48,8 @@ pub(crate) enum Role {
     Primary,
     /// A replica or a Sentinel.
     Other,
+    /// The server demands a password that only the clients have. Their connections check the role.
+    Locked,
     /// The server does not respond, or the user lacks permission for `ROLE`.
     Unknown,
 }
@@ -200,6 +202,9 @@ impl Session {
         match reply.items().first().map(Reply::text) {
             Some("master") => Role::Primary,
             Some(_) => Role::Other,
+            None if matches!(&reply, Reply::Error(text) if text.starts_with("NOAUTH")) => {
+                Role::Locked
+            }
             None => Role::Unknown,
         }
     }

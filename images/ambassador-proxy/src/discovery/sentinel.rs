@@ -58,7 +58,7 @@ pub(super) async fn find(
     let promotion = promotion.filter(|it| it.announced_at.elapsed() < PROMOTION_COUNTS_FOR);
     if let (Some(promotion), Some(known)) = (&promotion, &known)
         && promotion.former_primary == known.primary
-        && role(target(source, &promotion.replica)).await == Role::Primary
+        && may_be_primary(source, &promotion.replica).await
     {
         let primary = promotion.replica.clone();
         let epoch = known.epoch.saturating_add(1);
@@ -83,7 +83,7 @@ pub(super) async fn find(
         }
         match role(target).await {
             Role::Primary => return Ok(report.clone().into()),
-            Role::Unknown => unconfirmed = unconfirmed.or(Some(report)),
+            Role::Locked | Role::Unknown => unconfirmed = unconfirmed.or(Some(report)),
             Role::Other => {}
         }
     }
@@ -184,6 +184,14 @@ async fn open_and_query<const N: usize>(
         replies = session.query(commands).await?;
     }
     Ok((session, replies))
+}
+
+/// Whether a server responds, and does not deny being a primary.
+async fn may_be_primary(source: &PoolSource, address: &Address) -> bool {
+    matches!(
+        role(target(source, address)).await,
+        Role::Primary | Role::Locked
+    )
 }
 
 async fn role(target: Target<'_>) -> Role {

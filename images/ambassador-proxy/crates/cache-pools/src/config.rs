@@ -296,7 +296,7 @@ impl Default for PoolConfig {
 
 impl PoolConfig {
     /// Whether the proxy authenticates with the servers.
-    pub(crate) fn has_password(&self) -> bool {
+    pub fn has_password(&self) -> bool {
         self.redis_auth.is_some() || self.server_password_file.is_some()
     }
 

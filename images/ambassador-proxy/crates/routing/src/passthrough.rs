@@ -19,7 +19,7 @@ use crate::limits::STREAMING_BYTES;
 use crate::pool::PLACEHOLDER;
 use crate::refusal::TOO_MANY_CLIENTS;
 use crate::state::ownership::Purpose;
-use crate::state::passthrough::Passthrough;
+use crate::state::passthrough::{Passthrough, RoleCheck};
 use crate::state::request::Sender;
 use crate::state::scanner::Scanner;
 
@@ -31,6 +31,8 @@ pub(crate) const CLOSING_US_MAX: u64 = 30_000_000;
 enum LastCommand {
     Quit,
     Reset,
+    /// `AUTH` or `HELLO`, while the role of the server is unknown.
+    Login,
 }
 
 /// Opens the connection of a client as soon as the client is authenticated. Does nothing in other pools.
@@ -50,6 +52,10 @@ pub(crate) fn open(client: &mut Client, upstreams: &mut Upstreams) {
     match server.and_then(|server| upstreams.open_dedicated(sender, server, Purpose::Passthrough)) {
         Ok(upstream) => {
             state.upstream = Some(upstream);
+            let conf = &upstreams.pool(client.pool).plan.conf;
+            if conf.sentinel.is_some() && !conf.has_password() {
+                state.role_check = RoleCheck::Outstanding;
+            }
             return;
         }
         Err(Failure::DedicatedLimit) => {
@@ -113,6 +119,11 @@ pub(crate) fn pass_requests(client: &mut Client, upstreams: &mut Upstreams, byte
             client.flow.hold();
             client.flow.set_paused(true);
         }
+        Some(LastCommand::Login) => {
+            state.role_check = RoleCheck::AfterLogin;
+            client.flow.hold();
+            client.flow.set_paused(true);
+        }
         None => {}
     }
     used
@@ -143,7 +154,18 @@ fn frame_requests(
         if let Some(name) = scanner.args.first() {
             state.may_block |= may_block(name.of(request));
         }
+        let is_login = state.role_check == RoleCheck::Outstanding
+            && is_login(
+                scanner
+                    .args
+                    .first()
+                    .map_or(request, |name| name.of(request)),
+            );
         match scanned {
+            Scan::Done(length) if is_login => {
+                state.owed_replies += 1;
+                return Ok((used + length, Some(LastCommand::Login)));
+            }
             Scan::Done(length) => {
                 used += length;
                 state.owed_replies += 1;
@@ -170,7 +192,9 @@ fn frame_requests(
                     return Ok((used, Some(LastCommand::Reset)));
                 }
             }
-            Scan::More { need } if scanner.args.is_empty() && need <= STREAMING_BYTES => {
+            Scan::More { need }
+                if (scanner.args.is_empty() || is_login) && need <= STREAMING_BYTES =>
+            {
                 return Ok((used, None));
             }
             Scan::More { .. } => {
@@ -180,6 +204,15 @@ fn frame_requests(
             }
         }
     }
+}
+
+/// `command` is the name of a command, or begins with an inline command.
+fn is_login(command: &[u8]) -> bool {
+    let name = command
+        .split(u8::is_ascii_whitespace)
+        .next()
+        .unwrap_or_default();
+    name.eq_ignore_ascii_case(b"auth") || name.eq_ignore_ascii_case(b"hello")
 }
 
 #[inline]

@@ -4,6 +4,7 @@ use cache_protocol::memcache::ReplyKind;
 use cache_protocol::resp;
 
 use super::upstream::{PendingReply, ReplyTarget, Upstream};
+use super::upstreams::Upstreams;
 use crate::config::PoolConfig;
 
 impl Upstream {
@@ -42,5 +43,16 @@ impl Upstream {
             deadline_us: self.request_deadline_us(now_us),
         });
         self.handshake_replies += 1;
+    }
+}
+
+impl Upstreams {
+    /// Sends `ROLE` on a connection that owes no reply. Later requests wait for the result, as in a handshake.
+    pub(crate) fn repeat_role_check(&mut self, upstream: u32) {
+        let up = &mut self.connections[upstream as usize];
+        up.queue_for(ReplyTarget::Role, &[b"ROLE"], self.now_us);
+        up.handshake_bytes = up.out.len();
+        self.next_deadline_us = self.next_deadline_us.min(up.next_deadline_us());
+        self.list_for_flush(upstream);
     }
 }

@@ -4,6 +4,7 @@ use cache_protocol::description::elements;
 
 use super::Core;
 use crate::failure::Failure;
+use crate::state::passthrough::RoleCheck;
 
 impl Core {
     /// Handles an error with which a server has rejected a new connection. The clients that wait get this error.
@@ -43,6 +44,19 @@ impl Core {
         let fields = elements(reply).unwrap_or_default();
         if (fields.first()).is_some_and(|role| !role.ends_with(b"master\r\n")) {
             return Err(Failure::NotPrimary);
+        }
+        if let Some(id) = self.upstreams.connections[upstream as usize].passthrough_client()
+            && !reply.starts_with(b"-NOAUTH")
+        {
+            self.update_client(id, |client, _| {
+                let previous = client
+                    .passthrough
+                    .as_mut()
+                    .map(|it| std::mem::take(&mut it.role_check));
+                if previous == Some(RoleCheck::AfterLogin) {
+                    client.flow.release();
+                }
+            });
         }
         self.advance_handshake(upstream);
         Ok(())

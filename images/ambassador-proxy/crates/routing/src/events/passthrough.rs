@@ -12,7 +12,7 @@ use crate::connection::upstream::{HalfClose, Upstream};
 use crate::connection::upstreams::Upstreams;
 use crate::failure::{Failure, is_demotion};
 use crate::passthrough::{self, CLOSING_US_MAX};
-use crate::state::passthrough::Passthrough;
+use crate::state::passthrough::{Passthrough, RoleCheck};
 use crate::state::request::ClientId;
 
 impl Core {
@@ -64,7 +64,13 @@ impl Core {
 
         let replies = &bytes[..used];
         client.replies.push(replies);
-        if client.flow.is_held() && !up.streams_reply {
+        if state.role_check == RoleCheck::AfterLogin {
+            if state.owed_replies == 0 || state.is_opaque {
+                state.role_check = RoleCheck::Outstanding;
+                client.flow.release();
+                self.upstreams.repeat_role_check(upstream);
+            }
+        } else if client.flow.is_held() && !up.streams_reply {
             continue_after_reset(client, &mut self.upstreams, replies);
         }
         if is_closing {

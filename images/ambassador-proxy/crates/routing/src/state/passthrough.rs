@@ -15,4 +15,16 @@ pub(crate) struct Passthrough {
     pub(crate) may_block: bool,
     /// Whether either side has sent bytes that are not RESP. All further bytes pass without being counted.
     pub(crate) is_opaque: bool,
+    pub(crate) role_check: RoleCheck,
+}
+
+/// If only the client has the password, the server reveals its role after the client has authenticated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum RoleCheck {
+    #[default]
+    Unneeded,
+    /// The server has not replied to `ROLE` yet, or only with `NOAUTH`.
+    Outstanding,
+    /// The client has sent `AUTH` or `HELLO`. Its further requests are held until the reply has arrived.
+    AfterLogin,
 }
