@@ -65,7 +65,27 @@ pub(super) async fn find(
         return Ok(PrimaryReport { primary, epoch }.into());
     }
 
-    let mut reports = query_all(source, name).await?;
+    let mut reports = query_all(source, name, known.as_ref()).await?;
+    let sentinels = source.configured.servers.len();
+    if let Some(known) = &known {
+        // A majority that names an earlier primary has not missed a failover, but has lost its state.
+        let votes = |report: &PrimaryReport| {
+            reports
+                .iter()
+                .filter(|it| it.primary == report.primary)
+                .count()
+        };
+        let current: Vec<_> = reports
+            .iter()
+            .filter(|it| !it.precedes(known) || votes(it) * 2 > sentinels)
+            .cloned()
+            .collect();
+        if !current.is_empty() {
+            reports = current;
+        } else if may_be_primary(source, &known.primary).await {
+            return Ok(known.clone().into());
+        }
+    }
     if promotion.is_some() {
         // The Sentinels that have responded may not know of the last failover yet.
         reports.extend(known.clone());
@@ -101,7 +121,11 @@ pub(super) async fn find(
 }
 
 /// Returns at least one report, or else the error of the Sentinel that has failed last.
-async fn query_all(source: &PoolSource, name: &str) -> Result<Vec<PrimaryReport>, ServerError> {
+async fn query_all(
+    source: &PoolSource,
+    name: &str,
+    known: Option<&PrimaryReport>,
+) -> Result<Vec<PrimaryReport>, ServerError> {
     let mut tasks = JoinSet::new();
     for server in &source.configured.servers {
         let source = source.clone();
@@ -114,20 +138,26 @@ async fn query_all(source: &PoolSource, name: &str) -> Result<Vec<PrimaryReport>
     }
 
     let mut last_error = ServerError::unusable("the pool has no Sentinels");
-    while let Some(Ok(result)) = tasks.join_next().await {
+    let mut reports: Vec<PrimaryReport> = Vec::new();
+    // A report of an earlier primary does not shorten the wait for the other Sentinels.
+    while reports
+        .iter()
+        .all(|report| known.is_some_and(|known| report.precedes(known)))
+        && let Some(Ok(result)) = tasks.join_next().await
+    {
         match result {
+            Ok(report) => reports.push(report),
             Err(error) => last_error = error,
-            Ok(first) => {
-                let mut reports = vec![first];
-                let deadline = Instant::now() + OTHERS_WITHIN;
-                while let Ok(Some(Ok(result))) = timeout_at(deadline, tasks.join_next()).await {
-                    reports.extend(result.ok());
-                }
-                return Ok(reports);
-            }
         }
     }
-    Err(last_error)
+    let deadline = Instant::now() + OTHERS_WITHIN;
+    while let Ok(Some(Ok(result))) = timeout_at(deadline, tasks.join_next()).await {
+        reports.extend(result.ok());
+    }
+    if reports.is_empty() {
+        return Err(last_error);
+    }
+    Ok(reports)
 }
 
 async fn query(
@@ -256,6 +286,13 @@ fn address_of(host: &str, port: &str) -> Option<Address> {
         host: host.to_owned(),
         port: port.parse().ok().filter(|port| *port > 0)?,
     })
+}
+
+impl PrimaryReport {
+    /// Whether this report names a primary that `other` has replaced.
+    fn precedes(&self, other: &PrimaryReport) -> bool {
+        self.epoch < other.epoch && self.primary != other.primary
+    }
 }
 
 impl From<PrimaryReport> for Topology {
