@@ -23,7 +23,7 @@ use crate::config::args::{self, Args};
 use crate::config::{self, Config, Pools};
 use crate::reload::{reload, report_findings};
 use crate::stats_port::StatsPort;
-use crate::worker::Worker;
+use crate::worker::{Command, Worker};
 use crate::workers::{ServedPool, Workers};
 use crate::{addresses, discovery, docs, health_check, metrics};
 
@@ -128,6 +128,9 @@ fn run(loaded: Loaded<Args>, pools: Pools) -> anyhow::Result<ExitCode> {
         Box::new(move || heartbeat.beat())
     })?;
     drop(resolved_names);
+    if args.close_busy_clients {
+        workers.broadcast(|| Command::CloseBusyClients);
+    }
     let workers = Arc::new(workers);
     let statistics = bind_statistics(&args, &workers, &handle)?;
     connect_management(&handle, &workers);

@@ -102,6 +102,10 @@ pub(crate) struct Worker {
     /// No warning about clients that cannot be accepted is logged before this time, in µs.
     next_accept_warning_us: u64,
     phase: Phase,
+    /// When the listeners were last closed.
+    drain_started: Instant,
+    /// The flag `--close-busy-clients`.
+    closes_busy_clients: bool,
     stats: Arc<WorkerStats>,
     /// Called in each turn to show that the thread is not stuck.
     heartbeat: Box<dyn Fn() + Send>,
@@ -163,6 +167,8 @@ impl Worker {
             idle_check_us: 0,
             next_accept_warning_us: 0,
             phase: Phase::Serving,
+            drain_started: clock,
+            closes_busy_clients: false,
             stats,
             heartbeat,
         };

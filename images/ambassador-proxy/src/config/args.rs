@@ -45,6 +45,10 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration::parse)]
     pub dns_interval: Duration,
 
+    /// At shutdown, disconnect clients between two requests instead of waiting until they leave or are idle
+    #[arg(long)]
+    pub close_busy_clients: bool,
+
     /// Validate the configuration like nutcracker: exit with 0 if valid, otherwise 1
     #[arg(short = 't', long)]
     pub test_conf: bool,

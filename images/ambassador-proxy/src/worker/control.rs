@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::{Arc, mpsc};
 use std::task::Waker;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mio::Token;
 use routing::PoolPlan;
@@ -45,6 +45,8 @@ pub(crate) enum Command {
     Resume,
     /// Close the listeners. Connected clients are served until they are idle.
     Drain,
+    /// During each drain, also disconnect the clients that are not idle.
+    CloseBusyClients,
     /// Accept clients again, on these listeners. Their order is that of the pools in the last reload.
     Undrain(Vec<Listener>),
     /// Disconnect each client as soon as it has its replies, and then stop.
@@ -85,7 +87,9 @@ impl Worker {
                 Command::Disconnect(server) => self.disconnect(&server),
                 Command::Pause => self.core.hold_requests(),
                 Command::Resume => self.core.release_requests(),
+                Command::CloseBusyClients => self.closes_busy_clients = true,
                 Command::Drain => {
+                    self.drain_started = Instant::now();
                     self.phase = self.phase.max(Phase::Draining);
                     self.accept_waiting();
                     self.listeners.clear();
@@ -149,6 +153,10 @@ impl Worker {
             return;
         }
         self.idle_check_us = self.now_us + IDLE_CHECK_INTERVAL_US;
+        if self.closes_busy_clients {
+            self.core
+                .close_between_requests(self.drain_started.elapsed());
+        }
         let is_closing = self.phase == Phase::Closing;
         let idle_us = if is_closing { 0 } else { IDLE_US };
         let client_count = self.core.close_idle(idle_us);

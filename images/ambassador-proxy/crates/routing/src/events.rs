@@ -22,6 +22,7 @@ mod server_failures;
 mod server_state;
 mod servers;
 mod shedding;
+mod shutdown;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulation;
 #[cfg(test)]
@@ -34,13 +35,11 @@ use slab::Slab;
 use self::clients::unblock_upstreams;
 use crate::client::Client;
 use crate::client::replies::CloseState;
-use crate::connection::dedicated::disconnect;
 use crate::connection::upstreams::Upstreams;
 use crate::counters::WorkerStats;
 use crate::limits::{BLOCK_US_MAX, NEVER};
 use crate::memory::budget::Budget;
 use crate::pool::{Pool, PoolPlan};
-use crate::redis::blocking;
 
 /// The clients of a worker, and its connections to servers.
 #[derive(Debug)]
@@ -223,59 +222,6 @@ impl Core {
             };
             self.slow_client_check_us = self.slow_client_check_us.min(next_check_us);
         }
-    }
-
-    /// Disconnects clients that have sent nothing for `idle_us`, and wait for no reply or are blocked. Returns how
-    /// many clients are left. Called while the proxy shuts down.
-    pub fn close_idle(&mut self, idle_us: u64) -> usize {
-        let now_us = self.upstreams.now_us;
-        for (_, client) in &mut self.clients {
-            let wait_us = idle_us.max(blocking::SHUTDOWN_WAIT_US_MIN);
-            if client.session.blocked().is_some() && now_us >= client.flow.last_input_us() + wait_us
-            {
-                disconnect(client, &mut self.upstreams);
-                self.upstreams.account_requests(client);
-                list_for_flush(client, &mut self.clients_to_flush);
-            }
-
-            let last_progress_us = client.flow.last_progress_us();
-            let has_stalled =
-                !client.replies.output().is_empty() && now_us >= last_progress_us + wait_us;
-            let gets_messages =
-                client.session.subscriber().is_some() || client.passthrough.is_some();
-            if gets_messages && has_stalled {
-                // The subscriber would never get to the end of its messages.
-                client.replies.end(CloseState::Now);
-                list_for_flush(client, &mut self.clients_to_flush);
-            }
-
-            if client.passthrough.is_some() {
-                let deadline_us = if crate::passthrough::is_idle(client, &self.upstreams) {
-                    client.flow.last_input_us() + idle_us
-                } else if client.replies.output().is_empty() {
-                    client.flow.last_input_us() + wait_us
-                } else {
-                    NEVER
-                };
-                if now_us >= deadline_us {
-                    crate::passthrough::finish(client, &mut self.upstreams);
-                    list_for_flush(client, &mut self.clients_to_flush);
-                }
-                continue;
-            }
-
-            let is_idle = client.replies.in_flight() == 0
-                && !client.flow.is_held()
-                && client.remainder.is_empty()
-                && client.backlog_bytes() == 0
-                && client.streaming.is_none()
-                && now_us >= client.flow.last_input_us() + idle_us;
-            if is_idle {
-                client.replies.end(CloseState::AfterReplies);
-                list_for_flush(client, &mut self.clients_to_flush);
-            }
-        }
-        self.clients.len()
     }
 }
 
