@@ -1,7 +1,7 @@
-//! Finds the primaries of pools with `sentinel` or `cluster`, and gives them to the workers.
+//! Finds the primaries of pools with Sentinels or a cluster, and gives them to the workers.
 //!
-//! Each such pool has a task that polls at intervals, and at once when a worker or a Sentinel has seen a sign of a
-//! change. Workers never wait for it: they use the servers that were found last.
+//! Each such pool or shard has a task that polls at intervals, and at once when a worker or a Sentinel has seen a sign
+//! of a change. Workers never wait for it: they use the servers that were found last.
 
 mod cluster;
 mod sentinel;
@@ -20,6 +20,7 @@ use tracing::{info, warn};
 use crate::access::ServerError;
 use crate::addresses;
 use crate::config::Pools;
+use crate::server_link::ServerLink;
 use crate::session::Target;
 use crate::source::PoolSource;
 use crate::topology::Discovery;
@@ -51,30 +52,40 @@ pub(crate) async fn prepare(pools: Pools, served: &[ServedPool]) -> Vec<PoolSour
         let previous = served.iter().find(|old| old.conf.name == conf.name);
         let previous = previous.map(|old| old.source.clone());
         let source = PoolSource::new(conf, previous.as_ref());
-        tasks.spawn(initial_refresh(source.clone(), previous));
+        for discovery in source.discoveries.iter() {
+            tasks.spawn(initial_refresh(
+                source.clone(),
+                Arc::clone(discovery),
+                previous.clone(),
+            ));
+        }
         sources.push(source);
     }
     tasks.join_all().await;
     sources
 }
 
-async fn initial_refresh(source: PoolSource, previous: Option<PoolSource>) {
-    let Some(discovery) = source.discovery.as_deref() else {
-        return;
-    };
+async fn initial_refresh(
+    source: PoolSource,
+    discovery: Arc<Discovery>,
+    previous: Option<PoolSource>,
+) {
     if discovery.topology().is_some() {
         return;
     }
-    let first_result = timeout(FIRST_RESULT_WITHIN, refresh(&source, discovery)).await;
+    let first_result = timeout(FIRST_RESULT_WITHIN, refresh(&source, &discovery)).await;
     if first_result.is_err() {
-        note_error(&source, discovery, Failure::TimedOut.into());
+        note_error(&source, &discovery, Failure::TimedOut.into());
     }
 
     // If the file names other Sentinels or nodes and they do not respond yet, the known primaries still work.
     if discovery.topology().is_none()
         && let Some(previous) = previous
-        && previous.configured.sentinel == source.configured.sentinel
-        && let Some(topology) = previous.discovery.and_then(|old| old.topology())
+        && let Some(old) = previous
+            .discoveries
+            .iter()
+            .find(|old| old.primary_name == discovery.primary_name)
+        && let Some(topology) = old.topology()
     {
         discovery.set_topology(topology);
     }
@@ -84,28 +95,31 @@ async fn initial_refresh(source: PoolSource, previous: Option<PoolSource>) {
 pub(crate) async fn run(workers: Arc<Workers>) {
     let mut reloaded = workers.reloaded.subscribe();
     // The tasks of a pool are cancelled when its `JoinSet` is dropped.
-    let mut running: Vec<(Arc<Discovery>, JoinSet<()>)> = Vec::new();
+    let mut running: Vec<(PoolSource, JoinSet<()>)> = Vec::new();
     loop {
         let mut previous = std::mem::take(&mut running);
         for ServedPool { source, .. } in workers.pools() {
-            let Some(discovery) = source.discovery.clone() else {
-                continue;
-            };
             let position = previous
                 .iter()
-                .position(|(old, _)| Arc::ptr_eq(old, &discovery));
+                .position(|(old, _)| old.has_discoveries_of(&source));
             if let Some(position) = position {
                 running.push(previous.swap_remove(position));
                 continue;
             }
             let mut tasks = JoinSet::new();
-            if source.configured.sentinel.is_some() {
+            if source.configured.has_sentinels() {
                 for server in &source.configured.servers {
                     tasks.spawn(sentinel::listen(source.clone(), server.address.clone()));
                 }
             }
-            tasks.spawn(follow(Arc::clone(&workers), source, Arc::clone(&discovery)));
-            running.push((discovery, tasks));
+            for discovery in source.discoveries.iter() {
+                tasks.spawn(follow(
+                    Arc::clone(&workers),
+                    source.clone(),
+                    Arc::clone(discovery),
+                ));
+            }
+            running.push((source, tasks));
         }
         drop(previous);
         if reloaded.changed().await.is_err() {
@@ -114,14 +128,14 @@ pub(crate) async fn run(workers: Arc<Workers>) {
     }
 }
 
-/// Polls for the primaries of one pool.
+/// Polls for the primaries of one pool, or for the primary of one shard.
 async fn follow(workers: Arc<Workers>, source: PoolSource, discovery: Arc<Discovery>) {
     let mut expecting_until = Instant::now();
     let mut disconnects = JoinSet::new();
     loop {
-        let pool = workers.pool(&source.configured.name);
-        let has_failing_server =
-            pool.is_some_and(|pool| pool.links.iter().any(|link| link.is_failing()));
+        let has_failing_server = primaries(&workers, &source, &discovery)
+            .iter()
+            .any(|server| ServerLink::of(server).is_failing());
         let pause = if Instant::now() < expecting_until {
             PAUSE_EXPECTING
         } else if has_failing_server || discovery.error().is_some() {
@@ -145,21 +159,38 @@ async fn follow(workers: Arc<Workers>, source: PoolSource, discovery: Arc<Discov
         }
         if let Some(error) = discovery.error()
             && error.failure == Failure::NotPrimary
-            && let Some(pool) = workers.pool(&source.configured.name)
+            && let [primary] = &primaries(&workers, &source, &discovery)[..]
         {
             // New connections check the role themselves.
-            workers.disconnect(&pool.health.servers[0]);
+            workers.disconnect(primary);
         }
         while disconnects.try_join_next().is_some() {}
     }
 }
 
+/// The primaries that the workers have from this discovery.
+fn primaries(
+    workers: &Workers,
+    source: &PoolSource,
+    discovery: &Arc<Discovery>,
+) -> Vec<Arc<Server>> {
+    let Some(pool) = workers.pool(&source.configured.name) else {
+        return Vec::new();
+    };
+    let is_own = |server: &&Arc<Server>| {
+        pool.source
+            .discovery_of(&server.label)
+            .is_some_and(|it| Arc::ptr_eq(it, discovery))
+    };
+    pool.health.servers.iter().filter(is_own).cloned().collect()
+}
+
 /// Runs one round of discovery, and stores the result. Returns whether the workers need it.
-async fn refresh(source: &PoolSource, discovery: &Discovery) -> bool {
+async fn refresh(source: &PoolSource, discovery: &Arc<Discovery>) -> bool {
     let pool = &source.configured.name;
     let known = discovery.topology();
-    let found = match &source.configured.sentinel {
-        Some(name) => sentinel::find(source, name, known.as_ref()).await,
+    let found = match &discovery.primary_name {
+        Some(name) => sentinel::find(source, discovery, name, known.as_ref()).await,
         None => cluster::find(source, known.as_ref()).await,
     };
     let found = match found {
@@ -179,7 +210,9 @@ async fn refresh(source: &PoolSource, discovery: &Discovery) -> bool {
         let primaries = primaries.join(", ");
         info!(
             pool,
-            primaries, "found the primaries of a pool; requests go to them"
+            sentinel = discovery.primary_name,
+            primaries,
+            "found the primaries of a pool; requests go to them"
         );
     }
     let has_changed = found.primaries != known.primaries || found.slots != known.slots;
@@ -199,6 +232,7 @@ fn target<'a>(source: &'a PoolSource, address: &'a Address) -> Target<'a> {
 /// Diagnoses and logs the failure of a query to one Sentinel or node. Returns the result with the diagnosed error.
 async fn log_result<T>(
     source: &PoolSource,
+    discovery: &Discovery,
     address: &Address,
     result: Result<T, ServerError>,
 ) -> Result<T, ServerError> {
@@ -206,9 +240,7 @@ async fn log_result<T>(
         Ok(value) => Ok(value),
         Err(error) => Err(target(source, address).explain(error).await),
     };
-    if let Some(discovery) = &source.discovery {
-        discovery.note_result(&source.configured.name, address, result.as_ref().err());
-    }
+    discovery.note_result(&source.configured.name, address, result.as_ref().err());
     result
 }
 

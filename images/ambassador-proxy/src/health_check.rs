@@ -185,7 +185,7 @@ async fn exchange(
     probe: Probe,
 ) -> Result<String, ServerError> {
     let mut session = target.open_and_log_in().await?;
-    if conf.sentinel.is_some() && session.role().await == Role::Other {
+    if conf.has_sentinels() && session.role().await == Role::Other {
         return Err(Failure::NotPrimary.into());
     }
     if conf.protocol == Protocol::Memcache {

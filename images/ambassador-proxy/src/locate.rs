@@ -73,7 +73,10 @@ pub(crate) fn locate(pool: &PoolConfig, key: &[u8]) -> Explanation {
         Server {
             index,
             label: server.label.clone(),
-            address: server.address.to_string(),
+            address: match server.address.primary_name() {
+                Some(name) => format!("the primary {name}"),
+                None => server.address.to_string(),
+            },
             weight: server.weight,
             share: ring.shares()[index as usize],
             line: server.line,

@@ -194,7 +194,7 @@ impl ServerHooks for ServerLink {
     }
 
     fn request_discovery(&self) {
-        if let Some(discovery) = &lock(&self.source).discovery {
+        if let Some(discovery) = lock(&self.source).discovery_of(&self.label) {
             discovery.expect_change();
         }
     }

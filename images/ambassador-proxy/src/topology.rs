@@ -3,8 +3,8 @@
 //! The tasks of [`crate::discovery`] write this state. Workers read it, and request refreshes.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 
 use management::lock;
 use routing::config::{Address, PoolConfig, ServerConfig, SlotRange};
@@ -37,9 +37,11 @@ pub(crate) struct Promotion {
     pub announced_at: Instant,
 }
 
-/// The state of the discovery for one pool.
+/// The state of the discovery for one cluster, or for one primary that Sentinels manage.
 #[derive(Debug, Default)]
 pub(crate) struct Discovery {
+    /// The name from `sentinel monitor`. `None` for a cluster.
+    pub primary_name: Option<String>,
     /// Notified when the Sentinels or the cluster should be queried.
     pub wanted: Notify,
     /// Whether there is a sign of a change, so that one query may not be enough.
@@ -55,6 +57,13 @@ pub(crate) struct Discovery {
 }
 
 impl Discovery {
+    pub(crate) fn new(primary_name: Option<&str>) -> Discovery {
+        Discovery {
+            primary_name: primary_name.map(str::to_owned),
+            ..Discovery::default()
+        }
+    }
+
     /// Requests a refresh, because keys may be on another server.
     pub(crate) fn expect_change(&self) {
         self.expects_change.store(true, Relaxed);
@@ -104,26 +113,37 @@ impl Discovery {
             warn!(pool, %address, %error, "failed to query a Sentinel or cluster node; using the others and retrying later");
         }
     }
+}
 
-    /// The configuration for the workers: `configured` with the servers that were found.
-    pub(crate) fn apply(&self, configured: &PoolConfig) -> PoolConfig {
-        let mut conf = configured.clone();
-        let server = |label, address| ServerConfig {
-            label,
-            name_given: false,
-            address,
-            weight: 1,
-            line: configured.line,
-        };
-        if let Some(topology) = self.topology() {
-            let primaries = topology.primaries.into_iter();
-            conf.servers = primaries.map(|it| server(it.to_string(), it)).collect();
-            conf.slots = topology.slots;
-        } else if let Some(name) = &configured.sentinel {
-            // A pool needs a server, and a Sentinel must not get the requests of clients.
-            let host = name.clone();
-            conf.servers = vec![server(name.clone(), Address::Tcp { host, port: 0 })];
+/// The configuration for the workers: `configured` with the servers that its `discoveries` have found.
+pub(crate) fn apply(configured: &PoolConfig, discoveries: &[Arc<Discovery>]) -> PoolConfig {
+    let topologies: Vec<_> = discoveries.iter().map(|it| it.topology()).collect();
+    let server = |label, address| ServerConfig {
+        label,
+        name_given: false,
+        address,
+        weight: 1,
+        line: configured.line,
+    };
+
+    let mut conf = configured.clone();
+    if let Some(sharded) = configured.with_shards_as_servers() {
+        conf = sharded;
+        for (shard, topology) in conf.servers.iter_mut().zip(&topologies) {
+            if let Some(topology) = topology {
+                shard.address = topology.primaries[0].clone();
+            }
         }
-        conf
+    } else if let [Some(topology)] = &topologies[..] {
+        conf.servers = topology
+            .primaries
+            .iter()
+            .map(|it| server(it.to_string(), it.clone()))
+            .collect();
+        conf.slots.clone_from(&topology.slots);
+    } else if let Some(name) = &configured.sentinel {
+        // A pool needs a server, and a Sentinel must not get the requests of clients.
+        conf.servers = vec![server(name.clone(), Address::unknown_primary(name))];
     }
+    conf
 }

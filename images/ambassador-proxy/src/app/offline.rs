@@ -69,7 +69,9 @@ pub(super) fn locate(matches: &ArgMatches, file: &Config) -> anyhow::Result<Exit
     let mut out = std::io::stdout().lock();
     for key in matches.get_many::<String>("key").into_iter().flatten() {
         let as_json = matches.get_flag("json");
-        let text = if pool.has_discovery() {
+        let text = if let Some(sharded) = pool.with_shards_as_servers() {
+            format(&locate::locate(&sharded, key.as_bytes()), as_json)?
+        } else if pool.has_discovery() {
             format(&locate::Discovered::new(pool, key.as_bytes()), as_json)?
         } else {
             format(&locate::locate(pool, key.as_bytes()), as_json)?

@@ -96,6 +96,7 @@ fn describe_pool(pool: &ServedPool) -> String {
     let kind = match &conf.sentinel {
         Some(name) => format!(", Sentinel primary {name}"),
         None if conf.cluster => ", a cluster".to_owned(),
+        None if conf.has_sentinels() => ", shards with Sentinel".to_owned(),
         None => String::new(),
     };
     format!("{} ({} at {}{kind})", conf.name, conf.protocol, conf.listen)

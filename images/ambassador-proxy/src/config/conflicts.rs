@@ -35,6 +35,7 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
         ("cluster", pool.cluster),
         ("passthrough", pool.passthrough),
         ("sentinel", pool.sentinel.is_some()),
+        ("sentinel_shards", true),
         ("server_password_file", pool.server_password_file.is_some()),
     ];
     for (key, is_set) in redis_keys {
@@ -60,12 +61,16 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
         let expected = "\"sentinel_password_file\" as well";
         refuse("sentinel_user", "a user without a password", expected);
     }
-    if pool.sentinel.is_none() {
+    if !pool.has_sentinels() {
         let found = "a password for Sentinels in a pool without them";
         let expected = "\"sentinel: NAME\" as well";
         refuse("sentinel_password_file", found, expected);
     }
 
+    if pool.cluster || pool.sentinel.is_some() || pool.passthrough {
+        let found = "shards together with \"sentinel\", \"cluster\" or \"passthrough\"";
+        refuse("sentinel_shards", found, "only one of these keys");
+    }
     if pool.cluster {
         let found = "both \"sentinel\" and \"cluster: true\"";
         let expected = "only one of them, because a cluster does its failovers without Sentinels";
@@ -90,7 +95,7 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
         }
     }
 
-    if pool.passthrough && (pool.cluster || (pool.servers.len() > 1 && pool.sentinel.is_none())) {
+    if pool.passthrough && (pool.cluster || (pool.servers.len() > 1 && !pool.has_sentinels())) {
         let found = "\"passthrough: true\" with several servers or a cluster";
         let expected = "one server or \"sentinel: NAME\", because each client gets one connection";
         refuse("passthrough", found, expected);

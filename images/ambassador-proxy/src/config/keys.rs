@@ -124,6 +124,9 @@ pool_keys! {
     cluster: Flag => cluster,
     /// Treat `servers` as Sentinels, and follow the primary with this name.
     sentinel: Option<String>,
+    /// Treat `servers` as Sentinels, and shard the keys over this list of `primary[:weight] [name]`.
+    #[schemars(length(min = 1))]
+    pub(super) sentinel_shards: Option<Deferred<Vec<String>>>,
     /// ACL user for `sentinel_password_file`.
     sentinel_user: Option<String>,
     /// File with the Sentinels' password. Defaults to the servers' password.

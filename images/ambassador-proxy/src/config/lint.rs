@@ -61,17 +61,19 @@ impl fmt::Display for Finding {
 
 /// Finds all such settings of a pool. Warnings come first, and findings of the same severity are sorted by line.
 pub(crate) fn lint(pool: &PoolConfig) -> Vec<Finding> {
+    let sharded = pool.with_shards_as_servers();
     let mut linter = Linter {
-        pool,
+        pool: sharded.as_ref().unwrap_or(pool),
         findings: Vec::new(),
     };
-    if !pool.has_discovery() {
+    if sharded.is_some() || !pool.has_discovery() {
         linter.check_weights();
         linter.check_hash();
         linter.check_distribution();
     }
     linter.check_failures();
     linter.check_connections();
+    linter.pool = pool;
     linter.check_servers();
     let mut findings = linter.findings;
     findings.sort_by_key(|finding| (Reverse(finding.severity), finding.line));

@@ -5,10 +5,10 @@ use std::path::Path;
 use management::settings::yaml::{Key, Node, Value};
 use management::settings::{Field, FileSettings, key_names};
 use management::{ConfigError, Location};
-use routing::config::{Listen, PoolConfig};
+use routing::config::{Listen, PoolConfig, ServerConfig};
 
 use super::keys::PoolKeys;
-use super::values::{SERVER_FORM, seed_server, server};
+use super::values::{SERVER_FORM, SHARD_FORM, seed_server, server, shard};
 use super::{Config, Pools, access, conflicts};
 
 /// The key in the configuration file under which the settings of the process stand. If it has `servers`, it is a pool
@@ -144,7 +144,7 @@ impl Reader {
             let key_name = key.text.as_str();
             if !known.contains(&key_name) {
                 self.problems.push(body.unknown(key, known));
-            } else if !["servers", "tls"].contains(&key_name)
+            } else if !["servers", "sentinel_shards", "tls"].contains(&key_name)
                 && value.written().is_none_or(str::is_empty)
             {
                 self.problems.push(value.invalid_value("one value"));
@@ -160,10 +160,22 @@ impl Reader {
         };
 
         let servers = keys.servers.as_ref().map(|servers| servers.field(body));
+        let shards = keys
+            .sentinel_shards
+            .as_ref()
+            .map(|shards| shards.field(body));
         let tls = keys.tls.as_ref().map(|tls| tls.field(body));
         let mut pool = keys.into_pool(name.text.clone(), name.line);
+        if let Some(shards) = &shards {
+            pool.sentinel_shards = self.servers(shards, shard, SHARD_FORM);
+        }
         if let Some(servers) = servers {
-            self.servers(&mut pool, &servers);
+            let parse = if pool.has_discovery() || shards.is_some() {
+                seed_server
+            } else {
+                server
+            };
+            pool.servers = self.servers(&servers, parse, SERVER_FORM);
         }
         match tls.as_ref().map(access::tls) {
             Some(Ok(settings)) => pool.tls = settings,
@@ -210,33 +222,34 @@ impl Reader {
         }
     }
 
-    /// Reads the servers of a pool.
-    fn servers(&mut self, pool: &mut PoolConfig, value: &Field<'_>) {
+    /// Reads the servers or shards of a pool. `form` describes what `parse` accepts.
+    fn servers(
+        &mut self,
+        value: &Field<'_>,
+        parse: fn(&str, u64) -> Result<ServerConfig, String>,
+        form: &str,
+    ) -> Vec<ServerConfig> {
+        let mut servers = Vec::new();
         let Ok(items) = value.items() else {
-            return self.problems.push(value.invalid_value("a list of servers"));
+            self.problems.push(value.invalid_value("a list of servers"));
+            return servers;
         };
         if items.is_empty() {
-            let problem = value.unexpected("an empty list", "at least one server");
-            return self.problems.push(problem);
+            self.problems
+                .push(value.unexpected("an empty list", "at least one server"));
         }
-        let parse = if pool.has_discovery() {
-            seed_server
-        } else {
-            server
-        };
         for item in items {
             let read = match item.written() {
                 Some(_) => item.parse(|text| parse(text, item.node().line)),
-                None => Err(item.invalid_value(SERVER_FORM)),
+                None => Err(item.invalid_value(form)),
             };
             match read {
-                Ok(server) => pool.servers.push(server),
+                Ok(server) => servers.push(server),
                 Err(error) => self.problems.push(error),
             }
         }
-        pool.servers
-            .sort_by(|a, b| nutcracker_order(&a.label, &b.label));
-        for pair in pool.servers.windows(2) {
+        servers.sort_by(|a, b| nutcracker_order(&a.label, &b.label));
+        for pair in servers.windows(2) {
             if pair[0].label == pair[1].label {
                 let found = format!(
                     "the server name {:?}, which line {} has already",
@@ -245,12 +258,13 @@ impl Reader {
                 self.wrong(pair[1].line, value.key(), found, "a different name");
             }
         }
-        let sum = pool.total_weight();
+        let sum: u64 = servers.iter().map(|server| u64::from(server.weight)).sum();
         if sum > u64::from(u32::MAX) {
             let found = format!("weights that add up to {sum}");
             self.problems
                 .push(value.unexpected(found, format!("at most {}", u32::MAX)));
         }
+        servers
     }
 
     /// Checks that each pool listens on another address.

@@ -17,6 +17,7 @@ pub(super) const LISTEN_FORM: &str = "host:port with a port from 1 to 65535, or 
     optional octal mode up to 0777";
 pub(super) const SERVER_FORM: &str =
     "host:port:weight or /path:weight, with an optional name after a space";
+pub(super) const SHARD_FORM: &str = "the name from `sentinel monitor`, with an optional :weight, and an optional name after a space";
 
 /// Reads a number as nutcracker does: only digits, without a sign or spaces. Leading zeros are ignored.
 pub(super) fn digits(text: &str) -> Option<u32> {
@@ -134,6 +135,25 @@ pub(super) fn seed_server(text: &str, line: u64) -> Result<ServerConfig, String>
     server(text, line)
         .or_else(|_| server(&with_weight, line))
         .map_err(|_| "host:port with a port from 1 to 65535".to_owned())
+}
+
+/// Reads a shard that Sentinels manage, such as `main-1` or `main-1:2 name`.
+pub(super) fn shard(text: &str, line: u64) -> Result<ServerConfig, String> {
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let (first, name) = match words[..] {
+        [first] => (first, None),
+        [first, name] => (first, Some(name)),
+        _ => return Err(SHARD_FORM.into()),
+    };
+    let (primary, weight) = first.rsplit_once(':').unwrap_or((first, "1"));
+    let weight = number(weight, 1).ok().filter(|_| !primary.is_empty());
+    Ok(ServerConfig {
+        label: name.unwrap_or(primary).to_owned(),
+        name_given: true,
+        address: Address::unknown_primary(primary),
+        weight: weight.ok_or(SHARD_FORM)?,
+        line,
+    })
 }
 
 /// Reads the address of a server. Also returns the label that the server has without a name.

@@ -73,7 +73,7 @@ async fn query_and_log(
         }
         result => result,
     };
-    log_result(&source, &address, result).await
+    log_result(&source, &source.discoveries[0], &address, result).await
 }
 
 async fn query(target: Target<'_>) -> Result<View, ServerError> {

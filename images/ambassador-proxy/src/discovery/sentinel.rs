@@ -1,6 +1,7 @@
 //! Queries Sentinels for the primary, and listens for their reports of a failover.
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 use std::time::Duration;
 
 use retry_policy::RetryPolicy;
@@ -13,7 +14,7 @@ use super::{log_result, target};
 use crate::access::ServerError;
 use crate::session::{Reply, Role, Session, Target};
 use crate::source::PoolSource;
-use crate::topology::{Promotion, Topology};
+use crate::topology::{Discovery, Promotion, Topology};
 
 /// Timeout for the current primary. If that hangs, it must not delay the detection of a failover.
 const RECHECK_TIMEOUT: Duration = Duration::from_millis(250);
@@ -47,6 +48,7 @@ struct PrimaryReport {
 /// Queries all Sentinels, and returns the most recent primary that `ROLE` confirms.
 pub(super) async fn find(
     source: &PoolSource,
+    discovery: &Arc<Discovery>,
     name: &str,
     known: Option<&Topology>,
 ) -> Result<Topology, ServerError> {
@@ -54,8 +56,9 @@ pub(super) async fn find(
         primary: known.primaries[0].clone(),
         epoch: known.epoch,
     });
-    let promotion = source.discovery.as_ref().and_then(|it| it.promotion());
-    let promotion = promotion.filter(|it| it.announced_at.elapsed() < PROMOTION_COUNTS_FOR);
+    let promotion = discovery
+        .promotion()
+        .filter(|it| it.announced_at.elapsed() < PROMOTION_COUNTS_FOR);
     if let (Some(promotion), Some(known)) = (&promotion, &known)
         && promotion.former_primary == known.primary
         && may_be_primary(source, &promotion.replica).await
@@ -65,7 +68,7 @@ pub(super) async fn find(
         return Ok(PrimaryReport { primary, epoch }.into());
     }
 
-    let mut reports = query_all(source, name, known.as_ref()).await?;
+    let mut reports = query_all(source, discovery, name, known.as_ref()).await?;
     let sentinels = source.configured.servers.len();
     if let Some(known) = &known {
         // A majority that names an earlier primary has not missed a failover, but has lost its state.
@@ -123,6 +126,7 @@ pub(super) async fn find(
 /// Returns at least one report, or else the error of the Sentinel that has failed last.
 async fn query_all(
     source: &PoolSource,
+    discovery: &Arc<Discovery>,
     name: &str,
     known: Option<&PrimaryReport>,
 ) -> Result<Vec<PrimaryReport>, ServerError> {
@@ -131,9 +135,10 @@ async fn query_all(
         let source = source.clone();
         let address = server.address.clone();
         let name = name.to_owned();
+        let discovery = Arc::clone(discovery);
         tasks.spawn(async move {
             let result = query(&source, &address, &name).await;
-            log_result(&source, &address, result).await
+            log_result(&source, &discovery, &address, result).await
         });
     }
 
@@ -248,23 +253,34 @@ pub(super) async fn listen(source: PoolSource, address: Address) {
 
 /// Reads the messages of a subscription until its connection fails.
 async fn report_failovers(source: &PoolSource, mut session: Session) {
-    let (Some(discovery), Some(name)) = (&source.discovery, &source.configured.sentinel) else {
-        return;
-    };
     // There may have been a failover before the subscription began.
-    discovery.wanted.notify_one();
+    for discovery in source.discoveries.iter() {
+        discovery.wanted.notify_one();
+    }
     while let Ok(message) = session.message().await {
         if let [kind, channel, text] = message.items()
             && kind.text() == "message"
-            && text.text().split(' ').any(|word| word == name)
         {
-            if channel.text() == PROMOTION_CHANNEL
-                && let Some(promotion) = read_promotion(text.text())
-            {
-                discovery.set_promotion(promotion);
-            }
-            discovery.expect_change();
+            report_failover(source, channel.text(), text.text());
         }
+    }
+}
+
+fn report_failover(source: &PoolSource, channel: &str, text: &str) {
+    // A message about a replica names its primary after `@`, and any other one begins with that name.
+    let about_primary = text.split_once(" @ ").map_or(text, |(_, rest)| rest);
+    let name = about_primary.split(' ').next();
+    for discovery in source
+        .discoveries
+        .iter()
+        .filter(|it| it.primary_name.as_deref() == name)
+    {
+        if channel == PROMOTION_CHANNEL
+            && let Some(promotion) = read_promotion(text)
+        {
+            discovery.set_promotion(promotion);
+        }
+        discovery.expect_change();
     }
 }
 

@@ -175,6 +175,9 @@ pub struct PoolConfig {
     /// The name under which Sentinels know the primary. The caller queries the Sentinels, and then gives the core a
     /// configuration with the primary as its only server.
     pub sentinel: Option<String>,
+    /// Shards whose primaries the Sentinels know, each with an [`Address::unknown_primary`]. The caller gives the core
+    /// a configuration with these as `servers`, at the addresses that it has found.
+    pub sentinel_shards: Vec<ServerConfig>,
     /// Redis user that belongs to `sentinel_password_file`.
     pub sentinel_user: Option<String>,
     /// File with the password of the Sentinels.
@@ -191,9 +194,25 @@ pub struct PoolConfig {
 // === impl Address, Listen ===
 
 impl Address {
+    /// Stands for the primary that Sentinels know under this name, until one of them has responded.
+    pub fn unknown_primary(name: &str) -> Address {
+        Address::Tcp {
+            host: name.to_owned(),
+            port: 0,
+        }
+    }
+
+    /// The name that was given to [`Address::unknown_primary`].
+    pub fn primary_name(&self) -> Option<&str> {
+        match self {
+            Address::Tcp { host, port: 0 } => Some(host),
+            _ => None,
+        }
+    }
+
     /// Whether this address stands for a primary that no Sentinel has named yet.
     pub fn is_unknown_primary(&self) -> bool {
-        matches!(self, Address::Tcp { port: 0, .. })
+        self.primary_name().is_some()
     }
 }
 
@@ -285,6 +304,7 @@ impl Default for PoolConfig {
             cluster: false,
             slots: Vec::new(),
             sentinel: None,
+            sentinel_shards: Vec::new(),
             sentinel_user: None,
             sentinel_password_file: None,
             tls: None,
@@ -302,7 +322,20 @@ impl PoolConfig {
 
     /// Whether the pool's servers are discovered from Sentinels or cluster nodes.
     pub fn has_discovery(&self) -> bool {
-        self.cluster || self.sentinel.is_some()
+        self.cluster || self.has_sentinels()
+    }
+
+    /// Whether Sentinels name the primary of the pool, or those of its shards.
+    pub fn has_sentinels(&self) -> bool {
+        self.sentinel.is_some() || !self.sentinel_shards.is_empty()
+    }
+
+    /// The pool with its Sentinel-managed shards as servers. `None` if it has none.
+    pub fn with_shards_as_servers(&self) -> Option<PoolConfig> {
+        (!self.sentinel_shards.is_empty()).then(|| PoolConfig {
+            servers: self.sentinel_shards.clone(),
+            ..self.clone()
+        })
     }
 
     /// The labels and weights of all servers, which decide where keys are.

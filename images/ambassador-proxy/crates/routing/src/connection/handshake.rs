@@ -28,7 +28,7 @@ impl Upstream {
             let command = [b"SELECT", database.as_bytes()];
             self.queue_for(ReplyTarget::Handshake, &command, now_us);
         }
-        if conf.sentinel.is_some() {
+        if conf.has_sentinels() {
             self.queue_for(ReplyTarget::Role, &[b"ROLE"], now_us);
         }
         self.handshake_bytes = self.out.len();

@@ -231,6 +231,7 @@ fn has_same_login(old: &PoolPlan, new: &PoolPlan) -> bool {
         && old.conf.tls == new.conf.tls
         && old.conf.cluster == new.conf.cluster
         && old.conf.sentinel == new.conf.sentinel
+        && old.conf.has_sentinels() == new.conf.has_sentinels()
         && old.conf.resp3 == new.conf.resp3
         && old.connections_per_server == new.connections_per_server
 }

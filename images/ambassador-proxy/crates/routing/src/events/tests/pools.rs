@@ -55,6 +55,7 @@ fn set(pool: &mut PoolConfig, key: &str, value: &str) {
         ("own_connections", _) => pool.own_connections = value.parse().unwrap(),
         ("passthrough", _) => pool.passthrough = value.parse().unwrap(),
         ("sentinel", _) => pool.sentinel = Some(value.to_owned()),
+        ("sentinel_shards", "all") => pool.sentinel_shards = pool.servers.clone(),
         ("redis", "true") => pool.protocol = Protocol::Redis,
         ("redis_auth", _) => pool.redis_auth = Some(Password::from(value.to_owned())),
         ("redis_db", _) => pool.redis_db = value.parse().unwrap(),
