@@ -248,13 +248,16 @@ fn check_servers(workers: &Workers) -> Result<(), String> {
                 "all servers of pool {name} are ejected after failures, so its requests fail"
             ));
         }
-        if let Some(server) = pool.health.servers.iter().find(|it| it.refuses_login()) {
+        if let Some(server) = pool.primaries().iter().find(|it| it.refuses_login()) {
             return Err(format!(
                 "server {} refuses the password, user or database of pool {name}, so requests to it fail",
                 server.label
             ));
         }
-        for (server, link) in pool.servers().filter(|(server, _)| server.is_live()) {
+        for (server, link) in pool
+            .servers()
+            .filter(|(server, link)| server.is_live() && !link.is_replica)
+        {
             if let Some(reason) = link.failure_reason() {
                 let label = &server.label;
                 return Err(format!(

@@ -151,7 +151,11 @@ async fn follow(workers: Arc<Workers>, source: PoolSource, discovery: Arc<Discov
             expecting_until = Instant::now() + EXPECTING_FOR;
         }
 
-        if refresh(&source, &discovery).await {
+        refresh(&source, &discovery).await;
+        if workers
+            .pool(&source.configured.name)
+            .is_some_and(|pool| *pool.conf != pool.source.effective())
+        {
             let _resolved_names = addresses::resolve_new_names(std::slice::from_ref(&source)).await;
             for server in workers.apply_discovery() {
                 disconnects.spawn(disconnect_later(Arc::clone(&workers), server));
@@ -182,22 +186,22 @@ fn primaries(
             .discovery_of(&server.label)
             .is_some_and(|it| Arc::ptr_eq(it, discovery))
     };
-    pool.health.servers.iter().filter(is_own).cloned().collect()
+    pool.primaries().iter().filter(is_own).cloned().collect()
 }
 
-/// Runs one round of discovery, and stores the result. Returns whether the workers need it.
-async fn refresh(source: &PoolSource, discovery: &Arc<Discovery>) -> bool {
+/// Runs one round of discovery, and stores the result.
+async fn refresh(source: &PoolSource, discovery: &Arc<Discovery>) {
     let pool = &source.configured.name;
     let known = discovery.topology();
     let found = match &discovery.primary_name {
         Some(name) => sentinel::find(source, discovery, name, known.as_ref()).await,
         None => cluster::find(source, known.as_ref()).await,
     };
-    let found = match found {
+    let mut found = match found {
         Ok(found) => found,
         Err(error) => {
             note_error(source, discovery, error);
-            return false;
+            return;
         }
     };
 
@@ -215,9 +219,11 @@ async fn refresh(source: &PoolSource, discovery: &Arc<Discovery>) -> bool {
             "found the primaries of a pool; requests go to them"
         );
     }
-    let has_changed = found.primaries != known.primaries || found.slots != known.slots;
+    found
+        .replicas
+        .sort_by_cached_key(|it| it.address.to_string());
+    found.replicas.dedup();
     discovery.set_topology(found);
-    has_changed
 }
 
 /// How to connect to a Sentinel, a node or a primary of a pool.

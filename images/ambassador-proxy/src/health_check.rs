@@ -4,6 +4,8 @@
 //! version of Redis servers for its replies to `HELLO` and `INFO`. The version of memcached decides which commands a
 //! server gets.
 
+mod replica;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,7 +46,9 @@ pub(crate) async fn run(workers: Arc<Workers>) {
         let mut tasks = tokio::task::JoinSet::new();
         for pool in workers.pools() {
             for (index, server) in pool.health.servers.iter().enumerate() {
-                if !pool.health.has_health_checks() {
+                if pool.conf.is_replica(index) {
+                    tasks.spawn(replica::watch(Arc::clone(&workers), pool.clone(), index));
+                } else if !pool.health.has_health_checks() {
                     tasks.spawn(watch_replies(pool.clone(), index));
                 } else if !server.address.is_unknown_primary() {
                     tasks.spawn(watch_server(Arc::clone(&workers), pool.clone(), index));

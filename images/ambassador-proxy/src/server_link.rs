@@ -12,7 +12,7 @@ use cache_protocol::Protocol;
 use management::{LoggedReasons, lock};
 use resolver::Name;
 use routing::Failure;
-use routing::config::ServerConfig;
+use routing::config::PoolConfig;
 use routing::ejection::{Server, ServerHooks};
 use tokio::sync::Notify;
 use tracing::{info, warn};
@@ -29,6 +29,7 @@ const ADDRESS_WAIT_MAX: Duration = Duration::from_secs(2);
 pub(crate) struct ServerLink {
     /// Name of the server in the log.
     label: String,
+    pub is_replica: bool,
     /// The pool of the server. A reload replaces it.
     source: Mutex<PoolSource>,
     /// `None` for a Unix socket, and for a primary that is not known yet.
@@ -53,8 +54,10 @@ struct Failing {
 }
 
 impl ServerLink {
-    pub(crate) fn new(server: &ServerConfig, source: &PoolSource) -> ServerLink {
+    pub(crate) fn new(conf: &PoolConfig, index: usize, source: &PoolSource) -> ServerLink {
+        let server = &conf.servers[index];
         ServerLink {
+            is_replica: conf.is_replica(index),
             label: server.label.clone(),
             source: Mutex::new(source.clone()),
             name: name_of(&server.address),
@@ -166,7 +169,11 @@ impl ServerLink {
             "the server closed the connection".clone_into(&mut reason);
         }
         let pool = lock(&self.source).configured.name.clone();
-        warn!(server = %self.label, pool, reason, "server is failing; its requests get errors until it recovers");
+        if self.is_replica {
+            warn!(server = %self.label, pool, reason, "replica is failing; its reads go to other servers until it recovers");
+        } else {
+            warn!(server = %self.label, pool, reason, "server is failing; its requests get errors until it recovers");
+        }
         let mut tls_failures = failing.take().map(|it| it.tls_failures).unwrap_or_default();
         tls_failures.extend(tls_failure);
         *failing = Some(Failing {

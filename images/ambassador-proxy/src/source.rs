@@ -92,7 +92,7 @@ impl PoolSource {
         if self.has_discoveries_of(new) {
             return 0.0;
         }
-        let old_servers = self.effective().servers;
+        let old_servers = self.effective().primaries().to_vec();
         let new_servers = new.effective().servers;
         let is_gone = |address: &Address| new_servers.iter().all(|new| new.address != *address);
         let gone = old_servers.iter().filter(|old| is_gone(&old.address));
@@ -115,7 +115,10 @@ fn primary_names(conf: &PoolConfig) -> Vec<Option<&str>> {
 fn has_same_seeds(old: &PoolConfig, new: &PoolConfig) -> bool {
     let old_addresses = old.servers.iter().map(|server| &server.address);
     let new_addresses = new.servers.iter().map(|server| &server.address);
-    old.cluster == new.cluster && old.sentinel == new.sentinel && old_addresses.eq(new_addresses)
+    old.cluster == new.cluster
+        && old.read_from_replicas == new.read_from_replicas
+        && old.sentinel == new.sentinel
+        && old_addresses.eq(new_addresses)
 }
 
 /// The name to resolve. `None` for a Unix socket, and for a primary that is not known yet.

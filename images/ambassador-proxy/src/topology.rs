@@ -19,6 +19,8 @@ use crate::access::ServerError;
 pub(crate) struct Topology {
     /// At least one, and exactly one with Sentinel.
     pub primaries: Vec<Address>,
+    /// The replicas that get reads, in a stable order.
+    pub replicas: Vec<Replica>,
     /// Which of the primaries has which slots. Empty with Sentinel.
     pub slots: Vec<SlotRange>,
     /// Grows with each failover, which identifies the more recent of two reports.
@@ -27,6 +29,12 @@ pub(crate) struct Topology {
     pub nodes: Vec<Address>,
     /// The IDs of the nodes of a cluster, which distinguish it from other clusters.
     pub node_ids: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Replica {
+    pub address: Address,
+    pub primary: Address,
 }
 
 /// A replica that a Sentinel has instructed to become the primary.
@@ -144,6 +152,21 @@ pub(crate) fn apply(configured: &PoolConfig, discoveries: &[Arc<Discovery>]) -> 
     } else if let Some(name) = &configured.sentinel {
         // A pool needs a server, and a Sentinel must not get the requests of clients.
         conf.servers = vec![server(name.clone(), Address::unknown_primary(name))];
+    }
+
+    let replicas = topologies.iter().flatten().flat_map(|it| &it.replicas);
+    for replica in replicas.filter(|_| configured.read_from_replicas) {
+        // With a label of its own, a server that changes its role loses its connections.
+        let label = format!("replica:{}", replica.address);
+        if let Some(primary) = conf
+            .primaries()
+            .iter()
+            .position(|it| it.address == replica.primary)
+            && conf.servers.iter().all(|it| it.label != label)
+        {
+            conf.servers.push(server(label, replica.address.clone()));
+            conf.replica_of.push(primary);
+        }
     }
     conf
 }

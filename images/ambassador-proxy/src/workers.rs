@@ -388,11 +388,11 @@ impl ServedPool {
     fn new(source: PoolSource, previous: Option<&ServedPool>, workers: usize) -> ServedPool {
         let conf = source.effective();
         let mut links = Vec::with_capacity(conf.servers.len());
-        for server in &conf.servers {
+        for (index, server) in conf.servers.iter().enumerate() {
             let old_link = previous.and_then(|old| Some(&old.links[old.health.position(server)?]));
             let link = match old_link {
                 Some(link) => Arc::clone(link),
-                None => Arc::new(ServerLink::new(server, &source)),
+                None => Arc::new(ServerLink::new(&conf, index, &source)),
             };
             link.set_source(&source);
             links.push(link);
@@ -428,6 +428,11 @@ impl ServedPool {
     pub(crate) fn total(&self, counter: fn(&ServerStats) -> &Counter) -> u64 {
         let servers = self.counters.iter().flat_map(|it| &it.servers);
         servers.map(|server| counter(server).get()).sum()
+    }
+
+    /// The servers without the replicas.
+    pub(crate) fn primaries(&self) -> &[Arc<Server>] {
+        &self.health.servers[..self.conf.primaries().len()]
     }
 
     /// Each server with its link, in the order of the configuration.

@@ -57,6 +57,15 @@ pub(super) fn describe(pools: &[ServedPool], now: Duration, facts: &mut Facts) {
                 "check the addresses and passwords of the pool's Sentinels or cluster nodes";
             facts.report(Level::Trouble, "discovery", &text, remedy);
         }
+        if let Some(cause) = replica_problem(pool) {
+            let remedy = "check the replicas and their link to the primary; other servers take their reads meanwhile";
+            facts.report(
+                Level::Warning,
+                "replicas",
+                &format!("pool {name}: {cause}"),
+                remedy,
+            );
+        }
         if let Some(warning) = pool.health.databases.warning() {
             let text = format!("pool {name}: {warning}");
             facts.report(
@@ -78,6 +87,17 @@ pub(super) fn describe(pools: &[ServedPool], now: Duration, facts: &mut Facts) {
     }
     facts.note("clients", &clients.to_string());
     facts.add_table(servers);
+}
+
+/// Why a pool that should read from replicas does not use all of them.
+fn replica_problem(pool: &ServedPool) -> Option<String> {
+    let conf = &pool.conf;
+    if let Some((server, link)) = pool.servers().find(|(server, _)| server.is_bypassed()) {
+        let reason = link.failure_reason().unwrap_or_default();
+        return Some(format!("{} is failing: {reason}", server.label));
+    }
+    (conf.read_from_replicas && conf.replica_of.is_empty())
+        .then(|| "no replica was found".to_owned())
 }
 
 /// Names the first server with this level, and its state.
@@ -139,6 +159,15 @@ fn health(
 ) -> (Level, String) {
     if server.address.is_unknown_primary() {
         return (Level::Trouble, "not discovered yet".to_owned());
+    }
+    if link.is_replica {
+        // The finding `replicas` reports a failure, which fails no request.
+        let state = if server.is_bypassed() {
+            "replica, bypassed"
+        } else {
+            "replica"
+        };
+        return (Level::Ok, state.to_owned());
     }
     if server.refuses_login() {
         return (Level::Trouble, "authentication failed".to_owned());

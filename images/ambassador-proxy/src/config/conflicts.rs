@@ -100,6 +100,23 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
         let expected = "one server or \"sentinel: NAME\", because each client gets one connection";
         refuse("passthrough", found, expected);
     }
+    if pool.read_from_replicas && !pool.has_discovery() {
+        let expected =
+            "\"cluster\", \"sentinel\" or \"sentinel_shards\" as well, which find the replicas";
+        refuse(
+            "read_from_replicas",
+            "a pool that knows no replicas",
+            expected,
+        );
+    }
+    if pool.read_from_replicas && pool.passthrough {
+        let expected = "only one of them, because passthrough gives each client one connection";
+        refuse(
+            "read_from_replicas",
+            "both this key and \"passthrough\"",
+            expected,
+        );
+    }
     if pool.passthrough && pool.compat == Compat::Strict {
         let found = "\"compat: strict\" with \"passthrough\"";
         let expected = "\"compat: friendly\", because nutcracker has no such pools";

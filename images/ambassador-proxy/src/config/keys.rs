@@ -127,6 +127,8 @@ pool_keys! {
     /// Treat `servers` as Sentinels, and shard the keys over this list of `primary[:weight] [name]`.
     #[schemars(length(min = 1))]
     pub(super) sentinel_shards: Option<Deferred<Vec<String>>>,
+    /// Send read-only commands to replicas, which may return stale data. Requires a cluster or Sentinels.
+    read_from_replicas: Flag => read_from_replicas,
     /// ACL user for `sentinel_password_file`.
     sentinel_user: Option<String>,
     /// File with the Sentinels' password. Defaults to the servers' password.

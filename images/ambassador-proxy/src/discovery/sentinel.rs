@@ -14,7 +14,7 @@ use super::{log_result, target};
 use crate::access::ServerError;
 use crate::session::{Reply, Role, Session, Target};
 use crate::source::PoolSource;
-use crate::topology::{Discovery, Promotion, Topology};
+use crate::topology::{Discovery, Promotion, Replica, Topology};
 
 /// Timeout for the current primary. If that hangs, it must not delay the detection of a failover.
 const RECHECK_TIMEOUT: Duration = Duration::from_millis(250);
@@ -38,11 +38,13 @@ const SUBSCRIBE: [&str; 4] = [
 const PROMOTION_COUNTS_FOR: Duration = Duration::from_secs(10);
 
 /// The primary that one Sentinel names.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 struct PrimaryReport {
     primary: Address,
     /// Number of the failover that has made this server the primary.
     epoch: u64,
+    /// Empty unless the pool reads from replicas.
+    replicas: Vec<Replica>,
 }
 
 /// Queries all Sentinels, and returns the most recent primary that `ROLE` confirms.
@@ -55,6 +57,7 @@ pub(super) async fn find(
     let known = known.map(|known| PrimaryReport {
         primary: known.primaries[0].clone(),
         epoch: known.epoch,
+        replicas: known.replicas.clone(),
     });
     let promotion = discovery
         .promotion()
@@ -65,7 +68,12 @@ pub(super) async fn find(
     {
         let primary = promotion.replica.clone();
         let epoch = known.epoch.saturating_add(1);
-        return Ok(PrimaryReport { primary, epoch }.into());
+        return Ok(PrimaryReport {
+            primary,
+            epoch,
+            replicas: Vec::new(),
+        }
+        .into());
     }
 
     let mut reports = query_all(source, discovery, name, known.as_ref()).await?;
@@ -93,7 +101,7 @@ pub(super) async fn find(
         // The Sentinels that have responded may not know of the last failover yet.
         reports.extend(known.clone());
     }
-    reports.sort_by_key(|report| Reverse(report.epoch));
+    reports.sort_by_key(|report| Reverse((report.epoch, report.replicas.len())));
     reports.dedup_by(|a, b| a.primary == b.primary);
 
     let known_primary = known.as_ref().map(|known| &known.primary);
@@ -174,7 +182,7 @@ async fn query(
         &["SENTINEL", "MASTER", name],
         &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name],
     ];
-    let (_, [state, primary]) = open_and_query(source, address, commands).await?;
+    let (mut session, [state, primary]) = open_and_query(source, address, commands).await?;
     let primary = primary.checked()?;
     let [host, port] = primary.items() else {
         let detail = format!("the Sentinel knows no primary with the name {name:?}");
@@ -185,10 +193,40 @@ async fn query(
         primary.ok_or_else(|| ServerError::unusable("the Sentinel reported an invalid port"))?;
 
     // A user who may only query the address gets no epoch.
-    let mut fields = state.items().chunks_exact(2);
-    let epoch = fields.find(|field| field[0].text() == "config-epoch");
-    let epoch = epoch.map_or(0, |field| field[1].text().parse().unwrap_or(0));
-    Ok(PrimaryReport { primary, epoch })
+    let epoch = field(&state, "config-epoch").parse().unwrap_or(0);
+
+    let mut replicas = Vec::new();
+    if source.configured.read_from_replicas {
+        // Every version knows this name of the subcommand.
+        let [list] = session.query([&["SENTINEL", "SLAVES", name]]).await?;
+        let reachable = list
+            .items()
+            .iter()
+            .filter(|it| !field(it, "flags").contains("s_down"));
+        let addresses = reachable.filter_map(|it| address_of(field(it, "ip"), field(it, "port")));
+        replicas.extend(
+            addresses
+                .filter(|it| *it != primary)
+                .map(|address| Replica {
+                    address,
+                    primary: primary.clone(),
+                }),
+        );
+    }
+    Ok(PrimaryReport {
+        primary,
+        epoch,
+        replicas,
+    })
+}
+
+/// A value in a Sentinel's description of a server. Empty if there is none.
+fn field<'a>(description: &'a Reply, name: &str) -> &'a str {
+    description
+        .items()
+        .chunks_exact(2)
+        .find(|pair| pair[0].text() == name)
+        .map_or("", |pair| pair[1].text())
 }
 
 /// Connects to a Sentinel and sends the first commands.
@@ -316,6 +354,7 @@ impl From<PrimaryReport> for Topology {
         Topology {
             primaries: vec![report.primary],
             epoch: report.epoch,
+            replicas: report.replicas,
             ..Topology::default()
         }
     }

@@ -13,7 +13,7 @@ use routing::slots::SLOTS;
 
 use crate::access::ServerError;
 use crate::session::Reply;
-use crate::topology::Topology;
+use crate::topology::{Replica, Topology};
 
 /// The cluster as one node sees it.
 #[derive(Debug)]
@@ -59,9 +59,10 @@ impl View {
         let nodes: Vec<Node<'_>> = nodes.lines().filter_map(Node::parse).collect();
         let mut endpoints = Endpoints::Ip;
         let mut ranges = Vec::new();
+        let mut replicas = Vec::new();
         for entry in slots.items() {
             let invalid = || ServerError::unusable("the reply to CLUSTER SLOTS is not valid");
-            let [first, last, primary, ..] = entry.items() else {
+            let [first, last, primary, followers @ ..] = entry.items() else {
                 return Err(invalid());
             };
             let [host, port, ..] = primary.items() else {
@@ -79,7 +80,13 @@ impl View {
             }
             // A primary whose address was lost has the port 0.
             if port > 0 {
-                ranges.push((first..=last, address(host.text(), port, queried)));
+                let primary = address(host.text(), port, queried);
+                replicas.extend(
+                    followers
+                        .iter()
+                        .filter_map(|it| replica(it, &primary, queried)),
+                );
+                ranges.push((first..=last, primary));
             }
         }
         if ranges.is_empty() {
@@ -123,6 +130,7 @@ impl View {
             topology: Topology {
                 slots: slots.collect(),
                 primaries,
+                replicas,
                 epoch: epoch.and_then(|text| text.parse().ok()).unwrap_or(0),
                 nodes: to_query,
                 node_ids: nodes.iter().map(|node| node.id.to_owned()).collect(),
@@ -217,6 +225,18 @@ fn address(host: &str, port: u16, queried: &Address) -> Address {
         host: host.to_owned(),
         port,
     }
+}
+
+/// Reads a replica in the reply to `CLUSTER SLOTS`.
+fn replica(entry: &Reply, primary: &Address, queried: &Address) -> Option<Replica> {
+    let [host, port, ..] = entry.items() else {
+        return None;
+    };
+    let port = port.text().parse().ok().filter(|port| *port > 0)?;
+    Some(Replica {
+        address: address(host.text(), port, queried),
+        primary: primary.clone(),
+    })
 }
 
 fn slot_count(topology: &Topology) -> usize {

@@ -178,6 +178,10 @@ pub struct PoolConfig {
     /// Shards whose primaries the Sentinels know, each with an [`Address::unknown_primary`]. The caller gives the core
     /// a configuration with these as `servers`, at the addresses that it has found.
     pub sentinel_shards: Vec<ServerConfig>,
+    /// Whether read-only commands go to replicas. The caller finds these, and appends them to `servers`.
+    pub read_from_replicas: bool,
+    /// For each replica at the end of `servers`: the index of its primary.
+    pub replica_of: Vec<usize>,
     /// Redis user that belongs to `sentinel_password_file`.
     pub sentinel_user: Option<String>,
     /// File with the password of the Sentinels.
@@ -304,6 +308,8 @@ impl Default for PoolConfig {
             cluster: false,
             slots: Vec::new(),
             sentinel: None,
+            read_from_replicas: false,
+            replica_of: Vec::new(),
             sentinel_shards: Vec::new(),
             sentinel_user: None,
             sentinel_password_file: None,
@@ -338,9 +344,20 @@ impl PoolConfig {
         })
     }
 
-    /// The labels and weights of all servers, which decide where keys are.
+    /// The servers that own keys, which are all but the replicas.
+    #[inline]
+    pub fn primaries(&self) -> &[ServerConfig] {
+        &self.servers[..self.servers.len() - self.replica_of.len()]
+    }
+
+    /// Whether the server with this index is a replica.
+    pub fn is_replica(&self, server: usize) -> bool {
+        server >= self.primaries().len()
+    }
+
+    /// The labels and weights of the primaries, which decide where keys are.
     pub fn members(&self) -> Vec<Member> {
-        self.servers
+        self.primaries()
             .iter()
             .map(|server| Member {
                 label: server.label.clone(),

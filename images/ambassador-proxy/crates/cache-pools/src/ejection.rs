@@ -58,6 +58,8 @@ pub struct Server {
     ejected_until_ms: AtomicU64,
     /// Whether the server has refused the password, user or database of the pool when the proxy last connected.
     refuses_login: AtomicBool,
+    /// Whether this is a replica that has failed, and has not passed a health check since.
+    is_bypassed: AtomicBool,
     /// The [`Version`] of the server. 0 if it is not known yet.
     version: AtomicU64,
 }
@@ -149,6 +151,7 @@ impl Server {
             failed_at_ms: AtomicU64::new(0),
             ejected_until_ms: AtomicU64::new(0),
             refuses_login: AtomicBool::new(false),
+            is_bypassed: AtomicBool::new(false),
             version: AtomicU64::new(0),
         }
     }
@@ -181,6 +184,17 @@ impl Server {
     pub fn login_accepted(&self) {
         self.refuses_login.store(false, Relaxed);
         self.hooks.login_accepted();
+    }
+
+    /// Whether the reads of this replica go to other servers.
+    #[inline]
+    pub fn is_bypassed(&self) -> bool {
+        self.is_bypassed.load(Relaxed)
+    }
+
+    /// Takes a replica out of use, or back into use.
+    pub fn set_bypassed(&self, is_bypassed: bool) {
+        self.is_bypassed.store(is_bypassed, Relaxed);
     }
 
     /// Whether the server gets requests, because it is not ejected.

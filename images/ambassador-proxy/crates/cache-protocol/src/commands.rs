@@ -107,6 +107,8 @@ pub struct Command {
     pub args_max: u32,
     /// Whether nutcracker 0.5.0 knows the command. Strict pools refuse the others as unknown.
     pub in_nutcracker: bool,
+    /// Whether a replica may serve the command.
+    pub suits_replicas: bool,
 }
 
 /// Any number of arguments.
@@ -282,6 +284,15 @@ const OTHER_ROWS: &[Row] = &[
     ),
 ];
 
+/// The commands with keys that Redis marks read-only. Left out are those that depend on one server's state: cursors,
+/// cached scripts, access times, and `XREAD`, which may block.
+const REPLICA_COMMANDS: &str = "bitcount bitfield_ro bitpos dump exists expiretime geodist geohash geopos \
+    georadius_ro georadiusbymember_ro geosearch get getbit getrange hexists hexpiretime hget hgetall hkeys hlen hmget \
+    hpexpiretime hpttl hrandfield hstrlen httl hvals lcs lindex llen lpos lrange mget pexpiretime pfcount pttl scard \
+    sdiff sinter sintercard sismember smembers smismember sort_ro srandmember strlen substr sunion ttl type xlen \
+    xpending xrange xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore zrandmember zrange zrangebylex \
+    zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscore zunion";
+
 /// Number of slots in the hash table: a power of two, and more than twice the number of commands.
 const SLOTS: usize = 1024;
 
@@ -314,6 +325,7 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
                 args_min: *args_min,
                 args_max: *args_max,
                 in_nutcracker,
+                suits_replicas: REPLICA_COMMANDS.split_whitespace().any(|it| it == name),
             });
             table.slots[slot] = table.commands.len() as u16;
         }

@@ -15,6 +15,7 @@ pub mod differential;
 pub mod keys;
 pub mod memcache;
 pub mod redirect;
+pub mod replication;
 pub mod replies;
 pub mod resp;
 

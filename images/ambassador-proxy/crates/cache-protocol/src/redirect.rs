@@ -12,6 +12,8 @@ pub enum Redirect {
     Ask(Destination),
     /// The slot is moving, and only some of the keys have moved.
     TryAgain,
+    /// A replica has failed, so its primary has to serve the request. No reply is read as this.
+    ToPrimary,
 }
 
 /// The node that a redirect names.
@@ -41,7 +43,7 @@ impl Redirect {
     pub fn destination(&self) -> Option<&Destination> {
         match self {
             Redirect::Moved(destination) | Redirect::Ask(destination) => Some(destination),
-            Redirect::TryAgain => None,
+            Redirect::TryAgain | Redirect::ToPrimary => None,
         }
     }
 }

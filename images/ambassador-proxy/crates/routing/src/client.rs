@@ -19,6 +19,7 @@ use crate::memory::budget::Budget;
 use crate::state::continuity::Continuity;
 use crate::state::passthrough::Passthrough;
 use crate::state::redirects::{BusySlots, Redirects};
+use crate::state::replica_reads::ReplicaReads;
 use crate::state::request::ClientId;
 use crate::state::scanner::{Scanner, StreamedRequest};
 
@@ -49,6 +50,7 @@ pub(crate) struct Client {
     /// The requests that nodes of a cluster have refused, and how often they were sent again.
     pub(crate) redirects: Option<Box<Redirects>>,
     pub(crate) busy_slots: Option<Box<BusySlots>>,
+    pub(crate) replica_reads: Option<Box<ReplicaReads>>,
     pub(crate) streaming: Option<StreamedRequest>,
     /// The result of [`Client::count_request_bytes`] after the last input.
     pub(crate) request_bytes: usize,
@@ -79,6 +81,7 @@ impl Client {
             sends_noreply: false,
             redirects: None,
             busy_slots: None,
+            replica_reads: None,
             streaming: None,
             request_bytes: 0,
             accounted_bytes: 0,

@@ -18,6 +18,7 @@ mod pause;
 mod read_ahead;
 mod redirects;
 mod reload;
+mod replica_failures;
 mod server_failures;
 mod server_state;
 mod servers;

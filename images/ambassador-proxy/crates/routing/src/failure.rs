@@ -62,6 +62,9 @@ pub enum Failure {
     /// The server is a replica or a Sentinel.
     #[error("the server reports that it is not a primary")]
     NotPrimary,
+    /// A replica is loading, or has no recent copy of the data.
+    #[error("the replica is not in sync with its primary")]
+    NotInSync,
     /// No Sentinel has named the primary yet.
     #[error("no Sentinel has named the primary of this pool; the log of the proxy has the reason")]
     NoPrimary,
@@ -171,4 +174,12 @@ pub(crate) fn is_forced_unblock(error: &[u8]) -> bool {
 /// Whether a node has refused a request because its cluster has lost a primary, or because it has just started.
 pub(crate) fn is_cluster_down(reply: &[u8]) -> bool {
     reply.starts_with(b"-CLUSTERDOWN ")
+}
+
+/// Whether an error of a replica describes the replica itself, so that its primary may still serve the request.
+pub(crate) fn is_replica_error(reply: &[u8]) -> bool {
+    is_overload_error(reply)
+        || is_cluster_down(reply)
+        || reply.starts_with(b"-MASTERDOWN ")
+        || is_demotion(reply)
 }

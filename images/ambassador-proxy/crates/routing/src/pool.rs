@@ -86,6 +86,10 @@ pub(crate) struct Pool {
     pub(crate) clients: u32,
     /// The connections to each server, in the order of the configuration.
     pub(crate) connections: Vec<ServerConnections>,
+    /// For each primary, the indices of its replicas.
+    replicas: Vec<Vec<usize>>,
+    /// Whether any primary has a replica.
+    pub(crate) has_replicas: bool,
     /// A reload has removed the pool from the configuration. It disappears with its last client and
     /// its last connection.
     pub(crate) is_removed: bool,
@@ -128,7 +132,13 @@ impl Owners {
 impl Pool {
     pub(crate) fn new(plan: PoolPlan, seed: u64) -> Pool {
         let conf = &plan.conf;
+        let mut replicas = vec![Vec::new(); conf.primaries().len()];
+        for (replica, &primary) in (replicas.len()..).zip(&conf.replica_of) {
+            replicas[primary].push(replica);
+        }
         Pool {
+            replicas,
+            has_replicas: !conf.replica_of.is_empty(),
             protocol: conf.protocol,
             strict: conf.compat == Compat::Strict,
             timeout_us: conf.timeout.map(|timeout| timeout.as_micros() as u64),
@@ -148,10 +158,32 @@ impl Pool {
         }
     }
 
-    /// Number of servers in the configuration, ejected ones included.
+    /// Number of servers in the configuration, with ejected ones and without replicas.
     #[inline]
     pub(crate) fn server_count(&self) -> usize {
-        self.connections.len()
+        self.replicas.len()
+    }
+
+    /// The server from which a client reads the keys of `primary`. A client keeps its replica while that works, so that
+    /// it does not see a value go back.
+    pub(crate) fn reader(&self, primary: usize, client: u32, now_us: u64) -> usize {
+        let replicas = &self.replicas[primary];
+        let (before, from_own) = replicas.split_at(client as usize % replicas.len().max(1));
+        let works = |&replica: &usize| {
+            !self.plan.health.servers[replica].is_bypassed()
+                && self.may_connect(replica, now_us).is_ok()
+        };
+        from_own
+            .iter()
+            .chain(before)
+            .copied()
+            .find(works)
+            .unwrap_or(primary)
+    }
+
+    /// A number that spreads the clients of all proxies over the replicas.
+    pub(crate) fn draw(&mut self) -> u32 {
+        next_random(&mut self.random)
     }
 
     /// Whether the servers are nodes of a Redis Cluster.
@@ -221,7 +253,9 @@ impl Pool {
     /// All servers are ejected.
     pub(crate) fn live_servers(&self) -> Result<Vec<usize>, Failure> {
         let live = self.plan.health.live();
-        let servers: Vec<usize> = (0..live.len()).filter(|&server| live[server]).collect();
+        let servers: Vec<usize> = (0..self.server_count())
+            .filter(|&server| live[server])
+            .collect();
         if servers.is_empty() {
             return Err(Failure::Refused);
         }
@@ -294,7 +328,10 @@ impl Pool {
     fn update_placement(&mut self) {
         self.epoch = self.plan.health.epoch();
         if !self.fail_fast {
-            self.placement = Arc::new(self.placement.with_live(&self.plan.health.live()));
+            self.placement = Arc::new(
+                self.placement
+                    .with_live(&self.plan.health.live()[..self.server_count()]),
+            );
         }
     }
 

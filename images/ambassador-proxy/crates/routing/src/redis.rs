@@ -10,6 +10,7 @@ pub(crate) mod keyless;
 pub(crate) mod local;
 pub(crate) mod multi_key;
 pub(crate) mod redirects;
+mod replica_reads;
 pub(crate) mod resend;
 pub(crate) mod scan;
 pub(crate) mod split_transaction;

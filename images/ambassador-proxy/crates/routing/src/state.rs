@@ -7,6 +7,7 @@ pub(crate) mod ownership;
 pub(crate) mod passthrough;
 pub(crate) mod redirects;
 pub(crate) mod replay_buffer;
+pub(crate) mod replica_reads;
 pub(crate) mod request;
 pub(crate) mod scanner;
 pub(crate) mod split;

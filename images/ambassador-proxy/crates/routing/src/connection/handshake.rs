@@ -3,7 +3,7 @@
 use cache_protocol::memcache::ReplyKind;
 use cache_protocol::resp;
 
-use super::upstream::{PendingReply, ReplyTarget, Upstream};
+use super::upstream::{PendingReply, ReplyTarget, ServerKind, Upstream};
 use super::upstreams::Upstreams;
 use crate::config::PoolConfig;
 
@@ -28,7 +28,12 @@ impl Upstream {
             let command = [b"SELECT", database.as_bytes()];
             self.queue_for(ReplyTarget::Handshake, &command, now_us);
         }
-        if conf.has_sentinels() {
+        if self.kind == ServerKind::Replica {
+            if conf.cluster {
+                self.queue_for(ReplyTarget::Handshake, &[b"READONLY"], now_us);
+            }
+            self.queue_for(ReplyTarget::Role, &[b"INFO", b"replication"], now_us);
+        } else if conf.has_sentinels() {
             self.queue_for(ReplyTarget::Role, &[b"ROLE"], now_us);
         }
         self.handshake_bytes = self.out.len();

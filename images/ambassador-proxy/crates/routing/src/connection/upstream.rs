@@ -39,7 +39,7 @@ pub(crate) enum ReplyTarget {
     CommandLookup(ClientId),
     /// The proxy itself, which authenticates and selects the database on each new connection.
     Handshake,
-    /// The proxy itself, which checks that the server that Sentinel names is a primary.
+    /// The proxy itself, which checks that the server has the role that discovery has found.
     Role,
     /// The proxy itself, which needs the server's run ID for a request of this client.
     RunId(ClientId),
@@ -72,6 +72,17 @@ pub enum ConnectionState {
     Up,
 }
 
+/// Decides when a request goes on to another server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ServerKind {
+    /// Never.
+    Standalone,
+    /// After a redirect.
+    ClusterPrimary,
+    /// After a redirect, and whenever the server fails.
+    Replica,
+}
+
 /// Whether the proxy closes its sending side, so that the server replies to what it has and then disconnects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HalfClose {
@@ -98,9 +109,8 @@ pub(crate) struct Upstream {
     pub(crate) half_close: HalfClose,
     /// Whether the server has a reason to close the connection: `QUIT` or a half-close.
     pub(crate) expects_close: bool,
-    /// Whether the server is a node of a Redis Cluster.
-    pub(crate) is_cluster: bool,
-    /// The requests that such a node may still refuse with a redirect.
+    pub(crate) kind: ServerKind,
+    /// The requests that may still have to be sent to another server.
     pub(crate) replay: ReplayBuffer,
     /// How many bytes at the front of `out` belong to the handshake. The requests behind them wait
     /// until the server has replied to the handshake.
@@ -183,7 +193,13 @@ impl Upstream {
             out: Buffer::default(),
             half_close: HalfClose::No,
             expects_close: false,
-            is_cluster: pool.is_cluster(),
+            kind: if pool.plan.conf.is_replica(server_index) {
+                ServerKind::Replica
+            } else if pool.is_cluster() {
+                ServerKind::ClusterPrimary
+            } else {
+                ServerKind::Standalone
+            },
             replay: ReplayBuffer::default(),
             handshake_bytes: 0,
             handshake_replies: 0,
@@ -229,7 +245,7 @@ impl Upstream {
     #[inline]
     pub(crate) fn buffers_for_replay(&self) -> bool {
         let is_subscribing = |owner: &Owner| owner.purpose == Purpose::Subscribing;
-        self.is_cluster && !self.owner.as_ref().is_some_and(is_subscribing)
+        self.kind != ServerKind::Standalone && !self.owner.as_ref().is_some_and(is_subscribing)
     }
 
     /// When a request times out that is sent now, in µs.

@@ -296,7 +296,7 @@ impl Upstreams {
         // These buffers fill and drain in every turn. To free them each time would cost a page fault per 4 KiB.
         let pools = self.pools.iter().flatten();
         let shared: usize = pools
-            .map(|pool| pool.server_count() * pool.plan.connections_per_server)
+            .map(|pool| pool.connections.len() * pool.plan.connections_per_server)
             .sum();
         let spare_bytes = self.budget.spare_bytes_for(2 * shared);
         let up = &mut self.connections[upstream as usize];

@@ -1,8 +1,10 @@
 //! Handles the replies to the commands with which a connection to a Redis server begins.
 
 use cache_protocol::description::elements;
+use cache_protocol::replication::is_usable_replica;
 
 use super::Core;
+use crate::connection::upstream::ServerKind;
 use crate::failure::Failure;
 use crate::state::passthrough::RoleCheck;
 
@@ -36,10 +38,16 @@ impl Core {
         Err(failure)
     }
 
-    /// Takes the reply to `ROLE`. If the user may not send this command, the proxy trusts the Sentinels.
+    /// Takes the reply to `ROLE`, or that of a replica to `INFO`. If the user may not send `ROLE`, the proxy trusts the
+    /// Sentinels.
     pub(super) fn take_role(&mut self, upstream: u32, reply: &[u8]) -> Result<(), Failure> {
         if reply.starts_with(b"-ERR max number of clients") || reply.starts_with(b"-DENIED") {
             return self.take_handshake_reply(upstream, reply);
+        }
+        if self.upstreams.connections[upstream as usize].kind == ServerKind::Replica
+            && !is_usable_replica(&String::from_utf8_lossy(reply))
+        {
+            return Err(Failure::NotInSync);
         }
         let fields = elements(reply).unwrap_or_default();
         if (fields.first()).is_some_and(|role| !role.ends_with(b"master\r\n")) {

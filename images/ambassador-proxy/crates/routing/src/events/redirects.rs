@@ -2,9 +2,11 @@
 
 use std::collections::HashSet;
 
+use cache_protocol::redirect::Redirect;
+
 use super::{Core, list_for_flush, list_for_resume};
-use crate::connection::upstream::{PendingReply, ReplyTarget};
-use crate::failure::Failure;
+use crate::connection::upstream::{PendingReply, ReplyTarget, ServerKind};
+use crate::failure::{Failure, is_replica_error};
 use crate::forward::fail_by_closing;
 use crate::limits::NEVER;
 use crate::redis::redirects::{keep, read};
@@ -53,11 +55,19 @@ impl Core {
         let purpose = up.owner.as_ref().map(|owner| owner.purpose);
         let error = earlier_error.as_deref().unwrap_or(reply);
         let pool = up.pool;
-        if self.upstreams.pool(pool).disconnects_after_reply(error) {
+        let has_replica_failed = up.kind == ServerKind::Replica && is_replica_error(error);
+        if has_replica_failed {
+            up.server.set_bypassed(true);
+            up.server
+                .hooks
+                .failed(&error[1..].trim_ascii_end().escape_ascii());
+        } else if self.upstreams.pool(pool).disconnects_after_reply(error) {
             self.take_cluster_down(upstream, id, seq);
             return true;
         }
-        let Some(redirect) = read(&self.upstreams, upstream, error) else {
+        let Some(redirect) = read(&self.upstreams, upstream, error)
+            .or(has_replica_failed.then_some(Redirect::ToPrimary))
+        else {
             self.fail_overtaken_requests(id, seq, &request);
             return false;
         };
@@ -108,6 +118,14 @@ impl Core {
             let Some(redirects) = &mut client.redirects else {
                 return;
             };
+            if client
+                .replica_reads
+                .as_ref()
+                .is_some_and(|it| seq < it.reads_end)
+            {
+                // Only reads are in flight, and their order has no effect.
+                return;
+            }
             let keys: HashSet<&[u8]> = executed.keys().collect();
             let is_overtaken = |each: &mut Refused| {
                 each.expected.seq < seq && each.request.keys().any(|key| keys.contains(key))

@@ -197,7 +197,7 @@ impl Core {
 
         let pool = self.upstreams.pool(index);
         pool.is_removed = true;
-        for server in 0..pool.server_count() {
+        for server in 0..pool.connections.len() {
             pool.take_connections(server);
         }
         self.abandon_connections(index, &[], false);

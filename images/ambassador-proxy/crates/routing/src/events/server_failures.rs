@@ -2,7 +2,7 @@
 
 use super::{Core, list_for_resume};
 use crate::connection::dedicated::disconnect;
-use crate::connection::upstream::{ConnectionState, PendingReply, ReplyTarget};
+use crate::connection::upstream::{ConnectionState, PendingReply, ReplyTarget, ServerKind};
 use crate::failure::Failure;
 use crate::forward::{fail_by_closing, fail_fragment, fail_with};
 use crate::limits::NEVER;
@@ -31,7 +31,9 @@ impl Core {
 
         let error = self.error_for_clients(upstream, failure);
         self.record_failure(upstream, failure);
-        if error.is_none() {
+        if self.upstreams.connections[upstream as usize].kind == ServerKind::Replica {
+            self.fall_back_to_primary(upstream);
+        } else if error.is_none() {
             self.disconnect_sharing_clients(upstream);
         }
 
@@ -251,8 +253,14 @@ impl Core {
         let is_silent = up
             .timeout_us
             .is_none_or(|timeout| first_deadline_us.saturating_add(timeout) <= now_us);
+        let is_replica = up.kind == ServerKind::Replica;
         // nutcracker closes the connection when the first reply is late.
-        if is_connecting || is_silent || is_dedicated || self.upstreams.pool(pool).strict {
+        if is_connecting
+            || is_silent
+            || is_dedicated
+            || is_replica
+            || self.upstreams.pool(pool).strict
+        {
             return self.upstream_failed(upstream, Failure::TimedOut);
         }
 

@@ -278,7 +278,10 @@ impl Core {
                         // on this connection.
                         self.upstreams.connections[upstream as usize]
                             .pending_replies
-                            .push_front(pending);
+                            .push_front(PendingReply {
+                                replay_bytes: 0,
+                                ..pending
+                            });
                         return Err(failure);
                     }
                     if is_dedicated {

@@ -8,6 +8,7 @@ use cache_protocol::{Span, is_http};
 
 use super::admission::{admit, is_discoverable, leaves_error_unread, refuse};
 use super::multi_key::locate_command;
+use super::replica_reads::Reader;
 use super::scan::{scan, scan_key};
 use super::{
     blocking, busy_slots, command_discovery, continuity, keyless, local, subscriptions,
@@ -98,11 +99,19 @@ fn handle_args(
     let name = name.of(frame);
     let arguments = Arguments { frame, spans: args };
     let admitted = admit(client, upstreams, name, args.len());
-    if upstreams.pool(client.pool).is_cluster()
+    let pool = upstreams.pool(client.pool);
+    if pool.is_cluster()
         && let Ok(command) = admitted
         && busy_slots::delays_command(client, command, arguments)
     {
         return Handled::Later;
+    }
+    let mut reader = Reader::Primary;
+    if pool.has_replicas {
+        match Reader::choose(client, pool, admitted.as_ref().ok().copied()) {
+            Some(chosen) => reader = chosen,
+            None => return Handled::Later,
+        }
     }
     match admitted {
         Err(_) if is_discoverable(client, upstreams, name) => {
@@ -126,10 +135,16 @@ fn handle_args(
             return transaction::handle(client, upstreams, command, arguments);
         }
         Ok(command) => match command.route {
-            Route::Key(at) => forward(client, upstreams, args[usize::from(at)].of(frame), frame),
+            Route::Key(at) => forward(
+                client,
+                upstreams,
+                reader,
+                args[usize::from(at)].of(frame),
+                frame,
+            ),
             Route::Scan => scan_key(client, upstreams, arguments),
             Route::Keys(layout) | Route::Blocking(layout) => {
-                return forward_by_keys(client, upstreams, command, layout, arguments);
+                return forward_by_keys(client, upstreams, reader, command, layout, arguments);
             }
             Route::Watch => return watch::watch(client, upstreams, command, arguments),
             Route::Subscribe(kind) => {
@@ -146,11 +161,27 @@ fn handle_args(
             Route::ScanServers => return scan(client, upstreams, arguments),
             Route::Transaction => transaction::begin_or_end(client, command),
             Route::Refused(reason) => keyless::refuse(client, upstreams, command.name, reason),
-            Route::Anywhere => forward(client, upstreams, PLACEHOLDER, frame),
+            Route::Anywhere => forward(client, upstreams, reader, PLACEHOLDER, frame),
             Route::Local(kind) => return local::handle(client, upstreams, kind, arguments),
-            Route::SplitArray => split(client, upstreams, command, frame, args, Merge::Array, 1),
-            Route::SplitSum => split(client, upstreams, command, frame, args, Merge::Sum, 1),
-            Route::SplitPairs => split(client, upstreams, command, frame, args, Merge::AllOk, 2),
+            Route::SplitArray => split(
+                client,
+                upstreams,
+                reader,
+                command,
+                arguments,
+                Merge::Array,
+                1,
+            ),
+            Route::SplitSum => split(client, upstreams, reader, command, arguments, Merge::Sum, 1),
+            Route::SplitPairs => split(
+                client,
+                upstreams,
+                reader,
+                command,
+                arguments,
+                Merge::AllOk,
+                2,
+            ),
         },
     }
     Handled::Done
@@ -158,9 +189,18 @@ fn handle_args(
 
 /// Sends a request to the server of `key`, as the client has written it.
 #[inline]
-fn forward(client: &mut Client, upstreams: &mut Upstreams, key: &[u8], frame: &[u8]) {
+fn forward(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    reader: Reader,
+    key: &[u8],
+    frame: &[u8],
+) {
     let now_us = upstreams.now_us;
-    let server = upstreams.pool(client.pool).locate(key, now_us);
+    let pool = upstreams.pool(client.pool);
+    let server = pool
+        .locate(key, now_us)
+        .map(|primary| reader.server(pool, primary, now_us));
     forward_to(client, upstreams, server, frame, ReplyKind::Line);
 }
 
@@ -168,6 +208,7 @@ fn forward(client: &mut Client, upstreams: &mut Upstreams, key: &[u8], frame: &[
 fn forward_by_keys(
     client: &mut Client,
     upstreams: &mut Upstreams,
+    reader: Reader,
     command: &Command,
     layout: Layout,
     args: Arguments<'_>,
@@ -179,7 +220,11 @@ fn forward_by_keys(
         Ok(server) if blocks => {
             return blocking::send(client, upstreams, server, args.frame, &layout.keys(args));
         }
-        Ok(server) => forward_to(client, upstreams, server, args.frame, ReplyKind::Line),
+        Ok(server) => {
+            let server =
+                server.map(|primary| reader.server(upstreams.pool(client.pool), primary, now_us));
+            forward_to(client, upstreams, server, args.frame, ReplyKind::Line);
+        }
         Err(refusal) => refuse(client, upstreams, &refusal),
     }
     Handled::Done
@@ -190,15 +235,24 @@ fn forward_by_keys(
 fn split(
     client: &mut Client,
     upstreams: &mut Upstreams,
+    reader: Reader,
     command: &Command,
-    frame: &[u8],
-    args: &[Span],
+    Arguments { frame, spans: args }: Arguments<'_>,
     merge: Merge,
     step: usize,
 ) {
     let strict = upstreams.pool(client.pool).strict;
     let keys = args[1..].iter().step_by(step).map(|span| span.of(frame));
     let mut plan = upstreams.split(client.pool, keys);
+    if reader != Reader::Primary {
+        let now_us = upstreams.now_us;
+        let pool = upstreams.pool(client.pool);
+        for target in &mut plan.fragments {
+            target.server = target
+                .server
+                .map(|primary| reader.server(pool, primary, now_us));
+        }
+    }
     if let Some(only) = plan.only(strict) {
         let server = only.server;
         upstreams.recycle_plan(plan);
@@ -207,9 +261,9 @@ fn split(
     let merged = MergedReply::for_plan(merge, strict, &plan);
     let seq = client.replies.expect_merged(merged);
 
-    if upstreams.pool(client.pool).is_cluster() {
+    if upstreams.pool(client.pool).is_cluster() || reader != Reader::Primary {
         let args = Arguments { frame, spans: args };
-        return send_to_slots(client, upstreams, plan, seq, args, step);
+        return send_whole_fragments(client, upstreams, plan, seq, args, step);
     }
     let begin = |out: &mut Vec<u8>, target: &Target| {
         push_header(out, b'*', (1 + target.keys * step) as u64);
@@ -227,9 +281,9 @@ fn split(
     upstreams.finish_fragments(client.pool, plan);
 }
 
-/// Sends the fragments of request `seq` to a cluster. Several of them take the same connection, so each is written as a
-/// whole.
-fn send_to_slots(
+/// Sends the fragments of request `seq` to a cluster or to replicas. Each is written as a whole, because it may have
+/// to be sent again, and because several can take the same connection.
+fn send_whole_fragments(
     client: &mut Client,
     upstreams: &mut Upstreams,
     mut plan: SplitPlan,

@@ -59,7 +59,10 @@ pub(crate) fn read(upstreams: &Upstreams, upstream: u32, reply: &[u8]) -> Option
 
 /// Keeps a request for another attempt, and holds the further requests of its client.
 pub(crate) fn keep(client: &mut Client, upstreams: &mut Upstreams, refused: Refused) {
-    upstreams.stats.redirects.add(1);
+    upstreams
+        .stats
+        .redirects
+        .add(u64::from(refused.redirect != Redirect::ToPrimary));
     let pool = upstreams.pool(client.pool);
     if refused.redirect.destination().is_some() && refused.redirected_attempt(pool).is_none() {
         pool.plan.health.servers[0].hooks.request_discovery();

@@ -1,4 +1,4 @@
-//! Sends a request that a node of a Redis Cluster has refused to its next node.
+//! Sends a request that a node of a Redis Cluster or a replica has not served to its next server.
 
 use cache_protocol::commands::lookup;
 use cache_protocol::redirect::Redirect;
@@ -10,6 +10,7 @@ use crate::client::Client;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
 use crate::forward::{fail_dedicated, fail_fragment, sender};
+use crate::pool::Pool;
 use crate::state::ownership::Purpose;
 use crate::state::redirects::{Attempt, Refused};
 use crate::state::replay_buffer::ReplayRequest;
@@ -57,11 +58,11 @@ impl Refused {
     }
 
     fn send(self, client: &mut Client, upstreams: &mut Upstreams) {
-        let pool = upstreams.pool(client.pool);
-        let attempt = self.redirected_attempt(pool).unwrap_or(Attempt {
-            server: pool.server_of_slot(self.slot()),
-            is_asking: false,
-        });
+        let now_us = upstreams.now_us;
+        let attempt = match self.next_attempt(upstreams.pool(client.pool), now_us) {
+            Ok(attempt) => attempt,
+            Err(failure) => return self.fail(client, upstreams, failure),
+        };
         let sent = match self.purpose {
             Some(Purpose::Blocking) => blocking::send_again(client, upstreams, attempt, &self),
             Some(Purpose::Watching) => watch::send_again(client, upstreams, attempt, &self),
@@ -75,6 +76,27 @@ impl Refused {
         if let Err(failure) = sent {
             self.fail(client, upstreams, failure);
         }
+    }
+
+    fn next_attempt(&self, pool: &mut Pool, now_us: u64) -> Result<Attempt, Failure> {
+        if let Some(attempt) = self.redirected_attempt(pool) {
+            return Ok(attempt);
+        }
+        let server = if pool.is_cluster() {
+            pool.server_of_slot(self.slot())
+        } else {
+            let mut owners = self.request.keys().map(|key| pool.locate(key, now_us));
+            let first = owners.next().unwrap_or(Ok(0));
+            // A reload may have spread the keys over several shards.
+            if owners.any(|owner| owner != first) && !pool.ignores_keys() {
+                return Err(Failure::Replaced);
+            }
+            first?
+        };
+        Ok(Attempt {
+            server,
+            is_asking: false,
+        })
     }
 
     fn send_shared(

@@ -23,11 +23,17 @@ pub(crate) struct Position {
 impl Position {
     pub(crate) fn new(pool: &Pool, server: u64, run_id: RunId) -> Position {
         let health = &pool.plan.health;
-        let labels: String = health.servers.iter().map(|it| it.label.as_str()).collect();
+        let labels: String = pool
+            .plan
+            .conf
+            .primaries()
+            .iter()
+            .map(|it| it.label.as_str())
+            .collect();
         Position {
             server,
             run_id,
-            servers: health.servers.len() as u64,
+            servers: pool.server_count() as u64,
             labels_hash: fingerprint(labels.as_bytes()),
             cursors: Arc::clone(&health.cursors),
         }

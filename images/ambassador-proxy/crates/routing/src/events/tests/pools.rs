@@ -56,6 +56,9 @@ fn set(pool: &mut PoolConfig, key: &str, value: &str) {
         ("passthrough", _) => pool.passthrough = value.parse().unwrap(),
         ("sentinel", _) => pool.sentinel = Some(value.to_owned()),
         ("sentinel_shards", "all") => pool.sentinel_shards = pool.servers.clone(),
+        ("replica_of", _) => {
+            pool.replica_of = value.split(' ').map(|it| it.parse().unwrap()).collect()
+        }
         ("redis", "true") => pool.protocol = Protocol::Redis,
         ("redis_auth", _) => pool.redis_auth = Some(Password::from(value.to_owned())),
         ("redis_db", _) => pool.redis_db = value.parse().unwrap(),
