@@ -1,9 +1,10 @@
 //! Tests servers with host names. The tests have their own name server.
 
 use std::fs;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::process::Command;
 
+use socket2::{Domain, Socket, Type};
 use testing::dns::NameServer;
 
 use crate::support::{Client, PROGRAM, Proxy, Random, Server, free_port, keys_of, wait_until};
@@ -114,4 +115,83 @@ fn a_key_never_goes_to_an_address_that_another_server_has_taken() {
             "{records:?}: {reply}"
         );
     }
+}
+
+/// A pool for the name `cache.test`, with the port of its clients.
+fn start_pool(names: &NameServer, server: &Server, keys: &str, interval: &str) -> (Proxy, u16) {
+    let port = free_port();
+    let config = format!(
+        "p: {{listen: '127.0.0.1:{port}', redis: true, {keys}servers: ['cache.test:{}:1']}}",
+        server.port
+    );
+    (start(names, &config, interval), port)
+}
+
+#[test]
+fn the_next_address_is_tried_if_one_refuses_or_hangs() {
+    let Some(names) = NameServer::start(&mut Random::from_environment()) else {
+        return;
+    };
+    let [refusing, hanging, working] = [2, 3, 4].map(|host| Ipv4Addr::new(127, 0, 0, host));
+    let server = Server::redis(&["--bind", "127.0.0.1", "127.0.0.4"]);
+    // A listener with a full queue drops further attempts to connect.
+    let listener = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    listener
+        .bind(&SocketAddr::from((hanging, server.port)).into())
+        .unwrap();
+    listener.listen(0).unwrap();
+    let _queued = TcpStream::connect((hanging, server.port)).unwrap();
+
+    names.set_addresses(&[refusing, hanging, working]);
+    let (_proxy, port) = start_pool(&names, &server, "timeout: 20s, ", "1h");
+    assert_eq!(Client::connect(port).query(&["INCR", "k"]), ":1\r\n");
+}
+
+#[test]
+fn a_passthrough_connection_outlives_its_address_by_one_interval() {
+    let Some(names) = NameServer::start(&mut Random::from_environment()) else {
+        return;
+    };
+    let server = Server::redis(&["--bind", "127.0.0.1", "127.0.0.2"]);
+    for interval in ["1h", "1s"] {
+        names.set_addresses(&[Ipv4Addr::LOCALHOST]);
+        let (_proxy, port) = start_pool(&names, &server, "passthrough: true, ", interval);
+        let mut client = Client::connect(port);
+        assert_eq!(client.query(&["PING"]), "+PONG\r\n");
+
+        names.set_addresses(&[Ipv4Addr::new(127, 0, 0, 2)]);
+        wait_until("new clients get the new address", || {
+            Client::query_once(port, &["CLIENT", "INFO"]).contains("laddr=127.0.0.2:")
+        });
+        if interval == "1h" {
+            assert_eq!(client.query(&["PING"]), "+PONG\r\n");
+        } else {
+            assert!(client.is_closed());
+        }
+    }
+}
+
+#[test]
+fn the_last_address_of_a_name_that_is_gone_gets_no_connection() {
+    let Some(names) = NameServer::start(&mut Random::from_environment()) else {
+        return;
+    };
+    let mut server = Server::redis(&[]);
+    names.set_addresses(&[Ipv4Addr::LOCALHOST]);
+    let (proxy, port) = start_pool(&names, &server, "", "1s");
+    let mut client = Client::connect(port);
+    assert_eq!(client.query(&["INCR", "k"]), ":1\r\n");
+
+    names.set_addresses(&[]);
+    proxy.wait_for_log(&["resolving a host name failed"]);
+    assert_eq!(client.query(&["INCR", "k"]), ":2\r\n");
+    server.kill();
+    proxy.wait_for_no_connections();
+    server.revive();
+    assert_eq!(client.query(&["INCR", "k"]), "-ERR Host is down\r\n");
+
+    names.set_addresses(&[Ipv4Addr::LOCALHOST]);
+    wait_until("the name is used again", || {
+        client.query(&["INCR", "k"]) == ":1\r\n"
+    });
 }

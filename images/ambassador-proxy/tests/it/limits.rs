@@ -1,5 +1,7 @@
 //! Tests the limits: requests above them get an error, need no memory, and do not affect other clients.
 
+mod pipelines;
+
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};

@@ -1,5 +1,6 @@
 //! Tests that a shutdown fails no request of clients that disconnect within the grace.
 
+use std::io::Write;
 use std::time::{Duration, Instant};
 
 use testing::{Signal, http};
@@ -205,4 +206,43 @@ fn the_admin_interface_starts_a_shutdown() {
         202
     );
     assert_eq!(setting.proxy.child.end().code(), Some(0));
+}
+
+#[test]
+fn busy_clients_are_closed_with_a_reply_for_each_executed_request() {
+    for passthrough in [false, true] {
+        let server = Server::redis(&[]);
+        let port = free_port();
+        let config = format!(
+            "p:\n  listen: 127.0.0.1:{port}\n  redis: true\n  passthrough: {passthrough}\n  servers:\n{}",
+            server.entry("a")
+        );
+        let mut proxy = Proxy::start(&config, &["--grace", ENDLESS, "--close-busy-clients"]);
+        let mut blocked = Client::connect(port);
+        blocked.send(&request(&["BLPOP", "list", "0"]));
+        let mut subscriber = Client::connect(port);
+        subscriber.query(&["SUBSCRIBE", "news"]);
+        let mut busy = Client::connect(port);
+        let mut last_reply = busy.query(&["INCR", "k"]).into_bytes();
+
+        proxy.child.signal(Signal::SIGTERM);
+        let signalled_at = Instant::now();
+        while let Ok(reply) = busy
+            .stream
+            .write_all(&request(&["INCR", "k"]))
+            .and_then(|()| busy.resp())
+        {
+            assert!(
+                signalled_at.elapsed() < Duration::from_secs(30),
+                "the client stays connected"
+            );
+            last_reply = reply;
+        }
+        assert_eq!(proxy.child.end().code(), Some(0));
+        println!("the proxy exited after {:?}", signalled_at.elapsed());
+        assert_eq!(
+            server.client().query(&["INCRBY", "k", "0"]).as_bytes(),
+            last_reply
+        );
+    }
 }
