@@ -199,9 +199,9 @@ impl Core {
                 delays_others |= now_us >= limit_us && up.others_wait(client.id);
             }
 
-            if delays_others && client.is_in_long_pipeline() {
-                // The client may be unable to read before it has written everything.
-                client.flow.set_stores_replies(true);
+            if delays_others && (client.is_in_long_pipeline() || client.flow.has_written_ahead()) {
+                // The client may be unable to read before it has written everything, and then needs time to catch up.
+                client.flow.store_replies();
                 unblock_upstreams(client, &mut self.upstreams);
                 continue;
             }

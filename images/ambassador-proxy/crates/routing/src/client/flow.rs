@@ -22,6 +22,8 @@ pub(crate) struct FlowControl {
     eof: bool,
     /// Whether the socket was readable when the worker last had to stop reading.
     has_unread_input: bool,
+    /// Whether input was read ahead, and the client has not caught up with its replies since.
+    has_written_ahead: bool,
     /// Whether the replies in flight are stored, instead of making their servers wait.
     stores_replies: bool,
     /// Connections to servers that are not read, because this client does not read its replies fast
@@ -198,9 +200,23 @@ impl FlowControl {
         true
     }
 
+    pub(crate) fn store_replies(&mut self) {
+        self.stores_replies = true;
+    }
+
+    pub(crate) fn has_written_ahead(&self) -> bool {
+        self.has_written_ahead
+    }
+
+    pub(crate) fn note_read_ahead(&mut self) {
+        self.has_written_ahead = true;
+    }
+
+    /// Notes that few replies are left unread, so that ordinary backpressure applies again.
     #[inline]
-    pub(crate) fn set_stores_replies(&mut self, stores_replies: bool) {
-        self.stores_replies = stores_replies;
+    pub(crate) fn note_caught_up(&mut self) {
+        self.stores_replies = false;
+        self.has_written_ahead = false;
     }
 
     /// Forgets a connection that was closed.

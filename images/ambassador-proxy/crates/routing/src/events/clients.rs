@@ -217,7 +217,7 @@ impl Core {
         record_latency(client, client.replies.first_seq(), &mut self.upstreams);
         client.account(&mut self.upstreams.budget);
         if client.replies.output().len() < OUT_BYTES_LOW {
-            client.flow.set_stores_replies(false);
+            client.flow.note_caught_up();
             if !client.flow.blocked_upstreams().is_empty() {
                 unblock_upstreams(client, &mut self.upstreams);
             }

@@ -49,6 +49,7 @@ impl Core {
     #[cold]
     pub(super) fn store_input(&mut self, index: u32, bytes: &[u8]) {
         let client = &mut self.clients[index as usize];
+        client.flow.note_read_ahead();
         if client.accepts_input() {
             client.flow.note_input(self.upstreams.now_us);
             client.backlog.get_or_insert_default().push(bytes);
