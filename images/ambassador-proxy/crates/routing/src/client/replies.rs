@@ -364,6 +364,23 @@ impl ReplyQueue {
         matches!(self.slot(seq), Some(Slot::Streaming))
     }
 
+    /// Discards the stored beginning of a reply, because another server will send all of it.
+    pub(crate) fn restart(&mut self, expected: ExpectedReply) {
+        let Some(slot) = self.slot(expected.seq) else {
+            return;
+        };
+        let freed_bytes = match slot {
+            Slot::Merged(merged) => merged.restart(expected.fragment),
+            Slot::Large { bytes, .. } => {
+                let length = bytes.len();
+                *slot = Slot::Pending;
+                length
+            }
+            _ => 0,
+        };
+        self.slot_bytes -= freed_bytes;
+    }
+
     /// Closes the connection after a part of a reply, because the rest will not come. The client could not find the
     /// start of the next reply.
     pub(crate) fn close_after_partial_reply(&mut self) {

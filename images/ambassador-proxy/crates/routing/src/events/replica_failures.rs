@@ -4,12 +4,13 @@ use cache_protocol::redirect::Redirect;
 
 use super::Core;
 use crate::connection::upstream::ReplyTarget;
+use crate::forward::fail_by_closing;
 use crate::redis::redirects::keep;
 use crate::state::redirects::Refused;
 use crate::state::request::ExpectedReply;
 
 impl Core {
-    /// Takes the requests off a failed connection to a replica. One whose reply was passed on in part stays.
+    /// Takes the requests off a failed connection to a replica. A client that has got a part of a reply is disconnected.
     pub(super) fn fall_back_to_primary(&mut self, upstream: u32) {
         let up = &mut self.upstreams.connections[upstream as usize];
         // Servers may close idle connections.
@@ -18,12 +19,10 @@ impl Core {
         }
 
         let mut reads = Vec::new();
-        for (position, pending) in up.pending_replies.iter_mut().enumerate() {
+        for pending in &mut up.pending_replies {
             let request = up.replay.take(pending.replay_bytes);
-            let has_begun = position == 0 && up.streams_reply;
             if let ReplyTarget::Client { id, seq, fragment } = pending.target
                 && pending.replay_bytes > 0
-                && !has_begun
             {
                 pending.target = ReplyTarget::Discarded;
                 let expected = ExpectedReply::new(seq, fragment, pending.kind);
@@ -39,7 +38,13 @@ impl Core {
             }
         }
         for (id, read) in reads {
-            self.update_client(id, |client, upstreams| keep(client, upstreams, read));
+            self.update_client(id, |client, upstreams| {
+                if client.replies.has_started(read.expected.seq) {
+                    return fail_by_closing(client, upstreams, read.expected.seq);
+                }
+                client.replies.restart(read.expected);
+                keep(client, upstreams, read);
+            });
         }
     }
 }

@@ -7,6 +7,7 @@ use cache_protocol::resp::push_request;
 use super::split_transaction::splitting;
 use super::{blocking, subscriptions, watch};
 use crate::client::Client;
+use crate::client::replies::CloseState;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
 use crate::forward::{fail_dedicated, fail_fragment, sender};
@@ -131,9 +132,17 @@ pub(crate) fn follow(client: &mut Client, upstreams: &mut Upstreams) -> bool {
     let Some(redirects) = redirects.filter(|redirects| !redirects.refused.is_empty()) else {
         return false;
     };
+
+    // A client that is being disconnected is still owed the replies before the request that has failed.
+    let previous_count = redirects.refused.len();
+    if client.replies.ending() != CloseState::Open {
+        let end_seq = client.replies.next_seq();
+        redirects.refused.retain(|each| each.expected.seq < end_seq);
+    }
+    let count = redirects.refused.len();
     let pool = upstreams.pool(client.pool);
-    if missing_replies > redirects.refused.len() || !redirects.is_due(pool, now_us) {
-        return false;
+    if count == 0 || missing_replies > count || !redirects.is_due(pool, now_us) {
+        return count < previous_count;
     }
 
     let is_late = redirects.waited_us > pool.timeout_us.unwrap_or(FOLLOW_US_MAX);

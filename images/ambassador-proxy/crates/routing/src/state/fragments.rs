@@ -178,6 +178,11 @@ impl MergedReply {
             .extend_from_slice(piece);
     }
 
+    /// Discards the part of one server's reply that has arrived, and returns its length.
+    pub(crate) fn restart(&mut self, fragment: u16) -> usize {
+        std::mem::take(&mut self.fragments[usize::from(fragment)].bytes).len()
+    }
+
     /// Notes that the reply of one server is complete. Returns whether all are.
     pub(crate) fn fragment_done(&mut self) -> bool {
         self.missing_replies -= 1;
