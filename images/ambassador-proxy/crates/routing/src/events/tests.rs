@@ -3,6 +3,7 @@
 mod cluster;
 mod harness;
 mod pools;
+mod shards;
 
 use super::simulation;
 
@@ -21,6 +22,8 @@ fn scenarios() {
         include_str!("testdata/latency.txt"),
         include_str!("testdata/failover.txt"),
         include_str!("testdata/passthrough.txt"),
+        include_str!("testdata/pipelines.txt"),
+        include_str!("testdata/shards.txt"),
     );
     let mut broken = Vec::new();
     for scenario in text.split("=== ").skip(1) {

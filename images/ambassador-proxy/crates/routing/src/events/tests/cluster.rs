@@ -12,7 +12,7 @@ use cache_protocol::Scan;
 use cache_protocol::resp::{ReplyScan, push_request};
 use testing::rng::Rng;
 
-use super::pools::pool_config;
+use super::pools::{pool_config, server_config};
 use crate::config::SlotRange;
 use crate::counters::PoolCounters;
 use crate::ejection::PoolHealth;
@@ -50,6 +50,8 @@ struct World {
     now_us: u64,
     plan: Option<PoolPlan>,
     cluster: Cluster,
+    /// Whether each node has a replica, which redirects reads as the node does.
+    has_replicas: bool,
     /// The nodes that have had each slot. A slot never returns to one of them.
     former_owners: BTreeSet<(u16, usize)>,
     peers: Vec<Peer>,
@@ -70,7 +72,7 @@ fn simulated_clients_do_not_notice_that_slots_move() {
         }
     }
     eprintln!("seeds {seeds:?}: {redirects:?}");
-    assert!(seeds.count() < 200 || redirects.len() == 3);
+    assert!(seeds.count() < 200 || redirects.len() == 6);
 }
 
 impl World {
@@ -82,6 +84,7 @@ impl World {
             now_us: 1_000_000,
             plan: None,
             cluster: Cluster::default(),
+            has_replicas: seed.is_multiple_of(3),
             former_owners: BTreeSet::new(),
             peers: Vec::new(),
             connections: BTreeMap::new(),
@@ -231,6 +234,12 @@ impl World {
         let mut conf = pool_config(&format!("redis: true, servers: [{}]", names.join(", ")));
         conf.cluster = true;
         conf.split_transactions = true;
+        if self.has_replicas {
+            for (index, node) in primaries.iter().enumerate() {
+                conf.servers.push(server_config(&format!("r{node}")));
+                conf.replica_of.push(index);
+            }
+        }
         for (&slot, owner) in &self.cluster.owners {
             conf.slots.push(SlotRange {
                 slots: slot..=slot,
@@ -416,6 +425,7 @@ impl World {
                 Some(_) => {
                     let mut connection = Connection::default();
                     connection.node = self.core.server(index).label[1..].parse().unwrap();
+                    connection.is_replica = self.core.server(index).label.starts_with('r');
                     self.connections.insert(index, connection);
                     self.core.upstream_connecting(index);
                     self.core.upstream_up(index);

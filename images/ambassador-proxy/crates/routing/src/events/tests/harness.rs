@@ -10,9 +10,11 @@
 //! - `a < TEXT`: server a sends these bytes;
 //! - `c1 eof`, `c1 leaves`, `c1 breaks` (the next write to the client fails), `c1 stops reading`, `c1 reads`,
 //!   `c1 closed`, `c1 open`, `c1 forgets` (the bytes that it has got are not checked);
+//! - `c1 takes N` (it reads so many bytes), `c1 unread N` (the proxy has left so many of its bytes in the socket);
 //! - `a holds` (connections are not accepted until `a up`), `a refuses`, `a accepts`, `a closes`, `a resets`, `a moves`
 //!   (to another address), `a stops reading`, `a reads`, `a ejected`, `a live`, `a restored`;
 //! - `pause`, `drain MS` (a shutdown disconnects clients that were idle for so long);
+//! - `shutdown MS`: a shutdown that began so long ago disconnects busy clients;
 //! - `wait MS`, `connections N`, `clients N`, `bytes N`, `strays N`;
 //! - `timed N MS`: the latency histogram has so many requests, with this sum.
 //!
@@ -21,6 +23,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use prometheus::{Histogram, HistogramOpts};
 
@@ -131,6 +134,10 @@ impl Harness {
             "wait" => self.wait(what.parse().unwrap()),
             "pause" => self.core.hold_requests(),
             "drain" => drop(self.core.close_idle(what.parse::<u64>().unwrap() * 1000)),
+            "shutdown" => {
+                let elapsed = Duration::from_millis(what.parse().unwrap());
+                self.core.close_between_requests(elapsed);
+            }
             "connections" => {
                 let alive: Vec<&str> = self
                     .connections
@@ -315,6 +322,11 @@ impl Harness {
             "stops reading" => peer.stopped = true,
             "reads" => peer.stopped = false,
             "breaks" => peer.breaks = true,
+            _ if verb == "takes" => self.core.client_sent(index, text.parse().unwrap()),
+            _ if verb == "unread" => {
+                let unread = peer.to_proxy.len();
+                return expect_that(text.parse() == Ok(unread), unread);
+            }
             _ if verb == "<" => return expect_bytes(&mut peer.from_proxy, &bytes),
             _ if verb == ">" || verb == ">>" => peer.to_proxy.extend(bytes),
             _ => return Err("no such line".to_owned()),

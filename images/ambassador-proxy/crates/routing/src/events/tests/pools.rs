@@ -25,7 +25,7 @@ pub(super) fn pool_config(line: &str) -> PoolConfig {
     pool
 }
 
-fn server_config(name: &str) -> ServerConfig {
+pub(super) fn server_config(name: &str) -> ServerConfig {
     ServerConfig {
         label: name.to_owned(),
         name_given: true,

@@ -27,7 +27,7 @@ pub(super) struct Cluster {
     pub(super) migration: Option<Migration>,
     /// For each key, the numbers of its writes in the order of their execution.
     pub(super) writes: BTreeMap<String, Vec<u64>>,
-    /// How often each kind of redirect was sent, by its first word.
+    /// How often each kind of redirect was sent, by its first word and the role of its sender.
     pub(super) redirects: BTreeMap<String, u64>,
 }
 
@@ -35,6 +35,7 @@ pub(super) struct Cluster {
 #[derive(Default)]
 pub(super) struct Connection {
     pub(super) node: usize,
+    pub(super) is_replica: bool,
     pub(super) inbox: Vec<u8>,
     pub(super) outbox: Vec<u8>,
     is_asking: bool,
@@ -65,6 +66,13 @@ impl Cluster {
     }
 
     fn reply(&mut self, connection: &mut Connection, request: &Request) -> String {
+        if connection.is_replica {
+            match request[0].as_str() {
+                "READONLY" => return "+OK\r\n".to_owned(),
+                "INFO" => return "$21\r\nmaster_link_status:up\r\n".to_owned(),
+                name => assert_eq!(name, "MGET", "a replica gets only reads"),
+            }
+        }
         if request[0] == "EXEC" {
             return self.execute_transaction(connection);
         }
@@ -162,7 +170,10 @@ impl Cluster {
             }
             None => (connection.node != owner).then_some(moved)?,
         };
-        let kind = redirect.split(' ').next().unwrap().to_owned();
+        let mut kind = redirect.split(' ').next().unwrap().to_owned();
+        if connection.is_replica {
+            kind += " of a replica";
+        }
         *self.redirects.entry(kind).or_default() += 1;
         Some(redirect)
     }
