@@ -167,7 +167,9 @@ impl World {
         }
         for (index, node) in self.nodes.all.iter().enumerate() {
             if node.role == Role::Replica {
-                conf.servers.push(server_config(&format!("n{index}")));
+                let mut replica = server_config(&format!("n{index}"));
+                replica.label.insert_str(0, "replica:");
+                conf.servers.push(replica);
                 conf.replica_of.push(node.shard);
             }
         }
