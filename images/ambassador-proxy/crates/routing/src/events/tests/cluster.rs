@@ -72,7 +72,14 @@ fn simulated_clients_do_not_notice_that_slots_move() {
         }
     }
     eprintln!("seeds {seeds:?}: {redirects:?}");
-    assert!(seeds.count() < 200 || redirects.len() == 6);
+    let kinds = [
+        "-ASK",
+        "-MOVED",
+        "-TRYAGAIN",
+        "-ASK of a replica",
+        "-MOVED of a replica",
+    ];
+    assert!(seeds.count() < 200 || kinds.iter().all(|kind| redirects.contains_key(*kind)));
 }
 
 impl World {
