@@ -82,7 +82,13 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
         refuse("redis_db", found, expected);
     }
     if pool.has_discovery() {
-        let key = if pool.cluster { "cluster" } else { "sentinel" };
+        let key = if pool.cluster {
+            "cluster"
+        } else if pool.sentinel.is_some() {
+            "sentinel"
+        } else {
+            "sentinel_shards"
+        };
         if pool.compat == Compat::Strict {
             let found = format!("\"compat: strict\" with {key:?}");
             let expected = "\"compat: friendly\", because nutcracker has no such pools";
