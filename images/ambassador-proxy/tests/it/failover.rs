@@ -1,6 +1,6 @@
 //! Runs redis-py, Celery and RQ through a restart, a crash and a planned failover, directly and through the proxy.
 //!
-//! CI runs the first case, and `cargo xtask soak` runs all of them.
+//! CI runs the first case, the slow tier adds those for `disconnect_on_server_loss`, and `cargo xtask soak` runs all.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -9,11 +9,15 @@ use std::time::{Duration, Instant};
 use testing::redis::{Cluster, GROUP, Redis, Sentinel};
 
 use crate::applications::python;
+use crate::sentinel::monitor;
 use crate::support::{Proxy, free_port, wait_until};
 
 const ALL_CLIENTS: &str = "rq celery redis-py";
 /// RQ needs all keys on one server.
-const SHARDED_CLIENTS: &str = "celery redis-py";
+const SHARDED_CLIENTS: &str = "celery redis-py counting";
+/// Celery cannot use a cluster or shards directly.
+const LIBRARY_CLIENTS: &str = "counting";
+const DISCONNECTING: &str = "split_transactions: true, disconnect_on_server_loss: true";
 const PASSTHROUGH: &str = "passthrough: true";
 const SHARED: &str = "split_transactions: true";
 /// How long a restarted server is down, so that the first attempts to reconnect fail.
@@ -24,6 +28,7 @@ enum Kind {
     OneServer,
     Sentinel,
     Shards,
+    SentinelShards,
     Cluster,
 }
 
@@ -37,7 +42,19 @@ enum Event {
 enum Servers {
     Plain(Vec<Redis>),
     Sentinel(Box<Sentinel>),
+    /// The group has the clients' keys, and its Sentinel also watches the other shard.
+    SentinelShards {
+        group: Box<Sentinel>,
+        _other: Redis,
+    },
     Cluster(Cluster),
+}
+
+struct Outcome {
+    /// The names of the clients that still work.
+    survivors: String,
+    /// How many errors redis-py got with its default retries.
+    errors: u32,
 }
 
 impl Servers {
@@ -47,6 +64,15 @@ impl Servers {
             Kind::OneServer => Servers::Plain((0..1).map(start).collect()),
             Kind::Shards => Servers::Plain((0..3).map(start).collect()),
             Kind::Sentinel => Servers::Sentinel(Box::new(Sentinel::start(None))),
+            Kind::SentinelShards => {
+                let group = Box::new(Sentinel::start(None));
+                let other = Redis::start(&[]);
+                monitor(group.port, "other", &other);
+                Servers::SentinelShards {
+                    group,
+                    _other: other,
+                }
+            }
             Kind::Cluster => Servers::Cluster(Cluster::start()),
         }
     }
@@ -54,8 +80,10 @@ impl Servers {
     fn direct_url(&self) -> String {
         match self {
             Servers::Plain(servers) => servers[0].url(),
-            Servers::Sentinel(group) => format!("sentinel://127.0.0.1:{}", group.port),
-            Servers::Cluster(_) => unreachable!("these clients cannot use a cluster directly"),
+            Servers::Sentinel(group) | Servers::SentinelShards { group, .. } => {
+                format!("sentinel://127.0.0.1:{}", group.port)
+            }
+            Servers::Cluster(cluster) => format!("cluster://127.0.0.1:{}", cluster.nodes[0].port),
         }
     }
 
@@ -64,6 +92,13 @@ impl Servers {
         let (ports, kind): (Vec<u16>, _) = match self {
             Servers::Plain(servers) => (ports_of(servers), "hash_tag: '{}'".to_owned()),
             Servers::Sentinel(group) => (vec![group.port], format!("sentinel: {GROUP}")),
+            Servers::SentinelShards { group, .. } => {
+                let shards = format!("sentinel_shards: [{GROUP} b, other a]");
+                (
+                    vec![group.port],
+                    format!("hash_tag: '{{}}', distribution: modula, {shards}"),
+                )
+            }
             Servers::Cluster(cluster) => (ports_of(&cluster.nodes), "cluster: true".to_owned()),
         };
         let servers: Vec<String> = ports.iter().map(|it| format!("127.0.0.1:{it}:1")).collect();
@@ -82,7 +117,8 @@ impl Servers {
                     .find(|it| it.query(&["exists", KEY]) == "1");
                 restart(owner.unwrap(), event);
             }
-            Servers::Sentinel(group) => {
+            Servers::Sentinel(group) | Servers::SentinelShards { group, .. } => {
+                assert_eq!(group.primary.query(&["exists", KEY]), "1");
                 match event {
                     Event::Restart => return restart(&mut group.primary, event),
                     Event::Crash => group.primary.kill(),
@@ -127,9 +163,9 @@ fn wait_for_takeover(primary: &Redis, replica: &Redis) {
     });
 }
 
-/// The clients that still work after the event, behind a pool with these `keys` or else on a direct connection.
+/// Runs the clients through the event, behind a pool with these `keys` or else on a direct connection.
 /// `None` if the clients cannot be installed.
-fn survivors(kind: Kind, event: Event, keys: Option<&str>) -> Option<String> {
+fn run(kind: Kind, event: Event, keys: Option<&str>) -> Option<Outcome> {
     let mut python = python("failover.py")?;
     let mut servers = Servers::start(kind);
     let port = free_port();
@@ -138,18 +174,15 @@ fn survivors(kind: Kind, event: Event, keys: Option<&str>) -> Option<String> {
         Some(_) => format!("redis://127.0.0.1:{port}"),
         None => servers.direct_url(),
     };
-    let is_sharded = matches!(kind, Kind::Shards | Kind::Cluster);
+    let names = match kind {
+        Kind::OneServer | Kind::Sentinel => ALL_CLIENTS,
+        _ if proxy.is_some() => SHARDED_CLIENTS,
+        _ => LIBRARY_CLIENTS,
+    };
     let mut clients = python
         .env("REDIS_URL", url)
         .env("SENTINEL_NAME", GROUP)
-        .env(
-            "CLIENTS",
-            if is_sharded {
-                SHARDED_CLIENTS
-            } else {
-                ALL_CLIENTS
-            },
-        )
+        .env("CLIENTS", names)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
@@ -161,12 +194,13 @@ fn survivors(kind: Kind, event: Event, keys: Option<&str>) -> Option<String> {
 
     // This closes the standard input of the script.
     assert!(clients.wait().unwrap().success());
-    let names = lines.next().unwrap().unwrap();
+    let survivors = lines.next().unwrap().unwrap();
+    let errors = lines.next().unwrap().unwrap().parse().unwrap();
     println!(
-        "{kind:?}, {event:?}, {}: survivors: {names}",
+        "{kind:?}, {event:?}, {}: {errors} errors, survivors: {survivors}",
         keys.unwrap_or("direct")
     );
-    Some(names)
+    Some(Outcome { survivors, errors })
 }
 
 #[test]
@@ -183,12 +217,12 @@ fn clients_that_survive_directly_survive_behind_the_proxy() {
         ),
     ];
     for &(kind, event, pools) in &cases[..testing::rng::amount(1, cases.len())] {
-        let Some(direct) = survivors(kind, event, None) else {
+        let Some(direct) = run(kind, event, None).map(|it| it.survivors) else {
             return;
         };
         assert_ne!(direct, "", "the comparison needs a survivor");
         for keys in pools {
-            let proxied = survivors(kind, event, Some(keys)).unwrap();
+            let proxied = run(kind, event, Some(keys)).unwrap().survivors;
             let is_as_good = direct.split(' ').all(|name| proxied.contains(name));
             assert!(
                 is_as_good,
@@ -196,17 +230,56 @@ fn clients_that_survive_directly_survive_behind_the_proxy() {
             );
         }
     }
+}
 
-    // These pools reply with errors while a server is down, so their survivors are only reported.
-    let reported = [
-        (Kind::OneServer, Event::Restart),
-        (Kind::Shards, Event::Restart),
-        (Kind::Shards, Event::Crash),
-        (Kind::Cluster, Event::Restart),
-        (Kind::Cluster, Event::Crash),
-        (Kind::Cluster, Event::PlannedFailover),
-    ];
-    for &(kind, event) in &reported[..testing::rng::amount(0, reported.len())] {
-        survivors(kind, event, Some(SHARED));
+/// Compares a pool that has `disconnect_on_server_loss` with the cluster client or Sentinel client of redis-py.
+fn compare_with_library(kind: Kind, event: Event) {
+    let Some(direct) = run(kind, event, None) else {
+        return;
+    };
+    let proxied = run(kind, event, Some(DISCONNECTING)).unwrap();
+
+    assert_eq!(proxied.survivors, SHARDED_CLIENTS);
+    // The length of an outage and the pauses of redis-py are random, so its retries can run out once more.
+    let tolerance = u32::from(event != Event::PlannedFailover);
+    assert!(proxied.errors <= direct.errors + tolerance);
+}
+
+#[test]
+fn disconnecting_shards_keep_clients_through_a_restart_and_a_crash() {
+    for event in [Event::Restart, Event::Crash] {
+        if let Some(outcome) = run(Kind::Shards, event, Some(DISCONNECTING)) {
+            assert_eq!(outcome.survivors, SHARDED_CLIENTS);
+        }
     }
+}
+
+#[test]
+fn disconnecting_cluster_matches_the_library_in_a_restart() {
+    compare_with_library(Kind::Cluster, Event::Restart);
+}
+
+#[test]
+fn disconnecting_cluster_matches_the_library_in_a_crash() {
+    compare_with_library(Kind::Cluster, Event::Crash);
+}
+
+#[test]
+fn disconnecting_cluster_matches_the_library_in_a_failover() {
+    compare_with_library(Kind::Cluster, Event::PlannedFailover);
+}
+
+#[test]
+fn disconnecting_sentinel_shards_match_the_library_in_a_restart() {
+    compare_with_library(Kind::SentinelShards, Event::Restart);
+}
+
+#[test]
+fn disconnecting_sentinel_shards_match_the_library_in_a_crash() {
+    compare_with_library(Kind::SentinelShards, Event::Crash);
+}
+
+#[test]
+fn disconnecting_sentinel_shards_match_the_library_in_a_failover() {
+    compare_with_library(Kind::SentinelShards, Event::PlannedFailover);
 }

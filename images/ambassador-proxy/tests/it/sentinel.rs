@@ -11,7 +11,7 @@ use crate::support::{Authority, Client, Proxy, free_port, wait_until};
 
 /// A Sentinel that is alone and never starts a failover, so a test decides what it believes.
 pub(crate) struct LoneSentinel {
-    port: u16,
+    pub(crate) port: u16,
     process: Child,
     _dir: TempDir,
 }
@@ -51,7 +51,14 @@ fn pool(listen: u16, sentinels: &[u16], keys: &str) -> String {
     )
 }
 
-fn local(redis: &Redis) -> String {
+/// Makes the Sentinel on this port watch a further primary, for which it never starts a failover by itself.
+pub(crate) fn monitor(sentinel: u16, name: &str, primary: &Redis) {
+    let port = primary.port.to_string();
+    let command = ["SENTINEL", "MONITOR", name, "127.0.0.1", &port, "9"];
+    assert_eq!(Client::query_once(sentinel, &command), "+OK\r\n");
+}
+
+pub(crate) fn local(redis: &Redis) -> String {
     format!("127.0.0.1 {}", redis.port)
 }
 
@@ -255,4 +262,144 @@ fn a_primary_that_has_become_a_replica_gets_no_requests() {
     wait_until("the server gets requests again", || {
         Client::query_once(port, &["GET", "first"]) == "$1\r\n1\r\n"
     });
+}
+
+/// Authenticates and sends a command in one write. The reply is empty if the connection is closed instead.
+fn query_with_login(port: u16, login: &str, command: &str) -> String {
+    let mut client = Client::connect(port);
+    client.send(format!("{login}\r\n{command}\r\n").as_bytes());
+    let reply = client.resp().and_then(|_| client.resp());
+    String::from_utf8(reply.unwrap_or_default()).unwrap()
+}
+
+#[test]
+fn an_empty_replica_gets_no_reads_if_only_the_application_has_the_password() {
+    const LOGINS: [&str; 3] = [
+        "AUTH secret",
+        "AUTH default secret",
+        "HELLO 3 AUTH default secret",
+    ];
+    let mut primary = Redis::start(&["--requirepass", "secret"]);
+    let sentinel = LoneSentinel::start(GROUP, &local(&primary), 0, "");
+    let port = free_port();
+    let _proxy = Proxy::start(&pool(port, &[sentinel.port], "  passthrough: true\n"), &[]);
+    wait_until("the primary is found", || {
+        query_with_login(port, LOGINS[0], "SET key 1") == "+OK\r\n"
+    });
+    for login in LOGINS {
+        assert_eq!(query_with_login(port, login, "GET key"), "$1\r\n1\r\n");
+    }
+    assert!(query_with_login(port, "AUTH wrong", "GET key").starts_with("-NOAUTH"));
+
+    primary.restart();
+    let demote = format!("REPLICAOF 127.0.0.1 {}", free_port());
+    for login in LOGINS {
+        assert_eq!(query_with_login(primary.port, login, &demote), "+OK\r\n");
+        assert_eq!(query_with_login(port, login, "GET key"), "", "{login}");
+
+        query_with_login(primary.port, login, "REPLICAOF NO ONE");
+        wait_until("the server gets requests again", || {
+            query_with_login(port, login, "EXISTS key") == ":0\r\n"
+        });
+    }
+}
+
+/// Writes are lost from the promotion until the proxy switches, so that must not wait for the Sentinel.
+#[test]
+fn writes_follow_a_promotion_if_only_the_application_has_the_password() {
+    let query = |port, command: &str| query_with_login(port, "AUTH secret", command);
+    let primary = Redis::start(&[]);
+    let replica = primary.replica(&[]);
+    for server in [&primary, &replica] {
+        server.query(&[
+            "config",
+            "set",
+            "masterauth",
+            "secret",
+            "requirepass",
+            "secret",
+        ]);
+    }
+    let lines = format!("sentinel auth-pass {GROUP} secret\n");
+    let sentinel = LoneSentinel::start(GROUP, &local(&primary), 0, &lines);
+    let port = free_port();
+    let _proxy = Proxy::start(&pool(port, &[sentinel.port], "  passthrough: true\n"), &[]);
+    let mut operator = Client::connect(sentinel.port);
+    wait_until("the proxy listens", || {
+        operator
+            .query(&["CLIENT", "LIST"])
+            .contains("cmd=subscribe")
+    });
+    query(primary.port, "SET count 0");
+    wait_until("the replica receives writes", || {
+        query(replica.port, "EXISTS count") == ":1\r\n"
+    });
+    let mut confirmed = 0;
+    let mut write = || confirmed += u32::from(query(port, "INCR count").starts_with(':'));
+    let mut idle = Client::connect(port);
+    assert_eq!(idle.query(&["AUTH", "secret"]), "+OK\r\n");
+
+    wait_until("the failover begins", || {
+        operator.query(&["SENTINEL", "FAILOVER", GROUP]) == "+OK\r\n"
+    });
+    wait_until("the replica is promoted", || {
+        write();
+        query(replica.port, "ROLE").contains("master")
+    });
+    operator.query(&["PING"]);
+    sentinel.process.freeze();
+
+    let new_port = format!("tcp_port:{}\r", replica.port);
+    wait_until("requests reach the new primary", || {
+        write();
+        query(port, "INFO server").contains(&new_port)
+    });
+    assert!(idle.is_closed());
+    let stored = query(replica.port, "INCRBY count 0");
+    println!("confirmed:{confirmed} stored{stored}");
+}
+
+#[test]
+fn a_sentinel_that_missed_a_failover_does_not_lead_back_to_the_deposed_primary() {
+    let [deposed, mut present] = [(); 2].map(|()| Redis::start(&[]));
+    let stale = LoneSentinel::start(GROUP, &local(&deposed), 0, "");
+    let informed = [(); 2].map(|()| LoneSentinel::start(GROUP, &local(&present), 1, ""));
+    let ports = [stale.port, informed[0].port, informed[1].port];
+    let port = free_port();
+    let _proxy = Proxy::start(&pool(port, &ports, "  passthrough: true\n"), &[]);
+    wait_until("writes reach the present primary", || {
+        Client::query_once(port, &["SET", "key", "1"]);
+        present.query(&["get", "key"]) == "1"
+    });
+
+    // The Sentinel counts the denials of this optional command, which each round of discovery sends once.
+    let mut operator = Client::connect(stale.port);
+    assert_eq!(
+        operator.query(&["ACL", "SETUSER", "default", "-sentinel|master"]),
+        "+OK\r\n"
+    );
+    let mut write_after_a_whole_round = || {
+        for _ in 0..2 {
+            operator.query(&["ACL", "LOG", "RESET"]);
+            wait_until("a round of discovery begins", || {
+                // A new subscription causes a round.
+                operator.query(&["CLIENT", "KILL", "TYPE", "pubsub"]);
+                operator.query(&["ACL", "LOG"]).contains("sentinel|master")
+            });
+        }
+        Client::query_once(port, &["INCR", "count"])
+    };
+
+    for sentinel in &informed {
+        sentinel.process.freeze();
+    }
+    assert_eq!(write_after_a_whole_round(), ":1\r\n");
+    assert_eq!(present.query(&["get", "count"]), "1");
+
+    for sentinel in &informed {
+        sentinel.process.signal(testing::Signal::SIGCONT);
+    }
+    present.kill();
+    write_after_a_whole_round();
+    assert_eq!(deposed.query(&["exists", "count"]), "0");
 }

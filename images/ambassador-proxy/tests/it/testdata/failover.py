@@ -1,7 +1,8 @@
 """Runs redis-py with retries, a Celery worker and an RQ worker, and reports which of them survive a disturbance.
 
-REDIS_URL is `redis://HOST:PORT`, or `sentinel://HOST:PORT` together with SENTINEL_NAME. CLIENTS names the clients.
-The script prints `ready`, waits for the end of its standard input, and prints the names of the survivors.
+REDIS_URL is `redis://HOST:PORT`, `cluster://HOST:PORT`, or `sentinel://HOST:PORT` together with SENTINEL_NAME.
+CLIENTS names the clients. The script prints `ready` and waits for the end of its standard input. It then prints the
+names of the survivors, and on the next line the number of errors that the client `counting` got.
 """
 
 import contextlib
@@ -38,6 +39,8 @@ def mark(path):
 def connect(**options):
     if URL.scheme == "sentinel":
         return redis.Sentinel([(URL.hostname, URL.port)]).master_for(SENTINEL_NAME, **options)
+    if URL.scheme == "cluster":
+        return redis.RedisCluster(URL.hostname, URL.port, **options)
     return redis.from_url(URL.geturl(), **options)
 
 
@@ -68,6 +71,27 @@ class RetryingClient:
         pass
 
 
+class CountingClient(RetryingClient):
+    """Writes all the time with the default retries of redis-py, and counts the errors."""
+
+    errors = 0
+
+    def write(self):
+        # `from_url` and the Sentinel client do not apply the default retries of the other clients.
+        default_retry = redis.Redis(URL.hostname, URL.port).get_retry()
+        client = connect() if URL.scheme == "cluster" else connect(retry=default_retry)
+        while True:
+            path = self.paths.pop() if self.paths else None
+            try:
+                client.incr("{celery}counter")
+            except (redis.RedisError, redis.exceptions.RedisClusterException):
+                self.errors += 1
+            else:
+                if path:
+                    os.makedirs(path, exist_ok=True)
+            time.sleep(0.01)
+
+
 class JobWorker:
     def __init__(self, arguments, submit):
         self.submit = submit
@@ -85,7 +109,8 @@ class JobWorker:
 
 def submit_to_celery(path):
     with app.connection_for_write() as connection:
-        mark.apply_async([path], producer=connection.Producer())
+        # Kombu's retry fails with a producer that is not from its pool, also on a direct connection.
+        mark.apply_async([path], producer=connection.Producer(), retry=False)
 
 
 def submit_to_rq(path):
@@ -97,6 +122,8 @@ def start(name):
         return JobWorker(["-m", "celery", "--app", "failover", "worker", "--concurrency", "1"], submit_to_celery)
     if name == "rq":
         return JobWorker([__file__, "rq-worker"], submit_to_rq)
+    if name == "counting":
+        return CountingClient()
     return RetryingClient()
 
 
@@ -134,6 +161,7 @@ def main():
 
         sys.stdin.read()
         print(*(name for name, client in clients.items() if works(client, f"{directory}/{name}-after")))
+        print(clients["counting"].errors if "counting" in clients else 0)
 
 
 if __name__ == "__main__":
