@@ -146,7 +146,12 @@ pub(super) fn shard(text: &str, line: u64) -> Result<ServerConfig, String> {
         _ => return Err(SHARD_FORM.into()),
     };
     let (primary, weight) = first.rsplit_once(':').unwrap_or((first, "1"));
-    let weight = number(weight, 1).ok().filter(|_| !primary.is_empty());
+    let is_address = primary
+        .rsplit_once(':')
+        .is_some_and(|(_, end)| port(end).is_some());
+    let weight = number(weight, 1)
+        .ok()
+        .filter(|_| !primary.is_empty() && !is_address);
     Ok(ServerConfig {
         label: name.unwrap_or(primary).to_owned(),
         name_given: true,

@@ -10,7 +10,7 @@ use testing::redis::{Cluster, GROUP, Redis, Sentinel};
 
 use crate::applications::python;
 use crate::sentinel::monitor;
-use crate::support::{Proxy, free_port, wait_until};
+use crate::support::{Client, Proxy, free_port, wait_until};
 
 const ALL_CLIENTS: &str = "rq celery redis-py";
 /// RQ needs all keys on one server.
@@ -282,4 +282,21 @@ fn disconnecting_sentinel_shards_match_the_library_in_a_crash() {
 #[test]
 fn disconnecting_sentinel_shards_match_the_library_in_a_failover() {
     compare_with_library(Kind::SentinelShards, Event::PlannedFailover);
+}
+
+/// Celery exits if one of its connections works again and the next one fails.
+#[test]
+fn a_restarted_server_is_back_for_all_workers_at_once() {
+    let mut servers = Servers::start(Kind::OneServer);
+    let port = free_port();
+    let _proxy = Proxy::start(&servers.pool(port, DISCONNECTING), &["--workers", "4"]);
+    let works = || Client::query_once(port, &["INCR", "{celery}counter"]).starts_with(':');
+    assert!(works());
+
+    std::thread::scope(|scope| {
+        scope.spawn(|| servers.disturb(Event::Crash));
+        wait_until("the server is down", || !works());
+        wait_until("the server is back", works);
+        assert_eq!((0..20).filter(|_| !works()).count(), 0);
+    });
 }

@@ -440,8 +440,9 @@ impl Pool {
     /// The pause doubles with each failure. A random part keeps many proxies from connecting at the
     /// same moment. Strict pools make no pause, as nutcracker.
     pub(crate) fn connect_failed(&mut self, server: usize, failure: Failure, now_us: u64) {
-        // With passthrough, the clients decide when to try again.
-        if self.strict || self.plan.conf.passthrough {
+        // Clients that are disconnected decide when to try again. They expect that once one connection works, all do.
+        let disconnects = self.disconnects_after(failure) && !self.plan.conf.is_replica(server);
+        if self.strict || self.plan.conf.passthrough || disconnects {
             return;
         }
         let jitter = u64::from(next_random(&mut self.random)) % 512 + 512;
