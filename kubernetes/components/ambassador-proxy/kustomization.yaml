@@ -28,7 +28,7 @@ patches:
       annotationSelector: container-patterns/ambassador-proxy-config
   # The build fails for a labelled workload of a kind that the patches do not fit.
   - patch: |
-      - {op: remove, path: "/ambassador-proxy does not support this kind of workload; copy the lines of helm.md"}
+      - {op: remove, path: "/ambassador-proxy does not support this kind of workload; copy its container from `helm template`, see helm.md"}
     target:
       kind: Pod|ReplicationController|Rollout|DeploymentConfig
       labelSelector: container-patterns/ambassador-proxy in (enabled,explicit)

@@ -55,7 +55,7 @@ patches:
       annotationSelector: container-patterns/container-init-config
   # The build fails for a labelled workload of a kind that the patches do not fit.
   - patch: |
-      - {op: remove, path: "/container-init does not support this kind of workload; copy the lines of helm.md"}
+      - {op: remove, path: "/container-init does not support this kind of workload; copy its container from `helm template`, see helm.md"}
     target:
       kind: Pod|ReplicationController|Rollout|DeploymentConfig
       labelSelector: container-patterns/container-init in (enabled,explicit)

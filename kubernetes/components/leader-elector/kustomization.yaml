@@ -49,7 +49,7 @@ patches:
       annotationSelector: container-patterns/leader-elector-config
   # The build fails for a labelled workload of a kind that the patches do not fit.
   - patch: |
-      - {op: remove, path: "/leader-elector does not support this kind of workload; copy the lines of helm.md"}
+      - {op: remove, path: "/leader-elector does not support this kind of workload; copy its container from `helm template`, see helm.md"}
     target:
       kind: Pod|ReplicationController|Rollout|DeploymentConfig
       labelSelector: container-patterns/leader-elector in (enabled,explicit)

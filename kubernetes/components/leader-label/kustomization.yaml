@@ -10,17 +10,7 @@ components: [../internal/open-cronjobs]
 transformers: [../internal/close-cronjobs]
 resources: [role.yaml]
 patches:
-  - patch: |
-      apiVersion: apps/v1
-      kind: Deployment
-      metadata: {name: any}
-      spec:
-        template:
-          spec:
-            initContainers:
-              - name: leader-elector
-                env:
-                  - {name: LEADER_ELECTOR_LEADER_LABEL, value: container-patterns/leader}
+  - path: sidecar.yaml
     target:
       kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/leader-elector in (enabled,explicit)

@@ -228,32 +228,6 @@ fn leader_exec_wraps_the_command_of_labelled_workloads() {
 }
 
 #[test]
-fn the_blocks_for_helm_are_what_the_components_add() {
-    if !has_kubectl() {
-        return;
-    }
-    // The application that the manual assumes.
-    let mut pod = bare_pod();
-    pod["containers"][0]["securityContext"] = json!({"runAsNonRoot": true, "runAsUser": 1000});
-    pod["containers"][0]["volumeMounts"] = json!([{"name": "logs", "mountPath": "/var/log/app"}]);
-    let kustomization = kustomization(&[&SIDECARS[..], &["leader-pod-token"]].concat());
-    let workloads = SIDECARS.map(|it| workload("Deployment", it, &[it], &pod));
-    let objects = build_beside_patterns(&kustomization, &workloads);
-
-    let manual = read("docs/helm.md");
-    for sidecar in SIDECARS {
-        let start = manual.find(&format!("extraInitContainers:\n  - name: {sidecar}\n"));
-        let rest = &manual[start.unwrap_or_else(|| panic!("{sidecar} has no block"))..];
-        let (block, _) = rest.split_once("```").expect("the end of the block");
-        let block: Value = serde_saphyr::from_str(block).expect("YAML");
-
-        let pod = &find(&objects, "Deployment", sidecar)["spec"]["template"]["spec"];
-        assert_eq!(block["extraInitContainers"], pod["initContainers"]);
-        assert_eq!(block["extraVolumes"], pod["volumes"]);
-    }
-}
-
-#[test]
 fn the_patches_of_the_manual_apply() {
     if !has_kubectl() {
         return;
