@@ -5,10 +5,10 @@
 #
 # The application sends its requests to localhost:4040. Leases are stored as Kubernetes Lease objects.
 # For further settings, put the file leader-elector.yml into a ConfigMap named leader-elector.
-# The component leader-exec runs a program such as cron only in the pod that leads.
+# The included component leader-exec runs a program such as cron only in the pod that leads.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
-components: [../internal/open-cronjobs]
+components: [../leader-exec, ../internal/open-cronjobs]
 transformers: [../internal/close-cronjobs]
 resources: [account.yaml, role.yaml]
 configurations: [names.yaml]

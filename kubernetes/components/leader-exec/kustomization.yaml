@@ -1,15 +1,13 @@
 # Copies leader-elector into the volume `leader-exec`, so that a container can run its program only while it leads.
 # See docs/leader-elector/exec.md for an example.
 #
-#   components:
-#     - patterns/kubernetes/components/leader-elector
-#     - patterns/kubernetes/components/leader-exec
+# The components leader-elector and leader-elector-raft include this one. Listing it again is harmless.
 #
 # With the label `container-patterns/leader-exec: explicit`, you write the mount and the command.
 # With `enabled`, the component adds both to the first container, which must be the only one with a `command`.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
-components: [../internal/open-cronjobs]
+components: [../internal/open-cronjobs, ../internal/check-exec-label, ../internal/find-exec]
 transformers: [../internal/close-cronjobs]
 patches:
   - path: install.yaml
@@ -42,9 +40,19 @@ patches:
       labelSelector: container-patterns/leader-exec=enabled
   - patch: |
       - {op: move, from: /spec/template/spec/containers/0/ownName, path: /spec/template/spec/containers/0/name}
+    target:
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/leader-exec=enabled
+  - patch: |
       - {op: add, path: /spec/template/spec/containers/0/command/0, value: "--"}
       - {op: add, path: /spec/template/spec/containers/0/command/0, value: exec}
       - {op: add, path: /spec/template/spec/containers/0/command/0, value: /leader-exec/leader-elector}
+    target:
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/leader-exec=enabled
+      annotationSelector: container-patterns/exec=missing
+  - patch: |
+      - {op: remove, path: /metadata/annotations/container-patterns~1exec}
     target:
       kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/leader-exec=enabled

@@ -1,5 +1,6 @@
 //! Applies the kustomize components to a user's workloads, and checks the resulting manifests.
 
+mod exec;
 mod isolation;
 mod workloads;
 
