@@ -66,7 +66,8 @@ spec:
         - name: leader-elector-token
           secret:
             secretName: leader-elector-token
-            # With this list, the pod waits until Kubernetes has filled the Secret.
+            # Without the Secret, the application starts and the sidecar waits for its token.
+            optional: true
             items:
               - {key: token, path: token}
               - {key: ca.crt, path: ca.crt}

@@ -74,3 +74,58 @@ fn patches_for_the_account_of_commit_224771a_still_apply() {
         );
     }
 }
+
+#[test]
+fn pods_start_without_the_shared_secret() {
+    if !has_kubectl() {
+        return;
+    }
+    for backend in ["leader-elector", "leader-elector-raft"] {
+        let shop = workload("Deployment", "shop", &["leader-elector"], &bare_pod());
+        let objects = build_beside_patterns(&kustomization(&[backend]), &[shop]);
+
+        let pod = &find(&objects, "Deployment", "shop")["spec"]["template"]["spec"];
+        let token = items(&pod["volumes"]).find(|it| it["name"] == "leader-elector-token");
+        assert_eq!(token.expect("a volume")["secret"]["optional"], true);
+    }
+}
+
+#[test]
+fn a_name_prefix_renames_the_leases_that_a_role_allows() {
+    if !has_kubectl() {
+        return;
+    }
+    let kinds = [
+        "Deployment",
+        "StatefulSet",
+        "DaemonSet",
+        "ReplicaSet",
+        "Job",
+        "CronJob",
+    ];
+    let names = kinds.map(str::to_lowercase);
+    let mut objects = vec![json!({
+        "apiVersion": "rbac.authorization.k8s.io/v1",
+        "kind": "Role",
+        "metadata": {"name": "own"},
+        "rules": [{"resourceNames": names}, {"resourceNames": ["my-job", "other"]}],
+    })];
+    for (kind, name) in kinds.into_iter().zip(&names) {
+        let mut workload = workload(kind, name, &["leader-elector"], &bare_pod());
+        if kind == "CronJob" {
+            workload["apiVersion"] = json!("batch/v1");
+            workload["spec"] = json!({"jobTemplate": {"spec": workload["spec"]}});
+        }
+        objects.push(workload);
+    }
+    let mut kustomization = kustomization(&["leader-elector"]);
+    kustomization["namePrefix"] = json!("my-");
+
+    let objects = build_beside_patterns(&kustomization, &objects);
+    let rules = &find(&objects, "Role", "my-own")["rules"];
+    assert_eq!(
+        rules[0]["resourceNames"],
+        json!(names.map(|it| format!("my-{it}")))
+    );
+    assert_eq!(rules[1]["resourceNames"], json!(["my-job", "other"]));
+}
