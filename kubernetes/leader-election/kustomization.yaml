@@ -47,10 +47,11 @@ components:
   - ../components/leader-elector-raft
   # Only the Service `leader` needs this component, and with it the API server.
   - ../components/leader-label
-generatorOptions: {disableNameSuffixHash: true}
 configMapGenerator:
   - {name: leader-elector, files: [leader-elector.yml]}
 secretGenerator:
   # This secret is public. In production, generate one with `openssl rand -hex 32`.
   - name: leader-elector
     literals: [peer-secret=not-a-secret-but-an-example-of-one]
+    # With a fixed name, the running members reload a rotated secret.
+    options: {disableNameSuffixHash: true}

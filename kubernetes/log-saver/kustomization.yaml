@@ -11,7 +11,7 @@
 #     cargo xtask images log-sidecar
 #     kind load docker-image log-sidecar:0.1.0
 #
-# Start the containers. For a store of your own, enter its URL in web.yaml and its credentials
+# Start the containers. For a store of your own, enter its URL in log-sidecar.yml and its credentials
 # below, and leave out store.yaml. node.yaml adds an agent for the logs of all containers.
 #
 #     kubectl apply -k kubernetes/log-saver/
@@ -35,10 +35,12 @@ apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [web.yaml, store.yaml]
 components: [../components/log-sidecar]
-generatorOptions: {disableNameSuffixHash: true}
+configMapGenerator:
+  - {name: log-sidecar, files: [log-sidecar.yml]}
 secretGenerator:
   # The credentials are in a file, because log-sidecar notices when a file is replaced.
   - name: log-sidecar
+    options: {disableNameSuffixHash: true}
     literals:
       - AWS_SHARED_CREDENTIALS_FILE=/etc/log-sidecar/credentials
       - |

@@ -1,4 +1,5 @@
 # The configuration of ambassador-proxy. The files of the Secret `ambassador-proxy` appear in the same directory.
+# The name is fixed, so the proxy reloads changes. No rollout tests them, and a typo keeps new pods from starting.
 apiVersion: v1
 kind: ConfigMap
 metadata:

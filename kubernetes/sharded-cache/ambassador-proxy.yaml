@@ -1,5 +1,6 @@
 # The configuration of ambassador-proxy. It is the same as compose/sharded-cache/nutcracker.yml,
 # with the names of the pods as servers.
+# The name is fixed, so the proxy reloads changes. No rollout tests them, and a typo keeps new pods from starting.
 apiVersion: v1
 kind: ConfigMap
 metadata:

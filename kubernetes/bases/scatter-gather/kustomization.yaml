@@ -2,7 +2,7 @@
 #
 #   resources: [patterns/kubernetes/bases/scatter-gather]
 #   configMapGenerator:
-#     - {name: routes, files: [routes.yml], options: {disableNameSuffixHash: true}}
+#     - {name: routes, files: [routes.yml]}
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [scatter-gather.yaml]

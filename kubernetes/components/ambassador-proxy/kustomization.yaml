@@ -3,7 +3,7 @@
 #
 #   components: [patterns/kubernetes/components/ambassador-proxy]
 #   configMapGenerator:
-#     - {name: ambassador-proxy, files: [nutcracker.yml], options: {disableNameSuffixHash: true}}
+#     - {name: ambassador-proxy, files: [nutcracker.yml]}
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components: [../internal/open-cronjobs]

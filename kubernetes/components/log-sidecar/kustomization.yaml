@@ -3,7 +3,7 @@
 #
 #   components: [patterns/kubernetes/components/log-sidecar]
 #   configMapGenerator:
-#     - {name: log-sidecar, files: [log-sidecar.yml], options: {disableNameSuffixHash: true}}
+#     - {name: log-sidecar, files: [log-sidecar.yml]}
 #
 # The logs must be on a volume of the first container. With the label value `explicit`, you declare the
 # sidecar's mount and user instead. The keys of a Secret named log-sidecar become

@@ -21,10 +21,11 @@ apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [app.yaml, witness.yaml, ../store]
 components: [../../components/leader-elector-raft]
-generatorOptions: {disableNameSuffixHash: true}
 configMapGenerator:
   - {name: leader-elector, files: [leader-elector.yml]}
 secretGenerator:
   # This secret is public. In production, generate one with `openssl rand -hex 32`.
   - name: leader-elector
     literals: [peer-secret=not-a-secret-but-an-example-of-one]
+    # With a fixed name, the running members reload a rotated secret.
+    options: {disableNameSuffixHash: true}
