@@ -181,8 +181,9 @@ pub fn network_has_round_trip_times(subject: &Subject) {
     let instance = subject.instance();
     let _child = instance.start();
     for port in instance.ports() {
-        let _client = http::connect(port.at, wait::LONGEST).unwrap();
         let group = wait::until_some(&format!("a connection to {} is listed", port.name), || {
+            // One for each attempt: the proxy's statistics port soon answers a silent client and closes the connection.
+            let _client = http::connect(port.at, wait::LONGEST).unwrap();
             let network = http::get(instance.admin, "/mgmt/v1/network")
                 .unwrap()
                 .json();
