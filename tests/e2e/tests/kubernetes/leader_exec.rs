@@ -73,6 +73,30 @@ fn container_init_finds_the_application_in_the_leader_and_the_follower() -> Resu
     })
 }
 
+#[test]
+fn pods_start_without_the_token_secret_and_elect_when_it_is_back() -> Result<()> {
+    kubernetes::test(|namespace| {
+        let jobs = JOBS.replace("$IMAGE", TOOLS_IMAGE);
+        let without_secret = format!(
+            "{KUSTOMIZATION}patches:
+  - patch: '{{$patch: delete, apiVersion: v1, kind: Secret, metadata: {{name: leader-elector-token}}}}'"
+        );
+        namespace.apply_files(&[
+            ("kustomization.yaml", &without_secret),
+            ("jobs.yaml", &jobs),
+        ])?;
+        for pod in namespace.ready_pods("app=jobs", 2)? {
+            ensure!(
+                !has_program(namespace, &pod),
+                "the program runs without a lease"
+            );
+        }
+
+        namespace.apply_files(&[("kustomization.yaml", KUSTOMIZATION), ("jobs.yaml", &jobs)])?;
+        only_program(namespace, 0).map(drop)
+    })
+}
+
 /// Waits until exactly one pod runs the program, with a higher token than before. Returns the pod and its token.
 fn only_program(namespace: &Namespace, previous_token: u64) -> Result<(Pod, u64)> {
     until("one pod to run the program", || {

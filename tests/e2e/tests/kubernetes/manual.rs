@@ -38,7 +38,7 @@ fn an_application_keeps_electing_after_its_neighbour_was_deleted() -> Result<()>
         let leader = only_leader(namespace, "app=shop")?;
 
         namespace.kubectl(&["delete", "deployment,serviceaccount", "blog"])?;
-        namespace.kubectl(&["delete", "configmap,role,rolebinding", "blog-elector"])?;
+        namespace.kubectl(&["delete", "role,rolebinding", "blog-elector"])?;
         namespace.evict(&leader)?;
         ensure!(only_leader(namespace, "app=shop")?.name != leader.name);
         Ok(())
@@ -66,6 +66,31 @@ fn a_rolling_update_adds_raft_to_more_pods_than_expected() -> Result<()> {
         apply_manual(namespace, &edits)?;
         namespace.rolled_out("deployment/shop")?;
         only_leader(namespace, "app=shop").map(drop)
+    })
+}
+
+#[test]
+fn a_typo_in_the_configuration_stops_the_rollout_and_old_pods_still_start() -> Result<()> {
+    kubernetes::test(|namespace| {
+        let one_pod = ("replicas: 4", "replicas: 1");
+        apply_manual(namespace, &[one_pod])?;
+        let old_pod = namespace.ready_pods("app=shop", 1)?.remove(0);
+
+        apply_manual(namespace, &[one_pod, ("app-port", "app_port")])?;
+        until("a new pod to report the typo", || {
+            let pods = namespace.pods("app=shop")?;
+            let mut statuses = pods.iter().flat_map(Pod::containers);
+            ensure!(statuses.any(|it| it.to_string().contains("app_port")));
+            Ok(())
+        })?;
+
+        namespace.evict(&old_pod)?;
+        until("the replacement of the old pod to lead", || {
+            let pods = namespace.pods("app=shop")?;
+            let leader = pods.iter().find(|pod| token_of(pod).is_some());
+            ensure!(leader.context("no pod leads")?.name != old_pod.name);
+            Ok(())
+        })
     })
 }
 
