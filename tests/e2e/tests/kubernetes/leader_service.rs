@@ -1,6 +1,6 @@
 //! The Service `leader`, which reaches only the pod that leads.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use e2e::kubernetes::{self, Namespace, Pod, until};
 use testing::http;
 
@@ -12,6 +12,15 @@ const WITHOUT_RESTARTS: &str = "
 patches:
   - target: {kind: Deployment, name: shop}
     patch: '- {op: remove, path: /spec/template/spec/initContainers/0/livenessProbe}'
+";
+
+/// Lets the application of a deleted pod run for longer than a test waits.
+const LONG_DRAIN: &str = "
+patches:
+  - target: {kind: Deployment, name: shop}
+    patch: |
+      - {op: add, path: /spec/template/spec/terminationGracePeriodSeconds, value: 300}
+      - {op: add, path: /spec/template/spec/containers/0/lifecycle, value: {preStop: {sleep: {seconds: 300}}}}
 ";
 
 #[test]
@@ -30,6 +39,34 @@ fn the_label_of_a_dead_leader_is_removed() -> Result<()> {
         // A leader that wakes up must not take the label back.
         namespace.signal(&leader, "leader-elector", "CONT")?;
         reaches_only(namespace, &only_leader(&shop, &shop.pods()?)?)
+    })
+}
+
+#[test]
+fn with_handover_another_pod_leads_while_the_deleted_leader_drains() -> Result<()> {
+    kubernetes::test(|namespace| {
+        let handover =
+            include_str!("../../../../kubernetes/components/leader-handover/sidecar.yaml");
+        let patches = format!(
+            "{LONG_DRAIN}  - {{target: {{kind: Deployment, name: shop}}, patch: {handover:?}}}"
+        );
+        let shop = Shop::with_lease(namespace, &patches);
+        let leader = only_leader(&shop, &shop.apply()?)?;
+        reaches_only(namespace, &leader)?;
+
+        namespace.kubectl(&["delete", "pod", &leader.name, "--wait=false"])?;
+        let successor = until("another pod to get the label", || {
+            let labelled = namespace.pods("container-patterns/leader=true")?;
+            let successor = labelled.into_iter().find(|pod| pod.name != leader.name);
+            successor.context("no other pod has the label")
+        })?;
+        reaches_only(namespace, &successor)?;
+        let name = leader.get(PORT, "/cgi-bin/name")?;
+        ensure!(name == leader.name, "the deleted pod has stopped draining");
+
+        namespace.kubectl(&["delete", shop.workload(), "--wait=false"])?;
+        namespace.kubectl(&["delete", "pods", "--all", "--now", "--wait=false"])?;
+        Ok(())
     })
 }
 
