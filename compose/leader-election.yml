@@ -39,6 +39,8 @@ x-leader-elector: &leader-elector
   environment:
     LEADER_ELECTOR_ELECTION: work
     LEADER_ELECTOR_TTL: 3s
+    # A sidecar that is stopped alone keeps the lease until its application has stopped leading.
+    LEADER_ELECTOR_AWAIT_RESIGN: "true"
     LEADER_ELECTOR_PEERS: app-0=pod-0:4041,app-1=pod-1:4041,app-2=pod-2:4041
     LEADER_ELECTOR_PEER_SECRET_FILE: /etc/leader-elector/peer-secret
     # The containers are healthy only when a majority of the leader-electors is connected.

@@ -69,6 +69,8 @@ pub struct AgentConfig {
     pub stop_margin: Duration,
     /// Whether this sidecar has no application, and so never holds a lease.
     pub witness: bool,
+    /// Whether leases have `await_resign`, unless the application sends another value.
+    pub await_resign: bool,
 }
 
 /// Counters for metrics.
@@ -203,6 +205,9 @@ impl Agent {
     /// The backend refuses the request or does not respond. Except for [`Failure::Lost`], the lease continues until its
     /// deadline. A witness always gets [`Failure::Invalid`].
     pub async fn renew(self: &Arc<Self>, claim: Claim<'_>) -> Result<HeldLease, Failure> {
+        if self.config.await_resign && self.awaited_resignations.fencing_token(claim).is_some() {
+            return Err(Failure::Lost(None));
+        }
         self.may_lead()?;
         self.refuse_if_withdrawn(claim)?;
         let claim = self.with_held_token(claim);
@@ -270,6 +275,8 @@ impl Agent {
         claim: Claim<'_>,
         successor: Option<Arc<str>>,
     ) -> Result<(), Failure> {
+        // A shutdown must not find the agent idle between the end of the lease and its release.
+        let _in_flight = self.tasks.token();
         let sent_token = claim.token;
         let transfer = self.transfer_of(claim);
         let (claim, successor) = match &transfer {
@@ -292,18 +299,53 @@ impl Agent {
             (is_repeated, held_lease.is_some())
         };
         if was_held {
-            self.report_resignation(election, token);
+            self.report_resignation(election);
         }
 
-        // A transfer or a withdrawal stops waiting afterwards, even if the application disconnects in the meantime.
-        let _transfer_guard = transfer.as_ref().map(|it| it.resigned.drop_guard_ref());
+        // A transfer or a withdrawal stops waiting after the release.
+        let transfer_guard = transfer.as_ref().map(|it| it.resigned.clone().drop_guard());
         let awaited_resignation = self.awaited_resignations.take(claim);
-        let _withdrawal_guard = awaited_resignation.map(CancellationToken::drop_guard);
-        match self.backend.resign(claim, successor).await {
+        let withdrawal_guard = awaited_resignation.map(CancellationToken::drop_guard);
+
+        // The release continues if the application disconnects, and a shutdown waits for it.
+        let agent = Arc::clone(self);
+        let election = Arc::clone(election);
+        let release = self.tasks.spawn(async move {
+            let _guards = (transfer_guard, withdrawal_guard);
+            let claim = Claim {
+                election: &election,
+                session,
+                token,
+            };
+            agent.release(claim, successor).await
+        });
+        let result = release.await;
+        match result.unwrap_or_else(|error| Err(Failure::Unknown(error.to_string()))) {
             // The backend does not know the lease any longer, which is what the caller wants.
             Err(Failure::Lost(_)) if is_repeated || was_held => Ok(()),
             result => result,
         }
+    }
+
+    /// Frees a lease in the backend, and logs the result.
+    async fn release(&self, claim: Claim<'_>, successor: Option<Arc<str>>) -> Result<(), Failure> {
+        let election = &**claim.election;
+        let token = claim.token;
+        // Token 0 belongs to a candidate that only leaves the queue.
+        let is_lease = token != 0;
+
+        let result = self.backend.resign(claim, successor).await;
+        match &result {
+            Ok(()) if is_lease => info!(
+                election,
+                token, "the lease was released; another candidate can lead"
+            ),
+            Err(failure) if is_lease && failure.is_store_failure() => {
+                warn!(election, token, %failure, "releasing the lease failed; the lease will expire");
+            }
+            _ => {}
+        }
+        result
     }
 
     /// The lease that this sidecar holds in an election, if it has not reached its deadline.
@@ -320,6 +362,7 @@ impl Agent {
             return claim;
         }
         let held_token = self.leases().token(claim.election, claim.session);
+        let held_token = held_token.or_else(|| self.awaited_resignations.fencing_token(claim));
         Claim {
             token: held_token.unwrap_or(0),
             ..claim
@@ -367,13 +410,9 @@ impl Agent {
         confirmation.held_lease
     }
 
-    /// Counts and logs that a lease of this sidecar was released, and notifies the clients that watch the election.
-    fn report_resignation(self: &Arc<Self>, election: &Arc<str>, token: u64) {
+    /// Counts that this sidecar has given up a lease, and notifies the clients that watch the election.
+    fn report_resignation(self: &Arc<Self>, election: &Arc<str>) {
         self.counters.resigned.fetch_add(1, Ordering::Relaxed);
-        info!(
-            election = &**election,
-            token, "the lease was released; another candidate can lead"
-        );
         self.observers.refresh(self, election);
     }
 

@@ -198,6 +198,8 @@ impl Candidate {
         if let Some(held_lease) = self.held_lease.take() {
             // During a shutdown, the agent releases all leases.
             if !*self.stopping.borrow() {
+                // `--await-resign` covers a sidecar that stops, not an application that has failed.
+                self.agent.waive_resignation(&self.election, &held_lease);
                 self.agent.withdraw(&self.election, held_lease).await;
             }
         }

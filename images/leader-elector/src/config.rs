@@ -168,6 +168,7 @@ impl Config {
             on_lost: values::on_lost(&flags, &mut warnings)?,
             stop_margin: args.stop_margin,
             witness: args.witness,
+            await_resign: args.await_resign,
         };
         Ok(Self {
             agent,

@@ -6,6 +6,7 @@
 
 mod channel;
 mod deadlines;
+mod long_poll;
 mod network;
 mod program;
 mod sidecar;
@@ -13,6 +14,8 @@ mod signals;
 pub(crate) mod supervisor;
 mod term;
 
+use std::ops::ControlFlow;
+use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -20,6 +23,7 @@ use anyhow::{Context, Result, ensure};
 use management::{Builder, LoggedReasons, SharedArgs, blocking, logging};
 use rustix::process::{WaitOptions, getpid, set_child_subreaper, wait};
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::IMAGE;
@@ -84,17 +88,9 @@ async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
     let mut network = NetworkWatch::new(shared);
     let mut pause = Duration::ZERO;
     loop {
-        let lease = tokio::select! {
-            biased;
-            exit_code = wait_for_stop(&mut signals) => return exit_code,
-            () = network.lost() => return Ok(NETWORK_LOST),
-            result = wait_for_lease(&sidecar, pause) => match result {
-                Ok(lease) => lease,
-                Err(refusal) => {
-                    logging::log_fatal_error(IMAGE.name, &refusal);
-                    return Ok(REFUSED);
-                }
-            },
+        let lease = match campaign(&sidecar, pause, &mut signals, &mut network).await? {
+            ControlFlow::Continue(lease) => lease,
+            ControlFlow::Break(exit_code) => return Ok(exit_code),
         };
 
         let outcome = match Term::start(config, &lease) {
@@ -125,6 +121,35 @@ async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
     }
 }
 
+/// Waits for the lease. If this process must exit first, returns the exit code and leaves no lease behind.
+async fn campaign(
+    sidecar: &Sidecar<'_>,
+    pause: Duration,
+    signals: &mut Signals,
+    network: &mut NetworkWatch,
+) -> Result<ControlFlow<u8, Lease>> {
+    let cancel = CancellationToken::new();
+    let mut candidacy = pin!(wait_for_lease(sidecar, pause, &cancel));
+    let exit_code = tokio::select! {
+        biased;
+        exit_code = wait_for_stop(signals) => exit_code,
+        () = network.lost() => Ok(NETWORK_LOST),
+        result = &mut candidacy => match result {
+            Ok(lease) => return Ok(ControlFlow::Continue(lease)),
+            Err(refusal) => {
+                logging::log_fatal_error(IMAGE.name, &refusal);
+                return Ok(ControlFlow::Break(REFUSED));
+            }
+        },
+    };
+
+    cancel.cancel();
+    if let Ok(lease) = candidacy.await {
+        sidecar.resign(&lease).await;
+    }
+    exit_code.map(ControlFlow::Break)
+}
+
 /// Waits for a signal that terminates this process while no command runs, and returns the exit code.
 async fn wait_for_stop(signals: &mut Signals) -> Result<u8> {
     loop {
@@ -138,15 +163,20 @@ async fn wait_for_stop(signals: &mut Signals) -> Result<u8> {
     }
 }
 
-/// Requests the lease after `pause`, until the sidecar grants it. Fails if the sidecar never will.
-async fn wait_for_lease(sidecar: &Sidecar<'_>, mut pause: Duration) -> Result<Lease> {
+/// Requests the lease after `pause`, until the sidecar grants it. Fails if the sidecar never will, or after `cancel`.
+async fn wait_for_lease(
+    sidecar: &Sidecar<'_>,
+    mut pause: Duration,
+    cancel: &CancellationToken,
+) -> Result<Lease> {
     info!(sidecar = sidecar.address(), "waiting for the lease");
     let mut logged_reasons = LoggedReasons::default();
     loop {
-        sleep(pause).await;
+        cancel.run_until_cancelled(sleep(pause)).await;
         pause = RETRY_PAUSE;
-        match sidecar.acquire().await {
+        match sidecar.acquire(cancel).await {
             Ok(lease) => return Ok(lease),
+            Err(error) if cancel.is_cancelled() => return Err(error.into()),
             Err(RequestError::Held) => {}
             Err(RequestError::Refused(reason)) => {
                 anyhow::bail!(

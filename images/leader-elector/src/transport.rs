@@ -29,11 +29,12 @@ mod tests;
 mod tls;
 
 use std::collections::HashMap;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use management::listener::bind_address;
 use management::{Listener, lock};
 use raft_leases::bootstrap::{Hello, KnownPeers, SILENCE_MAX};
 use raft_leases::wire::Frame;
@@ -90,7 +91,7 @@ impl Transport {
         inbox: Arc<dyn Inbox>,
     ) -> anyhow::Result<Self> {
         let credentials = Credentials::read(auth)?;
-        let listener = TcpListener::bind(listen)
+        let listener = bind_address(listen)
             .and_then(|socket| Listener::new("peers", socket, CONNECTIONS_MAX))
             .with_context(|| format!("listening on the peer port {listen} failed"))?;
         let mut process = handshake::Process::default();

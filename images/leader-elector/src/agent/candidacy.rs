@@ -148,8 +148,8 @@ impl Agent {
             }
             token
         };
-        if let Some(token) = held_token {
-            self.report_resignation(election, token);
+        if held_token.is_some() {
+            self.report_resignation(election);
         }
 
         let agent = Arc::clone(self);
@@ -167,7 +167,7 @@ impl Agent {
                 session,
                 token,
             };
-            let _ = agent.backend.resign(claim, None).await;
+            let _ = agent.release(claim, None).await;
         });
     }
 

@@ -45,8 +45,9 @@ pub struct Withdrawal {
     pub held_lease: HeldLease,
     /// Whether the approaching end of the lease was announced before.
     pub was_announced: bool,
-    /// Whether the lease must stay until the application has resigned or the deadline has passed.
-    pub awaits_resignation: bool,
+    /// Whether the lease must stay until the application has resigned or the deadline has passed. `None` stands for
+    /// the default of the sidecar.
+    pub awaits_resignation: Option<bool>,
 }
 
 /// Effects of a granted or renewed lease.
@@ -97,8 +98,8 @@ struct Entry {
     last_version: Option<u64>,
     /// Whether the approaching end was announced.
     is_announced: bool,
-    /// Whether the application has sent `await_resign`.
-    awaits_resignation: bool,
+    /// The value of `await_resign`, if the application has sent one.
+    awaits_resignation: Option<bool>,
 }
 
 /// The deadline of a lease whose last renewal was sent after `since`.
@@ -164,7 +165,7 @@ impl Leases {
             held_lease: held_lease.clone(),
             last_version: None,
             is_announced: false,
-            awaits_resignation: false,
+            awaits_resignation: None,
         };
         self.entries.insert(Arc::clone(election), entry);
         Confirmation {
@@ -222,9 +223,18 @@ impl Leases {
             return false;
         }
         if let Some(entry) = self.entries.get_mut(election) {
-            entry.awaits_resignation = true;
+            entry.awaits_resignation = Some(true);
         }
         true
+    }
+
+    /// Lets a later withdrawal free the lease at once, unless [`Leases::await_resignation`] has promised to wait.
+    pub fn waive_resignation(&mut self, election: &str, session: Session, token: u64) {
+        if self.holds(election, session, token)
+            && let Some(entry) = self.entries.get_mut(election)
+        {
+            entry.awaits_resignation.get_or_insert(false);
+        }
     }
 
     /// Whether the lease of a session is being withdrawn.

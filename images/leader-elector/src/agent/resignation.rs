@@ -1,7 +1,7 @@
 //! Keeps a lease for an application that needs time to stop, which it requests with `await_resign`.
 //!
 //! A pause, a drain or a shutdown of the sidecar usually frees a lease at once. Such a lease stays
-//! until its application has resigned or its deadline has passed.
+//! until its application has resigned or its deadline has passed. `--await-resign` makes that the default.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -14,18 +14,34 @@ use crate::backend::{Claim, Failure, Session};
 
 /// The resignations for which withdrawals wait, by election and session.
 #[derive(Debug, Default)]
-pub(super) struct AwaitedResignations(Mutex<HashMap<(Arc<str>, Session), CancellationToken>>);
+pub(super) struct AwaitedResignations(Mutex<HashMap<(Arc<str>, Session), Resignation>>);
+
+#[derive(Debug, Default)]
+struct Resignation {
+    fencing_token: u64,
+    done: CancellationToken,
+}
 
 impl AwaitedResignations {
     /// Returns a token that is cancelled when the application has resigned.
     pub(super) fn expect(&self, claim: Claim<'_>) -> CancellationToken {
         let key = (Arc::clone(claim.election), claim.session);
-        lock(&self.0).entry(key).or_default().clone()
+        let mut resignations = lock(&self.0);
+        let resignation = resignations.entry(key).or_default();
+        resignation.fencing_token = claim.token;
+        resignation.done.clone()
+    }
+
+    /// The fencing token of a session's lease, if a withdrawal waits for its resignation.
+    pub(super) fn fencing_token(&self, claim: Claim<'_>) -> Option<u64> {
+        let key = (Arc::clone(claim.election), claim.session);
+        lock(&self.0).get(&key).map(|it| it.fencing_token)
     }
 
     /// Takes the token of a lease, if a withdrawal waits for its resignation.
     pub(super) fn take(&self, claim: Claim<'_>) -> Option<CancellationToken> {
-        lock(&self.0).remove(&(Arc::clone(claim.election), claim.session))
+        let key = (Arc::clone(claim.election), claim.session);
+        lock(&self.0).remove(&key).map(|it| it.done)
     }
 }
 
@@ -48,6 +64,20 @@ impl Agent {
         } else {
             Err(Failure::Lost(None))
         }
+    }
+
+    /// Exempts a lease from `--await-resign`.
+    pub(crate) fn waive_resignation(&self, election: &str, held_lease: &HeldLease) {
+        let lease = &held_lease.lease;
+        self.leases()
+            .waive_resignation(election, lease.session, lease.token);
+    }
+
+    /// The session for whose resignation this sidecar waits in an election.
+    pub(crate) fn awaited_session(&self, election: &Arc<str>) -> Option<Session> {
+        let resignations = lock(&self.awaited_resignations.0);
+        let (_, session) = resignations.keys().find(|(name, _)| name == election)?;
+        Some(*session)
     }
 
     /// Renews a lease with the promise of [`Agent::await_resignation`]. A sidecar that has restarted

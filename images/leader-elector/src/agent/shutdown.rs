@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use raft_leases::Boottime;
 use tokio::sync::watch;
-use tracing::warn;
+use tracing::info;
 
 use super::transfer::sleep_until;
 use super::{Action, Agent, HeldLease, Loss, Withdrawal};
@@ -112,22 +112,24 @@ impl Agent {
         let withdrawal = self.leases().withdraw(election, claim.session, claim.token);
         let Some(withdrawal) = withdrawal else { return };
 
-        if withdrawal.awaits_resignation {
+        if withdrawal
+            .awaits_resignation
+            .unwrap_or(self.config.await_resign)
+        {
             let resignation = self.awaited_resignations.expect(claim);
             self.stop_application(&withdrawal).await;
+            info!(
+                election = &**election,
+                token = claim.token,
+                "keeping the lease until the application resigns or its deadline passes"
+            );
             let deadline = sleep_until(withdrawal.held_lease.deadline);
             resignation.run_until_cancelled(deadline).await;
         } else {
             self.stop_application(&withdrawal).await;
         }
-        if let Err(failure) = self.resign(claim, None).await {
-            warn!(
-                election = &**election,
-                token = claim.token,
-                %failure,
-                "releasing the lease failed; the lease will expire"
-            );
-        }
+        // A failure is logged, and the lease then expires.
+        let _ = self.resign(claim, None).await;
         self.leases().end_withdrawal(election, claim.session);
     }
 
@@ -155,7 +157,7 @@ impl Agent {
         let lease = &held_lease.lease;
         let ended_lease = self.leases().resign(election, lease.session, lease.token);
         if ended_lease.is_some() {
-            self.report_resignation(election, lease.token);
+            self.report_resignation(election);
             loss.is_over = true;
             self.act(&loss);
         }

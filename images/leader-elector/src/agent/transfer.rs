@@ -249,7 +249,7 @@ impl Agent {
         }
 
         let successor = Arc::clone(&transfer.successor);
-        self.backend.resign(transfer.claim(), Some(successor)).await
+        self.release(transfer.claim(), Some(successor)).await
     }
 
     /// Renews the lease in the backend without giving the application a later deadline. An expired

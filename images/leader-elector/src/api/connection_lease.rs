@@ -128,16 +128,10 @@ impl ConnectionLease {
         let agent = Arc::clone(&self.agent);
         let election = Arc::clone(&self.election);
         spawn_release(self.agent.tasks(), async move {
-            let lease = held_lease.lease;
-            let result = agent.resign(Claim::of(&election, &lease), None).await;
-            if let Err(failure) = result {
-                tracing::warn!(
-                    election = &*election,
-                    token = lease.token,
-                    %failure,
-                    "releasing the lease of a closed connection failed; the lease will expire"
-                );
-            }
+            // The agent logs a failure, and the lease then expires.
+            let _ = agent
+                .resign(Claim::of(&election, &held_lease.lease), None)
+                .await;
         });
     }
 }

@@ -76,7 +76,7 @@ impl Api {
 
     async fn renew(&self, scope: Scope, body: Body) -> ApiResult {
         let bytes = body::read(body, BODY_BYTES_MAX).await?;
-        let mut await_resign = false;
+        let mut await_resign = None;
         let (election, session, token) = self.candidacy(scope, &bytes, |bytes| {
             let body: RenewBody = parse(bytes)?;
             await_resign = body.await_resign;
@@ -87,15 +87,16 @@ impl Api {
             session,
             token,
         };
-        let result = if await_resign {
+        let result = if await_resign == Some(true) {
             self.agent.renew_awaiting_resignation(claim).await
         } else {
             self.agent.renew(claim).await
         };
-        match result {
-            Ok(held_lease) => Ok(lease_response(&election, &held_lease)),
-            Err(failure) => Err(not_renewed(&self.agent, claim, &failure)),
+        let held_lease = result.map_err(|failure| not_renewed(&self.agent, claim, &failure))?;
+        if await_resign == Some(false) {
+            self.agent.waive_resignation(&election, &held_lease);
         }
+        Ok(lease_response(&election, &held_lease))
     }
 
     async fn renew_all(&self, body: Body) -> ApiResult {
@@ -123,7 +124,7 @@ impl Api {
         let bytes = body::read(body, BODY_BYTES_MAX).await?;
         let body: AcquireBody = parse(&bytes)?;
         let await_resign = body.await_resign;
-        if await_resign {
+        if await_resign == Some(true) {
             self.check_await_resign(&election, parts)?;
         }
         let ttl_min = self.agent.config().ttl_min;
@@ -132,8 +133,10 @@ impl Api {
         self.agent.application_lives();
         if !wants_events(&parts.headers) {
             let held_lease = self.agent.acquire(candidacy).await?;
-            if await_resign {
-                self.agent.await_resignation(&election, &held_lease)?;
+            match await_resign {
+                Some(true) => self.agent.await_resignation(&election, &held_lease)?,
+                Some(false) => self.agent.waive_resignation(&election, &held_lease),
+                None => {}
             }
             return Ok(lease_response(&election, &held_lease));
         }
@@ -346,9 +349,13 @@ impl Api {
         let names_no_election = scope == Scope::Plain;
         let election = self.election(scope);
         if names_no_election && bytes.is_empty() {
-            let held_lease = self.agent.held_lease(&election);
-            let HeldLease { lease, .. } = held_lease.ok_or_else(|| Problem::not_holder(None))?;
-            return Ok((election, lease.session, lease.token));
+            if let Some(HeldLease { lease, .. }) = self.agent.held_lease(&election) {
+                return Ok((election, lease.session, lease.token));
+            }
+            return match self.agent.awaited_session(&election) {
+                Some(session) if self.agent.config().await_resign => Ok((election, session, 0)),
+                _ => Err(Problem::not_holder(None)),
+            };
         }
         let (session, token) = read(bytes)?;
         Ok((election, session, token))

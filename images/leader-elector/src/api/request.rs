@@ -44,9 +44,8 @@ pub struct AcquireBody {
     /// The session of an earlier response, to continue its lease.
     session: Option<SessionText>,
     /// Whether a pause, a drain or a shutdown of the sidecar keeps the lease until the application
-    /// has resigned or its deadline has passed.
-    #[serde(default)]
-    pub await_resign: bool,
+    /// has resigned or its deadline has passed. The default is `--await-resign`.
+    pub await_resign: Option<bool>,
 }
 
 /// The body of `renew`.
@@ -59,9 +58,8 @@ pub struct RenewBody {
     /// The token of the lease. 0 stands for any token of the session.
     pub token: u64,
     /// Whether a pause, a drain or a shutdown of the sidecar keeps the lease until the application
-    /// has resigned or its deadline has passed.
-    #[serde(default)]
-    pub await_resign: bool,
+    /// has resigned or its deadline has passed. The default is `--await-resign`.
+    pub await_resign: Option<bool>,
 }
 
 /// One of several renewals.

@@ -139,7 +139,8 @@ impl Group {
         };
         handle.set_remedy(
             "membership",
-            "check that this member reaches the others, and has the same group settings and secret",
+            "check that this member reaches the others, and has the same group settings and secret; if a \
+             Deployment has lost its majority, delete its old pods",
         );
         handle.check(
             "membership",

@@ -19,9 +19,12 @@ fn backend_remedy(backend: &str) -> &'static str {
     match backend {
         "etcd" => "check that etcd is healthy, and --etcd-endpoints with its credentials",
         "kubernetes" => {
-            "check that the API server responds, and that the service account may use Leases"
+            "check that the API server responds, and that the service account has a token and may use Leases"
         }
-        _ => "start a majority of the members, and check their peer addresses and secret",
+        _ => {
+            "start a majority of the members, and check their peer addresses and secret; if a Deployment \
+             has lost its majority, delete its old pods"
+        }
     }
 }
 

@@ -10,6 +10,7 @@
 
 pub(crate) mod client;
 
+mod account;
 mod backoff;
 mod change;
 mod error;
@@ -29,6 +30,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+pub use self::account::LateAccount;
+pub(crate) use self::account::MissingFile;
 use self::error::Error;
 use self::object::Object;
 use self::observe::{FirstRead, LeaseObjects};
@@ -64,6 +67,8 @@ pub struct KubernetesConfig {
     pub token_file: Option<PathBuf>,
     /// Certificate of the CA that has signed the API server's certificate. The default is the system's CA bundle.
     pub ca: Option<PathBuf>,
+    /// Present if requests must wait for the files of the ServiceAccount.
+    pub late_account: Option<LateAccount>,
     /// Lowest token that may be given.
     pub token_floor: u64,
     /// Default time to live of leases, from which the timeouts of requests follow.
@@ -315,7 +320,7 @@ impl Backend for Kubernetes {
     fn cluster(&self) -> ClusterStatus {
         ClusterStatus {
             backend: "kubernetes",
-            group: Some(self.objects.server.namespace().to_owned()),
+            group: self.objects.server.namespace().map(str::to_owned),
             name: self.id.to_string(),
             quorum: self.objects.server.health().is_ok(),
             ..ClusterStatus::default()

@@ -109,8 +109,12 @@ pub struct Args {
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
     pub stop_margin: Duration,
 
+    /// When stopping or pausing, keep leases until they are resigned or expire
+    #[arg(long)]
+    pub await_resign: bool,
+
     /// Listen address for other Raft members
-    #[arg(long, value_name = "ADDRESS", default_value = "0.0.0.0:4041")]
+    #[arg(long, value_name = "ADDRESS", default_value = "[::]:4041")]
     pub peer_listen: SocketAddr,
 
     /// Address that other members use if they cannot discover this one. Defaults to its source

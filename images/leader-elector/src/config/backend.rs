@@ -11,7 +11,7 @@ use super::raft::{self, RaftConfig};
 use super::values::http_url;
 use super::{BackendKind, Flags, TTL_MIN, files};
 use crate::backend::etcd::EtcdConfig;
-use crate::backend::kubernetes::KubernetesConfig;
+use crate::backend::kubernetes::{KubernetesConfig, LateAccount};
 use crate::names::{is_dns_name, join_host_port};
 
 /// Directory in which Kubernetes gives a pod its credentials.
@@ -211,6 +211,19 @@ pub(super) fn api_server(
             flags.error("kubernetes-url", message)
         })?,
     };
+
+    let is_in_pod = args.kubernetes_url.is_none() || account.is_dir();
+    // A plain HTTP URL is a proxy that has its own credentials.
+    let needs_account = is_in_pod
+        && url.starts_with("https:")
+        && args.kubeconfig.is_none()
+        && args.kubernetes_token_file.is_none();
+    let has_token = std::fs::metadata(account.join("token")).is_ok_and(|file| file.len() > 0);
+    let is_late = needs_account && !has_token;
+    let late_account = is_late.then(|| LateAccount {
+        namespace_file: args.election_namespace.is_none().then(pod_namespace_file),
+    });
+
     let context_namespace = match &args.kubeconfig {
         Some(path) => {
             check_readable(flags, "kubeconfig", path)?;
@@ -221,7 +234,7 @@ pub(super) fn api_server(
     let namespace_without_context = args
         .election_namespace
         .clone()
-        .or_else(pod_namespace)
+        .or_else(|| pod_namespace().filter(|_| !is_late))
         .unwrap_or_else(|| "default".to_owned());
     let namespace = context_namespace
         .filter(|_| args.election_namespace.is_none())
@@ -236,14 +249,14 @@ pub(super) fn api_server(
             check_readable(flags, "kubernetes-token-file", path)?;
             Some(path.clone())
         }
-        None => Some(account.join("token")).filter(|path| path.exists()),
+        None => Some(account.join("token")).filter(|path| is_late || path.exists()),
     };
     let ca = match &args.kubernetes_ca {
         Some(path) => {
             files::pem(flags, "kubernetes-ca", path)?;
             Some(path.clone())
         }
-        None => Some(account.join("ca.crt")).filter(|path| path.exists()),
+        None => Some(account.join("ca.crt")).filter(|path| is_late || path.exists()),
     };
     let (_, ttl) = flags.ttl();
     Ok(KubernetesConfig {
@@ -253,14 +266,19 @@ pub(super) fn api_server(
         former_namespace,
         token_file,
         ca,
+        late_account,
         token_floor: args.token_floor,
         ttl,
     })
 }
 
+pub(super) fn pod_namespace_file() -> PathBuf {
+    Path::new(SERVICE_ACCOUNT).join("namespace")
+}
+
 /// The namespace of the pod in which this process runs.
 pub(super) fn pod_namespace() -> Option<String> {
-    let text = std::fs::read_to_string(Path::new(SERVICE_ACCOUNT).join("namespace")).ok()?;
+    let text = std::fs::read_to_string(pod_namespace_file()).ok()?;
     Some(text.trim().to_owned())
 }
 

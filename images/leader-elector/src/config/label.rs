@@ -53,6 +53,9 @@ pub(super) fn config(
     if let Some(namespace) = backend::pod_namespace().filter(|_| server.kubeconfig.is_none()) {
         server.namespace = namespace;
     }
+    if let Some(account) = &mut server.late_account {
+        account.namespace_file = Some(backend::pod_namespace_file());
+    }
     let store = match backend {
         BackendConfig::Raft(_) => "the Raft group".to_owned(),
         BackendConfig::Etcd(etcd) => {

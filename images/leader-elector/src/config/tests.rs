@@ -455,3 +455,8 @@ fn the_leader_label_works_with_every_backend_and_needs_a_valid_key() {
     let outside = error(&format!("{ALONE} --leader-label leader"));
     assert!(outside.contains("unknown outside of a pod"), "{outside}");
 }
+
+#[test]
+fn the_peer_port_is_dual_stack_by_default() {
+    assert_eq!(raft(ALONE).listen.to_string(), "[::]:4041");
+}

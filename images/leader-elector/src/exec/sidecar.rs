@@ -2,15 +2,22 @@
 
 use std::time::Duration;
 
+use anyhow::Context;
+use hyper::body::Bytes;
+use hyper::{Request, header};
 use management::duration::millis;
 use raft_leases::Boottime;
 use reqwest::StatusCode;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use super::long_poll;
 use crate::config::ExecConfig;
 
 /// How long one request waits in the queue of the election. This is the most that the API allows.
@@ -99,8 +106,8 @@ impl<'c> Sidecar<'c> {
         &self.config.sidecar
     }
 
-    /// Waits for the lease. The candidate leaves the queue when this future is dropped.
-    pub(super) async fn acquire(&self) -> Result<Lease, RequestError> {
+    /// Waits for the lease. After `cancel`, this returns soon, and a lease that was granted is returned or released.
+    pub(super) async fn acquire(&self, cancel: &CancellationToken) -> Result<Lease, RequestError> {
         let path = match &self.config.election {
             Some(election) => format!("/v1/elections/{election}/acquire"),
             None => "/becomeLeader".to_owned(),
@@ -111,9 +118,10 @@ impl<'c> Sidecar<'c> {
             "wait_ms": millis(QUEUE_STAY),
             "await_resign": true,
         });
-        let grant: Grant = self
-            .post(&path, &body, QUEUE_STAY + CONNECT_TIMEOUT)
-            .await?;
+        let response = self.long_poll(&path, &body, cancel).await;
+        let (status, body) =
+            response.map_err(|error| RequestError::Unavailable(format!("{error:#}")))?;
+        let grant: Grant = parse_response(status, &body)?;
         let lease = Lease {
             election: grant.election,
             token: grant.token,
@@ -123,7 +131,7 @@ impl<'c> Sidecar<'c> {
         };
 
         // The grant may have been sent at any time during the wait, so only a renewal shows when the lease ends.
-        if let Err(error) = self.renew(&lease).await {
+        if let Some(Err(error)) = cancel.run_until_cancelled(self.renew(&lease)).await {
             self.resign(&lease).await;
             return Err(error);
         }
@@ -140,15 +148,45 @@ impl<'c> Sidecar<'c> {
         Ok(())
     }
 
-    /// Releases a lease. If that fails, the lease expires.
+    /// Releases a lease. A sidecar that has got the request finishes the release, even after a timeout here.
     pub(super) async fn resign(&self, lease: &Lease) {
         let body = json!({ "session": lease.session, "token": lease.token });
         let remaining = lease.end().since(Boottime::now());
         let timeout = remaining.clamp(RESIGN_TIMEOUT_MIN, RESIGN_TIMEOUT_MAX);
         match self.post(&lease.path("resign"), &body, timeout).await {
             Ok(IgnoredAny) | Err(RequestError::Lost) => {}
-            Err(error) => warn!(%error, "releasing the lease failed; the lease will expire"),
+            Err(error) => {
+                warn!(%error, "the sidecar has not confirmed the release; the next leader may have to wait until the lease expires")
+            }
         }
+    }
+
+    async fn long_poll(
+        &self,
+        path: &str,
+        body: &Value,
+        cancel: &CancellationToken,
+    ) -> anyhow::Result<(StatusCode, Bytes)> {
+        let mut request = Request::post(path)
+            .header(header::HOST, self.address())
+            .header(header::CONTENT_TYPE, "application/json");
+        if let Some(token) = &self.config.token {
+            let credentials = format!("Bearer {}", token.last_valid().expose());
+            request = request.header(header::AUTHORIZATION, credentials);
+        }
+        let request = request.body(body.to_string())?;
+
+        let connect = timeout(CONNECT_TIMEOUT, TcpStream::connect(self.address()));
+        let stream = cancel
+            .run_until_cancelled(connect)
+            .await
+            .context("the request was cancelled")?
+            .context("connecting to the sidecar timed out")?
+            .context("connecting to the sidecar failed")?;
+        let response = long_poll::send(stream, request, RESPONSE_BYTES_MAX, cancel);
+        timeout(QUEUE_STAY + CONNECT_TIMEOUT, response)
+            .await
+            .context("the request timed out")?
     }
 
     async fn post<T: DeserializeOwned>(
@@ -165,18 +203,21 @@ impl<'c> Sidecar<'c> {
         let response = request.send().await.map_err(http_client::Error::from)?;
         let status = response.status();
         let body = http_client::body(response, RESPONSE_BYTES_MAX).await?;
-
-        if status != StatusCode::OK {
-            return Err(RequestError::from_response(status, &body));
-        }
-        serde_json::from_slice(&body).map_err(|_| {
-            RequestError::Refused(
-                "its response is not a lease; --http must name the API of a leader-elector that runs \
-                 without --http-names-only"
-                    .to_owned(),
-            )
-        })
+        parse_response(status, &body)
     }
+}
+
+fn parse_response<T: DeserializeOwned>(status: StatusCode, body: &[u8]) -> Result<T, RequestError> {
+    if status != StatusCode::OK {
+        return Err(RequestError::from_response(status, body));
+    }
+    serde_json::from_slice(body).map_err(|_| {
+        RequestError::Refused(
+            "its response is not a lease; --http must name the API of a leader-elector that runs \
+             without --http-names-only"
+                .to_owned(),
+        )
+    })
 }
 
 // === impl RequestError ===

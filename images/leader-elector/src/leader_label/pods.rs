@@ -13,7 +13,7 @@ use tracing::Dispatch;
 use tracing::instrument::WithSubscriber;
 
 use super::plan::{LabelledPod, LeaseAnnotation};
-use crate::backend::kubernetes::{KubernetesConfig, client};
+use crate::backend::kubernetes::{KubernetesConfig, MissingFile, client};
 use crate::config::LabelConfig;
 
 /// The annotation that holds the [`LeaseAnnotation`] as JSON.
@@ -23,7 +23,6 @@ const ANNOTATION: &str = "container-patterns/leader-lease";
 pub(super) struct Pods {
     server: KubernetesConfig,
     key: String,
-    requests: Request,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -40,6 +39,8 @@ pub(super) enum PodError {
     Unauthorized(String),
     #[error("the Kubernetes API server is unavailable: {0}")]
     Unavailable(String),
+    #[error(transparent)]
+    NoAccount(#[from] MissingFile),
 }
 
 #[derive(Deserialize)]
@@ -57,18 +58,23 @@ struct Pod {
 
 impl Pods {
     pub(super) fn new(config: &LabelConfig) -> Self {
-        let namespace = &config.server.namespace;
         Self {
             server: config.server.clone(),
             key: config.key.clone(),
-            requests: Request::new(format!("/api/v1/namespaces/{namespace}/pods")),
         }
+    }
+
+    fn requests(&self) -> Result<Request, MissingFile> {
+        let namespace = self.server.resolve_namespace()?;
+        Ok(Request::new(format!("/api/v1/namespaces/{namespace}/pods")))
     }
 
     /// All pods that have the label.
     pub(super) async fn labelled(&self) -> Result<Vec<LabelledPod>, PodError> {
         let selection = ListParams::default().labels(&format!("{}=true", self.key));
-        let list: PodList = self.send(self.requests.list_metadata(&selection)).await?;
+        let list: PodList = self
+            .send(self.requests()?.list_metadata(&selection))
+            .await?;
 
         let pods = list.items.unwrap_or_default().into_iter();
         let labelled = pods.map(|Pod { metadata }| {
@@ -106,7 +112,7 @@ impl Pods {
     async fn patch(&self, pod: &str, metadata: Value) -> Result<(), PodError> {
         let patch = Patch::Merge(json!({"metadata": metadata}));
         let request = self
-            .requests
+            .requests()?
             .patch_metadata(pod, &PatchParams::default(), &patch);
         self.send::<IgnoredAny>(request).await.map(drop)
     }

@@ -18,10 +18,12 @@ use super::{Credentials, Refused, open_session, set_socket_options};
 
 /// Serves a connection until it closes.
 pub(super) async fn serve(shared: Arc<Shared>, stream: TcpStream, slot: Slot) {
-    let Ok(from) = stream.peer_addr() else {
+    let Ok(mut from) = stream.peer_addr() else {
         // The other side has already closed the connection.
         return;
     };
+    // A dual-stack socket shows IPv4 peers as `::ffff:a.b.c.d`, which members without IPv6 could not connect to.
+    from.set_ip(from.ip().to_canonical());
     let Err(failure) = connection(&shared, stream, from, &slot).await else {
         return;
     };

@@ -398,3 +398,36 @@ async fn a_copied_disk_is_noticed() {
     // The member's own address counts as reachable. The address of its copy does not.
     a.knows(|known| known.unreachable_count == 1).await;
 }
+
+#[tokio::test]
+async fn a_dual_stack_port_knows_each_member_by_an_address_of_its_own_family() {
+    for host in ["127.0.0.1", "[::1]"] {
+        if std::net::TcpListener::bind(format!("{host}:0")).is_err() {
+            return testing::skip::because("this machine has no IPv6");
+        }
+        let auth = secret("only known to this test");
+        let inbox = Arc::new(Channels(
+            mpsc::unbounded_channel().0,
+            mpsc::unbounded_channel().0,
+        ));
+        let listen = "[::]:0".parse().unwrap();
+        let own_hello = hello(1, "a", Some(group(1)));
+        let transport = Transport::bind(listen, auth.clone(), own_hello, inbox)
+            .await
+            .unwrap();
+        let address = format!("{host}:{}", transport.addr().port());
+        let shared = Arc::clone(&transport.shared);
+        let mut running = JoinSet::new();
+        running.spawn(transport.run(watch::channel(Vec::new()).1));
+
+        let node = Node::start(2, "b", auth).await;
+        node.find(&[address.parse().unwrap()]);
+        let expected = format!("{host}:{}", node.address.port());
+        let connects_back = async {
+            while !shared.target_addresses().contains(&expected) {
+                tokio::task::yield_now().await;
+            }
+        };
+        timeout(WAIT_MAX, connects_back).await.expect(host);
+    }
+}

@@ -7,10 +7,11 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
+use leader_elector::backend::Backend;
 use testing::wait::{until, until_some};
 use testing::{Child, Signal, child, free_address, http, process_tree};
 
-use crate::support::BINARY;
+use crate::support::{BINARY, one, wait_until};
 
 /// A daemon and its parent, which both ignore `SIGTERM` but report it. Each prints its process id.
 const STUBBORN: &str = r#"
@@ -20,6 +21,8 @@ const STUBBORN: &str = r#"
 "#;
 /// The message of `exec` when it has got a lease.
 const LEADS: &str = "this instance leads; starting the command";
+/// The message of a sidecar that waits for a resignation.
+const KEEPS: &str = "keeping the lease until the application resigns or its deadline passes";
 
 fn start_sidecar(address: SocketAddr, flags: &[&str]) -> Child {
     let mut command = child::command(BINARY, flags);
@@ -153,6 +156,7 @@ fn signals_reach_the_command_and_end_a_follower() {
     printed(&leader, "reload", 1);
     leader.signal(Signal::SIGTERM);
     assert_eq!(leader.end().code(), Some(3));
+    until("the lease is released", || is_free(address));
 }
 
 #[test]
@@ -255,11 +259,11 @@ fn a_sidecar_that_pauses_or_stops_keeps_the_lease_until_the_command_has_ended() 
         if is_pause {
             let admin = format!("--admin-addr={}", sidecar.address("admin"));
             let pause = Child::start(child::command(BINARY, &[&admin, "ctl", "pause"]));
-            sidecar.logged("the lease was released; another candidate can lead");
+            sidecar.logged(KEEPS);
             drop(pause);
         } else {
             sidecar.signal(Signal::SIGTERM);
-            sidecar.logged("the lease was released; another candidate can lead");
+            sidecar.logged(KEEPS);
         }
         let renewal = format!(r#"{{{claim},"await_resign":true}}"#);
         let response = http::post(address, "/renewLeadership", &renewal).unwrap();
@@ -267,6 +271,7 @@ fn a_sidecar_that_pauses_or_stops_keeps_the_lease_until_the_command_has_ended() 
         let check = format!(r#"{{"token":{}}}"#, lease["token"]);
         let response = http::post(address, "/v1/elections/jobs/check", &check).unwrap();
         assert_eq!(response.status, 200, "the backend still has the lease");
+        assert!(!sidecar.log().concat().contains("was released"));
 
         http::post(address, "/resign", &format!("{{{claim}}}")).unwrap();
         if is_pause {
@@ -274,4 +279,27 @@ fn a_sidecar_that_pauses_or_stops_keeps_the_lease_until_the_command_has_ended() 
         }
         assert!(sidecar.end().success());
     }
+}
+
+#[tokio::test]
+async fn a_follower_that_is_stopped_just_when_it_wins_releases_the_lease() {
+    let (store, sidecar) = one().await;
+    sidecar.lead("jobs", r#"{"holder":"first"}"#).await;
+    let mut follower = exec(sidecar.addr, &["--ttl=1h"], "true");
+    wait_until("the follower waits", async || {
+        store.single.is_waiting(&"jobs".into(), &"a".into()).await == Ok(true)
+    })
+    .await;
+
+    follower.signal(Signal::SIGSTOP);
+    sidecar.post("/resign", "").await;
+    wait_until("the follower has won", async || sidecar.leads("jobs").await).await;
+    follower.signal(Signal::SIGTERM);
+    follower.signal(Signal::SIGCONT);
+
+    wait_until("the lease is released", async || {
+        !sidecar.leads("jobs").await
+    })
+    .await;
+    assert_eq!(follower.end().code(), Some(143));
 }

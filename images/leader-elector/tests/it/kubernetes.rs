@@ -1,6 +1,7 @@
 //! Tests with a simulated API server.
 
 mod former_namespace;
+mod late_token;
 mod outages;
 
 use std::sync::Arc;
@@ -34,6 +35,7 @@ impl Cluster {
             former_namespace: None,
             token_file: None,
             ca: None,
+            late_account: None,
             token_floor: 0,
             ttl: Duration::from_secs(5),
         }

@@ -5,6 +5,7 @@
 mod admin;
 mod api;
 mod auto;
+mod await_resign;
 mod behaviour;
 mod bound;
 mod certificates;

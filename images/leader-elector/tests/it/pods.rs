@@ -172,6 +172,27 @@ fn new_pods_found_a_group_after_the_last_old_pod_has_ended() {
     group.member(3).acquire("{}");
 }
 
+/// `new_pods_found_a_group_after_the_last_old_pod_has_ended` shows that the remedy works.
+#[test]
+fn after_scaling_to_one_pod_and_back_the_status_names_the_remedy() {
+    let mut group = Group::start(3, &["--follow-pods", "--grace=2s"]);
+    group.stop(2);
+    group.stop(1);
+    until("the majority is lost", || {
+        cluster(&group, 0)["quorum"] == false
+    });
+    group.launch(3);
+    group.launch(4);
+    group.introduce();
+    until("a new pod has met the old one", || {
+        membership_error(group.member(3)).contains("has no majority")
+    });
+    for number in [0, 3, 4] {
+        let status = String::from_utf8(ctl(&group, number, &["status"]).stdout).unwrap();
+        assert!(status.contains("delete its old pods"), "{status}");
+    }
+}
+
 #[test]
 fn a_member_with_another_secret_is_not_ready_until_the_files_agree() {
     let mut group = Group::start(3, &[]);

@@ -69,6 +69,7 @@ pub(crate) fn config(id: &str) -> AgentConfig {
         on_lost: Action::None,
         stop_margin: Duration::ZERO,
         witness: false,
+        await_resign: false,
     }
 }
 

@@ -113,7 +113,7 @@ impl FormerNamespace {
     /// Explains why this sidecar does not lead, and logs that once.
     fn explain(&self, election: &str, leader: &Lease) -> String {
         let holder = &leader.holder;
-        let former = self.server.namespace();
+        let former = self.server.namespace().unwrap_or_default();
         let own = &self.own_namespace;
         let reason = format!(
             "{holder} holds the Lease {election} in the namespace {former}, which earlier versions \

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -53,13 +53,20 @@ const PAGES_MAX: usize = 20;
 /// The Lease objects of one namespace of the API server.
 pub(super) struct Server {
     config: KubernetesConfig,
-    client: Mutex<Client>,
+    /// Empty until the files of a late ServiceAccount have appeared.
+    access: OnceLock<Access>,
     /// Counts how often connections have hung. Watches are then started again.
     hangs: watch::Sender<u64>,
     traffic: Arc<Traffic>,
     /// When the API server has last responded, or sent an event.
     last_heard: Mutex<Instant>,
     health: Mutex<Health>,
+}
+
+/// The namespace, which never changes, and its current client.
+struct Access {
+    namespace: String,
+    client: Mutex<Client>,
 }
 
 /// Whether leases can be acquired and renewed.
@@ -100,24 +107,36 @@ pub(super) type Events = Pin<Box<dyn Stream<Item = kube::Result<WatchEvent<Lease
 
 impl Server {
     pub(super) fn new(config: &KubernetesConfig) -> anyhow::Result<Self> {
-        let traffic = Arc::new(Traffic::new());
-        let client = Client {
-            leases: connect(config, &traffic)?,
-            number: 0,
-            spare: None,
-        };
         let health = Health {
             last_result: Err("no request to the Kubernetes API server has succeeded yet".to_owned()),
             forbidden: BTreeMap::new(),
         };
-        Ok(Self {
+        let server = Self {
             config: config.clone(),
-            client: Mutex::new(client),
+            access: OnceLock::new(),
             hangs: watch::Sender::new(0),
-            traffic,
+            traffic: Arc::new(Traffic::new()),
             last_heard: Mutex::new(Instant::now()),
             health: Mutex::new(health),
-        })
+        };
+        if config.late_account.is_none() {
+            server.access()?;
+        }
+        Ok(server)
+    }
+
+    /// Creates the first client, unless it exists.
+    fn access(&self) -> anyhow::Result<&Access> {
+        if let Some(access) = self.access.get() {
+            return Ok(access);
+        }
+        let namespace = self.config.resolve_namespace()?;
+        let client = Mutex::new(Client {
+            leases: connect(&self.config, &namespace, &self.traffic)?,
+            number: 0,
+            spare: None,
+        });
+        Ok(self.access.get_or_init(|| Access { namespace, client }))
     }
 
     /// Notifies when connections have hung, because a watch may have used one of them.
@@ -125,8 +144,9 @@ impl Server {
         self.hangs.subscribe()
     }
 
-    pub(super) fn namespace(&self) -> &str {
-        &self.config.namespace
+    /// The namespace, which is known before the first request is sent.
+    pub(super) fn namespace(&self) -> Option<&str> {
+        Some(&self.access.get()?.namespace)
     }
 
     pub(super) fn health(&self) -> Result<(), String> {
@@ -182,7 +202,7 @@ impl Server {
             Err(Error::Absent) => {
                 let reason = format!(
                     "the Kubernetes namespace {} does not exist; set --election-namespace",
-                    self.namespace()
+                    self.namespace().unwrap_or_default()
                 );
                 let refusal = (Instant::now(), reason.clone());
                 lock(&self.health).forbidden.insert(Write::Create, refusal);
@@ -303,13 +323,17 @@ impl Server {
     where
         F: Future<Output = kube::Result<T>>,
     {
+        let access = self
+            .access()
+            .map_err(|error| Error::NotDone(format!("{error:#}")))?;
         let until = Instant::now() + timeouts.total;
         let mut has_new_token = false;
         loop {
             let permit = self.traffic.admit(until).await?;
-            let Ok(result) = timeout_at(until, self.send(timeouts.hedge, &operation)).await else {
+            let Ok(result) = timeout_at(until, self.send(access, timeouts.hedge, &operation)).await
+            else {
                 // The connections of the spare client got no response either, so they are not used again.
-                lock(&self.client).spare = None;
+                lock(&access.client).spare = None;
                 return Err(Error::Unknown(
                     "the request to the Kubernetes API server timed out".to_owned(),
                 ));
@@ -321,7 +345,7 @@ impl Server {
                     let error = Error::from(error);
                     if has_connection_failed {
                         self.traffic.unreachable(&error.to_string());
-                        self.read_credentials_again();
+                        self.read_credentials_again(access);
                     }
                     return Err(error);
                 }
@@ -332,7 +356,7 @@ impl Server {
                 Ok(result) => return Ok(result),
                 Err(kube::Error::Api(status)) if status.code == 401 && !has_new_token => {
                     has_new_token = true;
-                    self.read_credentials_again();
+                    self.read_credentials_again(access);
                 }
                 Err(error) => match Error::from(error) {
                     Error::Busy => {
@@ -352,9 +376,9 @@ impl Server {
     }
 
     /// Lets later requests use the present token and certificates, whose files may have been replaced.
-    fn read_credentials_again(&self) {
-        if let Ok(leases) = connect(&self.config, &self.traffic) {
-            lock(&self.client).replace(leases);
+    fn read_credentials_again(&self, access: &Access) {
+        if let Ok(leases) = connect(&self.config, &access.namespace, &self.traffic) {
+            lock(&access.client).replace(leases);
         }
     }
 
@@ -362,6 +386,7 @@ impl Server {
     /// counts.
     async fn send<T, F>(
         &self,
+        access: &Access,
         hedge_delay: Duration,
         operation: impl Fn(Api<Lease>) -> F,
     ) -> kube::Result<T>
@@ -371,14 +396,14 @@ impl Server {
         // The library logs each failure without its cause. Callers log the cause.
         let operation = |leases| operation(leases).with_subscriber(Dispatch::none());
         let (leases, number) = {
-            let client = lock(&self.client);
+            let client = lock(&access.client);
             (client.leases.clone(), client.number)
         };
         let mut first = pin!(operation(leases));
         if let Ok(result) = timeout(hedge_delay, &mut first).await {
             return result;
         }
-        let Some(leases) = self.other_client(number) else {
+        let Some(leases) = self.other_client(access, number) else {
             return first.await;
         };
         let mut second = pin!(operation(leases));
@@ -393,26 +418,26 @@ impl Server {
             },
         };
         let has_response = !matches!(result, Err(kube::Error::Service(_)));
-        self.replace_client(number, is_second && has_response);
+        self.replace_client(access, number, is_second && has_response);
         result
     }
 
     /// Returns a client with other connections than those of the client with this number.
-    fn other_client(&self, number: u64) -> Option<Api<Lease>> {
-        let mut client = lock(&self.client);
+    fn other_client(&self, access: &Access, number: u64) -> Option<Api<Lease>> {
+        let mut client = lock(&access.client);
         if client.number != number {
             return Some(client.leases.clone());
         }
         if client.spare.is_none() {
-            client.spare = connect(&self.config, &self.traffic).ok();
+            client.spare = connect(&self.config, &access.namespace, &self.traffic).ok();
         }
         client.spare.clone()
     }
 
     /// Replaces the client with this number by the spare one if its connections hang. Otherwise drops
     /// the spare one.
-    fn replace_client(&self, number: u64, hangs: bool) {
-        let mut client = lock(&self.client);
+    fn replace_client(&self, access: &Access, number: u64, hangs: bool) {
+        let mut client = lock(&access.client);
         if client.number != number {
             return;
         }
@@ -436,7 +461,11 @@ impl Client {
 }
 
 /// Creates a client with the current credentials.
-fn connect(config: &KubernetesConfig, traffic: &Arc<Traffic>) -> anyhow::Result<Api<Lease>> {
+fn connect(
+    config: &KubernetesConfig,
+    namespace: &str,
+    traffic: &Arc<Traffic>,
+) -> anyhow::Result<Api<Lease>> {
     let traffic = Arc::clone(traffic);
     let respect_retry_after = move |response: Response<_>| {
         let pause = http_client::retry_after(response.headers());
@@ -450,5 +479,5 @@ fn connect(config: &KubernetesConfig, traffic: &Arc<Traffic>) -> anyhow::Result<
     let client = builder
         .with_layer(&MapResponseLayer::new(respect_retry_after))
         .build();
-    Ok(Api::namespaced(client, &config.namespace))
+    Ok(Api::namespaced(client, namespace))
 }

@@ -1,9 +1,11 @@
 //! A sidecar with the settings of the kustomize component, while the API server is slow, down or refuses it.
 
+use std::io::Write;
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use testing::wait::until;
-use testing::{Child, child, http};
+use testing::{Child, Signal, child, http};
 
 use crate::support::BINARY;
 use crate::support::apiserver::{ApiServer, Faults};
@@ -81,4 +83,46 @@ fn a_refused_token_leaves_the_pod_ready() {
     });
     assert_eq!(probe("/readyz").status, 503);
     assert_eq!(probe("/pod-readyz").status, 200);
+}
+
+#[test]
+fn a_shutdown_finishes_a_release_whose_client_has_disconnected() {
+    let server = ApiServer::start();
+    let mut sidecar = start_sidecar(&server, &[]);
+    let address = sidecar.address("http");
+    let response = http::post(address, "/becomeLeader", "").unwrap();
+    assert_eq!(response.status, 200);
+
+    server.fault(|faults| faults.delay = Duration::from_secs(1));
+    let mut client = TcpStream::connect(address).unwrap();
+    client
+        .write_all(b"POST /resign HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        .unwrap();
+    until("the release has begun", || {
+        http::get(address, "/v1/elections/default/is-leader")
+            .unwrap()
+            .status
+            == 503
+    });
+    drop(client);
+    sidecar.signal(Signal::SIGTERM);
+
+    sidecar.logged("the lease was released; another candidate can lead");
+    assert_eq!(
+        server.lease("default").unwrap()["spec"]["holderIdentity"],
+        ""
+    );
+    assert!(sidecar.end().success());
+}
+
+#[test]
+fn a_failed_release_is_not_logged_as_a_release() {
+    let server = ApiServer::start();
+    let sidecar = start_sidecar(&server, &["--mode=auto"]);
+    sidecar.logged("the application became the leader");
+
+    server.fault(|faults| faults.away = true);
+    sidecar.signal(Signal::SIGTERM);
+    sidecar.logged("releasing the lease failed; the lease will expire");
+    assert!(!sidecar.log().concat().contains("was released"));
 }

@@ -1,0 +1,68 @@
+//! `--await-resign`: a sidecar that stops alone keeps the leases on which its application relies.
+
+use raft_leases::Boottime;
+use testing::wait::until_some;
+use testing::{Child, Signal, child, http};
+
+use crate::support::BINARY;
+
+const KEEPS: &str = "keeping the lease until the application resigns or its deadline passes";
+const RELEASED: &str = "the lease was released; another candidate can lead";
+
+fn start_sidecar(flags: &[&str]) -> Child {
+    let mut command = child::command(BINARY, flags);
+    command
+        .args(["--await-resign", "--backend=single"])
+        .args(["--http=127.0.0.1:0", "--log-format=json"])
+        .args(["--probe-addr=127.0.0.1:0", "--admin-addr=127.0.0.1:0"]);
+    Child::start(command)
+}
+
+#[test]
+fn the_lease_stays_until_the_application_resigns() {
+    let mut sidecar = start_sidecar(&["--ttl=1h"]);
+    let address = sidecar.address("http");
+    let post = |path, body: &str| http::post(address, path, body).unwrap();
+    let lease = post("/becomeLeader", "").json();
+
+    sidecar.signal(Signal::SIGTERM);
+    sidecar.logged(KEEPS);
+    assert_eq!(post("/renewLeadership", "").json()["error"], "lost");
+    let check = format!(r#"{{"token":{}}}"#, lease["token"]);
+    assert_eq!(post("/v1/elections/default/check", &check).status, 200);
+
+    assert_eq!(post("/resign", "").status, 200);
+    sidecar.logged(RELEASED);
+    assert!(sidecar.end().success());
+}
+
+#[test]
+fn a_request_can_opt_out() {
+    let sidecar = start_sidecar(&["--ttl=1h"]);
+    let body = r#"{"await_resign":false}"#;
+    http::post(sidecar.address("http"), "/becomeLeader", body).unwrap();
+    sidecar.signal(Signal::SIGTERM);
+    sidecar.logged(RELEASED);
+}
+
+#[test]
+fn in_auto_mode_the_lease_stays_until_the_reported_deadline() {
+    let mut sidecar = start_sidecar(&["--mode=auto", "--ttl=2s"]);
+    let deadline = until_some("the application leads", || {
+        let response = http::get(sidecar.address("http"), "/v1/elections/default/is-leader");
+        response.ok()?.json()["deadline_boottime_ns"].as_u64()
+    });
+    sidecar.signal(Signal::SIGTERM);
+    assert!(sidecar.end().success());
+    assert!(Boottime::now().as_nanos() >= deadline);
+}
+
+#[test]
+fn an_unhealthy_application_is_not_awaited() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let check = format!("--app-health-file={}", file.path().display());
+    let sidecar = start_sidecar(&["--mode=auto", "--ttl=1h", "--app-health-failures=1", &check]);
+    sidecar.logged("the application became the leader");
+    drop(file);
+    sidecar.logged(RELEASED);
+}
