@@ -88,6 +88,8 @@ struct World {
     /// The last number that was given to a client or to a key.
     last_number: usize,
     has_lost_primary: bool,
+    /// How many clients were rightly closed for not reading.
+    slow_readers: u64,
     cases: Cases,
 }
 
@@ -163,6 +165,7 @@ impl World {
             connections: BTreeMap::new(),
             last_number: 0,
             has_lost_primary: false,
+            slow_readers: 0,
             cases: Cases::new(),
         };
         world.discover();

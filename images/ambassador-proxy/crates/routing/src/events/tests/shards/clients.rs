@@ -99,10 +99,13 @@ impl Expected {
 impl Peer {
     /// Whether the client is blocked in `write`, and so reads nothing.
     pub(super) fn is_writing(&self) -> bool {
-        // Waiting for the half-close to be read stands for a proxy that is faster than the client.
-        let is_closing =
-            self.half_closes && !self.has_sent_eof && self.socket_bytes == SOCKET_BYTES[0];
+        let is_closing = self.waits_after_half_close() && !self.has_sent_eof;
         is_closing || self.pipeline.len() - self.consumed > self.socket_bytes
+    }
+
+    /// Waiting for the half-close to be read stands for a proxy that is faster than the client.
+    pub(super) fn waits_after_half_close(&self) -> bool {
+        self.half_closes && self.socket_bytes == SOCKET_BYTES[0]
     }
 
     fn send(&mut self, request: &[&str], expected: Expected) {
