@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../../schemas/log-sidecar.schema.json
 logs:
   - {stream: access, path: "/logs/access.log*"}
   - {stream: error, path: "/logs/error.log*"}
