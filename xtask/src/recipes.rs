@@ -8,10 +8,12 @@ use anyhow::{Context, Result, ensure};
 use crate::release::recipes::files;
 
 /// These have the same paths in the repository and in the archive of a release.
-const PATHS: [&str; 4] = [
+const PATHS: [&str; 6] = [
     "compose/sidecars",
     "kubernetes/bases",
     "kubernetes/components",
+    "kubernetes/helm",
+    "kubernetes/policies",
     "LICENSE",
 ];
 

@@ -328,6 +328,7 @@ pub(crate) fn for_running_tests() -> Result<()> {
     install(&[&PEERS, &PYTHON])?;
     install_programs()?;
     kubernetes::install_kubectl();
+    kubernetes::install_helm();
 
     // A test would install these too, but within its own time limit.
     for package in [

@@ -96,6 +96,7 @@ node() {
         --tls-cert-file="$etc/server.crt" --tls-private-key-file="$etc/server.key" --client-ca-file="$etc/ca.crt" \
         --kubelet-client-certificate="$etc/admin.crt" --kubelet-client-key="$etc/admin.key" \
         --kubelet-preferred-address-types=InternalIP --authorization-mode=RBAC --allow-privileged --watch-cache=false \
+        --feature-gates=MutatingAdmissionPolicy=true --runtime-config=admissionregistration.k8s.io/v1beta1=true \
         --service-account-issuer=https://kubernetes.default.svc.cluster.local \
         --service-account-key-file="$etc/accounts.key" --service-account-signing-key-file="$etc/accounts.key"
 

@@ -10,6 +10,7 @@ pub mod document_search;
 pub mod first_example;
 pub mod fleet;
 pub mod guide;
+pub mod helm;
 pub mod kubernetes;
 pub mod leader_election;
 pub mod log_saver;

@@ -59,6 +59,7 @@ const FROM_DEBIAN: [Need; 7] = [
 
 /// Installs what it can, and names the rest. Without a node, only the tests that need one are skipped.
 pub(super) fn install() {
+    install_helm();
     let from_debian = install_with(&[&FROM_DEBIAN], &["--no-install-recommends", "--no-remove"]);
     for error in [from_debian.err(), install_from_conda().err()]
         .into_iter()
@@ -78,6 +79,20 @@ pub(super) fn install_kubectl() {
         println!(
             "setup: kubectl is missing, so the tests of the Kubernetes manifests cannot run: {error:#}"
         );
+    }
+}
+
+/// Installs each version of Helm that the chart supports. Without micromamba, the machine's own Helm serves.
+pub(super) fn install_helm() {
+    for version in e2e::helm::VERSIONS {
+        let prefix = e2e::helm::prefix(version);
+        if !prefix.join("bin/helm").exists()
+            && let Err(error) = conda::create(&prefix, &[&format!("kubernetes-helm={version}")])
+        {
+            println!(
+                "setup: Helm {version} is missing, so the chart is tested only with a helm on PATH: {error:#}"
+            );
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod cycles;
 mod features;
+mod generated;
 mod layers;
 mod messages;
 mod names;

@@ -96,7 +96,7 @@ fn compose_and_kubernetes_have_the_same_recipes() {
         .iter()
         .filter_map(|path| path.strip_prefix("kubernetes/")?.split_once('/'))
         .map(|(recipe, _)| recipe.to_owned())
-        .filter(|dir| dir != "bases" && dir != "components")
+        .filter(|dir| !["bases", "components", "helm", "policies"].contains(&dir.as_str()))
         .collect();
     manifests.sort();
     manifests.dedup();

@@ -2,6 +2,7 @@
 
 mod blocks;
 mod components;
+mod helm;
 mod kustomize;
 mod manifests;
 mod pages;

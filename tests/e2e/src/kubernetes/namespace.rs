@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::node::{API, Node, read_api};
 use super::{Pod, TOOLS_IMAGE, WITHIN, until};
 use crate::docker::output;
+use crate::helm::Chart;
 
 /// A namespace that enforces the restricted Pod Security Standard.
 ///
@@ -77,13 +78,41 @@ impl Namespace {
     /// root of the workspace. A warning of the API server is an error.
     pub fn apply(&self, dir: impl AsRef<Path>) -> Result<()> {
         let dir = dir.as_ref().to_string_lossy();
-        for image in images_in(&self.kubectl(&["kustomize", &dir])?) {
+        self.load_images(&self.kubectl(&["kustomize", &dir])?)?;
+        self.kubectl(&["apply", "--warnings-as-errors", "-k", &dir])?;
+        Ok(())
+    }
+
+    /// Loads the images that these manifests name into the node.
+    pub fn load_images(&self, manifests: &str) -> Result<()> {
+        for image in images_in(manifests) {
             if image != TOOLS_IMAGE {
                 self.node.load(image)?;
             }
         }
-        self.kubectl(&["apply", "--warnings-as-errors", "-k", &dir])?;
         Ok(())
+    }
+
+    /// Runs Helm for a chart in this namespace.
+    pub fn helm(&self, chart: &Chart, arguments: &[&str]) -> Result<String> {
+        let kubeconfig = format!("--kubeconfig={}", self.node.kubeconfig().display());
+        chart.helm(&[arguments, &[&kubeconfig, "--namespace", &self.name]].concat())
+    }
+
+    /// Installs or upgrades a release, without waiting for its pods.
+    pub fn install(&self, chart: &Chart, release: &str, values: &str) -> Result<()> {
+        self.load_images(&chart.template(release, values)?)?;
+        self.helm(
+            chart,
+            &[
+                "upgrade",
+                "--install",
+                release,
+                "shop",
+                "--values=values.yaml",
+            ],
+        )
+        .map(drop)
     }
 
     /// Applies a user's directory with these files, each a name and a text. One of them is `kustomization.yaml`, in which
@@ -238,5 +267,6 @@ fn images_in(manifests: &str) -> BTreeSet<&str> {
     let lines = manifests.lines();
     lines
         .filter_map(|line| line.trim_start_matches([' ', '-']).strip_prefix("image: "))
+        .map(|image| image.trim_matches('"'))
         .collect()
 }

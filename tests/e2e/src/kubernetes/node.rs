@@ -88,6 +88,10 @@ impl Node {
             .context("cannot enter the network namespace of the Kubernetes node")
     }
 
+    pub(super) fn kubeconfig(&self) -> PathBuf {
+        self.dir.join("kubeconfig")
+    }
+
     pub(super) fn kubectl(&self) -> Command {
         Command::new(self.dir.join("bin/kubectl"))
     }

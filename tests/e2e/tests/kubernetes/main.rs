@@ -5,11 +5,13 @@
 #![cfg(test)]
 
 mod components;
+mod helm;
 mod leader_exec;
 mod leader_service;
 mod leaders;
 mod manual;
 mod nodes;
+mod policies;
 mod raft;
 mod recipes;
 mod replicas;

@@ -6,7 +6,7 @@ use e2e::kubernetes::{self, TOOLS_IMAGE};
 use crate::raft::Group;
 use crate::shop::{Kind, SELECTOR, Shop};
 use crate::sidecars::only_leader;
-use crate::{components, leader_service, sidecars};
+use crate::{components, helm, leader_service, sidecars};
 
 #[test]
 fn all_components_share_a_pod_and_outlast_a_kill_and_a_rollout() -> Result<()> {
@@ -49,5 +49,13 @@ fn a_namespace_refuses_a_pod_that_is_not_restricted() -> Result<()> {
         let refusal = refusal.expect_err("the pod may run as root").to_string();
         assert!(refusal.contains("violates PodSecurity"), "{refusal}");
         Ok(())
+    })
+}
+
+#[test]
+fn a_chart_with_all_sidecars_runs_its_singleton_in_one_pod() -> Result<()> {
+    kubernetes::test(|namespace| match helm::charts()?.pop() {
+        Some(chart) => helm::install(namespace, &chart, "one", "1").map(drop),
+        None => Ok(()),
     })
 }
