@@ -1,12 +1,14 @@
 //! `release`: builds all files of a release into the directory `dist/release/`, and publishes them.
 //!
 //! For each image there are an archive with the binary, an archive that `docker load` reads, and a list of the libraries
-//! in it. One more archive has the recipes, which name the published images. Two builds of one commit give equal bytes.
+//! in it. Two more archives have the recipes and the Helm chart, which name the published images.
+//! Two builds of one commit give equal bytes.
 //! `checks` refuses a wrong release before anything is built, `trial` tests a dry run, `image` removes from a Docker
 //! image what differs between two builds, and `publish` uploads everything.
 //!
 //! A release never changes the local images such as `log-sidecar:0.1.0`, which tests and recipes may be using.
 
+mod chart;
 mod checks;
 mod image;
 mod notes;
@@ -80,6 +82,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let images = chosen_images(&args.images)?;
     let notes = notes::of_version(VERSION, args.registry.as_deref())?;
     checks::before_building(args)?;
+    if pushes_chart(args) {
+        chart::helm()?;
+    }
     let targets = buildable_targets()?;
 
     let mut steps = Steps::default();
@@ -124,10 +129,18 @@ fn run_steps(
     steps.run("push", || {
         publish::push(&release, images, targets, &destination)
     })?;
+    if pushes_chart(args) {
+        steps.run("chart", || chart::push(&release, &destination))?;
+    }
     if !args.only_push {
         steps.run("release", || publish::create_release(&release))?;
     }
     Some(())
+}
+
+/// The chart names all sidecars, so it is pushed only together with all images.
+fn pushes_chart(args: &Args) -> bool {
+    !args.dry_run && args.images.is_empty()
 }
 
 /// The targets for which this machine has the tools.
@@ -185,6 +198,7 @@ impl Release {
     fn add_all(&self, images: &[String], targets: &[Target], notes: &str) -> Result<()> {
         fs::write(self.dir.join(NOTES), notes)?;
         self.add_recipes()?;
+        chart::add(self)?;
         for target in targets {
             for image in images {
                 let list = Contents::of(image, target).document(contents::MATERIALS);

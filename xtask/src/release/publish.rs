@@ -17,6 +17,12 @@ pub(super) struct Destination<'a> {
     pub(super) signs: bool,
 }
 
+impl Destination<'_> {
+    pub(super) fn is_local(&self) -> bool {
+        self.registry.starts_with("127.") || self.registry.starts_with("localhost")
+    }
+}
+
 /// Pushes each image for each architecture, and then the multi-architecture manifest list.
 pub(super) fn push(
     release: &Release,
@@ -39,9 +45,11 @@ pub(super) fn push(
         let mut remove = command("docker", &["manifest", "rm", &name]);
         let _ = remove.output();
         // `--insecure` lets Docker use HTTP for a local registry.
-        let is_local = destination.registry.starts_with("127.")
-            || destination.registry.starts_with("localhost");
-        let insecure: &[&str] = if is_local { &["--insecure"] } else { &[] };
+        let insecure: &[&str] = if destination.is_local() {
+            &["--insecure"]
+        } else {
+            &[]
+        };
         let mut create = command("docker", &["manifest", "create"]);
         run_quietly(create.args(insecure).arg(&name).args(&pushed))?;
         let mut push = command("docker", &["manifest", "push", "--purge"]);

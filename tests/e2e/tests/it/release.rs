@@ -170,6 +170,17 @@ fn a_release_runs_where_nothing_is_installed() -> Result<()> {
     let names = docker(&["images", "--format", "{{.Repository}}:{{.Tag}}", &published])?;
     docker(&["rmi"].into_iter().chain(names.lines()).collect::<Vec<_>>())?;
 
+    for chart in e2e::helm::Chart::for_each_helm()? {
+        chart.use_library()?;
+        let local = "file://../patterns/kubernetes/helm/container-patterns";
+        chart.edit("Chart.yaml", |text| {
+            text.replace(local, &format!("oci://{}/charts", registry.prefix))
+        })?;
+        chart.helm(&["dependency", "update", "--plain-http", "shop"])?;
+        let manifests = chart.template("one", "sidecars: {metrics-adapter: true}")?;
+        assert!(manifests.contains(&format!("image: {}/metrics-adapter:", registry.prefix)));
+    }
+
     // The same without a registry: the engine loads a file.
     drop(registry);
     engine.docker(&["system", "prune", "--all", "--force"])?;
