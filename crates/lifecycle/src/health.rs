@@ -31,8 +31,7 @@ pub enum Critical {
 
 /// Shows that a thread or task is alive. Its owner must beat at least every [`Heartbeat::PAUSE_MAX`], even when idle.
 ///
-/// Dropping the last clone unregisters the heartbeat. To notice that a thread has ended, use
-/// [`crate::Watchdog::watch`].
+/// Dropping the last clone unregisters the heartbeat.
 #[derive(Clone, Debug)]
 pub struct Heartbeat(Arc<AtomicU64>);
 

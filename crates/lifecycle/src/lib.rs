@@ -1,8 +1,8 @@
 //! Manages the lifecycle of a process, from startup to graceful shutdown, and tracks its health.
 //!
 //! Read `sequence` first, the state machine without I/O. [`Lifecycle`] shares it between threads, and [`driver`]
-//! carries out its steps. [`Health`] computes the results of the probes from heartbeats and health checks. [`signals`],
-//! [`Watchdog`] and [`network_loss`] can trigger an exit. [`Reloader`] applies a new configuration, and [`StateStore`]
+//! carries out its steps. [`Health`] computes the results of the probes from heartbeats and health checks. [`signals`]
+//! and [`network_loss`] can trigger an exit. [`Reloader`] applies a new configuration, and [`StateStore`]
 //! saves the state of the image.
 
 #![forbid(unsafe_code)]
@@ -16,7 +16,6 @@ mod health;
 pub mod network_loss;
 mod probes;
 pub mod signals;
-mod watchdog;
 
 mod reload;
 mod saved_state;
@@ -30,4 +29,3 @@ pub use saved_state::{
 };
 pub use sequence::{Applied, Conflict, Drain, ExitReason, Load, Plan, Request, SaveTime, State};
 pub use signals::{Signal, SignalActions};
-pub use watchdog::Watchdog;

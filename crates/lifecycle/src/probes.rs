@@ -10,7 +10,9 @@ use telemetry::{Families, lock};
 use tokio::time::Instant;
 
 use crate::control::Lifecycle;
-use crate::health::{Check, CheckReport, Critical, Heartbeat, Heartbeats, Outcomes, Status};
+use crate::health::{
+    Check, CheckReport, Critical, Heartbeat, Heartbeats, Outcomes, Status, moment,
+};
 use crate::sequence::State;
 
 /// Error of `/livez` and `/readyz` while the network is lost. The log has the same text.
@@ -99,6 +101,14 @@ impl Health {
     /// Watches the calling thread, which counts as alive while it sleeps. Returns `None` without `/proc`.
     pub fn watch_waiting_thread(&self, name: &str) -> Option<Heartbeat> {
         self.heartbeats.register_waiting(name, Instant::now())
+    }
+
+    /// Samples the heartbeats at intervals, forever.
+    pub async fn sample_heartbeats(self: Arc<Self>) {
+        loop {
+            moment(self.lifecycle.started, self.heartbeats.interval()).await;
+            self.heartbeats.sample(Instant::now());
+        }
     }
 
     /// Sets an extra liveness check, which returns `Err` with a reason to make `/livez` fail.

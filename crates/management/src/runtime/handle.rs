@@ -264,12 +264,6 @@ impl Handle {
         })
     }
 
-    /// Watches a thread that is already running, like one from [`Handle::spawn_thread`]. Its exit is noticed within a
-    /// tenth of the heartbeat limit, which is 1 s by default.
-    pub fn watch<T: Send + 'static>(&self, name: &str, thread: JoinHandle<T>) {
-        self.parts.watchdog.watch(name, thread);
-    }
-
     /// Logs `reason` and makes the process exit with code 1.
     pub fn fail(&self, reason: impl Into<String>) {
         self.parts.api.lifecycle.fail(reason.into());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http_server::Access;
 use http_server::token::Tokens;
-use lifecycle::{Health, Lifecycle, Reloader, SignalActions, StateStore, Watchdog};
+use lifecycle::{Health, Lifecycle, Reloader, SignalActions, StateStore};
 use operator_tools::api::{ApiParts, LogReaders};
 use operator_tools::inspect::Inspector;
 use operator_tools::replicate::Replicator;
@@ -22,7 +22,6 @@ pub(super) struct Parts {
     pub(super) api: ApiParts,
     pub(super) logs: Logging,
     pub(super) signals: Arc<SignalActions>,
-    pub(super) watchdog: Arc<Watchdog>,
 }
 
 impl Parts {
@@ -70,7 +69,6 @@ impl Parts {
 
         Self {
             signals: Arc::new(SignalActions::new(Arc::clone(&lifecycle), logs.clone())),
-            watchdog: Arc::new(Watchdog::new(Arc::clone(&health))),
             api: ApiParts {
                 access: Arc::new(access),
                 config: Arc::new(ConfigEndpoint::new(Arc::clone(&reloader))),

@@ -78,7 +78,7 @@ impl ManagementThread {
     pub(super) async fn run(self, parts: &Parts) {
         let tasks = &parts.api.tasks;
         self.sockets.serve(&parts.api);
-        tasks.spawn(Arc::clone(&parts.watchdog).run());
+        tasks.spawn(Arc::clone(&parts.api.health).sample_heartbeats());
         tasks.spawn(operator_tools::verdict::watch(
             parts.api.clone(),
             self.started,

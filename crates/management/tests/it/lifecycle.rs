@@ -200,9 +200,6 @@ fn a_watched_task_or_thread_that_ends_ends_the_process() {
             .join()
             .unwrap();
     });
-    failed("thread worker-1 ended unexpectedly", &|handle| {
-        handle.watch("worker-1", std::thread::spawn(|| 5))
-    });
     failed("no disk left", &|handle| handle.fail("no disk left"));
 }
 
