@@ -16,6 +16,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use object::LittleEndian;
+use object::elf::{FileHeader64, PT_INTERP};
+use object::read::elf::{FileHeader as _, ProgramHeader as _};
 
 use self::contents::Contents;
 use self::crates::{Build, Crate};
@@ -216,38 +219,13 @@ fn built(profile: &str, triple: &str) -> PathBuf {
 
 /// Whether this is a 64-bit little-endian ELF file that needs no dynamic linker.
 fn is_static(elf: &[u8]) -> bool {
-    /// The kind of the program header that names the dynamic linker.
-    const PT_INTERP: usize = 3;
-    let kinds = program_headers(elf).unwrap_or_default();
-    !kinds.is_empty() && !kinds.contains(&PT_INTERP)
-}
-
-/// The types of an ELF file's program headers (System V ABI, chapters 4 and 5); `None` if the file is
-/// truncated or is not a 64-bit little-endian ELF file.
-fn program_headers(elf: &[u8]) -> Option<Vec<usize>> {
-    if !elf.starts_with(b"\x7fELF\x02\x01") {
-        return None;
-    }
-    let start = read_number(elf, 32, 8)?;
-    let size = read_number(elf, 54, 2)?;
-    let count = read_number(elf, 56, 2)?;
-
-    let mut kinds = Vec::new();
-    for index in 0..count {
-        let header = start.checked_add(index.checked_mul(size)?)?;
-        kinds.push(read_number(elf, header, 4)?);
-    }
-    Some(kinds)
-}
-
-/// Reads a little-endian number of `size` bytes.
-fn read_number(bytes: &[u8], offset: usize, size: usize) -> Option<usize> {
-    let bytes = bytes.get(offset..offset.checked_add(size)?)?;
-    let mut number = 0_usize;
-    for &byte in bytes.iter().rev() {
-        number = number.checked_mul(256)? | usize::from(byte);
-    }
-    Some(number)
+    let headers = FileHeader64::<LittleEndian>::parse(elf)
+        .and_then(|header| header.program_headers(header.endian()?, elf))
+        .unwrap_or_default();
+    !headers.is_empty()
+        && headers
+            .iter()
+            .all(|header| header.p_type(LittleEndian) != PT_INTERP)
 }
 
 #[cfg(test)]

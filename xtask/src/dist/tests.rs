@@ -12,7 +12,7 @@ use crate::release::target::Target;
 
 /// An ELF header and program headers of the given kinds.
 fn elf(kinds: &[u32]) -> Vec<u8> {
-    let mut bytes = b"\x7fELF\x02\x01".to_vec();
+    let mut bytes = b"\x7fELF\x02\x01\x01".to_vec();
     bytes.resize(64, 0);
     bytes[32] = 64;
     bytes[54] = 56;
