@@ -4,7 +4,6 @@ mod cycles;
 mod features;
 mod generated;
 mod layers;
-mod messages;
 mod names;
 mod recipes;
 mod schemas;
