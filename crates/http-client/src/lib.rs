@@ -169,6 +169,6 @@ fn describe(error: &reqwest::Error) -> String {
     if parts.is_empty() {
         error.to_string()
     } else {
-        tls::in_words(parts.join(": "))
+        tls::describe_error(parts.join(": "))
     }
 }

@@ -72,7 +72,7 @@ impl Listener {
                     Ok(Ok(stream)) => {
                         return serve_connection(stream, slot, router, life_max).await;
                     }
-                    Ok(Err(error)) => tls::in_words(error.to_string()),
+                    Ok(Err(error)) => tls::describe_error(error.to_string()),
                     Err(_) => "the client did not finish it in time".to_owned(),
                 };
                 failed_handshakes.fetch_add(1, Ordering::Relaxed);

@@ -16,7 +16,7 @@ use telemetry::lock;
 pub struct ImageCalls {
     routes: Mutex<Routes>,
     charts: Mutex<&'static [Chart]>,
-    trouble_charts: Mutex<&'static [Chart]>,
+    error_charts: Mutex<&'static [Chart]>,
 }
 
 #[derive(Debug, Default)]
@@ -39,8 +39,8 @@ impl ImageCalls {
     }
 
     /// Chooses further charts, which are red while their value is above zero.
-    pub fn set_trouble_charts(&self, charts: &'static [Chart]) {
-        *lock(&self.trouble_charts) = charts;
+    pub fn set_error_charts(&self, charts: &'static [Chart]) {
+        *lock(&self.error_charts) = charts;
     }
 
     pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
@@ -51,8 +51,8 @@ impl ImageCalls {
         *lock(&self.charts)
     }
 
-    pub(crate) fn trouble_charts(&self) -> &'static [Chart] {
-        *lock(&self.trouble_charts)
+    pub(crate) fn error_charts(&self) -> &'static [Chart] {
+        *lock(&self.error_charts)
     }
 }
 

@@ -12,7 +12,7 @@ const BEFORE_NAMES: [&str; 5] = [
 /// Replaces the debug format in an error message of `rustls` by words. This function takes the whole message, because
 /// libraries such as `redis` pass on only its text.
 #[must_use]
-pub fn in_words(message: String) -> String {
+pub fn describe_error(message: String) -> String {
     let found = BEFORE_NAMES
         .iter()
         .find_map(|text| Some(message.find(text)? + text.len()));
@@ -130,7 +130,7 @@ mod tests {
             (Error::DecryptError, "cannot decrypt peer's message"),
         ] {
             assert_eq!(
-                in_words(format!("a ({error}): b")),
+                describe_error(format!("a ({error}): b")),
                 format!("a ({expected}): b")
             );
         }

@@ -13,7 +13,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
-use crate::{Identity, NameCheck, Setup, Verifier, authorities, in_words};
+use crate::{Identity, NameCheck, Setup, Verifier, authorities, describe_error};
 
 /// Maximum size of a file with certificates or a key, in bytes.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -104,7 +104,7 @@ fn identity(cert: &Pem, key: &Pem) -> Result<Identity, FileError> {
     if let Err(error) = CertifiedKey::from_der(chain.clone(), private_key.clone_key(), &provider) {
         let reason = match error {
             rustls::Error::InconsistentKeys(_) => "the key belongs to another certificate".into(),
-            error => in_words(error.to_string()),
+            error => describe_error(error.to_string()),
         };
         let cert = cert.path.display();
         return Err(key.error(&format!("cannot be used with {cert}: {reason}")));
@@ -184,7 +184,7 @@ impl Contents {
         let config = Setup::default().client(verifier, identity);
         let mut config = config.map_err(|error| FileError {
             role: Role::Key,
-            message: in_words(error.to_string()),
+            message: describe_error(error.to_string()),
         })?;
         // Servers that request client certificates may refuse a resumed session, as OpenSSL does by default. A resumed
         // session would also skip the check of the server's certificate.

@@ -2,7 +2,7 @@
 //!
 //! [`Setup`] makes the configuration of a client or a server, and [`Verifier`] decides which servers a client trusts.
 //! [`read_identity`], [`read_ca`] and [`ClientFiles`] load PEM files.
-//! [`in_words`] and its neighbours explain failed handshakes. The crate `keystore` reads the key stores of Java.
+//! [`describe_error`] and its neighbours explain failed handshakes. The crate `keystore` reads the key stores of Java.
 
 #![forbid(unsafe_code)]
 
@@ -21,7 +21,7 @@ use rustls::{
     SupportedProtocolVersion,
 };
 
-pub use errors::{distrusts, in_words, speaks_no_tls};
+pub use errors::{describe_error, distrusts, speaks_no_tls};
 pub use files::{
     ClientFiles, FileError, Role, has_empty_bundle_variable, read_ca, read_identity,
     system_certificates,

@@ -181,9 +181,9 @@ fn connect_management(handle: &Handle, workers: &Arc<Workers>) {
         metrics::read(&pools, source.handles(), successful_reloads, families);
     });
     handle.set_charts(&metrics::CHARTS);
-    handle.set_trouble_charts(&metrics::TROUBLE_CHARTS);
+    handle.set_error_charts(&metrics::ERROR_CHARTS);
     let source = Arc::clone(workers);
-    handle.add_facts(move |facts| {
+    handle.add_status(move |facts| {
         let now = Duration::from_millis(source.now_ms());
         status::describe(&source.pools(), now, facts);
     });

@@ -40,7 +40,7 @@ pub(crate) const CHARTS: [Chart; 4] = [
 ];
 
 /// The charts that are red while requests fail.
-pub(crate) const TROUBLE_CHARTS: [Chart; 1] = [Chart::new(
+pub(crate) const ERROR_CHARTS: [Chart; 1] = [Chart::new(
     "Failed requests",
     "ambassador_proxy_pool_forward_error_total",
 )];

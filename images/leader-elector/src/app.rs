@@ -47,7 +47,7 @@ const CHARTS: &[Chart] = &[
 ];
 
 /// The charts that are red while leases are lost.
-const TROUBLE_CHARTS: &[Chart] = &[Chart::new("Leases lost", "leader_elector_losses_total")];
+const ERROR_CHARTS: &[Chart] = &[Chart::new("Leases lost", "leader_elector_losses_total")];
 
 /// The response to `ctl state`.
 const WHY_NO_SAVED_STATE: &str = "leader-elector has no state to save: every change is on disk before \
@@ -186,7 +186,7 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
     handle.set_network(Arc::<Parts>::clone(&parts));
     handle.set_metrics(move |families| metrics::read(&parts, families));
     handle.set_charts(CHARTS);
-    handle.set_trouble_charts(TROUBLE_CHARTS);
+    handle.set_error_charts(ERROR_CHARTS);
     status::add_to(&handle, Arc::clone(&agent));
     handle.without_saved_state(WHY_NO_SAVED_STATE);
     let backend_of_check = Arc::clone(&backend);

@@ -27,7 +27,7 @@ use crate::disk::local::{self, Local};
 use crate::journal::{NamedLock, StateDir};
 use crate::stats::Snapshot;
 use crate::store::remote::Remote;
-use crate::{IMAGE, clock, metrics, spare};
+use crate::{IMAGE, clock, cpu_priority, metrics};
 use tailer::Tailer;
 use work::Work;
 
@@ -77,11 +77,11 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
 
     let handle = builder.start()?;
     handle.set_charts(&metrics::CHARTS);
-    handle.set_trouble_charts(&metrics::TROUBLE_CHARTS);
+    handle.set_error_charts(&metrics::ERROR_CHARTS);
     handle.without_saved_state(NO_SAVED_STATE);
     let runtime = handle.start_runtime("io", None)?;
     info!(
-        result = spare::describe_cpu_weight(),
+        result = cpu_priority::describe_cpu_weight(),
         "checked whether the application has CPU priority"
     );
     let work = Arc::new(Work::default());
@@ -209,9 +209,9 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
     });
     handle.set_network(tailer.store.counters());
     let described_tailer = Arc::clone(tailer);
-    handle.add_facts(move |facts| status::describe(&described_tailer, facts));
+    handle.add_status(move |facts| status::describe(&described_tailer, facts));
     if status::has_anonymous_store(tailer) {
-        handle.add_facts(status::report_anonymous_store);
+        handle.add_status(status::report_anonymous_store);
     }
     handle.set_remedy(
         "saving",

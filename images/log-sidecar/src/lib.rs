@@ -4,7 +4,7 @@
 //! real files, a real store, a clock and threads.
 //!
 //! Reading order: `config` and `pattern` (configuration), `disk` (log files), `store` and `journal` (persistent
-//! state), `spare` (yielding to the application), `commands` with `container`, `owner` and `times` (reading logs
+//! state), `cpu_priority` (yielding to the application), `commands` with `container`, `owner` and `times` (reading logs
 //! back). [`app`] connects them.
 
 pub mod app;
@@ -21,8 +21,8 @@ mod container;
 mod owner;
 mod times;
 
+mod cpu_priority;
 mod metrics;
-mod spare;
 mod stats;
 
 use management::Image;

@@ -17,7 +17,7 @@ pub(crate) const CHARTS: [Chart; 4] = [
 ];
 
 /// The charts that are red while lines are lost.
-pub(crate) const TROUBLE_CHARTS: [Chart; 1] =
+pub(crate) const ERROR_CHARTS: [Chart; 1] =
     [Chart::new("Bytes lost", "log_sidecar_lost_bytes_total")];
 
 /// Writes the metrics of log-sidecar.

@@ -39,7 +39,7 @@ const PUSHED_CHARTS: &[Chart] = &[
 ];
 
 /// The charts that are red while pushed values are lost.
-const PUSHED_TROUBLE_CHARTS: &[Chart] = &[
+const PUSHED_ERROR_CHARTS: &[Chart] = &[
     Chart::new(
         "Datagrams dropped by the kernel",
         "metrics_adapter_listener_kernel_drops_total",
@@ -61,7 +61,7 @@ const PULLED_CHARTS: &[Chart] = &[
 ];
 
 /// The charts that are red while scrapes are refused.
-const PULLED_TROUBLE_CHARTS: &[Chart] = &[Chart::new(
+const PULLED_ERROR_CHARTS: &[Chart] = &[Chart::new(
     "Requests rejected (503)",
     "metrics_adapter_page_busy_total",
 )];
@@ -202,19 +202,19 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
         inputs::describe(&config_app, push_addresses.as_ref())
     });
     let status_app = Arc::clone(&app);
-    handle.add_facts(move |facts| status::describe(&status_app, facts));
+    handle.add_status(move |facts| status::describe(&status_app, facts));
 
     info!(http = %app.listener.addr(), "serving metrics");
     if let Some(ingest) = &app.ingest {
         handle.set_charts(PUSHED_CHARTS);
-        handle.set_trouble_charts(PUSHED_TROUBLE_CHARTS);
+        handle.set_error_charts(PUSHED_ERROR_CHARTS);
         // The saved series are restored before the first line is read, so that they overwrite no new value. Until
         // then, lines wait in the sockets.
         handle.keep_state(Arc::<Ingest>::clone(ingest));
         start_reader(&handle, ingest)?;
     } else {
         handle.set_charts(PULLED_CHARTS);
-        handle.set_trouble_charts(PULLED_TROUBLE_CHARTS);
+        handle.set_error_charts(PULLED_ERROR_CHARTS);
         handle.without_saved_state(WHY_NO_SAVED_STATE);
     }
     let _entered = runtime.enter();

@@ -231,9 +231,9 @@ fn add_management(handle: &Handle, root: &Arc<Root>, listener: &Arc<Listener>) {
     let measured_root = Arc::clone(root);
     handle.set_metrics(move |families| metrics::read(&measured_root, families));
     handle.set_charts(metrics::CHARTS);
-    handle.set_trouble_charts(metrics::TROUBLE_CHARTS);
+    handle.set_error_charts(metrics::ERROR_CHARTS);
     let described_root = Arc::clone(root);
-    handle.add_facts(move |facts| status::describe(&described_root, facts));
+    handle.add_status(move |facts| status::describe(&described_root, facts));
     let configured_root = Arc::clone(root);
     handle.show("routes", move || status::routes_json(&configured_root));
     handle.set_network(Arc::new(metrics::Network {

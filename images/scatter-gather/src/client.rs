@@ -381,7 +381,7 @@ impl Peer {
             if tls::speaks_no_tls(&error) {
                 format!("{host} does not appear to use TLS; use http:// instead of https://")
             } else {
-                tls::in_words(format!("the TLS handshake with {host} failed: {error}"))
+                tls::describe_error(format!("the TLS handshake with {host} failed: {error}"))
             }
         })?;
         let (_, session) = stream.get_ref();
@@ -450,5 +450,5 @@ pub(crate) fn may_be_truncated(response: &Response<Incoming>) -> bool {
 /// An error with its causes.
 pub(crate) fn describe(error: &hyper::Error) -> String {
     let causes: Vec<String> = anyhow::Chain::new(error).map(ToString::to_string).collect();
-    tls::in_words(causes.join(": "))
+    tls::describe_error(causes.join(": "))
 }

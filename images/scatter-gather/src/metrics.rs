@@ -22,7 +22,7 @@ pub(crate) const CHARTS: &[Chart] = &[
 ];
 
 /// The charts that are red while requests are refused.
-pub(crate) const TROUBLE_CHARTS: &[Chart] = &[Chart::new(
+pub(crate) const ERROR_CHARTS: &[Chart] = &[Chart::new(
     "Rejected with status 429",
     "scatter_gather_refused_total",
 )];

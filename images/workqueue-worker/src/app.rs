@@ -99,7 +99,7 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
 }
 
 /// Whether a flag sets this value.
-fn is_typed(loaded: &Loaded<Args>, name: &str) -> bool {
+fn is_set_by_flag(loaded: &Loaded<Args>, name: &str) -> bool {
     let value = loaded.effective.get(name);
     value.is_some_and(|value| value.source == management::settings::Source::Flag)
 }
@@ -149,7 +149,7 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
             work.queue = Some(broker.clone());
             observe(&handle, &broker, &state);
             let described = blobs.clone();
-            handle.add_facts(move |facts| status::describe_blobs(&described, facts));
+            handle.add_status(move |facts| status::describe_blobs(&described, facts));
             if args.is_shared() {
                 shared_queue::add_checks(&handle, &broker, &state);
             }
@@ -185,7 +185,7 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
             });
             observe_client(&handle, &client);
             let described = client.clone();
-            handle.add_facts(move |facts| status::describe_client(&described, facts));
+            handle.add_status(move |facts| status::describe_client(&described, facts));
             pipeline = runtime.block_on(cli::pipeline(&client));
             source = Arc::new(client);
         }
@@ -257,7 +257,7 @@ fn open_queue(
 fn observe_client(handle: &Handle, client: &Client) {
     handle.set_network(Arc::<QueueTraffic>::clone(&client.traffic));
     handle.set_charts(metrics::CLIENT_CHARTS);
-    handle.set_trouble_charts(metrics::CLIENT_TROUBLE_CHARTS);
+    handle.set_error_charts(metrics::CLIENT_ERROR_CHARTS);
     handle.without_saved_state(
         "this process has no items of its own; save the state of the process that serves the queue",
     );
@@ -418,7 +418,7 @@ fn add_check(
 /// Shows the worker in the status, and reports the process as not ready while the worker cannot run commands.
 fn watch(handle: &Handle, worker: &Arc<Worker>) {
     let shown_worker = Arc::clone(worker);
-    handle.add_facts(move |facts| status::describe_worker(&shown_worker, facts));
+    handle.add_status(move |facts| status::describe_worker(&shown_worker, facts));
 
     let worker = Arc::clone(worker);
     add_check(
@@ -460,9 +460,9 @@ fn observe(handle: &Handle, broker: &Broker, state: &Path) {
         metrics::read(&queue.statistics(), copies, families);
     });
     handle.set_charts(metrics::QUEUE_CHARTS);
-    handle.set_trouble_charts(metrics::QUEUE_TROUBLE_CHARTS);
+    handle.set_error_charts(metrics::QUEUE_ERROR_CHARTS);
     let queue = broker.clone();
-    handle.add_facts(move |facts| status::describe_queue(&queue, facts));
+    handle.add_status(move |facts| status::describe_queue(&queue, facts));
 
     let queue = broker.clone();
     let state = state.to_owned();

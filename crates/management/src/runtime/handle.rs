@@ -116,13 +116,13 @@ impl Handle {
     }
 
     /// Chooses further charts, of metrics that count failures. Such a chart is red while its value is above zero.
-    pub fn set_trouble_charts(&self, charts: &'static [Chart]) {
-        self.parts.api.image_calls.set_trouble_charts(charts);
+    pub fn set_error_charts(&self, charts: &'static [Chart]) {
+        self.parts.api.image_calls.set_error_charts(charts);
     }
 
     /// Adds facts about the image's service to the top of `ctl status` and of the web UI. `describe` is called for each
     /// status request and every few seconds, on a thread that may block. It must hide secrets other than those in URLs.
-    pub fn add_facts(&self, describe: impl Fn(&mut Facts) + Send + Sync + 'static) {
+    pub fn add_status(&self, describe: impl Fn(&mut Facts) + Send + Sync + 'static) {
         self.parts.api.facts.add(Arc::new(describe));
     }
 

@@ -17,7 +17,7 @@ fn each_change_of_level_is_logged_once_and_leaves_the_process_ready() {
     let check_fails = Arc::new(AtomicBool::new(false));
 
     let is_down = Arc::clone(&has_finding);
-    handle.add_facts(move |facts| {
+    handle.add_status(move |facts| {
         let level = Level::Trouble.when(is_down.load(Ordering::SeqCst));
         facts.report(level, "store", "is down", "start the store");
     });

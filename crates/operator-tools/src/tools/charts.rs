@@ -28,7 +28,7 @@ async fn charts(State(parts): State<ApiParts>) -> Json<Value> {
     for chart in parts.image_calls.charts() {
         charts.push(entry(chart.title, chart.metric, false));
     }
-    for chart in parts.image_calls.trouble_charts() {
+    for chart in parts.image_calls.error_charts() {
         charts.push(entry(chart.title, chart.metric, true));
     }
 

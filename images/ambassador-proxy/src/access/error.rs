@@ -89,7 +89,7 @@ impl From<rustls::Error> for ServerError {
             ) => Failure::TlsClientCertificate,
             _ => Failure::Tls,
         };
-        let reason = tls::in_words(error.to_string());
+        let reason = tls::describe_error(error.to_string());
         let detail = match failure {
             Failure::Tls => format!("TLS failed: {reason}"),
             _ => format!("{failure} ({reason})"),

@@ -79,7 +79,7 @@ impl Health {
         }
         if args.startup.is_some() || state.is_some() {
             let health = Arc::clone(&health);
-            handle.add_facts(move |facts| health.describe_start(facts));
+            handle.add_status(move |facts| health.describe_start(facts));
         }
         let liveness_health = Arc::clone(&health);
         handle.set_liveness(move || liveness_health.liveness());

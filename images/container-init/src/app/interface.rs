@@ -108,7 +108,7 @@ impl Interface {
         handle.set_wrapped(Arc::<Metrics>::clone(&metrics) as Arc<dyn Wrapped>);
         if args.metrics_from.is_some() {
             let metrics = Arc::clone(&metrics);
-            handle.add_facts(move |facts| metrics.describe(facts));
+            handle.add_status(move |facts| metrics.describe(facts));
         }
         let measured_state = state.clone();
         handle.set_metrics(move |families| {
@@ -120,9 +120,9 @@ impl Interface {
         handle.set_charts(metrics::CHARTS);
         let status = Arc::new(ProgramStatus::new(Arc::clone(&program), &args.program));
         let shown_status = Arc::clone(&status);
-        handle.add_facts(move |facts| shown_status.describe(facts));
+        handle.add_status(move |facts| shown_status.describe(facts));
         if let Some(state) = state.clone() {
-            handle.add_facts(move |facts| state.describe(facts));
+            handle.add_status(move |facts| state.describe(facts));
         }
         if let Some(Err(error)) = tee.map(|tee| tee.publish_to(handle.clone())) {
             tracing::warn!(%error, "starting a thread failed; `ctl logs` will not show the program's output");

@@ -12,7 +12,7 @@ use crate::backend::{MemberStatus, View};
 /// Adds the local state of this sidecar to the status. No request goes to another member, etcd or Kubernetes.
 pub(super) fn add_to(handle: &Handle, agent: Arc<Agent>) {
     handle.set_remedy("quorum", backend_remedy(agent.backend().name()));
-    handle.add_facts(move |facts| describe(&agent, facts));
+    handle.add_status(move |facts| describe(&agent, facts));
 }
 
 fn backend_remedy(backend: &str) -> &'static str {

@@ -67,10 +67,10 @@ pub(super) enum Role {
 /// Why a connection did not open, or has ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
-    #[error("{}", tls::in_words(.0.to_string()))]
+    #[error("{}", tls::describe_error(.0.to_string()))]
     Io(#[from] io::Error),
     /// One side has refused the certificate of the other. The message says why.
-    #[error("{}", tls::in_words(.0.to_string()))]
+    #[error("{}", tls::describe_error(.0.to_string()))]
     Tls(io::Error),
     #[error(
         "the other member speaks {theirs} of the peer protocol, and this one {ours}; upgrade the older one of the two"

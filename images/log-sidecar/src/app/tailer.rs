@@ -19,8 +19,8 @@ use tailing::tail::{Now, Policy, Tail};
 
 use crate::clock::wall_ms;
 use crate::config::{Args, Config};
+use crate::cpu_priority::RateLimiter;
 use crate::disk::local::Local;
-use crate::spare::RateLimiter;
 use crate::stats::{Counters, Snapshot};
 use crate::store::remote::Remote;
 

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 
 use super::tailer::Tailer;
 use crate::config::DateFrom;
-use crate::spare;
+use crate::cpu_priority;
 use crate::times::PartitionTimes;
 
 impl Tailer {
@@ -54,7 +54,7 @@ impl Tailer {
         let thread = thread::Builder::new().name("save".to_owned());
         thread.spawn(move || {
             if !has_priority(group) {
-                spare::set_idle_priority();
+                cpu_priority::set_idle_priority();
             }
             tailer.upload(group);
         })?;

@@ -10,7 +10,7 @@ use management::lock;
 use tailing::disk::{Beginning, Inode, Stat};
 use tailing::prefix::Prefix;
 
-use crate::spare;
+use crate::cpu_priority;
 
 /// Results that were not requested for this long are discarded.
 const KEPT: Duration = Duration::from_mins(10);
@@ -127,7 +127,7 @@ impl Comparisons {
 
     fn run(&self, yields: bool) {
         if yields {
-            spare::set_idle_priority();
+            cpu_priority::set_idle_priority();
         }
         loop {
             let mut state = lock(&self.0);

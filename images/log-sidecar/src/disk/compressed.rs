@@ -17,7 +17,7 @@ use super::hole;
 use super::members::{Members, Position};
 use super::offset_reader::OffsetReader;
 use super::saved_holes::{Revision, SavedHoles};
-use crate::spare;
+use crate::cpu_priority;
 
 /// A compressed file counts as complete when it has not changed for this long. When a program like gzip has
 /// finished, it gives the file the time of the original.
@@ -243,7 +243,7 @@ impl Contents {
 
     /// Reads all files of the queue.
     fn read_queued(&self) {
-        spare::set_idle_priority();
+        cpu_priority::set_idle_priority();
         loop {
             let mut state = lock(&self.state);
             let Some((version, file, format)) = state.queue.pop_front() else {

@@ -10,7 +10,7 @@ use management::settings::Source;
 use management::{Builder, Drain, ExitReason, Handle, Load, Loaded, Signal, duration};
 use queue::{State, ask};
 
-use super::{STOP_TIMEOUT, Work, is_typed};
+use super::{STOP_TIMEOUT, Work, is_set_by_flag};
 use crate::IMAGE;
 use crate::config::Args;
 use crate::display::Display;
@@ -41,7 +41,7 @@ pub(super) fn start(loaded: &Loaded<Args>) -> Result<Handle> {
     }
     let builder = Builder::new(IMAGE, &shared)?.effective(loaded.effective.clone());
     // Variables may have been set for a queue or a worker in the same container, and flags are meant for this command.
-    let handle = if is_typed(loaded, "probe-addr") || is_typed(loaded, "admin-addr") {
+    let handle = if is_set_by_flag(loaded, "probe-addr") || is_set_by_flag(loaded, "admin-addr") {
         builder.any_port_if_taken().start()?
     } else {
         builder.beside_running_process().start()?

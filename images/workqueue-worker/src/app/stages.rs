@@ -4,7 +4,7 @@ use anyhow::{Result, bail, ensure};
 use management::{Loaded, Subcommand};
 use queue::pipeline::Pipeline;
 
-use super::is_typed;
+use super::is_set_by_flag;
 use crate::config::Args;
 
 /// The stages that flags, a variable or the configuration file name. Empty for all stages.
@@ -21,7 +21,7 @@ pub(super) fn chosen(loaded: &Loaded<Args>) -> Vec<String> {
 pub(super) fn refuse_misplaced(loaded: &Loaded<Args>) -> Result<()> {
     if let Subcommand::Other(name, _) = &loaded.subcommand
         && !["run", "work"].contains(&name.as_str())
-        && is_typed(loaded, "stage")
+        && is_set_by_flag(loaded, "stage")
     {
         bail!("--stage before the name of a command is only for workers; write it after `{name}`");
     }

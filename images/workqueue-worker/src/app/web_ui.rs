@@ -8,7 +8,7 @@ use anyhow::Result;
 use management::{Handle, Listener, Loaded};
 use tokio::sync::watch;
 
-use super::{is_typed, serve_api};
+use super::{is_set_by_flag, serve_api};
 use crate::config::Args;
 use crate::protocol::outcome::RunOutcome;
 use crate::server::api::Api;
@@ -37,7 +37,7 @@ impl RunWebUi {
         blobs: &Blobs,
         handle: &Handle,
     ) -> Result<Option<Self>> {
-        if !is_typed(loaded, "listen") {
+        if !is_set_by_flag(loaded, "listen") {
             return Ok(None);
         }
         let args = &loaded.args;

@@ -14,7 +14,7 @@ pub(crate) const QUEUE_CHARTS: &[Chart] = &[
 ];
 
 /// The charts of a queue that are red while attempts fail.
-pub(crate) const QUEUE_TROUBLE_CHARTS: &[Chart] = &[
+pub(crate) const QUEUE_ERROR_CHARTS: &[Chart] = &[
     Chart::new("Failed attempts", "workqueue_worker_failures_total"),
     Chart::new("Expired leases", "workqueue_worker_leases_lost_total"),
 ];
@@ -26,7 +26,7 @@ pub(crate) const CLIENT_CHARTS: &[Chart] = &[
 ];
 
 /// The charts of such a process that are red while its requests fail.
-pub(crate) const CLIENT_TROUBLE_CHARTS: &[Chart] = &[Chart::new(
+pub(crate) const CLIENT_ERROR_CHARTS: &[Chart] = &[Chart::new(
     "Failed requests to the queue",
     "net_errors_total",
 )];

@@ -81,5 +81,5 @@ pub(super) fn change_failure(error: Error) -> Failure {
 /// An error message with all causes.
 fn describe(error: &(dyn std::error::Error + 'static)) -> String {
     let causes: Vec<String> = anyhow::Chain::new(error).map(ToString::to_string).collect();
-    tls::in_words(causes.join(": "))
+    tls::describe_error(causes.join(": "))
 }

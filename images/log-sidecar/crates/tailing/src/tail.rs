@@ -5,7 +5,7 @@
 //!
 //! 1. Only content permits skipping: bytes are left out only if their fingerprint equals that of saved bytes.
 //! 2. The same file continues its log, unless it was rewritten (`observe`).
-//! 3. A log that has lost its file has one heir at a time (`identity`). A copy of a live log waits (`copies`).
+//! 3. A log that has lost its file has one successor at a time (`identity`). A copy of a live log waits (`copies`).
 //! 4. In doubt, a file is saved from its first byte, and counted if it repeats a known log (`identify`, `repeats`).
 //! 5. Every known file ends in a seal or a counted loss (`incidents`). Unsaved lines are in an open file
 //!    (`descriptors`) and in memory (`buffer`).
@@ -56,7 +56,7 @@ use crate::save::{Outcome, Part};
 use crate::store::Fencing;
 use buffer::{BUFFER_BYTES, SAVED_BYTES_MAX, SAVED_MS};
 use copies::ROTATION_MS;
-pub(crate) use identity::{may_be_copy, may_be_heir};
+pub(crate) use identity::{may_be_copy, may_take_over};
 use ignored::Ignored;
 pub use incidents::Incident;
 use indexed::{Indexed, List};

@@ -67,7 +67,7 @@ pub struct Target {
 #[derive(Debug, thiserror::Error)]
 pub enum SessionError {
     /// The connection failed or ended; reconnecting may help.
-    #[error("the connection to {target} failed: {}", tls::in_words(source.to_string()))]
+    #[error("the connection to {target} failed: {}", tls::describe_error(source.to_string()))]
     Io {
         /// Address of the JVM.
         target: String,

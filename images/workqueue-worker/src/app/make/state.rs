@@ -11,7 +11,7 @@ use queue::name::{encoded_path, hash};
 use queue_store::QueueStore;
 
 use crate::app::foreground::is_default;
-use crate::app::is_typed;
+use crate::app::is_set_by_flag;
 use crate::config::Args;
 use crate::inputs::walk::STATE_DIR;
 
@@ -34,7 +34,7 @@ impl StateDir {
             !(is_dry_run && uses_redis(loaded)),
             "--dry-run needs a queue in local files; leave out --store"
         );
-        let root = if is_default(loaded, "state") && !is_typed(loaded, "store") {
+        let root = if is_default(loaded, "state") && !is_set_by_flag(loaded, "store") {
             absolute(STATE_DIR)?
         } else {
             loaded.args.state_dir()?
@@ -100,7 +100,7 @@ impl Drop for StateDir {
 
 /// A store in a variable or in the configuration file is meant for a server.
 fn uses_redis(loaded: &Loaded<Args>) -> bool {
-    loaded.args.is_shared() && is_typed(loaded, "store")
+    loaded.args.is_shared() && is_set_by_flag(loaded, "store")
 }
 
 /// Copies the state without its blobs, and returns the directory of the copy.

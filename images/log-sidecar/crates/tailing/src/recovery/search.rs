@@ -14,7 +14,7 @@ use crate::generation::unescaped;
 use crate::object::{Encoder, Label};
 use crate::period::Timestamps;
 use crate::store::{Failure, Listed, Reader};
-use crate::tail::{may_be_copy, may_be_heir};
+use crate::tail::{may_be_copy, may_take_over};
 
 /// Minimum number of generations that a file is compared with, for each sign by which they are chosen.
 const COMPARED: usize = 32;
@@ -114,7 +114,7 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
         Ok(None)
     }
 
-    /// Whether the file may be the copy of a file that is gone. [`may_be_heir`] accepts no other file for that.
+    /// Whether the file may be the copy of a file that is gone. [`may_take_over`] accepts no other file for that.
     fn may_replace_original(&self) -> bool {
         let stat = self.file.stat().unwrap_or_default();
         let path = self.found.path.as_os_str().as_encoded_bytes();
@@ -216,7 +216,7 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
             };
             let name = unescaped(&label.origin.name);
             may_be_copy(&name, path, &stat)
-                && (is_emptied || may_be_heir(&name, path, &stat, false))
+                && (is_emptied || may_take_over(&name, path, &stat, false))
         };
         for key in self.with_successors(key).await?.iter().rev() {
             if let Some(common) = self.compare(key, &is_related).await? {

@@ -1,10 +1,10 @@
-//! Decides whether a file is the heir of a log whose own file is gone.
+//! Decides whether a file is the successor of a log whose own file is gone.
 //!
-//! Only content permits skipping: an heir begins with all saved bytes. A log that an application writes again with the
-//! same lines does too, so an heir must also be one of these:
+//! Only content permits skipping: a successor begins with all saved bytes. A log that an application writes again with the
+//! same lines does too, so a successor must also be one of these:
 //!
 //! - the log's own file, by its inode number and time of birth;
-//! - a copy whose name rotation could have made; see [`may_be_heir`];
+//! - a copy whose name rotation could have made; see [`may_take_over`];
 //! - the file at the log's path, if it was copied with its modification time and has not been written since.
 //!
 //! Every other file is saved from its first byte, and counted if it begins like a known log.
@@ -214,9 +214,9 @@ impl<F: File> Log<F> {
             size: stat.size.min(self.end().max(self.generation.seen)),
             ..*stat
         };
-        let is_heir = |name: &[u8]| may_be_heir(name, path, &common, is_emptied);
+        let takes_over = |name: &[u8]| may_take_over(name, path, &common, is_emptied);
         self.may_be_copied_to(path, stat)
-            && (self.generation.path == path || self.has_name(is_heir))
+            && (self.generation.path == path || self.has_name(takes_over))
     }
 
     /// Whether the current or the first name of the log's file meets a condition.
@@ -243,7 +243,7 @@ fn is_compressed_in_place(path: &Path, stat: &Stat) -> bool {
 
 /// Whether a file that [`may_be_copy`] accepts may take over a log with this name. `stat.size` is the number of equal
 /// bytes. Rotation renames a file where it can, so a plain copy needs more evidence unless the original was emptied.
-pub(crate) fn may_be_heir(original: &[u8], path: &Path, stat: &Stat, is_emptied: bool) -> bool {
+pub(crate) fn may_take_over(original: &[u8], path: &Path, stat: &Stat, is_emptied: bool) -> bool {
     let name = file_name(path);
     let is_long = stat.size >= PROOF_BYTES;
     if is_emptied || stat.is_compressed {

@@ -49,8 +49,8 @@ impl<D: Disk> Tail<D> {
             let state = earlier.get(&inode).copied();
             // A file that was complete before a log began cannot be its copy.
             let completed_ns = found.stat.modified_ns.max(inode.born_ns);
-            let may_be_heir = first_birth_ns.is_some_and(|born_ns| born_ns <= completed_ns);
-            if may_be_heir && state != Some(Ignored::Compared) {
+            let may_take_over = first_birth_ns.is_some_and(|born_ns| born_ns <= completed_ns);
+            if may_take_over && state != Some(Ignored::Compared) {
                 self.add_unidentified(found, None, now);
                 continue;
             }

@@ -5,8 +5,8 @@ use std::time::Instant;
 use super::pipeline::PipelineError;
 use super::{Session, SessionError};
 
-/// Maximum number of new connections within one pass over all beans; each is the work of a bean that cannot be
-/// read, which is remembered.
+/// Maximum number of new connections within one pass over all beans. Each unreadable bean causes one, and is
+/// then remembered.
 const RECONNECTS_MAX: u32 = 1_000;
 
 /// Calls per scan that are skipped after breaking the connection twice. Beyond that, the connection itself is

@@ -126,7 +126,7 @@ pub(super) fn explain(error: String) -> String {
     } else {
         ""
     };
-    tls::in_words(error) + remedy
+    tls::describe_error(error) + remedy
 }
 
 /// Reads all files again, including the system's CA bundle.

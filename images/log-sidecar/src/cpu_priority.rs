@@ -40,6 +40,7 @@ pub(crate) fn set_idle_priority() {
     let result = set_thread_priority_and_policy(thread_native_id(), ThreadPriority::Min, policy);
     if let Err(error) = result {
         tracing::debug!(
+            target: "log_sidecar::spare",
             %error,
             "this thread could not get idle priority; it may slow the application down"
         );
