@@ -120,7 +120,8 @@ fn run(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
     handle.spawn_thread("worker", move || {
         while !worker.stop.load(Ordering::Relaxed) {
             heartbeat.beat();
-            std::thread::park_timeout(Duration::from_millis(100));
+            #[expect(clippy::disallowed_methods, reason = "stands for work")]
+            std::thread::sleep(Duration::from_millis(100));
         }
     })?;
     let runtime = handle.start_runtime("io", None)?;

@@ -110,7 +110,8 @@ pub fn profile(pids: &[u32], duration: Duration, period: Duration) -> Result<Pro
         }
         let wake_up = next_sample.min(start + duration);
         take_extra_samples(&mut all, wake_up);
-        std::thread::park_timeout(wake_up.saturating_duration_since(Instant::now()));
+        #[expect(clippy::disallowed_methods, reason = "paces the samples")]
+        std::thread::sleep(wake_up.saturating_duration_since(Instant::now()));
     }
     all.iter_mut().for_each(Recorded::list_threads);
 
@@ -130,7 +131,8 @@ pub fn profile(pids: &[u32], duration: Duration, period: Duration) -> Result<Pro
 fn take_extra_samples(all: &mut [Recorded], until: Instant) {
     let is_needed = |recorded: &Recorded| recorded.threads.values().any(Recording::lacks_samples);
     while all.iter().any(is_needed) && Instant::now() + EXTRA_SAMPLE_PAUSE < until {
-        std::thread::park_timeout(EXTRA_SAMPLE_PAUSE);
+        #[expect(clippy::disallowed_methods, reason = "paces the samples")]
+        std::thread::sleep(EXTRA_SAMPLE_PAUSE);
         for recorded in all.iter_mut() {
             recorded.sample_if(Recording::lacks_samples);
         }

@@ -39,7 +39,8 @@ pub fn came(mut holds: impl FnMut() -> bool) -> bool {
         if start.elapsed() > LONGEST {
             return false;
         }
-        std::thread::park_timeout((start.elapsed() / 8).clamp(PAUSE_MIN, PAUSE_MAX));
+        #[expect(clippy::disallowed_methods, reason = "polls the condition")]
+        std::thread::sleep((start.elapsed() / 8).clamp(PAUSE_MIN, PAUSE_MAX));
     }
     true
 }

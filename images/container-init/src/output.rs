@@ -201,7 +201,8 @@ impl Tee {
                     handle.add_output_line(chunk.time, name, line)
                 });
             }
-            std::thread::park_timeout(PUBLISH_PAUSE);
+            #[expect(clippy::disallowed_methods, reason = "collects output into batches")]
+            std::thread::sleep(PUBLISH_PAUSE);
         }
     }
 }

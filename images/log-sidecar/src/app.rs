@@ -191,7 +191,11 @@ fn opened(config: &Config) -> io::Result<(StateDir, JournalState)> {
             has_warned = true;
             warn!(state = %config.state.display(), "another log-sidecar uses this state directory; waiting for it to exit");
         }
-        thread::park_timeout(Duration::from_millis(200));
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "polls the lock of another process"
+        )]
+        thread::sleep(Duration::from_millis(200));
     }
 }
 

@@ -295,7 +295,8 @@ fn open_with_retries<T>(open: impl Fn() -> Result<T>) -> Result<T> {
                 "the queue cannot be opened yet; trying again every second"
             );
         }
-        std::thread::park_timeout(Duration::from_secs(1));
+        #[expect(clippy::disallowed_methods, reason = "backoff before a retry")]
+        std::thread::sleep(Duration::from_secs(1));
     }
 }
 

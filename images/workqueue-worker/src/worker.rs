@@ -259,7 +259,8 @@ impl Worker {
         }
         let deadline = Instant::now() + time_limit;
         while self.state.lock().unfinished > 0 && Instant::now() < deadline {
-            thread::park_timeout(Duration::from_millis(5));
+            #[expect(clippy::disallowed_methods, reason = "polls only during shutdown")]
+            thread::sleep(Duration::from_millis(5));
         }
         end_idle_supervisors();
     }

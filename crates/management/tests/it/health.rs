@@ -28,7 +28,8 @@ fn liveness_fails_while_a_heartbeat_is_stalled() {
             if is_beating.load(Ordering::SeqCst) {
                 beat.beat();
             }
-            thread::park_timeout(MOMENT);
+            #[expect(clippy::disallowed_methods, reason = "paces the heartbeats")]
+            thread::sleep(MOMENT);
         }
     });
     until("live", || get(addr, "/livez").status == 200);

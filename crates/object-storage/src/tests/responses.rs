@@ -168,7 +168,8 @@ async fn a_pause_of_the_program_does_not_count_towards_the_timeout() {
     };
     let (store, _) = connect(&config).unwrap();
     let found = store.get(&Path::from("a")).await.unwrap();
-    thread::park_timeout(Duration::from_secs(1));
+    #[expect(clippy::disallowed_methods, reason = "blocks the runtime on purpose")]
+    thread::sleep(Duration::from_secs(1));
     assert_eq!(found.bytes().await.unwrap().len(), 1_000_000);
 }
 

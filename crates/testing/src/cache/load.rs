@@ -142,7 +142,8 @@ impl Shared {
             }
             replies += new.replies;
             self.tally.lock().unwrap().add(new);
-            std::thread::park_timeout(pause);
+            #[expect(clippy::disallowed_methods, reason = "paces the load")]
+            std::thread::sleep(pause);
         }
         if replies > 0 {
             Ok(())

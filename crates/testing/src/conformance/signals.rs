@@ -48,7 +48,8 @@ pub fn signal_at_any_stage_of_the_start(subject: &Subject) {
         let part = rng.below(1000) as u32;
         let signal = *rng.pick(&SIGNALS);
         let mut child = Child::start(instance.command());
-        std::thread::park_timeout(start_duration * part / 1000);
+        #[expect(clippy::disallowed_methods, reason = "chooses a random moment")]
+        std::thread::sleep(start_duration * part / 1000);
         child.signal(signal);
         let status = child.end();
         assert!(

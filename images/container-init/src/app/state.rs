@@ -449,7 +449,11 @@ impl SavedState for State {
         };
 
         if pid.is_some() {
-            std::thread::park_timeout(EXIT_NOTICED_WITHIN);
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "an exit takes time to be noticed"
+            )]
+            std::thread::sleep(EXIT_NOTICED_WITHIN);
         }
         let has_exited = program.pid() != pid || (needs_program && pid.is_none());
         if !has_exited && !self.context.handle.is_shutting_down() {

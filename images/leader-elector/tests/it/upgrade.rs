@@ -67,7 +67,8 @@ impl Clients {
                 return Some((status, response));
             }
         }
-        thread::park_timeout(PAUSE);
+        #[expect(clippy::disallowed_methods, reason = "paces the requests")]
+        thread::sleep(PAUSE);
         None
     }
 
@@ -93,7 +94,8 @@ impl Clients {
             *longest_pause = longest_pause.max(sent - last_renewal);
             last_renewal = sent;
             self.renewals.fetch_add(1, Ordering::Relaxed);
-            thread::park_timeout(PAUSE);
+            #[expect(clippy::disallowed_methods, reason = "paces the requests")]
+            thread::sleep(PAUSE);
         }
     }
 

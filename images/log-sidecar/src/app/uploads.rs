@@ -142,7 +142,8 @@ impl Tailer {
         let started = Instant::now();
         while !self.is_exiting() {
             match pause.next_step(started.elapsed(), self.is_draining()) {
-                Some(step) => thread::park_timeout(step),
+                #[expect(clippy::disallowed_methods, reason = "backoff before a retry")]
+                Some(step) => thread::sleep(step),
                 None => return true,
             }
         }

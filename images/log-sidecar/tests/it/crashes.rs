@@ -25,7 +25,8 @@ fn kills_during_writes_and_rotations_lose_no_line() {
                 rig.write("a.log", &lines(number..number + 500));
                 number += 500;
                 // The rate of lines is that of a busy server.
-                std::thread::park_timeout(Duration::from_millis(8));
+                #[expect(clippy::disallowed_methods, reason = "paces the writer")]
+                std::thread::sleep(Duration::from_millis(8));
                 if number % 50_000 == 0 {
                     fs::rename(&log, rig.logs().join(format!("a.log.{number}"))).unwrap();
                 }
@@ -37,7 +38,8 @@ fn kills_during_writes_and_rotations_lose_no_line() {
             let before = rig.verify(&[]).bytes;
             wait::until("it saves", || rig.verify(&[]).bytes > before);
             // At any step of the next object.
-            std::thread::park_timeout(Duration::from_millis(rng.draw() % 50));
+            #[expect(clippy::disallowed_methods, reason = "chooses a random moment")]
+            std::thread::sleep(Duration::from_millis(rng.draw() % 50));
             child.kill();
         }
         done.store(true, Ordering::Relaxed);

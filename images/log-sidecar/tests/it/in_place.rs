@@ -146,10 +146,12 @@ fn save_with_faults(rig: &Rig) -> String {
 
         if round % 2 == 0 {
             rig.until_saved(whole_lines as u64);
-            thread::park_timeout(QUIET);
+            #[expect(clippy::disallowed_methods, reason = "the log must be quiet")]
+            thread::sleep(QUIET);
         } else {
             // The kill comes before, during or after the upload of this block.
-            thread::park_timeout(Duration::from_millis(rng.draw() % 150));
+            #[expect(clippy::disallowed_methods, reason = "chooses a random moment")]
+            thread::sleep(Duration::from_millis(rng.draw() % 150));
             process.kill();
             process = rig.start();
         }

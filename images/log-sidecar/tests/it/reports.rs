@@ -105,7 +105,8 @@ fn lines_written_after_the_request_to_stop_are_saved() {
     let mut child = rig.start();
     child.signal(Signal::SIGTERM);
     for line in 10..20 {
-        std::thread::park_timeout(Duration::from_millis(250));
+        #[expect(clippy::disallowed_methods, reason = "paces the writer")]
+        std::thread::sleep(Duration::from_millis(250));
         rig.write("a.log", &lines(line..line + 1));
     }
     assert_eq!(child.end().code(), Some(0));

@@ -130,7 +130,8 @@ impl Program {
         for start in numbers.step_by(CHUNK as usize) {
             let text = lines(start..start + CHUNK);
             input.write_all(text.as_bytes()).unwrap();
-            std::thread::park_timeout(PAUSE);
+            #[expect(clippy::disallowed_methods, reason = "paces the writer")]
+            std::thread::sleep(PAUSE);
         }
     }
 

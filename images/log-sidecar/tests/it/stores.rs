@@ -53,7 +53,8 @@ fn rotations_during_an_outage_lose_no_line() {
             rig.write("a.log", &lines(written..written + 500));
             written += 500;
             // The rate of lines is that of a busy server.
-            std::thread::park_timeout(Duration::from_millis(100));
+            #[expect(clippy::disallowed_methods, reason = "paces the writer")]
+            std::thread::sleep(Duration::from_millis(100));
         }
         let (log, kept) = (
             rig.logs().join("a.log"),

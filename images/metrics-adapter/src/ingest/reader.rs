@@ -184,7 +184,8 @@ impl Reader {
             let is_busy = now.elapsed() < pause;
             self.turn(ingest, &mut batch, beat);
             if is_busy && self.is_idle() {
-                std::thread::park_timeout(pause);
+                #[expect(clippy::disallowed_methods, reason = "collects input into batches")]
+                std::thread::sleep(pause);
             }
         }
         self.finish(ingest, &mut batch, &mut events, beat)

@@ -105,7 +105,8 @@ fn the_route_says_whether_equal_lists_are_joined() {
 fn a_replica_that_responds_at_once_without_a_result_gets_less_than_its_share() {
     let healthy = Server::streaming(|_, stream| {
         // The healthy replica must be the slower one.
-        std::thread::park_timeout(Duration::from_millis(5));
+        #[expect(clippy::disallowed_methods, reason = "this leaf is slow on purpose")]
+        std::thread::sleep(Duration::from_millis(5));
         respond(stream, 200, JSON, "[1]")
     });
     let partial = "Content-Type: application/json\r\nScatter-Partial: ?1\r\n";

@@ -16,7 +16,8 @@ use crate::harness::{JSON, Root};
 /// A leaf that responds after a pause.
 fn slow_leaf(pause: Duration) -> Server {
     Server::streaming(move |_, stream| {
-        thread::park_timeout(pause);
+        #[expect(clippy::disallowed_methods, reason = "this leaf is slow on purpose")]
+        thread::sleep(pause);
         respond(stream, 200, JSON, "[1]")
     })
 }
@@ -25,7 +26,8 @@ fn slow_leaf(pause: Duration) -> Server {
 fn a_hanging_leaf_does_not_block_other_responses() {
     let leaf = Server::streaming(|request, stream| {
         if request.path.contains("s=3") {
-            thread::park_timeout(Duration::from_secs(60));
+            #[expect(clippy::disallowed_methods, reason = "this leaf hangs on purpose")]
+            thread::sleep(Duration::from_secs(60));
         }
         // Together they are too long to be merged at once.
         let text = "x".repeat(100_000);

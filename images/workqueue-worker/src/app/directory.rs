@@ -279,7 +279,8 @@ impl Driver {
                     .runtime
                     .block_on(foreground::running_items(&self.broker));
                 // This request wakes the loop like any other transaction.
-                thread::park_timeout(POLL_INTERVAL);
+                #[expect(clippy::disallowed_methods, reason = "limits the wake-ups")]
+                thread::sleep(POLL_INTERVAL);
             }
             if self.is_stopped() {
                 return Ok(());
@@ -303,7 +304,8 @@ impl Driver {
 
             if self.each.halt.is_none() && left > MANY_FILES {
                 // Waking up after each of many short commands would take CPU time from them.
-                thread::park_timeout(BUSY_PAUSE);
+                #[expect(clippy::disallowed_methods, reason = "limits the wake-ups")]
+                thread::sleep(BUSY_PAUSE);
             }
             // The progress bar and growing files need periodic updates.
             let change =

@@ -66,7 +66,8 @@ impl RunWebUi {
         // soon as a request has the result, the process does not exit before the response is sent.
         let start = Instant::now();
         while self.outcome.receiver_count() > 1 && start.elapsed() < OUTCOME_DELIVERY_TIMEOUT {
-            thread::park_timeout(Duration::from_millis(1));
+            #[expect(clippy::disallowed_methods, reason = "the count has no notification")]
+            thread::sleep(Duration::from_millis(1));
         }
     }
 }

@@ -80,7 +80,8 @@ pub(crate) fn is_held<A: Ask<Reply = Held> + Clone>(
             Err(AskError::Unavailable(error)) => {
                 warn!(target: LOG_TARGET, item = item.id, %error, "the queue does not respond; keeping the result and \
                                                trying again");
-                thread::park_timeout(RETRY);
+                #[expect(clippy::disallowed_methods, reason = "backoff before a retry")]
+                thread::sleep(RETRY);
             }
             Err(_) => return false,
         }

@@ -280,7 +280,8 @@ fn a_file_is_processed_only_when_it_is_completely_written() {
     let child = Child::start(dir.each(&[], &["cp", "{in}", "{out}"]));
     // As slow as an upload that is seen while it has no bytes.
     for part in 0..10 {
-        std::thread::park_timeout(Duration::from_millis(150));
+        #[expect(clippy::disallowed_methods, reason = "paces the writer")]
+        std::thread::sleep(Duration::from_millis(150));
         let mut file = fs::File::options()
             .append(true)
             .open(dir.path("in/upload"))

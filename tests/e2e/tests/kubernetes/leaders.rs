@@ -44,11 +44,13 @@ impl Leaders {
             if member == PODS_MAX {
                 let pods = Pod::list(&namespace, selector).ok()?;
                 seen.lock().unwrap().update(pods);
-                std::thread::park_timeout(LIST_EVERY);
+                #[expect(clippy::disallowed_methods, reason = "paces the requests")]
+                std::thread::sleep(LIST_EVERY);
                 return None;
             }
 
-            std::thread::park_timeout(ASK_EVERY);
+            #[expect(clippy::disallowed_methods, reason = "paces the requests")]
+            std::thread::sleep(ASK_EVERY);
             let pod = seen.lock().unwrap().pods.get(member)?.clone()?;
             let token = token_of(&pod)?;
             seen.lock().unwrap().note_leader();

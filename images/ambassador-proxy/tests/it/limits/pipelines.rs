@@ -105,7 +105,8 @@ fn a_slow_reader_may_send_far_more_than_the_memory_limit() {
             client.stream.read_exact(&mut replies).unwrap();
             assert!(replies == expected.as_bytes());
             if round < 5 {
-                std::thread::park_timeout(Duration::from_millis(300));
+                #[expect(clippy::disallowed_methods, reason = "this client is slow on purpose")]
+                std::thread::sleep(Duration::from_millis(300));
                 assert!(!has_written.load(Relaxed));
             }
         }

@@ -92,7 +92,8 @@ impl Application {
 
             let line = lines(number..number + 1);
             self.file.write_all(line.as_bytes()).unwrap();
-            std::thread::park_timeout(PAUSE);
+            #[expect(clippy::disallowed_methods, reason = "paces the writer")]
+            std::thread::sleep(PAUSE);
         }
         self.finish_rotation();
     }

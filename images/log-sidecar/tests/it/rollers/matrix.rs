@@ -64,7 +64,8 @@ impl<'r> Application<'r> {
         if is_busy {
             self.write(20);
         }
-        thread::park_timeout(Duration::from_millis(10));
+        #[expect(clippy::disallowed_methods, reason = "paces the writer")]
+        thread::sleep(Duration::from_millis(10));
     }
 }
 

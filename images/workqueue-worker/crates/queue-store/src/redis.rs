@@ -210,7 +210,8 @@ impl RedisRecords {
             );
         }
         while let Some(left) = self.settled_at.checked_duration_since(Instant::now()) {
-            thread::park_timeout(left);
+            #[expect(clippy::disallowed_methods, reason = "the condition is a time")]
+            thread::sleep(left);
         }
     }
 

@@ -45,7 +45,8 @@ fn read_or_create_id(dir: &Path) -> io::Result<String> {
     }
 
     if fs::metadata(&path)?.len() == 0 {
-        thread::park_timeout(WRITTEN_WITHIN);
+        #[expect(clippy::disallowed_methods, reason = "another process may be writing")]
+        thread::sleep(WRITTEN_WITHIN);
     }
     fs::read_to_string(&path)
 }

@@ -79,7 +79,8 @@ fn an_attempt_leaves_no_file_for_the_next_one() {
         .iter()
         .flat_map(|pause| left.iter().map(move |leave| (pause, leave)));
     for (pause, leave) in attempts {
-        thread::park_timeout(*pause);
+        #[expect(clippy::disallowed_methods, reason = "the pause is the input")]
+        thread::sleep(*pause);
         dir.clear().unwrap();
         leave();
         dir.clear().unwrap();

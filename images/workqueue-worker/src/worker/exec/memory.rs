@@ -100,7 +100,8 @@ fn measure_forever() {
             last_note = note;
         }
         let pause = started.elapsed() * PAUSE_FACTOR;
-        thread::park_timeout(pause.clamp(PAUSE_MIN, PAUSE_MAX));
+        #[expect(clippy::disallowed_methods, reason = "paces the measurements")]
+        thread::sleep(pause.clamp(PAUSE_MIN, PAUSE_MAX));
     }
 }
 

@@ -131,7 +131,8 @@ impl Shim {
                 Err(error) => {
                     tracing::warn!(target: LOG_TARGET, %error, "the shim could not accept a connection from its worker; \
                                             trying again in 0.1 seconds");
-                    thread::park_timeout(ERROR_PAUSE);
+                    #[expect(clippy::disallowed_methods, reason = "backoff before a retry")]
+                    thread::sleep(ERROR_PAUSE);
                     continue;
                 }
             };
@@ -228,7 +229,8 @@ fn refuse(mut stream: &UnixStream, reason: &str) {
     );
     // Waiting supervisors may hold the very processes and descriptors that the command lacks.
     end_idle_supervisors();
-    thread::park_timeout(ERROR_PAUSE);
+    #[expect(clippy::disallowed_methods, reason = "backoff before a retry")]
+    thread::sleep(ERROR_PAUSE);
     // The worker may have ended.
     let _ = stream.write_all(&[&ENDING, reason.as_bytes()].concat());
 }

@@ -143,7 +143,8 @@ impl Server {
                 let message = format!("the Redis server {url} cannot be used: {reason}");
                 return Err(TemporaryError(message).into());
             }
-            thread::park_timeout(PAUSE);
+            #[expect(clippy::disallowed_methods, reason = "backoff before a retry")]
+            thread::sleep(PAUSE);
         }
     }
 
