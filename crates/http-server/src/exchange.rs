@@ -7,8 +7,8 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use axum::http::header::{CONNECTION, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue};
 use hyper::Response;
 use hyper::body::{Body, Frame, SizeHint};
-use telemetry::lock;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
@@ -104,7 +104,7 @@ impl Requests {
 
     /// Records that the listener was closed, or opened again.
     pub(crate) fn set_closed(&self, is_closed: bool) {
-        *lock(&self.closed_at) = is_closed.then(Instant::now);
+        *self.closed_at.lock() = is_closed.then(Instant::now);
     }
 
     /// Returns how many requests are in flight, and how many were received since the start.
@@ -120,7 +120,7 @@ impl Requests {
     /// How many requests are probably on their way. A client that connected just before the listener was closed
     /// cannot know that, and without a response it could not know whether its request was executed.
     fn expected(&self) -> u64 {
-        match *lock(&self.closed_at) {
+        match *self.closed_at.lock() {
             Some(at) if at.elapsed() < FIRST_REQUEST_WAIT => {
                 self.new_connections.load(Ordering::Relaxed)
             }
@@ -164,7 +164,9 @@ impl Exchanges {
 
     /// How long the socket has taken no bytes of a response.
     pub(crate) fn stalled_for(&self) -> Duration {
-        lock(&self.blocked_since).map_or(Duration::ZERO, |since| since.elapsed())
+        self.blocked_since
+            .lock()
+            .map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Counts a request whose head has been read.
@@ -285,7 +287,7 @@ impl<I> FlushedIo<I> {
     fn note_write<T>(&mut self, result: Poll<T>) -> Poll<T> {
         if self.is_blocked != result.is_pending() {
             self.is_blocked = result.is_pending();
-            *lock(&self.exchanges.blocked_since) = self.is_blocked.then(Instant::now);
+            *self.exchanges.blocked_since.lock() = self.is_blocked.then(Instant::now);
         }
         result
     }

@@ -6,10 +6,10 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use hyper::body::Bytes;
-use telemetry::lock;
+use parking_lot::Mutex;
 
 use crate::listener::Slot;
 use crate::problem::Problem;
@@ -91,7 +91,7 @@ impl LargeResponses {
     }
 
     fn share(&self, body: Arc<Vec<u8>>, slot: Slot) -> Bytes {
-        let mut sending = lock(&self.sending);
+        let mut sending = self.sending.lock();
         sending.retain(|(body, _)| body.strong_count() > 0);
         match sending
             .iter_mut()

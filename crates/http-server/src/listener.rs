@@ -11,14 +11,14 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use retry_policy::RetryPolicy;
 use rustix::process::{Resource, getrlimit, setrlimit};
-use telemetry::lock;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -355,7 +355,7 @@ impl Slots {
 
     /// Whether the limit of connections is reached.
     fn are_full(&self) -> bool {
-        lock(&self.open).len() >= self.max
+        self.open.lock().len() >= self.max
     }
 
     /// Returns a slot for a new connection. If slots or file descriptors have run out, closes an idle connection
@@ -375,18 +375,18 @@ impl Slots {
             exchanges: Exchanges::new(Arc::clone(&self.requests)),
         };
         let slot = Slot(Arc::new(connection));
-        lock(&self.open).insert(id, slot.clone());
+        self.open.lock().insert(id, slot.clone());
         Some(slot)
     }
 
     fn leave(&self, slot: &Slot) {
-        lock(&self.open).remove(&slot.0.id);
+        self.open.lock().remove(&slot.0.id);
         slot.0.exchanges.closed();
     }
 
     /// Closes the oldest idle connection. Returns false if all connections are busy.
     fn evict(&self) -> bool {
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         let Some(slot) = open.values().find(|slot| slot.is_idle()).cloned() else {
             return false;
         };
@@ -397,7 +397,7 @@ impl Slots {
 
     fn count(&self) -> Connections {
         Connections {
-            open: lock(&self.open).len() as u64,
+            open: self.open.lock().len() as u64,
             accepted: self.accepted.load(Ordering::Relaxed),
             refused: self.refused.load(Ordering::Relaxed),
         }
@@ -409,7 +409,7 @@ struct CloseAllOnDrop<'a>(&'a Slots);
 
 impl Drop for CloseAllOnDrop<'_> {
     fn drop(&mut self) {
-        lock(&self.0.open).values().for_each(Slot::evict);
+        self.0.open.lock().values().for_each(Slot::evict);
     }
 }
 

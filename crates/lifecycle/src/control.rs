@@ -4,12 +4,13 @@
 //! steps.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use http_server::Requests;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use telemetry::{NamedMutex, lock, rfc3339};
+use telemetry::{NamedMutex, rfc3339};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -195,19 +196,19 @@ impl Lifecycle {
 
     /// Registers a listener of the image, so that a shutdown waits for its requests.
     pub fn add_listener(&self, listening: NamedRequests) {
-        lock(&self.listeners).push(listening);
+        self.listeners.lock().push(listening);
         self.update_listeners();
     }
 
     /// Registers a socket of the management interface. A shutdown waits for its requests once work is refused.
     pub fn add_own_listener(&self, listening: NamedRequests) {
-        lock(&self.own_listeners).push(listening);
+        self.own_listeners.lock().push(listening);
     }
 
     /// Passes the drain state on to the image's listeners. From the start of a drain, each response closes its
     /// connection, so that clients and load balancers with keep-alive send their next request elsewhere.
     fn update_listeners(&self) {
-        let listeners = lock(&self.listeners);
+        let listeners = self.listeners.lock();
         let draining = !matches!(
             *self.state.borrow(),
             State::Starting | State::Running | State::Paused
@@ -268,7 +269,7 @@ impl Lifecycle {
             taken: 0,
         };
         let mut load = drain.map_or(assumed_load, |drain| drain.load());
-        for (_, requests) in &*lock(&self.listeners) {
+        for (_, requests) in &*self.listeners.lock() {
             let Load { in_flight, taken } = requests.load();
             load.in_flight += in_flight;
             load.taken += taken;
@@ -278,8 +279,8 @@ impl Lifecycle {
 
     /// Returns the name and number of open requests of each listener that has any, management's listeners included.
     pub(crate) fn open_requests(&self) -> Vec<(&'static str, u64)> {
-        let mut listeners = lock(&self.listeners).clone();
-        listeners.extend(lock(&self.own_listeners).iter().cloned());
+        let mut listeners = self.listeners.lock().clone();
+        listeners.extend(self.own_listeners.lock().iter().cloned());
         let open = listeners
             .iter()
             .map(|(name, requests)| (*name, requests.load().in_flight));
@@ -288,7 +289,7 @@ impl Lifecycle {
 
     /// Requests in flight on the probe port, the admin port and the admin socket.
     pub(crate) fn own_in_flight(&self) -> u64 {
-        let listeners = lock(&self.own_listeners);
+        let listeners = self.own_listeners.lock();
         let loads = listeners.iter().map(|(_, requests)| requests.load());
         loads.map(|load| load.in_flight).sum()
     }
@@ -305,12 +306,12 @@ impl Lifecycle {
 
     /// Sets the exit code for the case that `main` does not return in time after a shutdown.
     pub fn set_exit_code(&self, exit_code: u8) {
-        *lock(&self.exit_code) = Some(exit_code);
+        *self.exit_code.lock() = Some(exit_code);
     }
 
     /// The exit code that the image has chosen, if any.
     pub(crate) fn exit_code(&self) -> Option<u8> {
-        *lock(&self.exit_code)
+        *self.exit_code.lock()
     }
 
     /// Sets or removes the line about lost data in the termination message.
@@ -320,12 +321,12 @@ impl Lifecycle {
 
     /// The image's shutdown hooks, once it has set them.
     pub fn drain(&self) -> Option<Arc<dyn Drain>> {
-        lock(&self.drain).clone()
+        self.drain.lock().clone()
     }
 
     /// Stores the image's drain. If the process already refuses work, [`Drain::stop_accepting`] is called at once.
     pub fn set_drain(&self, drain: Arc<dyn Drain>) {
-        *lock(&self.drain) = Some(Arc::clone(&drain));
+        *self.drain.lock() = Some(Arc::clone(&drain));
         if !self.is_accepting() {
             drain.stop_accepting();
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use telemetry::{lock, logging};
+use telemetry::logging;
 use tokio_util::task::TaskTracker;
 
 use crate::control::Lifecycle;
@@ -126,7 +126,7 @@ async fn drive(
                 lifecycle.with_machine(|machine, now| machine.undrained(now, result.is_ok()));
                 let error = result.err();
                 let previous_error =
-                    std::mem::replace(&mut *lock(&lifecycle.undrain_error), error.clone());
+                    std::mem::replace(&mut *lifecycle.undrain_error.lock(), error.clone());
                 match error {
                     None => tracing::info!(target: "management", "new work is accepted again"),
                     // The same error is logged once, not at each retry.

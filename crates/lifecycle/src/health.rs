@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use processes::Stat;
 use serde::{Deserialize, Serialize};
 use settings::duration::millis;
-use telemetry::{LoggedReasons, lock};
+use telemetry::LoggedReasons;
 use tokio::time::Instant;
 
 #[cfg(test)]
@@ -156,13 +157,13 @@ impl Heartbeats {
             seen: 0,
             changed: now,
         };
-        lock(&self.entries).push(entry);
+        self.entries.lock().push(entry);
         Heartbeat(count)
     }
 
     /// Records which heartbeats have beaten since the last sample, and returns the name and age of each heartbeat.
     pub(crate) fn sample(&self, now: Instant) -> Vec<(String, Duration)> {
-        let mut entries = lock(&self.entries);
+        let mut entries = self.entries.lock();
         entries.retain_mut(|entry| {
             let Some(count) = entry.count.upgrade() else {
                 return false;
@@ -244,20 +245,21 @@ impl Outcomes {
             result,
             at: Instant::now(),
         };
-        lock(&self.0)
+        self.0
+            .lock()
             .insert(name.to_owned(), outcome)
             .and_then(|previous| previous.result)
     }
 
     pub(crate) fn all(&self) -> BTreeMap<String, Outcome> {
-        lock(&self.0).clone()
+        self.0.lock().clone()
     }
 
     /// Combines the results of all checks. A check without a result yet counts as failed if it is critical, and is
     /// ignored otherwise.
     pub(crate) fn status(&self) -> Status {
         let mut status = Status::Pass;
-        for outcome in lock(&self.0).values() {
+        for outcome in self.0.lock().values() {
             match (&outcome.result, outcome.critical) {
                 (Some(Ok(())), _) | (None, Critical::No) => {}
                 (_, Critical::Yes) => return Status::Fail,

@@ -1,12 +1,13 @@
 //! Decides whether the process has started, is alive and is ready, from its lifecycle, heartbeats and health checks.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use telemetry::{Families, lock};
+use telemetry::Families;
 use tokio::time::Instant;
 
 use crate::control::Lifecycle;
@@ -113,17 +114,17 @@ impl Health {
 
     /// Sets an extra liveness check, which returns `Err` with a reason to make `/livez` fail.
     pub fn set_liveness(&self, check: impl Fn() -> Result<(), String> + Send + Sync + 'static) {
-        *lock(&self.liveness) = Some(Arc::new(check));
+        *self.liveness.lock() = Some(Arc::new(check));
     }
 
     /// Sets the check behind `/pod-readyz`.
     pub fn set_pod_readiness(&self, check: impl Fn() -> PodReadiness + Send + Sync + 'static) {
-        *lock(&self.pod_check) = Some(Arc::new(check));
+        *self.pod_check.lock() = Some(Arc::new(check));
     }
 
     /// The result of `/pod-readyz`.
     pub fn pod_readiness(&self) -> PodReadiness {
-        let check = lock(&self.pod_check).clone();
+        let check = self.pod_check.lock().clone();
         check.map_or(PodReadiness::SameAsProcess, |check| check())
     }
 
@@ -134,7 +135,7 @@ impl Health {
 
     /// Sets the reason that `/readyz` shows while the image has not declared itself ready.
     pub fn explain_not_ready(&self, reason: String) {
-        *lock(&self.not_ready_reason) = Some(reason);
+        *self.not_ready_reason.lock() = Some(reason);
     }
 
     /// Whether the process is ready, and the body of `/readyz`.
@@ -142,9 +143,9 @@ impl Health {
         let lifecycle = &self.lifecycle;
         let status = self.readiness();
         let mut errors = self.stalled(Instant::now());
-        errors.extend(lock(&lifecycle.undrain_error).clone());
+        errors.extend(lifecycle.undrain_error.lock().clone());
         if !lifecycle.is_ready() {
-            errors.extend(lock(&self.not_ready_reason).clone());
+            errors.extend(self.not_ready_reason.lock().clone());
         }
         let body = ReadinessReport {
             status: status.as_str().to_owned(),
@@ -192,7 +193,7 @@ impl Health {
         };
         let network_lost = self.network_lost.load(Ordering::Relaxed);
         let network_lost = network_lost.then(|| NETWORK_LOST.to_owned());
-        let image_error = lock(&self.liveness).clone().and_then(|check| check().err());
+        let image_error = self.liveness.lock().clone().and_then(|check| check().err());
         let errors = stalled.into_iter().map(describe);
         errors.chain(network_lost).chain(image_error).collect()
     }

@@ -5,12 +5,12 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::Value;
 use settings::{Effective, config_files, duration};
-use telemetry::lock;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{error, info, warn};
@@ -164,7 +164,7 @@ impl Reloader {
 
     /// The current value and source of every flag.
     pub fn effective(&self) -> Effective {
-        lock(&self.effective).clone()
+        self.effective.lock().clone()
     }
 
     /// The numbers of reloads by outcome.
@@ -178,7 +178,7 @@ impl Reloader {
 
     /// Why the last reload failed, if it did. The reason may quote a file, so the probes must not show it.
     pub fn last_failure(&self) -> Option<String> {
-        lock(&self.last_failure).clone()
+        self.last_failure.lock().clone()
     }
 
     /// Whether the image has enabled reloads.
@@ -222,7 +222,7 @@ impl Reloader {
 
         let (effective, mut reloaded) = applying.await?;
         let mut needs_restart = reloaded.needs_restart;
-        needs_restart.extend(lock(&self.effective).refresh(effective));
+        needs_restart.extend(self.effective.lock().refresh(effective));
         needs_restart.extend(config_files::finish_reload());
         needs_restart.sort();
         self.show_needs_restart(&needs_restart);
@@ -236,7 +236,7 @@ impl Reloader {
 
     /// Logs and counts the result of a reload.
     fn record(&self, cause: &str, result: &Result<Value, String>) {
-        *lock(&self.last_failure) = result.as_ref().err().cloned();
+        *self.last_failure.lock() = result.as_ref().err().cloned();
         match result {
             Ok(report) => {
                 info!(target: "management", cause, %report, "configuration reloaded");
@@ -261,7 +261,7 @@ impl Reloader {
     /// Refuses a file that has lost its whole content: the program that writes it has failed, or is not done. A user
     /// who requests the reload may have emptied a file on purpose, unless it is the configuration file itself.
     fn refuse_emptied(&self, emptied: &[PathBuf], trigger: Trigger) -> Result<(), String> {
-        let main_file = lock(&self.effective).file.clone();
+        let main_file = self.effective.lock().file.clone();
         let is_refused =
             |file: &&PathBuf| trigger == Trigger::Watch || main_file.as_ref() == Some(file);
         match emptied.iter().find(is_refused) {

@@ -5,14 +5,15 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use anyhow::Context;
 use http_server::Problem;
+use parking_lot::Mutex;
 use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create};
 use serde::{Deserialize, Serialize};
 use settings::Image;
-use telemetry::{Families, lock};
+use telemetry::Families;
 
 use crate::sequence::SaveTime;
 pub use file::StateFileReport;
@@ -143,7 +144,7 @@ impl StateStore {
 
     /// Sets the reason why this image saves no state, for the responses of the admin interface.
     pub fn set_reason(&self, reason: &'static str) {
-        *lock(&self.reason) = reason;
+        *self.reason.lock() = reason;
         if self.dir.is_some() {
             tracing::warn!(target: "management", reason, "--save-dir has no effect");
         }
@@ -167,7 +168,7 @@ impl StateStore {
             image: self.image.name.to_owned(),
             version: self.state()?.version(),
             file: self.path().map(|path| path.display().to_string()),
-            ..lock(&self.status).clone()
+            ..self.status.lock().clone()
         })
     }
 
@@ -193,7 +194,7 @@ impl StateStore {
         };
         let result = self.run_exclusively(write).await?;
 
-        let mut status = lock(&self.status);
+        let mut status = self.status.lock();
         match result {
             Ok(report) => {
                 let bytes = report.as_ref().map(|it| it.bytes);
@@ -235,7 +236,7 @@ impl StateStore {
             Problem::unprocessable(format!("the snapshot is refused: {error:#}"))
         })?;
         tracing::info!(target: "management", saved = report.saved, "the state is restored from a snapshot");
-        lock(&self.status).restored = Some(report);
+        self.status.lock().restored = Some(report);
         Ok(())
     }
 
@@ -280,7 +281,7 @@ impl StateStore {
 
     fn state(&self) -> Result<Arc<dyn SavedState>, Problem> {
         let state = self.state.get().cloned();
-        state.ok_or_else(|| Problem::unsupported(*lock(&self.reason)))
+        state.ok_or_else(|| Problem::unsupported(*self.reason.lock()))
     }
 
     /// Runs `work` on a thread for blocking calls, after all earlier saves and restores have ended.
@@ -326,7 +327,7 @@ impl StateStore {
                 }
             });
 
-        let mut status = lock(&self.status);
+        let mut status = self.status.lock();
         match result {
             Ok(report) => {
                 if is_wanted {

@@ -1,11 +1,11 @@
 //! Receives the Unix signals of the process. Images install no handlers of their own.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use nix::libc::{SIGTTIN, SIGTTOU, SIGXFSZ};
 use nix::sys::signal::{self, SigSet};
-use telemetry::lock;
+use parking_lot::Mutex;
 use telemetry::logging::{self, Logging};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -74,7 +74,7 @@ impl SignalActions {
 
     /// Replaces the action of a signal. An action for SIGTERM is never run, and one for SIGINT precedes the shutdown.
     pub fn set(&self, signal: Signal, action: impl Fn() + Send + Sync + 'static) {
-        lock(&self.actions).insert(signal, Arc::new(action));
+        self.actions.lock().insert(signal, Arc::new(action));
     }
 
     /// Acts on each signal of the channel, until that is closed.
@@ -96,7 +96,7 @@ impl SignalActions {
     }
 
     fn action(&self, signal: Signal) -> Option<Action> {
-        lock(&self.actions).get(&signal).cloned()
+        self.actions.lock().get(&signal).cloned()
     }
 
     fn act_by_default(&self, signal: Signal) {

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 
+use parking_lot::Mutex;
 use rustix::fs::OFlags;
 use settings::secret::redact_text;
-use telemetry::lock;
 
 /// The default of `terminationMessagePath`. The kubelet mounts an empty file there.
 const PATH: &str = "/dev/termination-log";
@@ -47,7 +47,7 @@ pub fn claim() {
 /// Sets the line about a topic, or removes it with `None`.
 pub fn set(image: &str, topic: Topic, text: Option<&str>) {
     let line = text.map(|text| line(image, text));
-    let mut lines = lock(&LINES);
+    let mut lines = LINES.lock();
     if lines.get(&topic) == line.as_ref() {
         return;
     }

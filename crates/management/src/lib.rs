@@ -52,5 +52,5 @@ pub use settings::{
 pub use telemetry::metrics::ImageMetrics;
 pub use telemetry::{
     Families, Latency, LoggedReasons, Metric, NamedMutex, Number, Traffic, TrafficKind,
-    TrafficSource, lock, logging, rfc3339, traffic,
+    TrafficSource, logging, rfc3339, traffic,
 };

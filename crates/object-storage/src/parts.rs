@@ -3,7 +3,7 @@
 //! Among thousands of requests, some usually fail because the store is busy. So a failed part is retried, which is
 //! safe: the store keeps the last part with each number.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -13,8 +13,8 @@ use object_store::{
     HeaderMap, HeaderValue, MultipartId, MultipartUpload, ObjectStoreExt, PutMultipartOptions,
     PutPayload, PutResult, Result, UploadPart,
 };
+use parking_lot::Mutex;
 use retry_policy::RetryPolicy;
-use telemetry::lock;
 
 use crate::client::Client;
 use crate::problem::{Problem, ProblemKind};
@@ -100,7 +100,7 @@ impl std::fmt::Debug for Parts {
 impl MultipartUpload for Parts {
     fn put_part(&mut self, payload: PutPayload) -> UploadPart {
         self.bytes += payload.content_length() as u64;
-        let mut done = lock(&self.done);
+        let mut done = self.done.lock();
         let number = done.len();
         done.push(None);
         drop(done);
@@ -121,13 +121,13 @@ impl MultipartUpload for Parts {
                     Ok(part) => break part,
                 }
             };
-            lock(&done)[number] = Some(part);
+            done.lock()[number] = Some(part);
             Ok(())
         })
     }
 
     async fn complete(&mut self) -> Result<PutResult> {
-        let parts: Option<Vec<PartId>> = lock(&self.done).iter().cloned().collect();
+        let parts: Option<Vec<PartId>> = self.done.lock().iter().cloned().collect();
         let parts = parts.ok_or_else(|| object_store::Error::Generic {
             store: "upload",
             source: "a part of the upload is missing".into(),

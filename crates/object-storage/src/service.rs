@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -20,8 +20,9 @@ use object_store::client::{
     ClientConfigKey, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest,
     HttpResponse, HttpResponseBody, HttpService,
 };
+use parking_lot::Mutex;
 use reqwest::{Proxy, Url};
-use telemetry::{Traffic, TrafficKind, TrafficSource, lock};
+use telemetry::{Traffic, TrafficKind, TrafficSource};
 
 use crate::idle_timer::IdleTimer;
 use crate::listing::Format;
@@ -311,7 +312,7 @@ impl Service {
     async fn list(&self, request: HttpRequest, format: Format) -> Result<HttpResponse, HttpError> {
         let (parts, body) = self.send(request).await?.into_parts();
         let (listing, unusable) = format.filter(&String::from_utf8_lossy(&body.bytes().await?));
-        lock(&self.counters.unusable_keys).extend(unusable);
+        self.counters.unusable_keys.lock().extend(unusable);
         Ok(HttpResponse::from_parts(parts, listing.into()))
     }
 
@@ -450,7 +451,7 @@ impl<B: Body<Data = Bytes, Error = HttpError> + Unpin> Body for CountingBody<B> 
 impl Counters {
     /// The keys that were left out of listings since the last call, because no request can address them.
     pub fn take_unusable_keys(&self) -> BTreeSet<String> {
-        std::mem::take(&mut lock(&self.unusable_keys))
+        std::mem::take(&mut self.unusable_keys.lock())
     }
 
     /// Where the store is, as messages name it.

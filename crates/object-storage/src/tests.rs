@@ -4,10 +4,11 @@ mod responses;
 mod uploads;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use object_store::ObjectStoreExt;
 use object_store::path::Path;
+use parking_lot::Mutex;
 use testing::server::{Request, Server, respond};
 
 use super::*;
@@ -26,7 +27,7 @@ fn recorder() -> (Server, Arc<Mutex<Vec<Request>>>) {
     let requests = Arc::new(Mutex::new(Vec::new()));
     let received = Arc::clone(&requests);
     let server = Server::streaming(move |request, client| {
-        received.lock().unwrap().push(request.clone());
+        received.lock().push(request.clone());
         let headers = "ETag: \"1\"\r\nLast-Modified: Tue, 01 Jan 2030 00:00:00 GMT\r\n";
         respond(client, 201, headers, "")
     });
@@ -57,7 +58,7 @@ async fn path_of_object(scheme: &str, environment: &[(&str, &str)]) -> String {
     let (store, _) = connect(&config).unwrap();
     let stored = store.put(&Path::from("uploads/a.jpg"), "a".into()).await;
     assert!(stored.is_ok(), "{environment:?}: {stored:?}");
-    let requests = requests.lock().unwrap();
+    let requests = requests.lock();
     assert_eq!(requests.len(), 1, "{environment:?}: {requests:?}");
     path(&requests[0]).to_owned()
 }
@@ -123,7 +124,7 @@ async fn the_environment_does_not_override_the_azure_account() {
     let noted = Arc::clone(&authorization);
     let server = Server::streaming(move |request, client| {
         let header = request.header("authorization").unwrap_or_default();
-        *noted.lock().unwrap() = header.to_owned();
+        *noted.lock() = header.to_owned();
         respond(client, 201, "ETag: \"1\"\r\n", "")
     });
     let of_app = [
@@ -134,7 +135,7 @@ async fn the_environment_does_not_override_the_azure_account() {
     let (store, _) = connect(&config("az", Some(endpoint), &of_app)).unwrap();
     // The test only looks at the request, not at the response.
     let _ = store.put(&Path::from("a.jpg"), "a".into()).await;
-    let authorization = authorization.lock().unwrap();
+    let authorization = authorization.lock();
     assert!(
         authorization.starts_with("SharedKey ours:"),
         "{authorization}"
@@ -150,7 +151,7 @@ async fn a_proxy_passes_requests_on() {
     let endpoint = "http://store.invalid:8333".to_owned();
     let (store, _) = connect(&config("s3", Some(endpoint), &environment)).unwrap();
     store.put(&Path::from("a.jpg"), "a".into()).await.unwrap();
-    let requests = requests.lock().unwrap();
+    let requests = requests.lock();
     assert_eq!(path(&requests[0]), "http://store.invalid:8333/queue/a.jpg");
 }
 
@@ -165,7 +166,7 @@ async fn a_connection_string_leads_to_the_configured_container() {
     let environment = [("AZURE_STORAGE_CONNECTION_STRING", text.as_str())];
     let (store, _) = connect(&config("az", None, &environment)).unwrap();
     store.put(&Path::from("a.jpg"), "a".into()).await.unwrap();
-    let requests = requests.lock().unwrap();
+    let requests = requests.lock();
     assert_eq!(path(&requests[0]), "/ours/queue/a.jpg");
     let authorization = requests[0].header("authorization").unwrap();
     assert!(
@@ -194,7 +195,7 @@ async fn a_managed_identity_gets_its_token_from_the_identity_endpoint() {
     config.endpoint = Some(format!("http://{}", server.address));
     let (store, _) = connect(&config).unwrap();
     store.put(&Path::from("a.jpg"), "a".into()).await.unwrap();
-    let requests = requests.lock().unwrap();
+    let requests = requests.lock();
     let authorization = requests[0].header("authorization").unwrap();
     assert_eq!(authorization, "Bearer of-identity");
 }
@@ -208,7 +209,7 @@ async fn an_endpoint_of_the_environment_is_for_the_configured_bucket() {
     let environment = [&S3_CREDENTIALS[..], &of_app].concat();
     let (store, _) = connect(&config("s3", None, &environment)).unwrap();
     store.put(&Path::from("a.jpg"), "a".into()).await.unwrap();
-    assert_eq!(path(&requests.lock().unwrap()[0]), "/queue/a.jpg");
+    assert_eq!(path(&requests.lock()[0]), "/queue/a.jpg");
 
     let of_app = [
         ("AWS_ENDPOINT_URL", "https://app.example.com"),

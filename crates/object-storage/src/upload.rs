@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::ops::Range;
-use std::sync::Mutex;
 use std::time::{Duration, Instant, SystemTime};
 
 use async_trait::async_trait;
@@ -13,7 +12,7 @@ use object_store::{
     CopyOptions, GetOptions, GetResult, HeaderMap, ListResult, MultipartUpload, ObjectMeta,
     ObjectStore, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
-use telemetry::lock;
+use parking_lot::Mutex;
 
 use crate::client::Client;
 use crate::objects::ObjectSettings;
@@ -49,7 +48,7 @@ impl Uploader {
     }
 
     fn client(&self) -> Client {
-        lock(&self.client).clone()
+        self.client.lock().clone()
     }
 
     /// Renews the credentials if the store has refused the old ones.
@@ -57,12 +56,12 @@ impl Uploader {
         if !result.as_ref().is_err_and(Problem::is_about_credentials) {
             return result;
         }
-        let mut connected_at = lock(&self.connected_at);
+        let mut connected_at = self.connected_at.lock();
         if connected_at.elapsed() >= RENEW_EVERY
             && let Ok(client) = (self.connect)()
         {
             *connected_at = Instant::now();
-            *lock(&self.client) = client;
+            *self.client.lock() = client;
         }
         result
     }

@@ -1,13 +1,13 @@
 //! Shows the configuration in use, for `/mgmt/v1/config`.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::body::Bytes;
 use http_server::{LargeResponses, Problem, Slot};
 use lifecycle::Reloader;
+use parking_lot::Mutex;
 use serde_json::Value;
 use settings::{EffectiveValue, Source};
-use telemetry::lock;
 
 type ReadEntry = Arc<dyn Fn() -> Value + Send + Sync>;
 
@@ -31,7 +31,7 @@ impl ConfigEndpoint {
 
     /// Adds an entry for settings that are not flags. `read` is called for each response.
     pub fn add(&self, name: &'static str, read: impl Fn() -> Value + Send + Sync + 'static) {
-        lock(&self.entries).push((name, Arc::new(read)));
+        self.entries.lock().push((name, Arc::new(read)));
     }
 
     /// The response of `/mgmt/v1/config`, for the connection of `slot`.
@@ -43,7 +43,7 @@ impl ConfigEndpoint {
 
     fn report(&self) -> Value {
         let mut effective = self.reloader.effective();
-        for (name, read) in lock(&self.entries).clone() {
+        for (name, read) in self.entries.lock().clone() {
             let value = EffectiveValue {
                 dynamic: true,
                 ..EffectiveValue::new(read(), Source::File)

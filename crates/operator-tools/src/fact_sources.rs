@@ -1,9 +1,9 @@
 //! Collects the facts of the image's service, without letting a frozen worker block the management thread.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use telemetry::lock;
+use parking_lot::Mutex;
 
 use crate::facts::{Facts, Level};
 
@@ -26,7 +26,7 @@ pub struct FactSources {
 impl FactSources {
     /// Adds a source, which runs after the earlier ones on a thread for blocking calls.
     pub fn add(&self, source: Source) {
-        lock(&self.sources).push(source);
+        self.sources.lock().push(source);
     }
 
     /// Returns the present facts, or a warning if the sources take too long.
@@ -46,7 +46,7 @@ impl FactSources {
 
     /// Returns `None` if a source has panicked.
     async fn run_sources(&self) -> Option<Facts> {
-        let sources = lock(&self.sources).clone();
+        let sources = self.sources.lock().clone();
         let running = Arc::clone(&self.running).lock_owned().await;
         let task = tokio::task::spawn_blocking(move || {
             let mut facts = Facts::default();
@@ -75,12 +75,12 @@ mod tests {
         let counter = Arc::clone(&calls);
         sources.add(Arc::new(move |facts| {
             counter.fetch_add(1, Ordering::SeqCst);
-            drop(lock(&awaited));
+            drop(awaited.lock());
             facts.note("servers", "3");
         }));
         let runtime = resource_limits::blocking::runtime(4).unwrap();
 
-        let guard = lock(&frozen);
+        let guard = frozen.lock();
         for _ in 0..3 {
             let facts = runtime.block_on(sources.gather_within(Duration::from_millis(10)));
             assert_eq!(facts.level, Level::Warning);

@@ -1,6 +1,6 @@
 //! The admin endpoints and charts that an image adds while the admin listener is already running.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{Request, State};
@@ -9,7 +9,7 @@ use http_server::page::Chart;
 use http_server::{AdminCall, Endpoint, calls};
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
-use telemetry::lock;
+use parking_lot::Mutex;
 
 /// The additions of the image to the admin interface.
 #[derive(Debug, Default)]
@@ -28,37 +28,37 @@ struct Routes {
 impl ImageCalls {
     /// Adds admin endpoints, whose handlers get `state`.
     pub fn add<S: Clone + Send + Sync + 'static>(&self, calls: &[AdminCall<S>], state: S) {
-        let Routes { endpoints, router } = &mut *lock(&self.routes);
+        let Routes { endpoints, router } = &mut *self.routes.lock();
         endpoints.extend(calls.iter().map(AdminCall::endpoint));
         *router = std::mem::take(router).merge(calls::router(calls).with_state(state));
     }
 
     /// Chooses the image's own charts on the web UI.
     pub fn set_charts(&self, charts: &'static [Chart]) {
-        *lock(&self.charts) = charts;
+        *self.charts.lock() = charts;
     }
 
     /// Chooses further charts, which are red while their value is above zero.
     pub fn set_error_charts(&self, charts: &'static [Chart]) {
-        *lock(&self.error_charts) = charts;
+        *self.error_charts.lock() = charts;
     }
 
     pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
-        lock(&self.routes).endpoints.clone()
+        self.routes.lock().endpoints.clone()
     }
 
     pub(crate) fn charts(&self) -> &'static [Chart] {
-        *lock(&self.charts)
+        *self.charts.lock()
     }
 
     pub(crate) fn error_charts(&self) -> &'static [Chart] {
-        *lock(&self.error_charts)
+        *self.error_charts.lock()
     }
 }
 
 /// Passes a request to the endpoints that the image has added so far.
 pub(crate) async fn serve(State(calls): State<Arc<ImageCalls>>, request: Request) -> Response {
-    let router = lock(&calls.routes).router.clone();
+    let router = calls.routes.lock().router.clone();
     let Ok(response) = TowerToHyperService::new(router).call(request).await;
     response
 }

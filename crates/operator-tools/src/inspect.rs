@@ -13,7 +13,6 @@ use axum::http::header::RETRY_AFTER;
 use http_server::Problem;
 use rustix::process::{PTracer, Pid, set_ptracer};
 use stacks::ThreadDump;
-use telemetry::lock;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::sync::Mutex;
@@ -36,7 +35,7 @@ const HELPER_TIME_MAX: Duration = Duration::from_secs(20);
 const RECENT_HELPERS_MAX: usize = 16;
 
 /// The process IDs of the helpers that were started last.
-static RECENT_HELPERS: std::sync::Mutex<VecDeque<Pid>> = std::sync::Mutex::new(VecDeque::new());
+static RECENT_HELPERS: parking_lot::Mutex<VecDeque<Pid>> = parking_lot::Mutex::new(VecDeque::new());
 
 /// Lets one request at a time inspect the process.
 pub struct Inspector {
@@ -53,11 +52,11 @@ struct Helper(Option<Child>);
 /// Whether a child that has just exited was a helper that read stacks. An image that reaps all children needs this.
 #[must_use]
 pub fn was_helper(pid: Pid) -> bool {
-    lock(&RECENT_HELPERS).contains(&pid)
+    RECENT_HELPERS.lock().contains(&pid)
 }
 
 fn remember_helper(pid: Pid) {
-    let mut recent = lock(&RECENT_HELPERS);
+    let mut recent = RECENT_HELPERS.lock();
     recent.push_front(pid);
     recent.truncate(RECENT_HELPERS_MAX);
 }

@@ -1,9 +1,8 @@
 //! Remembers the last verdict for the metric, and logs its changes.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
-use telemetry::lock;
+use parking_lot::Mutex;
 use telemetry::metrics::Families;
 
 use crate::facts::{Facts, Level};
@@ -18,15 +17,17 @@ pub struct LastVerdict {
 impl LastVerdict {
     /// Sets what an operator can do when a health check fails.
     pub fn set_remedy(&self, check: &str, remedy: &str) {
-        lock(&self.remedies).insert(check.to_owned(), remedy.to_owned());
+        self.remedies
+            .lock()
+            .insert(check.to_owned(), remedy.to_owned());
     }
 
     pub(crate) fn remedy(&self, check: &str) -> Option<String> {
-        lock(&self.remedies).get(check).cloned()
+        self.remedies.lock().get(check).cloned()
     }
 
     pub(crate) fn add_metric(&self, all: &mut Families) {
-        let value: u64 = match *lock(&self.level) {
+        let value: u64 = match *self.level.lock() {
             Level::Ok => 0,
             Level::Warning => 1,
             Level::Trouble => 2,
@@ -40,7 +41,7 @@ impl LastVerdict {
 
     /// Stores the level, and logs a change with the most urgent finding.
     pub(crate) fn record(&self, facts: &Facts) {
-        let previous = std::mem::replace(&mut *lock(&self.level), facts.level);
+        let previous = std::mem::replace(&mut *self.level.lock(), facts.level);
         if previous == facts.level {
             return;
         }

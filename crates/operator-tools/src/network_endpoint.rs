@@ -1,11 +1,12 @@
 //! Reports the network traffic of the process, for `/mgmt/v1/network` and `/metrics`.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::body::Bytes;
 use http_server::{LargeResponses, Problem, Slot};
+use parking_lot::Mutex;
 use serde_json::json;
-use telemetry::{Families, Traffic, TrafficSource, lock, traffic};
+use telemetry::{Families, Traffic, TrafficSource, traffic};
 
 use crate::wrapped::WrappedProgram;
 
@@ -29,12 +30,12 @@ impl NetworkEndpoint {
 
     /// Sets the source of the image's counters.
     pub fn set_source(&self, source: Arc<dyn TrafficSource>) {
-        *lock(&self.source) = Some(source);
+        *self.source.lock() = Some(source);
     }
 
     /// The response of `/mgmt/v1/network`, for the connection of `slot`.
     pub(crate) async fn respond(&self, slot: Slot) -> Result<Bytes, Problem> {
-        let source = lock(&self.source).clone();
+        let source = self.source.lock().clone();
         let wrapped = Arc::clone(&self.wrapped);
         let render = move || {
             let report = traffic::report(source.as_deref(), &wrapped.processes());
@@ -44,7 +45,7 @@ impl NetworkEndpoint {
     }
 
     pub(crate) fn add_metrics(&self, all: &mut Families) {
-        let source = lock(&self.source).clone();
+        let source = self.source.lock().clone();
         let traffic = source.map(|source| source.snapshot()).unwrap_or_default();
         add_traffic(&traffic, all);
     }

@@ -96,21 +96,22 @@ impl From<Thread> for ThreadDump {
 #[cfg(test)]
 #[cfg(target_arch = "x86_64")]
 mod tests {
-    use std::sync::Mutex;
     use std::time::{Duration, Instant};
+
+    use parking_lot::Mutex;
 
     use super::*;
 
     #[inline(never)]
     fn waits_for_the_lock(lock: &Mutex<u32>) {
-        *lock.lock().unwrap() += 1;
+        *lock.lock() += 1;
     }
 
     #[test]
     fn a_thread_that_waits_for_a_lock_is_shown_with_all_its_callers() {
         let lock = Mutex::new(0);
         let waiter = std::thread::scope(|scope| {
-            let _guard = lock.lock().unwrap();
+            let _guard = lock.lock();
             let thread = std::thread::Builder::new().name("waiter".to_owned());
             let _waiter = thread.spawn_scoped(scope, || waits_for_the_lock(&lock));
 

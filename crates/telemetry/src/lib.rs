@@ -12,7 +12,7 @@ mod reasons;
 mod timestamp;
 pub mod traffic;
 
-pub use locks::{NamedMutex, lock};
+pub use locks::NamedMutex;
 pub use metrics::{Families, Latency, Metric, Number};
 pub use reasons::LoggedReasons;
 pub use timestamp::rfc3339;

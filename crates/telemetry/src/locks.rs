@@ -1,10 +1,11 @@
 //! Mutexes that count how long threads wait for them.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::Instant;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use crate::Families;
@@ -74,11 +75,6 @@ struct Counters {
     waits: [AtomicU64; BUCKETS_US.len() + 1],
 }
 
-/// Locks a mutex even if it is poisoned. Use this only for data that stays consistent when a holder of the lock panics.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 // === impl NamedMutex ===
 
 impl<T> NamedMutex<T> {
@@ -99,11 +95,7 @@ impl<T> NamedMutex<T> {
 
     /// Takes the lock if it is free. This is not counted.
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
-        match self.value.try_lock() {
-            Ok(guard) => Some(guard),
-            Err(TryLockError::Poisoned(error)) => Some(error.into_inner()),
-            Err(TryLockError::WouldBlock) => None,
-        }
+        self.value.try_lock()
     }
 
     #[cold]
@@ -111,7 +103,7 @@ impl<T> NamedMutex<T> {
         let counters = &self.counters;
         let start = Instant::now();
         counters.waiting.fetch_add(1, Relaxed);
-        let guard = lock(&self.value);
+        let guard = self.value.lock();
         counters.waiting.fetch_sub(1, Relaxed);
 
         let wait_us = u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
@@ -127,7 +119,7 @@ impl<T> NamedMutex<T> {
 
 impl Counters {
     fn of(name: &'static str) -> Arc<Self> {
-        let mut all = lock(&ALL);
+        let mut all = ALL.lock();
         if let Some(known) = all.iter().find(|counters| counters.name == name) {
             return Arc::clone(known);
         }
@@ -164,7 +156,8 @@ impl Counters {
 /// Reads the counters of all named mutexes.
 #[must_use]
 pub fn report() -> LocksReport {
-    let mut locks: Vec<LockReport> = lock(&ALL)
+    let mut locks: Vec<LockReport> = ALL
+        .lock()
         .iter()
         .map(|counters| counters.report())
         .collect();
@@ -174,7 +167,7 @@ pub fn report() -> LocksReport {
 
 /// Adds the counters of all named mutexes to `families`.
 pub fn add_metrics(families: &mut Families) {
-    let all = lock(&ALL).clone();
+    let all = ALL.lock().clone();
     families.counters(
         "lock_acquisitions_total",
         &["name"],

@@ -9,9 +9,10 @@
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use settings::LogFormat;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -20,7 +21,6 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::{Registry, fmt, reload};
 
-use crate::lock;
 use output::Output;
 use ring::{Ring, RingSink};
 
@@ -190,7 +190,7 @@ impl Logging {
 
     /// Returns the current filter and, if it is temporary, the time until it expires.
     pub fn level(&self) -> (String, Option<Duration>) {
-        let current = lock(&self.level.current).clone();
+        let current = self.level.current.lock().clone();
         let left = |at: Instant| at.saturating_duration_since(Instant::now());
         (current.filter, current.expires.map(left))
     }
@@ -211,7 +211,7 @@ impl Logging {
             .reload(parsed)
             .map_err(|_| LevelError::Gone)?;
         let expires = lifetime.map(|lifetime| Instant::now() + lifetime);
-        *lock(&self.level.current) = Current {
+        *self.level.current.lock() = Current {
             filter: filter.to_owned(),
             expires,
         };
@@ -234,7 +234,7 @@ impl Logging {
     /// Restores the configured filter whenever a temporary one expires. Runs as long as the log exists.
     pub async fn expire(&self) {
         loop {
-            let expires = lock(&self.level.current).expires;
+            let expires = self.level.current.lock().expires;
             match expires {
                 None => self.level.changed.notified().await,
                 Some(at) if Instant::now() >= at => match self.reset_level() {

@@ -6,10 +6,11 @@ use std::io::{BufRead, BufReader, PipeReader, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{self, Command, Stdio};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::Arc;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use parking_lot::{Condvar, Mutex};
 use serde_json::Value;
 
 use crate::{process_tree, signals, skip, wait};
@@ -148,7 +149,7 @@ impl Child {
         drop(command);
 
         let log = Arc::new(Log::default());
-        log.state.lock().unwrap().is_paused = log_is_paused;
+        log.state.lock().is_paused = log_is_paused;
         let log_of_reader = Arc::clone(&log);
         std::thread::spawn(move || log_of_reader.read(reader));
 
@@ -163,14 +164,14 @@ impl Child {
 
     /// Starts to read the log of a process that [`Child::start_unread`] has started.
     pub fn read_log(&self) {
-        self.log.state.lock().unwrap().is_paused = false;
+        self.log.state.lock().is_paused = false;
         self.log.changed.notify_all();
     }
 
     /// All lines that the process has logged so far.
     #[must_use]
     pub fn log(&self) -> Vec<String> {
-        self.log.state.lock().unwrap().lines.clone()
+        self.log.state.lock().lines.clone()
     }
 
     /// Waits until the JSON log has a line with this message, and returns the line. Each line is
@@ -179,7 +180,7 @@ impl Child {
     /// # Panics
     /// The process exits without such a line, or the line does not come in time.
     pub fn logged(&self, message: &str) -> Value {
-        let mut returned = self.returned.lock().unwrap();
+        let mut returned = self.returned.lock();
         let (index, line) = self.find_line(message, |index, line| {
             let is_new = !returned.contains(&index);
             (is_new && line["message"] == message).then_some((index, line))
@@ -219,7 +220,7 @@ impl Child {
     /// Whether the process has closed its log, as it does when it ends.
     #[must_use]
     pub fn log_ended(&self) -> bool {
-        self.log.state.lock().unwrap().ended
+        self.log.state.lock().ended
     }
 
     /// The id of the program's process.
@@ -307,7 +308,7 @@ impl Child {
     pub fn end(&mut self) -> process::ExitStatus {
         let status = wait::until_some("the process ends", || self.process.try_wait().unwrap());
         wait::until("the log is read", || {
-            let state = self.log.state.lock().unwrap();
+            let state = self.log.state.lock();
             state.ended || state.is_paused
         });
         status
@@ -341,14 +342,10 @@ impl Log {
     fn read(&self, output: PipeReader) {
         let mut lines = BufReader::new(output).split(b'\n');
         loop {
-            let state = self.state.lock().unwrap();
-            drop(
-                self.changed
-                    .wait_while(state, |state| state.is_paused)
-                    .unwrap(),
-            );
+            self.changed
+                .wait_while(&mut self.state.lock(), |state| state.is_paused);
             let line = lines.next();
-            let mut state = self.state.lock().unwrap();
+            let mut state = self.state.lock();
             match line {
                 Some(Ok(line)) => state
                     .lines

@@ -3,8 +3,9 @@
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
 use std::process::Command;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use crate::{Rng, child, skip};
@@ -66,7 +67,7 @@ impl NameServer {
         std::thread::spawn(move || {
             let mut query = [0; 512];
             while let Ok((length, client)) = udp.recv_from(&mut query) {
-                let response = udp_answers.lock().unwrap().response(&query[..length]);
+                let response = udp_answers.lock().response(&query[..length]);
                 if !response.is_empty() {
                     // The client may have timed out.
                     let _ = udp.send_to(&response, client);
@@ -88,7 +89,7 @@ impl NameServer {
     /// # Panics
     /// A thread of the server has panicked.
     pub fn set_addresses(&self, addresses: &[Ipv4Addr]) {
-        self.answers.lock().unwrap().addresses = addresses.to_vec();
+        self.answers.lock().addresses = addresses.to_vec();
     }
 
     /// Gives each of these names its own address. Queries for other names time out, as those for a stopped container
@@ -98,7 +99,7 @@ impl NameServer {
     /// A thread of the server has panicked.
     pub fn set_records(&self, records: &[(&str, Ipv4Addr)]) {
         let records = records.iter().map(|&(name, it)| (name.to_owned(), it));
-        self.answers.lock().unwrap().records = Some(records.collect());
+        self.answers.lock().records = Some(records.collect());
     }
 
     /// Sets the hosts and ports of every service.
@@ -107,7 +108,7 @@ impl NameServer {
     /// A thread of the server has panicked.
     pub fn set_hosts(&self, hosts: &[(&str, u16)]) {
         let hosts = hosts.iter().map(|(name, port)| ((*name).to_owned(), *port));
-        self.answers.lock().unwrap().hosts = hosts.collect();
+        self.answers.lock().hosts = hosts.collect();
     }
 
     /// Number of queries that the server has received.
@@ -115,7 +116,7 @@ impl NameServer {
     /// # Panics
     /// A thread of the server has panicked.
     pub fn questions(&self) -> u64 {
-        self.answers.lock().unwrap().queries
+        self.answers.lock().queries
     }
 
     /// Creates a command that uses this server. It runs in a mount namespace with its own
@@ -138,7 +139,7 @@ fn answer_over_tcp(mut stream: TcpStream, answers: &Mutex<Answers>) -> std::io::
     stream.read_exact(&mut length)?;
     let mut query = vec![0; usize::from(u16::from_be_bytes(length))];
     stream.read_exact(&mut query)?;
-    let response = answers.lock().unwrap().response(&query);
+    let response = answers.lock().response(&query);
     stream.write_all(&[&(response.len() as u16).to_be_bytes(), &response[..]].concat())
 }
 

@@ -2,8 +2,8 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use socket2::{Domain, Socket, Type};
 
 /// First port of a range that few programs use for their servers.
@@ -38,7 +38,7 @@ pub fn free_ports(count: u16) -> u16 {
         let first = SERVER_PORTS + block * count;
         let sockets: Option<Vec<Socket>> = (first..first + count).map(reserve).collect();
         if let Some(sockets) = sockets {
-            HELD.lock().unwrap().extend(sockets);
+            HELD.lock().extend(sockets);
             return first;
         }
     }
@@ -71,7 +71,7 @@ fn hold(ip: Ipv4Addr) -> SocketAddr {
     socket.set_reuse_address(true).unwrap();
     socket.bind(&SocketAddr::from((ip, 0)).into()).unwrap();
     let address = socket.local_addr().unwrap().as_socket().unwrap();
-    HELD.lock().unwrap().push(socket);
+    HELD.lock().push(socket);
     address
 }
 

@@ -2,10 +2,11 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex};
 use socket2::SockRef;
 
 /// After this many bytes of replies, the next fault is chosen for a connection that is still open.
@@ -85,7 +86,7 @@ impl FaultProxy {
     /// # Panics
     /// A thread of the proxy has panicked.
     pub fn set_bad(&self, on: bool) {
-        *self.shared.on.lock().unwrap() = on;
+        *self.shared.on.lock() = on;
         self.shared.changed.notify_all();
     }
 
@@ -101,7 +102,7 @@ impl FaultProxy {
     /// A thread of the proxy has panicked.
     #[must_use]
     pub fn send_stray(&self, reply: &[u8]) -> usize {
-        let open = std::mem::take(&mut *self.shared.open.lock().unwrap());
+        let open = std::mem::take(&mut *self.shared.open.lock());
         open.into_iter()
             .filter_map(|mut client| client.write_all(reply).ok())
             .count()
@@ -113,7 +114,7 @@ impl FaultProxy {
 impl Shared {
     /// Connects a client to the server until one of them closes the connection.
     fn connect(&self, number: u64, client: &TcpStream) -> io::Result<()> {
-        if matches!((self.faults)(number, 0), Fault::Close) && *self.on.lock().unwrap() {
+        if matches!((self.faults)(number, 0), Fault::Close) && *self.on.lock() {
             self.happened.fetch_add(1, Relaxed);
             return Ok(());
         }
@@ -127,14 +128,13 @@ impl Shared {
             let _ = io::copy(&mut from_client, &mut to_server);
             to_server.shutdown(Shutdown::Write)
         });
-        self.open.lock().unwrap().push(client.try_clone()?);
+        self.open.lock().push(client.try_clone()?);
         let ended = self.pass_replies(number, &server, client);
         // The other thread also has a handle of each connection. It ends when both are shut down, and
         // only then are the connections closed.
         let peer = client.peer_addr().ok();
         self.open
             .lock()
-            .unwrap()
             .retain(|other| other.peer_addr().ok() != peer);
         let _ = client.shutdown(Shutdown::Read);
         let _ = server.shutdown(Shutdown::Both);
@@ -155,7 +155,7 @@ impl Shared {
         loop {
             let length = from.read(&mut chunk)?;
             let bytes = &chunk[..length];
-            let on = *self.on.lock().unwrap();
+            let on = *self.on.lock();
             match (self.faults)(number, stretch) {
                 _ if length == 0 => return Ok(()),
                 Fault::Close if on => return Ok(()),
@@ -195,7 +195,7 @@ impl Shared {
 
     /// Waits for this time, or until the faults are switched off.
     fn pause(&self, time: Duration) {
-        let on = self.on.lock().unwrap();
-        drop(self.changed.wait_timeout_while(on, time, |on| *on).unwrap());
+        self.changed
+            .wait_while_for(&mut self.on.lock(), |on| *on, time);
     }
 }

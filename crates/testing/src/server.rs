@@ -2,9 +2,10 @@
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
 
+use parking_lot::{Condvar, Mutex};
 use socket2::SockRef;
 
 use crate::http::header;
@@ -111,7 +112,7 @@ impl Server {
     /// # Panics
     /// A thread of the server has panicked.
     pub fn set_open(&self, open: bool) {
-        *self.shared.open.lock().unwrap() = open;
+        *self.shared.open.lock() = open;
         self.shared.changed.notify_all();
     }
 }
@@ -190,9 +191,10 @@ impl Shared {
         let mut stream = BufReader::new(stream);
         while let Some(request) = Request::read(&mut stream) {
             self.requests.fetch_add(1, Ordering::SeqCst);
-            let open = self.open.lock().unwrap();
+            let mut open = self.open.lock();
             if !*open {
-                drop(self.changed.wait_while(open, |open| !*open).unwrap());
+                self.changed.wait_while(&mut open, |open| !*open);
+                drop(open);
                 if is_gone(stream.get_ref())? {
                     break;
                 }

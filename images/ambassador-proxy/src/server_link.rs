@@ -4,12 +4,13 @@
 use std::any::Any;
 use std::fmt::Display;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use cache_protocol::Protocol;
-use management::{LoggedReasons, lock};
+use management::LoggedReasons;
+use parking_lot::Mutex;
 use resolver::Name;
 use routing::Failure;
 use routing::config::PoolConfig;
@@ -78,21 +79,21 @@ impl ServerLink {
     }
 
     pub(crate) fn set_source(&self, source: &PoolSource) {
-        *lock(&self.source) = source.clone();
+        *self.source.lock() = source.clone();
     }
 
     pub(crate) fn protocol(&self) -> Protocol {
-        lock(&self.source).configured.protocol
+        self.source.lock().configured.protocol
     }
 
     /// TLS and the password for a new connection.
     pub(crate) fn access(&self) -> Arc<Access> {
-        Arc::clone(&lock(&self.source).access)
+        Arc::clone(&self.source.lock().access)
     }
 
     /// Why the last round of discovery failed.
     pub(crate) fn discovery_error(&self) -> Option<ServerError> {
-        lock(&self.source).discovery_error()
+        self.source.lock().discovery_error()
     }
 
     /// The address that a new connection tries first.
@@ -102,13 +103,13 @@ impl ServerLink {
 
     /// How long a new connection waits for one lookup. If DNS is down, three of them still leave time for the request.
     pub(crate) fn lookup_wait_max(&self) -> Duration {
-        let timeout = lock(&self.source).configured.timeout;
+        let timeout = self.source.lock().configured.timeout;
         timeout.map_or(LOOKUP_WAIT_MAX, |timeout| LOOKUP_WAIT_MAX.min(timeout / 4))
     }
 
     /// How long a new connection waits for one address before it tries the next one.
     pub(crate) fn address_wait_max(&self) -> Duration {
-        let timeout = lock(&self.source).configured.timeout;
+        let timeout = self.source.lock().configured.timeout;
         timeout.map_or(ADDRESS_WAIT_MAX, |timeout| {
             ADDRESS_WAIT_MAX.min(timeout / 5 * 2)
         })
@@ -130,16 +131,16 @@ impl ServerLink {
 
     /// Why the server fails. `None` if it has replied since its last failure.
     pub(crate) fn failure_reason(&self) -> Option<String> {
-        Some(lock(&self.failing).as_ref()?.reason.clone())
+        Some(self.failing.lock().as_ref()?.reason.clone())
     }
 
     pub(crate) fn is_failing(&self) -> bool {
-        lock(&self.failing).is_some()
+        self.failing.lock().is_some()
     }
 
     /// Whether a health check has found that the server closes connections because they lack TLS.
     pub(crate) fn expects_tls(&self) -> bool {
-        let failing = lock(&self.failing);
+        let failing = self.failing.lock();
         failing
             .as_ref()
             .is_some_and(|it| it.tls_failures.contains(&Failure::TlsExpected))
@@ -153,7 +154,7 @@ impl ServerLink {
     }
 
     fn note_failure(&self, reason: &dyn Display, tls_failure: Option<Failure>) {
-        let mut failing = lock(&self.failing);
+        let mut failing = self.failing.lock();
         let is_known = failing.as_ref().is_some_and(|failing| {
             tls_failure.is_none_or(|failure| {
                 failing.tls_failures.contains(&failure) || failing.reason == failure.to_string()
@@ -168,7 +169,7 @@ impl ServerLink {
             // Clients get the word that nutcracker has for this, which is `unknown`.
             "the server closed the connection".clone_into(&mut reason);
         }
-        let pool = lock(&self.source).configured.name.clone();
+        let pool = self.source.lock().configured.name.clone();
         if self.is_replica {
             warn!(server = %self.label, pool, reason, "replica is failing; its reads go to other servers until it recovers");
         } else {
@@ -185,8 +186,8 @@ impl ServerLink {
 
     /// Notes that the server works. Logs that if it has failed before.
     pub(crate) fn note_recovery(&self) {
-        if lock(&self.failing).take().is_some() {
-            let pool = lock(&self.source).configured.name.clone();
+        if self.failing.lock().take().is_some() {
+            let pool = self.source.lock().configured.name.clone();
             info!(server = %self.label, pool, "server recovered");
         }
     }
@@ -201,7 +202,7 @@ impl ServerHooks for ServerLink {
     }
 
     fn request_discovery(&self) {
-        if let Some(discovery) = lock(&self.source).discovery_of(&self.label) {
+        if let Some(discovery) = self.source.lock().discovery_of(&self.label) {
             discovery.expect_change();
         }
     }
@@ -219,11 +220,11 @@ impl ServerHooks for ServerLink {
     }
 
     fn login_refused(&self, reply: &str) -> bool {
-        lock(&self.logged_refusals).is_new(reply)
+        self.logged_refusals.lock().is_new(reply)
     }
 
     fn login_accepted(&self) {
-        lock(&self.logged_refusals).clear();
+        self.logged_refusals.lock().clear();
     }
 }
 

@@ -3,10 +3,10 @@
 //! The tasks of [`crate::discovery`] write this state. Workers read it, and request refreshes.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 
-use management::lock;
+use parking_lot::Mutex;
 use routing::config::{Address, PoolConfig, ServerConfig, SlotRange};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -84,34 +84,34 @@ impl Discovery {
     }
 
     pub(crate) fn promotion(&self) -> Option<Promotion> {
-        lock(&self.promotion).clone()
+        self.promotion.lock().clone()
     }
 
     pub(crate) fn set_promotion(&self, promotion: Promotion) {
-        *lock(&self.promotion) = Some(promotion);
+        *self.promotion.lock() = Some(promotion);
     }
 
     pub(crate) fn topology(&self) -> Option<Topology> {
-        lock(&self.topology).clone()
+        self.topology.lock().clone()
     }
 
     pub(crate) fn set_topology(&self, topology: Topology) {
-        *lock(&self.topology) = Some(topology);
+        *self.topology.lock() = Some(topology);
     }
 
     /// Why the last round of discovery failed.
     pub(crate) fn error(&self) -> Option<ServerError> {
-        lock(&self.error).clone()
+        self.error.lock().clone()
     }
 
     /// Sets the result of a round of discovery. Returns whether the round before it had failed.
     pub(crate) fn set_error(&self, error: Option<ServerError>) -> bool {
-        std::mem::replace(&mut *lock(&self.error), error).is_some()
+        std::mem::replace(&mut *self.error.lock(), error).is_some()
     }
 
     /// Logs the error of a Sentinel or a node once, and again only after a success or with another reason.
     pub(crate) fn note_result(&self, pool: &str, address: &Address, error: Option<&ServerError>) {
-        let mut logged = lock(&self.logged_errors);
+        let mut logged = self.logged_errors.lock();
         let Some(error) = error else {
             logged.remove(address);
             return;

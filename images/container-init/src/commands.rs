@@ -8,10 +8,9 @@ use std::fs::File;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use management::lock;
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::sync::oneshot;
 
@@ -56,7 +55,7 @@ impl Commands {
     }
 
     fn fill_reserve(&self) {
-        *lock(&self.reserve) = Some(Reserve::new(HOOK_PROCESSES, 0));
+        *self.reserve.lock() = Some(Reserve::new(HOOK_PROCESSES, 0));
     }
 
     /// Runs the command of a health check, as [`Commands::run`] does.
@@ -76,7 +75,7 @@ impl Commands {
         input: Option<&File>,
         output: Option<&File>,
     ) -> Result<(), String> {
-        let reserve = lock(&self.reserve).take();
+        let reserve = self.reserve.lock().take();
         let _refill = reserve.is_some().then(|| RefillGuard(self));
         if reserve.is_some() && !limits::can_spawn(HOOK_PROCESSES) {
             self.is_reserved_for_hook.store(true, Ordering::SeqCst);
@@ -118,7 +117,7 @@ impl Commands {
         let (sender, exit_code) = oneshot::channel();
         let _guard = {
             // The lock keeps the supervisor from reporting the exit of the command before its id is known here.
-            let mut running = lock(&self.running);
+            let mut running = self.running.lock();
             let pid = child.start().map_err(|error| error.to_string())?;
             running.insert(pid, sender);
             KillGuard {
@@ -139,13 +138,13 @@ impl Commands {
     /// Runs `reap` while no command is being started. The standard library itself waits for a child that fails to
     /// start.
     pub(crate) fn while_none_starts<T>(&self, reap: impl FnOnce() -> T) -> T {
-        let _running = lock(&self.running);
+        let _running = self.running.lock();
         reap()
     }
 
     /// Reports the exit of a child. Returns whether the child was a command.
     pub(crate) fn exited(&self, pid: Pid, exit_code: u8) -> bool {
-        let Some(sender) = lock(&self.running).remove(&pid) else {
+        let Some(sender) = self.running.lock().remove(&pid) else {
             return false;
         };
         // The receiver is gone after a timeout.
@@ -155,7 +154,7 @@ impl Commands {
 
     /// Kills all running commands with their children, because this process is about to exit.
     pub(crate) fn kill_all(&self) {
-        for group in lock(&self.running).keys() {
+        for group in self.running.lock().keys() {
             // The command may have exited at this moment.
             let _ = kill_process_group(*group, Signal::KILL);
         }
@@ -163,7 +162,7 @@ impl Commands {
 
     /// Whether this is the process group of a running command.
     pub(crate) fn has_group(&self, group: Pid) -> bool {
-        lock(&self.running).contains_key(&group)
+        self.running.lock().contains_key(&group)
     }
 }
 

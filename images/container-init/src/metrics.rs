@@ -3,12 +3,13 @@
 mod container;
 mod merge;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use management::facts::{Facts, Level, event_lifetime};
-use management::{Chart, Families, LoggedReasons, Metric, NamedMutex, Wrapped, lock};
+use management::{Chart, Families, LoggedReasons, Metric, NamedMutex, Wrapped};
+use parking_lot::Mutex;
 use rustix::process::{Pid, getpid};
 
 use crate::probe;
@@ -147,7 +148,7 @@ impl Metrics {
 
     /// Reports that the last scrape lacked the program's own metrics.
     pub(crate) fn describe(&self, facts: &mut Facts) {
-        if let Some((at, error)) = &*lock(&self.last_failure)
+        if let Some((at, error)) = &*self.last_failure.lock()
             && at.elapsed() < event_lifetime()
         {
             let cause = format!("reading --metrics-from failed: {error}");
@@ -217,7 +218,7 @@ impl Wrapped for Metrics {
         let fetched = self.runtime.block_on(self.fetch(url));
         let merged = fetched.and_then(|own| merge::join(&text, &own));
         let failure = merged.as_ref().err().filter(|_| !self.program.is_paused());
-        *lock(&self.last_failure) = failure.map(|error| (Instant::now(), error.clone()));
+        *self.last_failure.lock() = failure.map(|error| (Instant::now(), error.clone()));
 
         let mut families = Families::default();
         add_fetch_result(merged.is_ok(), &mut families);

@@ -11,10 +11,11 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::io::ErrorKind::{Interrupted, WouldBlock};
 use std::io::{self, Read, Write};
-use std::sync::{Arc, Condvar, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use management::{Handle, NamedMutex};
+use parking_lot::Condvar;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use streams::Route;
@@ -178,8 +179,8 @@ impl Tee {
         let mut lines = [Lines::default(), Lines::default()];
         loop {
             let is_idle = |state: &mut State| state.waiting.is_empty();
-            let waited = self.changed.wait_while(self.state.lock(), is_idle);
-            let mut state = waited.unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.state.lock();
+            self.changed.wait_while(&mut state, is_idle);
             let chunks = std::mem::take(&mut state.waiting);
             let dropped = std::mem::take(&mut state.dropped);
             state.waiting_bytes = 0;

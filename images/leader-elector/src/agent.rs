@@ -22,11 +22,12 @@ mod transfer;
 mod watcher;
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use management::{Latency, NamedMutex};
+use parking_lot::{Mutex, MutexGuard};
 use raft_leases::Boottime;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;

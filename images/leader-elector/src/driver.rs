@@ -10,13 +10,14 @@ mod shared;
 mod silence;
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use management::{Heartbeat, lock};
+use management::Heartbeat;
+use parking_lot::Mutex;
 use raft_leases::Boottime;
 use raft_leases::bootstrap::{Bootstrap, Fence, Hello, Identity};
 use raft_leases::election::{Command, Outcome};
@@ -164,7 +165,7 @@ impl Mailbox {
             return false;
         }
         if matches!(&input, Input::Frame { frame, .. } if frame.can_wait()) {
-            lock(&self.backlog.deferred).push_back(input);
+            self.backlog.deferred.lock().push_back(input);
             return true;
         }
         self.sender.send(input).is_ok()
@@ -185,7 +186,7 @@ impl Inputs {
     fn try_next(&self) -> Option<Input> {
         let input = match self.receiver.try_recv() {
             Ok(input) => input,
-            Err(_) => lock(&self.backlog.deferred).pop_front()?,
+            Err(_) => self.backlog.deferred.lock().pop_front()?,
         };
         self.backlog.count.fetch_sub(1, Ordering::Relaxed);
         Some(input)

@@ -6,10 +6,11 @@
 mod plan;
 mod pods;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use management::{Critical, Handle, lock};
+use management::{Critical, Handle};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -176,7 +177,7 @@ impl LeaderLabel {
 
     /// Stores the result of an update for the health checks, and logs a new failure.
     fn report(&self, result: Result<(), PodError>) {
-        let mut health = lock(&self.health);
+        let mut health = self.health.lock();
         let error = match result {
             Ok(()) => {
                 health.access = Ok(());
@@ -211,6 +212,6 @@ fn add_check(
     );
     let health = Arc::clone(health);
     handle.check(name, critical, CHECK_INTERVAL, CHECK_INTERVAL, move || {
-        std::future::ready(read(&lock(&health)))
+        std::future::ready(read(&health.lock()))
     });
 }

@@ -34,8 +34,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use management::Listener;
 use management::listener::bind_address;
-use management::{Listener, lock};
 use raft_leases::bootstrap::{Hello, KnownPeers, SILENCE_MAX};
 use raft_leases::wire::Frame;
 use tokio::net::TcpStream;

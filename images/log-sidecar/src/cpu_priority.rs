@@ -4,11 +4,10 @@
 //! threads of the same cgroup are busy. Between containers, the weights of their cgroups decide, and only
 //! the user can set these. The weight of this container is therefore logged at startup.
 
-use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use management::lock;
+use parking_lot::Mutex;
 use processes::Cgroup;
 use thread_priority::{
     NormalThreadSchedulePolicy, ThreadPriority, ThreadSchedulePolicy,
@@ -86,7 +85,7 @@ impl RateLimiter {
         let cost = Duration::from_secs_f64(bytes as f64 / rate as f64);
         let now = Instant::now();
         let allowed_at = {
-            let mut next_free = lock(&self.free);
+            let mut next_free = self.free.lock();
             let allowed_at = next_free.unwrap_or(now).max(now);
             *next_free = Some(allowed_at + cost);
             allowed_at
@@ -94,10 +93,11 @@ impl RateLimiter {
         while let Some(remaining) = allowed_at.checked_duration_since(Instant::now()) {
             if is_lifted() {
                 // Otherwise the bytes of a backlog would delay all lines that follow it.
-                *lock(&self.free) = None;
+                *self.free.lock() = None;
                 return;
             }
-            thread::park_timeout(remaining.min(POLL_INTERVAL));
+            #[expect(clippy::disallowed_methods, reason = "limits the rate")]
+            thread::sleep(remaining.min(POLL_INTERVAL));
         }
     }
 }

@@ -3,10 +3,11 @@
 use std::fs::{self, File, TryLockError};
 use std::io::{self, BufRead, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use management::{LoggedReasons, NamedMutex, lock};
+use management::{LoggedReasons, NamedMutex};
+use parking_lot::{Mutex, MutexGuard};
 use rustix::fs::{FallocateFlags, fallocate};
 use tailing::journal::{FORMAT, JournalState, Medium, RESERVED_BYTES, UploadLines, WriteLock};
 
@@ -91,12 +92,12 @@ impl StateDir {
 
 impl Medium for StateDir {
     fn append(&self, lines: &[u8]) -> io::Result<()> {
-        lock(&self.file).as_ref().write_all(lines)
+        self.file.lock().as_ref().write_all(lines)
     }
 
     fn sync(&self) -> io::Result<()> {
         // The lock is released first, because syncing may take long.
-        let file = Arc::clone(&lock(&self.file));
+        let file = Arc::clone(&self.file.lock());
         file.sync_data()
     }
 
@@ -114,12 +115,12 @@ impl Medium for StateDir {
         fs::rename(&new_path, self.path.join(JOURNAL))?;
         // Without syncing the directory, the old journal could be back after a power failure.
         File::open(&self.path)?.sync_all()?;
-        *lock(&self.file) = Arc::new(File::options().append(true).open(self.path.join(JOURNAL))?);
+        *self.file.lock() = Arc::new(File::options().append(true).open(self.path.join(JOURNAL))?);
         Ok(())
     }
 
     fn report(&self, error: Option<&str>) {
-        let mut failures = lock(&self.failures);
+        let mut failures = self.failures.lock();
         match error {
             None => failures.clear(),
             Some(error) if failures.is_new(error) => tracing::error!(

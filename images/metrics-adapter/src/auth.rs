@@ -3,13 +3,13 @@
 //! Slow hashes are computed one at a time on a blocking thread. Verified credentials are cached by their SHA-256
 //! digest, so that later scrapes skip the slow hash.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::EagerHash;
 use jmx_rules::config::{Algorithm, Password, User};
-use management::lock;
+use parking_lot::Mutex;
 use pbkdf2::pbkdf2_hmac;
 use sha1::Sha1;
 use sha2::{Digest, Sha256, Sha512};
@@ -83,7 +83,7 @@ impl Auth {
         if !right.await.unwrap_or(false) {
             return Verdict::Refused;
         }
-        let mut verified = lock(&self.verified);
+        let mut verified = self.verified.lock();
         if verified.len() == VERIFIED_MAX {
             verified.remove(0);
         }
@@ -92,7 +92,7 @@ impl Auth {
     }
 
     fn is_verified(&self, digest: &[u8; 32]) -> bool {
-        let verified = lock(&self.verified);
+        let verified = self.verified.lock();
         verified.iter().any(|known| same(known, digest))
     }
 }

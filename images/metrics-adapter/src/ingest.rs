@@ -8,12 +8,13 @@
 //! [`Core`] decides what a line does and is pure; `reader` is the thread, with `sockets`,
 //! `receive` (datagrams), `framing` (streams) and `relay` for what it touches.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use management::{Traffic, TrafficKind, TrafficSource, lock};
+use management::{Traffic, TrafficKind, TrafficSource};
 use mio::Waker;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use statsd::Dialects;
 use statsd::mapping::Mapping;
@@ -191,8 +192,8 @@ impl Ingest {
         let is_running = |phase: &mut Phase| matches!(phase, Phase::Running);
         let waited = self
             .ended
-            .wait_timeout_while(self.phase(), JOIN_MAX, is_running);
-        if waited.is_ok_and(|(_, result)| result.timed_out()) {
+            .wait_while_for(&mut self.phase(), is_running, JOIN_MAX);
+        if waited.timed_out() {
             tracing::warn!(
                 "reading the last statsd and Graphite lines took too long; some may be lost"
             );
@@ -253,11 +254,11 @@ impl Ingest {
     }
 
     fn lock_last_rejection(&self) -> MutexGuard<'_, Option<Rejection>> {
-        lock(&self.last_rejection)
+        self.last_rejection.lock()
     }
 
     fn phase(&self) -> MutexGuard<'_, Phase> {
-        lock(&self.phase)
+        self.phase.lock()
     }
 
     fn is_stopping(&self) -> bool {

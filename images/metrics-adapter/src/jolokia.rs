@@ -6,12 +6,12 @@
 //! the limit on the body size bounds. Source: Jolokia reference manual, protocol version 7.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jmx::{AttributeInfo, Number, ObjectName, Value};
 use jmx_rules::{JmxConfig, JvmDetails, Rules, RuntimeProperties, Selection};
-use management::lock;
+use parking_lot::Mutex;
 use serde_json::{Map, Value as Json, json};
 use tracing::debug;
 
@@ -106,7 +106,7 @@ impl Jolokia {
         }
         let state = Arc::clone(&self.state);
         let scraped = blocking(move || {
-            let mut state = lock(&state);
+            let mut state = state.lock();
             Scraped {
                 families: state.apply(beans),
                 rules: state.rules.counters(),
@@ -140,8 +140,8 @@ impl Jolokia {
         blocking(move || infos(&body)).await?
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        lock(&self.state)
+    fn state(&self) -> parking_lot::MutexGuard<'_, State> {
+        self.state.lock()
     }
 }
 

@@ -18,13 +18,14 @@ mod source;
 mod tests;
 mod waiting;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 use exposition::Family;
 use jmx_rules::RuleCounters;
 use management::{LoggedReasons, NamedMutex};
+use parking_lot::MutexGuard;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};

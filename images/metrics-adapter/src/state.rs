@@ -1,11 +1,12 @@
 //! The state of a running adapter, which request handlers, reloads and the management interface share.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use management::{Handle, LargeResponses, Listener, lock};
+use management::{Handle, LargeResponses, Listener};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::auth::Auth;
@@ -109,12 +110,12 @@ impl AppState {
 
     /// The active configuration.
     pub(crate) fn live(&self) -> Arc<Live> {
-        Arc::clone(&lock(&self.live))
+        Arc::clone(&self.live.lock())
     }
 
     /// Replaces the configuration. Requests in flight keep the old one.
     pub(crate) fn replace(&self, live: Live) {
-        *lock(&self.live) = Arc::new(live);
+        *self.live.lock() = Arc::new(live);
     }
 }
 

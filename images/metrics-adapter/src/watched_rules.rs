@@ -1,10 +1,10 @@
 //! Reloads the rules file when a request finds that it has changed, as `jmx_exporter` does.
 
 use std::path::PathBuf;
-use std::sync::Mutex;
 use std::time::SystemTime;
 
-use management::{Handle, lock};
+use management::Handle;
+use parking_lot::Mutex;
 
 /// A rules file that is reloaded when its modification time advances.
 #[derive(Debug)]
@@ -39,12 +39,12 @@ impl WatchedRules {
     /// Records the version that is about to be read.
     pub(crate) fn begin_load(&self) {
         let modified_at = self.modified_at();
-        lock(&self.versions).tried = modified_at;
+        self.versions.lock().tried = modified_at;
     }
 
     /// Records that the version of the last [`Self::begin_load`] is in use. Reloads never overlap.
     pub(crate) fn finish_load(&self) {
-        let mut versions = lock(&self.versions);
+        let mut versions = self.versions.lock();
         versions.loaded = versions.tried;
     }
 
@@ -61,7 +61,7 @@ impl WatchedRules {
 
     fn is_due(&self, retry_failed: bool) -> bool {
         let modified_at = self.modified_at();
-        let Versions { loaded, tried } = *lock(&self.versions);
+        let Versions { loaded, tried } = *self.versions.lock();
         loaded < modified_at && (retry_failed || tried < modified_at)
     }
 

@@ -1,11 +1,10 @@
 //! Remembers the last failure of some work for as long as the status shows it.
 
 use std::fmt;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use management::facts::{Level, event_lifetime, rough_duration};
-use management::lock;
+use parking_lot::Mutex;
 
 /// A failure shows for this time even if the work succeeds again, so that intermittent failures give a steady level.
 const RECENT: Duration = Duration::from_mins(1);
@@ -29,7 +28,7 @@ pub(crate) struct Failure {
 impl LastFailure {
     /// Records a failure, unless that would hide a recent and more urgent one.
     pub(crate) fn record(&self, level: Level, event: &'static str, reason: &str) {
-        let mut last = lock(&self.0);
+        let mut last = self.0.lock();
         if last
             .as_ref()
             .is_some_and(|last| last.level < level && last.is_recent())
@@ -46,19 +45,19 @@ impl LastFailure {
     }
 
     pub(crate) fn record_success(&self) {
-        if let Some(failure) = lock(&self.0).as_mut() {
+        if let Some(failure) = self.0.lock().as_mut() {
             failure.has_recovered = true;
         }
     }
 
     /// The failure, if it happened within [`RECENT`].
     pub(crate) fn recent(&self) -> Option<Failure> {
-        lock(&self.0).clone().filter(Failure::is_recent)
+        self.0.lock().clone().filter(Failure::is_recent)
     }
 
     /// Like [`LastFailure::recent`], but without a later success, the failure lasts as long as any event.
     pub(crate) fn unresolved(&self) -> Option<Failure> {
-        let failure = lock(&self.0).clone()?;
+        let failure = self.0.lock().clone()?;
         let lasts = !failure.has_recovered && failure.at.elapsed() < event_lifetime();
         (lasts || failure.is_recent()).then_some(failure)
     }

@@ -6,13 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use gathering::balance::{Balancer, Endpoint};
 use gathering::hedge::{HedgeConfig, Hedging};
-use management::{NamedMutex, lock};
+use management::NamedMutex;
+use parking_lot::Mutex;
 use resolver::Name;
 use tokio::task::JoinSet;
 use tracing::info;
@@ -86,7 +87,7 @@ impl Leaves {
         match &leaf.file {
             Some(file) => {
                 let following = file::follow(&leaves, file.clone(), shards);
-                lock(&leaves.followers).spawn(following);
+                leaves.followers.lock().spawn(following);
             }
             None => leaves.set_targets(leaf.targets.clone()),
         }
@@ -229,7 +230,7 @@ impl Leaves {
         }
         self.state.lock().targets = targets;
 
-        let mut followers = lock(&self.followers);
+        let mut followers = self.followers.lock();
         for text in names {
             let name = srv::name(&text);
             self.update_addresses(&name);

@@ -11,10 +11,11 @@ mod recipients;
 mod reservation;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use management::{Slot, lock};
+use management::Slot;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -96,7 +97,7 @@ impl MemoryPool {
     }
 
     pub(crate) fn used_bytes(&self) -> u64 {
-        lock(&self.ledger).used_bytes
+        self.ledger.lock().used_bytes
     }
 
     fn is_small(&self, bytes: u64) -> bool {
@@ -105,7 +106,7 @@ impl MemoryPool {
 
     /// Begins to count for a request whose timeout is over at `end`. `None` if too many requests wait for memory.
     pub(crate) fn admit(self: &Arc<Self>, end: Instant) -> Option<RequestMemory> {
-        let mut ledger = lock(&self.ledger);
+        let mut ledger = self.ledger.lock();
         if ledger.delayed >= WAITING_MAX && ledger.used_bytes > self.bytes_max / 2 {
             return None;
         }
@@ -141,8 +142,8 @@ impl RequestMemory {
     /// Counts the bytes, or returns until when the request may wait for them.
     fn try_add(&self, bytes: u64) -> Result<Option<Instant>, String> {
         let bytes_max = self.pool.bytes_max;
-        let mut ledger = lock(&self.pool.ledger);
-        let mut account = lock(&self.account);
+        let mut ledger = self.pool.ledger.lock();
+        let mut account = self.account.lock();
         let own_bytes = account.bytes + bytes;
         let all_bytes = ledger.used_bytes + bytes;
         let fits = all_bytes <= bytes_max;
@@ -189,8 +190,8 @@ impl RequestMemory {
 
     /// Counts further bytes if they are free at this moment.
     fn add_if_free(&self, bytes: u64) -> bool {
-        let mut ledger = lock(&self.pool.ledger);
-        let mut account = lock(&self.account);
+        let mut ledger = self.pool.ledger.lock();
+        let mut account = self.account.lock();
         let fits = ledger.used_bytes + bytes <= self.pool.bytes_max;
         if fits {
             let own_bytes = account.bytes + bytes;
@@ -201,8 +202,8 @@ impl RequestMemory {
 
     /// Changes the size of one reservation, whatever the limit is.
     fn replace(&self, previous_bytes: u64, bytes: u64) {
-        let mut ledger = lock(&self.pool.ledger);
-        let mut account = lock(&self.account);
+        let mut ledger = self.pool.ledger.lock();
+        let mut account = self.account.lock();
         let own_bytes = account.bytes - previous_bytes + bytes;
         self.set_bytes(&mut ledger, &mut account, own_bytes);
     }
@@ -235,8 +236,8 @@ impl RequestMemory {
 
     /// Reports that the request has all the memory that it needs, so that no memory is kept free for it.
     pub(crate) fn complete(&self) {
-        let mut ledger = lock(&self.pool.ledger);
-        let mut account = lock(&self.account);
+        let mut ledger = self.pool.ledger.lock();
+        let mut account = self.account.lock();
         if std::mem::replace(&mut account.is_complete, true) {
             return;
         }
@@ -253,26 +254,26 @@ impl RequestMemory {
     /// Names the connection that gets the response. If its client reads nothing for longer than `stall_max`, a request
     /// that needs the memory closes it.
     pub(crate) fn set_recipient(&self, connection: Slot, stall_max: Duration) {
-        let mut ledger = lock(&self.pool.ledger);
+        let mut ledger = self.pool.ledger.lock();
         ledger.recipients.add(self.number, connection, stall_max);
     }
 
     /// Whether the request alone needed more than the whole budget, so that a retry cannot help.
     pub(crate) fn exceeds_budget(&self) -> bool {
-        lock(&self.account).exceeds_budget
+        self.account.lock().exceeds_budget
     }
 
     /// Whether a response was dropped because other requests had the memory.
     pub(crate) fn lost_to_contention(&self) -> bool {
-        lock(&self.account).lost_to_contention
+        self.account.lock().lost_to_contention
     }
 }
 
 impl Drop for RequestMemory {
     fn drop(&mut self) {
         self.complete();
-        let mut ledger = lock(&self.pool.ledger);
-        let bytes = lock(&self.account).bytes;
+        let mut ledger = self.pool.ledger.lock();
+        let bytes = self.account.lock().bytes;
         ledger.used_bytes -= bytes;
         ledger.complete_bytes -= bytes;
         ledger.recipients.remove(self.number);

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
 use axum::body::{Body, Bytes};
@@ -15,7 +15,7 @@ use gathering::policy::{Coverage, Status};
 use gathering::record::{ClientRequest, Record, check_json, envelope, envelope_bytes};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use management::lock;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::client::{CONNECT_TIMEOUT, ConnectLimits, Lease, Peer, may_be_truncated};
@@ -253,7 +253,7 @@ pub(crate) async fn merge(
         let peer = container.peer(endpoint);
         let uri = peer.uri(&peer.target.path, &peer.target.query)?;
         let make_request = || {
-            let mut request = Request::new(lock(&unsent_body).take().unwrap_or_default());
+            let mut request = Request::new(unsent_body.lock().take().unwrap_or_default());
             *request.method_mut() = Method::POST;
             request.headers_mut().clone_from(headers);
             peer.set_destination(&mut request, &uri);
@@ -296,7 +296,7 @@ pub(crate) async fn merge(
         call.result = CallResult::Failed;
         drop(call);
 
-        let mut next_body = lock(&unsent_body);
+        let mut next_body = unsent_body.lock();
         *next_body = next_body.take().or_else(&body);
         if calls == CALLS_MAX || next_body.is_none() {
             break;

@@ -15,15 +15,16 @@ use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::ArgMatches;
 use management::{
     Builder, Critical, Handle, Listener, Loaded, LoggedReasons, RELOAD, ReloadOn, Reloaded,
-    Subcommand, docs, lock, serve_connection,
+    Subcommand, docs, serve_connection,
 };
+use parking_lot::Mutex;
 use queue::ask;
 use queue::pipeline::Resources;
 use queue_store::is_full;
@@ -366,7 +367,7 @@ fn shim(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
 fn reload(handle: &Handle, broker: &Broker, config: &Config) {
     let stages = Arc::new(Mutex::new(status::stages_json(&config.pipeline)));
     let shown_stages = Arc::clone(&stages);
-    handle.show("stages", move || lock(&shown_stages).clone());
+    handle.show("stages", move || shown_stages.lock().clone());
 
     let broker = broker.clone();
     let before = config.clone();
@@ -387,7 +388,7 @@ fn reload(handle: &Handle, broker: &Broker, config: &Config) {
             let new_stages = status::stages_json(&config.pipeline);
             let adopted = broker.ask(ask::Adopt(config.pipeline)).await;
             adopted.map_err(|error| error.to_string())?;
-            *lock(&stages) = new_stages;
+            *stages.lock() = new_stages;
             let changed = others.into_iter().filter(|(_, changed)| *changed);
             let needs_restart = changed.map(|(name, _)| name.to_owned()).collect();
             let mut report = json!({ "version": version });

@@ -5,13 +5,13 @@ mod limits;
 mod routes;
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 
 use anyhow::{Result, bail};
 use http_client::Error;
-use management::lock;
+use parking_lot::Mutex;
 use queue::ask::Ask;
 use queue::{Reply, Request};
 use reqwest::header::CONTENT_LENGTH;
@@ -85,12 +85,12 @@ impl Client {
 
     /// Why the queue has refused the token in its last response.
     pub(crate) fn token_refusal(&self) -> Option<String> {
-        lock(self.token_refusal.as_ref()?).clone()
+        self.token_refusal.as_ref()?.lock().clone()
     }
 
     /// Why the last request has failed at all addresses of the queue. `None` if it got a reply.
     pub(crate) fn last_failure(&self) -> Option<String> {
-        lock(&self.last_failure).clone()
+        self.last_failure.lock().clone()
     }
 
     fn request(
@@ -166,7 +166,7 @@ impl Client {
             _ => None,
         };
         let reply = self.call_any(request).await;
-        *lock(&self.last_failure) = reply.as_ref().err().map(ToString::to_string);
+        *self.last_failure.lock() = reply.as_ref().err().map(ToString::to_string);
         match (reply?, without_usage) {
             // The queue was replaced by an earlier version while the command was running.
             (Reply::Refused(reason), Some(request)) if reason.contains("`usage`") => {
@@ -212,7 +212,7 @@ impl Client {
         self.traffic.bytes.add_received(body.len());
         if let Some(refusal) = &self.token_refusal {
             let reason = refuses_token(status).then(|| problem_detail(status, &body));
-            lock(refusal).clone_from(&reason);
+            refusal.lock().clone_from(&reason);
             if let Some(reason) = reason {
                 return Err(Error::NotSent(reason));
             }

@@ -1,10 +1,10 @@
 //! Prints the output of commands and messages and, on a terminal, a progress bar below them.
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use management::{duration, lock};
+use management::duration;
+use parking_lot::Mutex;
 
 use crate::print;
 use crate::worker::exec::Streams;
@@ -59,7 +59,7 @@ impl Default for Display {
 impl Display {
     /// Prints a line for the user.
     pub(crate) fn message(&self, text: &str) {
-        let bar = lock(&self.bar);
+        let bar = self.bar.lock();
         bar.clear();
         print::note(text);
         bar.draw();
@@ -74,7 +74,7 @@ impl Display {
         if streams.stdout.is_empty() && streams.stderr.is_empty() {
             return Ok(());
         }
-        let bar = lock(&self.bar);
+        let bar = self.bar.lock();
         bar.clear();
         let written = if has_result {
             streams.stdout.copy_to(&mut io::stdout().lock())
@@ -100,7 +100,7 @@ impl Display {
         if !self.is_terminal {
             return;
         }
-        let mut bar = lock(&self.bar);
+        let mut bar = self.bar.lock();
         let (started, left_at_start) = *bar.start.get_or_insert((Instant::now(), counts.left));
         if bar.drawn.is_some_and(|at| at.elapsed() < REDRAW_EVERY) {
             return;
@@ -115,7 +115,7 @@ impl Display {
 
     /// Replaces the bar by a text, which may have several lines.
     pub(crate) fn show(&self, text: String) {
-        let mut bar = lock(&self.bar);
+        let mut bar = self.bar.lock();
         if bar.text != text {
             bar.clear();
             bar.text = text;
@@ -125,7 +125,7 @@ impl Display {
 
     /// Removes the bar at the end of the run.
     pub(crate) fn finish(&self) {
-        let mut bar = lock(&self.bar);
+        let mut bar = self.bar.lock();
         bar.clear();
         bar.text.clear();
     }

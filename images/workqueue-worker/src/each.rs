@@ -14,13 +14,13 @@ use std::ffi::OsStr;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf, absolute};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
-use management::lock;
+use parking_lot::Mutex;
 use queue::name::{decoded_path, encoded_path, hash};
 use queue::notify::{Event, Target};
 use queue::pipeline::{Pipeline, Retry, Run, Stage};
@@ -185,18 +185,18 @@ impl Each {
 
     /// Whether an item belongs to the current version of an input.
     fn is_current(&self, item: &Item) -> bool {
-        lock(&self.known).contains(&hash(&item.id))
+        self.known.lock().contains(&hash(&item.id))
     }
 
     /// Whether the limit of `--halt` is reached.
     pub(crate) fn is_halted(&self) -> bool {
         self.halt
-            .is_some_and(|halt| lock(&self.progress).dead >= halt)
+            .is_some_and(|halt| self.progress.lock().dead >= halt)
     }
 
     /// Whether this call has run the item to its end.
     pub(crate) fn has_run(&self, item: &Item) -> bool {
-        lock(&self.progress).ran.contains(&hash(&item.id))
+        self.progress.lock().ran.contains(&hash(&item.id))
     }
 
     /// Whether the item has used up its attempts after crashes.
@@ -205,12 +205,12 @@ impl Each {
     }
 
     pub(crate) fn count_skipped(&self, count: usize) {
-        lock(&self.progress).skipped += count;
+        self.progress.lock().skipped += count;
     }
 
     /// Prints how many items ran in this call, and how many were skipped.
     pub(crate) fn print_summary(&self) {
-        let progress = lock(&self.progress);
+        let progress = self.progress.lock();
         let mut text = format!("{} ran, {} skipped", progress.ran.len(), progress.skipped);
         if progress.skipped > 0 && !self.only_missing {
             text.push_str(" (already done; add --again to run them again)");
@@ -283,7 +283,7 @@ impl Each {
             Outcome::Released => false,
         };
         if has_result {
-            let mut progress = lock(&self.progress);
+            let mut progress = self.progress.lock();
             progress.ran.insert(hash(&item.id));
             progress.dead += u64::from(matches!(finished.outcome, Outcome::Failed(_)));
         }
@@ -339,7 +339,7 @@ impl Each {
             return;
         }
         let command = self.shown(item);
-        if let Err(error) = lock(joblog).add(finished, &command) {
+        if let Err(error) = joblog.lock().add(finished, &command) {
             self.display
                 .message(&format!("writing to the job log failed: {error}"));
         }

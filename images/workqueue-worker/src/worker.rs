@@ -16,14 +16,15 @@ use std::fs::{self, TryLockError};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use management::{Handle, Load, NamedMutex, lock};
+use management::{Handle, Load, NamedMutex};
+use parking_lot::Mutex;
 use queue::name::decoded_path;
 use queue::pipeline::{Pipeline, Resources, Run};
 use queue::{Beat, Claim, Claimed, Failure, Held, Item, Outcome, Report, Verdict, ask};
@@ -382,7 +383,7 @@ impl Worker {
             }
         }
         *self.pipeline.lock() = Arc::new(pipeline);
-        let old_processes = std::mem::take(&mut *lock(&self.processes));
+        let old_processes = std::mem::take(&mut *self.processes.lock());
         for process in old_processes.into_values() {
             // Ending a command can take some time.
             self.executors.runtime.spawn_blocking(|| process.end());
@@ -469,7 +470,7 @@ impl Worker {
     }
 
     fn give_to_thread(self: &Arc<Self>, item: &Item) -> io::Result<()> {
-        let idle_thread = lock(&self.idle_threads).pop();
+        let idle_thread = self.idle_threads.lock().pop();
         let thread = match idle_thread {
             Some(thread) => thread,
             None => self.start_thread()?,
@@ -481,7 +482,7 @@ impl Worker {
                 .send(work)
                 .map_err(|_| io::ErrorKind::BrokenPipe.into()),
             Err(error) => {
-                lock(&self.idle_threads).push(thread);
+                self.idle_threads.lock().push(thread);
                 Err(error)
             }
         }
@@ -489,7 +490,7 @@ impl Worker {
 
     /// Adds an item to the running ones.
     fn add_running(&self, item: Item, dir: PathBuf) -> io::Result<Work> {
-        let spare_stop = lock(&self.spare_stops).pop();
+        let spare_stop = self.spare_stops.lock().pop();
         let stop = spare_stop.map_or_else(Stop::new, Ok)?;
         let pipeline = Arc::clone(&self.pipeline.lock());
         let Some(stage) = pipeline.index(&item.stage) else {
@@ -558,7 +559,7 @@ impl Worker {
                 // This thread exits, and a new one gets an empty directory.
                 return;
             }
-            let mut idle_threads = lock(&self.idle_threads);
+            let mut idle_threads = self.idle_threads.lock();
             if self.usable_slots() == 0 {
                 // The machine may be short of threads or descriptors.
                 return;
@@ -591,7 +592,7 @@ impl Worker {
             self.state.lock().unfinished -= 1;
             // After the report, no other thread can stop this item.
             if !work.stop.is_requested() {
-                lock(&self.spare_stops).push(work.stop);
+                self.spare_stops.lock().push(work.stop);
             }
 
             if let Err(error) = cleared {
@@ -630,22 +631,24 @@ impl Worker {
             );
         }
         self.has_had_error.store(true, Relaxed);
-        lock(&self.backoff).fail(reason, Instant::now());
+        self.backoff.lock().fail(reason, Instant::now());
 
         // Waiting threads may hold the very processes and descriptors that commands lack.
-        lock(&self.idle_threads).clear();
-        lock(&self.spare_stops).clear();
+        self.idle_threads.lock().clear();
+        self.spare_stops.lock().clear();
         end_idle_supervisors();
     }
 
     /// Why this worker cannot run commands. `None` if it can.
     pub(crate) fn error(&self) -> Option<String> {
-        lock(&self.backoff).error(Instant::now()).map(str::to_owned)
+        self.backoff.lock().error(Instant::now()).map(str::to_owned)
     }
 
     /// How many commands may run at this moment.
     fn usable_slots(&self) -> u64 {
-        lock(&self.backoff).slots(self.machine.slots, Instant::now())
+        self.backoff
+            .lock()
+            .slots(self.machine.slots, Instant::now())
     }
 
     /// Returns an item whose command was not started.
@@ -678,7 +681,7 @@ impl Worker {
             sync_groups: self.is_ahead().then_some(&self.sync_groups),
         };
 
-        let process = lock(&self.processes).remove(&(work.stage, slot.number));
+        let process = self.processes.lock().remove(&(work.stage, slot.number));
         let started = Instant::now();
         let finished = attempt.make(&work.stop, process, |process| {
             self.has_short_commands
@@ -716,7 +719,7 @@ impl Worker {
             process.end();
             return;
         }
-        lock(&self.processes).insert((work.stage, slot), process);
+        self.processes.lock().insert((work.stage, slot), process);
     }
 
     /// Sends the report of an item. Returns the next item, if the queue has one.

@@ -1,10 +1,10 @@
 //! Uses the application in `compose/document-search/`, which has all seven images.
 
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::json;
 use testing::http::{self, Response};
@@ -171,7 +171,7 @@ impl DocumentSearch {
     }
 
     fn request(&self, method: &str, path: &str, body: &str) -> Result<Response> {
-        let known = || self.address.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = || self.address.lock();
         let last_address = *known();
         let address = match last_address {
             Some(address) => address,

@@ -5,12 +5,13 @@
 //! the same token. A violation that is shorter than the polling interval can be missed.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
+use parking_lot::Mutex;
 
 use crate::wait::{self, pause};
 
@@ -132,7 +133,7 @@ impl Drop for Observer {
 
 impl History {
     fn with<T>(&self, read: impl FnOnce(&mut Observed) -> T) -> T {
-        read(&mut self.observed.lock().unwrap_or_else(PoisonError::into_inner))
+        read(&mut self.observed.lock())
     }
 
     /// Polls one sidecar once, and checks its response against all that arrived before the request.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::Result;
+use parking_lot::{Mutex, MutexGuard};
 use testing::http::{self, Response};
 
 use crate::wait::pause;
@@ -63,8 +63,6 @@ impl Published {
     }
 
     fn addresses(&self) -> MutexGuard<'_, BTreeMap<usize, SocketAddr>> {
-        self.addresses
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.addresses.lock()
     }
 }

@@ -82,7 +82,7 @@ fn the_oldest_idle_connection_is_evicted_and_busy_ones_are_kept() {
     let second = slots.take(DESCRIPTOR).unwrap();
     let at_work = first.busy();
     let third = slots.take(DESCRIPTOR).unwrap();
-    let open = |slot: &Slot| lock(&slots.open).contains_key(&slot.0.id);
+    let open = |slot: &Slot| slots.open.lock().contains_key(&slot.0.id);
     assert_eq!([&first, &second, &third].map(open), [true, false, true]);
     let also_at_work = third.busy();
     assert!(slots.take(DESCRIPTOR).is_none());

@@ -30,7 +30,7 @@ impl SavedState for Text {
     }
 
     fn save(&self, output: &mut dyn Write) -> anyhow::Result<()> {
-        let text = lock(&self.text);
+        let text = self.text.lock();
         output.write_all(text.as_bytes())?;
         output.flush()?;
         anyhow::ensure!(*text != "fails", "the disk is full");
@@ -38,7 +38,7 @@ impl SavedState for Text {
     }
 
     fn restore(&self, version: u32, input: &mut dyn Read) -> anyhow::Result<()> {
-        *lock(&self.text) = format!("{} from version {version}", io::read_to_string(input)?);
+        *self.text.lock() = format!("{} from version {version}", io::read_to_string(input)?);
         Ok(())
     }
 }
@@ -48,7 +48,7 @@ fn start(dir: &Path, version: u32) -> (String, Value) {
     let store = StateStore::new(IMAGE, Some(dir.to_owned()));
     let state = text(version, "empty");
     store.keep(Arc::<Text>::clone(&state));
-    let text = lock(&state.text).clone();
+    let text = state.text.lock().clone();
     (text, json!(store.report().unwrap())["error"].clone())
 }
 

@@ -1,11 +1,12 @@
 //! Tests the probe port: health checks, heartbeats and metrics.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
 use management::{Critical, Traffic, TrafficKind, TrafficSource};
+use parking_lot::Mutex;
 use testing::wait::until;
 
 use crate::support::{builder, get, send, shared, start};
@@ -188,7 +189,7 @@ fn a_slow_metrics_page_does_not_delay_probes() {
     handle.set_metrics(move |_| {
         making.fetch_add(1, Ordering::SeqCst);
         // This blocks until the test drops the sender.
-        let _ = wait.lock().unwrap().recv();
+        let _ = wait.lock().recv();
     });
     let addr = handle.probe_addr();
     let send = |_| thread::spawn(move || get(addr, "/metrics").status);

@@ -1,12 +1,13 @@
 //! Tests reloads of the configuration while the process runs.
 
 use std::fs;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use management::settings::{ProcessEnvironment, yaml, yaml_settings_file};
-use management::{Handle, Invocation, LoadError, ReloadOn, Reloaded, lock};
+use management::{Handle, Invocation, LoadError, ReloadOn, Reloaded};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use testing::config_map::mount;
 use testing::{Child, child, free_address, http, wait};
@@ -129,7 +130,7 @@ fn named_files_are_reloaded_and_a_missing_or_emptied_one_changes_nothing() {
     let applied = Arc::clone(&in_use);
     handle.on_reload(ReloadOn::default(), load, move |_, _| {
         let result = yaml::read_file(&path).map(|text| {
-            *lock(&applied) = text;
+            *applied.lock() = text;
             Reloaded::default()
         });
         std::future::ready(result.map_err(|error| error.to_string()))
@@ -139,14 +140,14 @@ fn named_files_are_reloaded_and_a_missing_or_emptied_one_changes_nothing() {
     until_shown(&handle, Some("the last reload failed"));
     fs::write(&rules, "2").unwrap();
     until_shown(&handle, None);
-    assert_eq!(*lock(&in_use), "2");
+    assert_eq!(*in_use.lock(), "2");
 
     fs::write(&rules, "").unwrap();
     until_shown(&handle, Some("the last reload failed"));
-    assert_eq!(*lock(&in_use), "2");
+    assert_eq!(*in_use.lock(), "2");
     // A user who requests the reload has emptied the file on purpose.
     assert_eq!(post(handle.admin_addr(), "/mgmt/v1/reload", "").status, 200);
-    assert_eq!(*lock(&in_use), "");
+    assert_eq!(*in_use.lock(), "");
 
     fs::write(&key, "new").unwrap();
     until_shown(&handle, Some(&format!("need a restart: {}", key.display())));

@@ -237,7 +237,7 @@ async fn credentials_come_from_the_metadata_service() {
         store.put(&Path::from(name), "a".into()).await.unwrap();
     }
     assert_eq!(metadata.requests(), 3, "the credentials serve all requests");
-    let requests = requests.lock().unwrap();
+    let requests = requests.lock();
     let authorization = requests[1].header("authorization").unwrap();
     assert!(
         authorization.contains("Credential=of-cloud/"),
@@ -285,7 +285,7 @@ async fn credentials_come_from_a_file() {
     for (number, key) in ["first", "second"].into_iter().enumerate() {
         write(key);
         store.put(&Path::from("a"), "a".into()).await.unwrap();
-        let requests = requests.lock().unwrap();
+        let requests = requests.lock();
         let authorization = requests[number].header("authorization").unwrap();
         let expected = format!("Credential={key}/");
         assert!(authorization.contains(&expected), "{authorization}");
@@ -375,11 +375,7 @@ async fn the_token_of_a_container_may_be_a_variable() {
 
     let (store, _) = connect(&with_token("right")).unwrap();
     store.put(&Path::from("a"), "a".into()).await.unwrap();
-    assert!(
-        requests.lock().unwrap()[0]
-            .head
-            .contains("Credential=of-agent/")
-    );
+    assert!(requests.lock()[0].head.contains("Credential=of-agent/"));
 }
 
 #[tokio::test]

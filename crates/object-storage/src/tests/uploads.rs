@@ -30,7 +30,7 @@ async fn upload(scheme: &str, credentials: &[(&str, &str)], objects: ObjectSetti
     };
     let (store, _) = connect(&config).unwrap();
     store.put(&Path::from("a"), "hello".into()).await.unwrap();
-    let requests = requests.lock().unwrap();
+    let requests = requests.lock();
     requests[0].clone()
 }
 
@@ -56,7 +56,7 @@ async fn each_part_of_a_large_object_has_its_checksum() {
     let requests = Arc::new(Mutex::new(Vec::new()));
     let received = Arc::clone(&requests);
     let server = Server::streaming(move |request, client| {
-        received.lock().unwrap().push(request.clone());
+        received.lock().push(request.clone());
         let body = match request.path.ends_with("?uploads=") || request.path.ends_with("?uploads") {
             true => {
                 "<InitiateMultipartUploadResult><UploadId>7</UploadId></InitiateMultipartUploadResult>"
@@ -83,7 +83,7 @@ async fn each_part_of_a_large_object_has_its_checksum() {
     }
     upload.complete().await.unwrap();
 
-    let requests = requests.lock().unwrap();
+    let requests = requests.lock();
     let methods: Vec<_> = requests.iter().map(|it| it.method.as_str()).collect();
     assert_eq!(methods, ["POST", "PUT", "PUT", "POST"]);
     assert_eq!(requests[0].header("x-amz-storage-class"), Some("COOL"));

@@ -9,13 +9,13 @@ use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex};
 use rustix::fs::OFlags;
 
 use super::ring::{Next, Ring};
-use crate::lock;
 
 /// The destination of the log: standard error, or a file that can be opened again after a rotation.
 #[derive(Debug)]
@@ -70,7 +70,7 @@ impl Output {
             match self.ring.next(&mut cursor) {
                 Next::Line(text) => {
                     let due = |(from, _): &mut (u64, File)| *from < cursor.position();
-                    while let Some((_, next)) = lock(&self.files).pop_front_if(due) {
+                    while let Some((_, next)) = self.files.lock().pop_front_if(due) {
                         file = next;
                     }
                     line.clear();
@@ -81,7 +81,7 @@ impl Output {
                 Next::Dropped(count) => lost = count,
                 Next::Idle => self.ring.wait(&cursor),
             }
-            let mut progress = lock(&self.progress);
+            let mut progress = self.progress.lock();
             progress.next = cursor.position();
             progress.lost += lost;
             let unreported = progress.lost - reported;
@@ -101,20 +101,22 @@ impl Output {
 
     /// Number of lost lines, including those that have left the ring while the thread is blocked.
     pub(super) fn lost(&self) -> u64 {
-        let progress = *lock(&self.progress);
+        let progress = *self.progress.lock();
         progress.lost + self.ring.first().saturating_sub(progress.next)
     }
 
     /// Sends lines to a file from now on.
     pub(super) fn to_file(&self, path: &Path) -> io::Result<()> {
-        lock(&self.files).push_back((self.ring.end(), append(path)?));
-        *lock(&self.path) = Some(path.to_owned());
+        self.files
+            .lock()
+            .push_back((self.ring.end(), append(path)?));
+        *self.path.lock() = Some(path.to_owned());
         Ok(())
     }
 
     /// Opens the log file again after a rotation. Does nothing if the log goes to standard error.
     pub(super) fn reopen(&self) -> io::Result<()> {
-        let path = lock(&self.path).clone();
+        let path = self.path.lock().clone();
         path.map_or(Ok(()), |path| self.to_file(&path))
     }
 
@@ -122,8 +124,8 @@ impl Output {
     pub(super) fn flush(&self, timeout: Duration) {
         let end = self.ring.end();
         let behind = |progress: &mut Progress| progress.next < end;
-        let progress = lock(&self.progress);
-        drop(self.changed.wait_timeout_while(progress, timeout, behind));
+        self.changed
+            .wait_while_for(&mut self.progress.lock(), behind, timeout);
     }
 }
 

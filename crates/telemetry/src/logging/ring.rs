@@ -5,9 +5,10 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar};
 
+use parking_lot::Condvar;
 use tokio::sync::Notify;
 use tracing::{Level, Metadata};
 use tracing_subscriber::filter::Targets;
@@ -123,7 +124,7 @@ impl Ring {
     /// Blocks until the ring has a line that the cursor has not passed.
     pub(super) fn wait(&self, cursor: &Cursor) {
         let idle = |inner: &mut Inner| cursor.next >= inner.end();
-        drop(self.arrived.wait_while(self.inner.lock(), idle));
+        self.arrived.wait_while(&mut self.inner.lock(), idle);
     }
 
     /// The number of the oldest line in the ring.

@@ -2,10 +2,12 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::{Client, Setting, Tally};
 use crate::{Rng, wait};
@@ -66,7 +68,7 @@ impl Load {
     /// A client has panicked.
     #[must_use]
     pub fn tally(&self) -> Tally {
-        self.shared.tally.lock().unwrap().clone()
+        self.shared.tally.lock().clone()
     }
 
     /// Waits until the clients have received the replies to `more` further batches, or until a client has
@@ -103,7 +105,7 @@ impl Load {
         let shared = Arc::clone(&self.shared);
         let wrong = self.end();
         assert!(wrong.is_empty(), "{wrong:#?}");
-        shared.tally.lock().unwrap().clone()
+        shared.tally.lock().clone()
     }
 }
 
@@ -141,7 +143,7 @@ impl Shared {
                 self.started.fetch_add(1, Relaxed);
             }
             replies += new.replies;
-            self.tally.lock().unwrap().add(new);
+            self.tally.lock().add(new);
             #[expect(clippy::disallowed_methods, reason = "paces the load")]
             std::thread::sleep(pause);
         }

@@ -1,8 +1,9 @@
 //! Tests requests for replicas, with servers that speak the calls of a webhook and of Kubernetes. `tests/e2e` tests
 //! them with a Docker engine.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::Subject;
@@ -18,7 +19,7 @@ pub fn replicas_from_a_webhook(subject: &Subject) {
     let received: Arc<Mutex<Vec<Request>>> = Arc::default();
     let requests = Arc::clone(&received);
     let webhook = Server::start(move |request| {
-        requests.lock().unwrap().push(request.clone());
+        requests.lock().push(request.clone());
         if request.text().contains(r#""replicas":4"#) {
             return (
                 409,
@@ -41,13 +42,13 @@ pub fn replicas_from_a_webhook(subject: &Subject) {
     assert_failure(&instance.ctl("replicate 6"), 1, "from 1 to 5");
     assert_failure(&instance.ctl("replicate 0"), 1, "from 1 to 5");
     instance.ctl_text("replicate 3 --dry-run");
-    assert!(received.lock().unwrap().is_empty());
+    assert!(received.lock().is_empty());
 
     assert_eq!(
         instance.ctl_text("replicate 3"),
         "asked webhook for 3 replicas\n"
     );
-    let request = received.lock().unwrap()[0].clone();
+    let request = received.lock()[0].clone();
     assert_eq!(request.path, "/hooks/hidden-path");
     assert_eq!(
         serde_json::from_str::<Value>(request.text()).unwrap()["replicas"],
@@ -79,7 +80,7 @@ pub fn replicas_from_kubernetes(subject: &Subject) {
     let cluster = Arc::new(Mutex::new(json!({"replicas": 2, "autoscaled": "another"})));
     let served = Arc::clone(&cluster);
     let server = Server::start(move |request| {
-        let mut cluster = served.lock().unwrap();
+        let mut cluster = served.lock();
         let is_patch = request.header("content-type") == Some("application/merge-patch+json");
         match (request.method.as_str(), request.path.as_str()) {
             ("GET", SCALE) => {}
@@ -116,7 +117,7 @@ pub fn replicas_from_kubernetes(subject: &Subject) {
         instance.ctl_text("replicate 5"),
         "asked kubernetes for 5 replicas instead of 2\n"
     );
-    assert_eq!(cluster.lock().unwrap()["replicas"], 5);
+    assert_eq!(cluster.lock()["replicas"], 5);
     assert_eq!(
         instance
             .change("/mgmt/v1/replicate", r#"{"replicas":5}"#)
@@ -124,11 +125,11 @@ pub fn replicas_from_kubernetes(subject: &Subject) {
         200
     );
 
-    cluster.lock().unwrap()["autoscaled"] = "web".into();
+    cluster.lock()["autoscaled"] = "web".into();
     assert_failure(
         &instance.ctl("replicate 3"),
         1,
         "the autoscaler by-load controls",
     );
-    assert_eq!(cluster.lock().unwrap()["replicas"], 5);
+    assert_eq!(cluster.lock()["replicas"], 5);
 }

@@ -4,11 +4,11 @@
 //! the passwords that the file had before. If a server is first, new connections wait a little for the file.
 
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use cache_protocol::resp::push_request;
-use management::{Secret, lock};
+use management::Secret;
+use parking_lot::Mutex;
 use routing::config::Password;
 use tracing::warn;
 
@@ -76,7 +76,7 @@ impl Login {
         let Some(Ok(password)) = self.file.as_deref().map(Secret::read) else {
             return;
         };
-        let mut passwords = lock(&self.passwords);
+        let mut passwords = self.passwords.lock();
         if passwords.recent.first() != Some(&password) {
             passwords.recent.retain(|known| *known != password);
             passwords.recent.insert(0, password);
@@ -88,7 +88,7 @@ impl Login {
     /// The command `AUTH` with the next password to try. `None` if the connection has tried all.
     pub(crate) fn next_command(&self, attempt: &mut LoginAttempt) -> Option<Vec<u8>> {
         self.read_file();
-        let passwords = lock(&self.passwords);
+        let passwords = self.passwords.lock();
         let mut known = passwords.recent.iter().chain(&passwords.accepted);
         let password = known.find(|password| !attempt.tried.contains(password))?;
         attempt.tried.push(password.clone());
@@ -103,7 +103,7 @@ impl Login {
 
     /// Notes that a server has accepted the last password of `attempt`.
     pub(crate) fn accepted(&self, attempt: &LoginAttempt) {
-        let mut passwords = lock(&self.passwords);
+        let mut passwords = self.passwords.lock();
         passwords.accepted = attempt.tried.last().cloned();
         passwords.refused_since = None;
 
@@ -120,7 +120,7 @@ impl Login {
 
     /// Notes that a server refuses all passwords. Returns whether the file may be about to get the right one.
     pub(crate) fn refused(&self) -> bool {
-        let mut passwords = lock(&self.passwords);
+        let mut passwords = self.passwords.lock();
         let since = *passwords.refused_since.get_or_insert_with(Instant::now);
         passwords.accepted.is_some() && since.elapsed() < FILE_WAIT_MAX
     }

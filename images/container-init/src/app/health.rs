@@ -1,12 +1,13 @@
 //! Turns the checks `--startup`, `--live` and `--ready` into the health of this process.
 
 use std::fs::File;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use management::facts::{Facts, Level};
-use management::{Critical, LoggedReasons, PodReadiness, lock};
+use management::{Critical, LoggedReasons, PodReadiness};
+use parking_lot::Mutex;
 use rustix::io::Errno;
 use tokio::sync::watch;
 
@@ -240,7 +241,7 @@ impl Health {
         match &result {
             Ok(()) => self.live_failures.store(0, Ordering::Relaxed),
             Err(error) => {
-                error.clone_into(&mut lock(&self.live_error));
+                error.clone_into(&mut self.live_error.lock());
                 self.live_failures.fetch_add(1, Ordering::Relaxed);
             }
         }
@@ -255,7 +256,7 @@ impl Health {
         if self.live_failures.load(Ordering::Relaxed) >= LIVE_FAILURES_MAX {
             return Err(format!(
                 "the --live check failed {LIVE_FAILURES_MAX} times in a row: {}",
-                lock(&self.live_error)
+                self.live_error.lock()
             ));
         }
         if program.is_stopped() {

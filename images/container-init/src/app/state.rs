@@ -8,12 +8,13 @@ use std::fs::{self, File};
 use std::io::{self, Read, Seek, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, Once};
+use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use management::facts::{Facts, Level};
-use management::{RestoreInterrupted, SaveTime, SavedState, lock};
+use management::{RestoreInterrupted, SaveTime, SavedState};
+use parking_lot::Mutex;
 
 use super::context::Context;
 use super::marks::{Mark, Marks};
@@ -114,7 +115,7 @@ impl State {
 
         let marks = self.context.marks();
         let origin = self.find_origin(&marks);
-        *lock(&self.origin) = origin;
+        *self.origin.lock() = origin;
         match origin {
             _ if self.context.args.restore.is_none() => {}
             Origin::Restore if self.context.shared.save_dir.is_some() => {}
@@ -140,7 +141,7 @@ impl State {
             self.is_starting.store(false, Ordering::Relaxed);
             let error = self.context.handle.state_error();
             if error != earlier_error {
-                lock(&self.refusals).at_start = error;
+                self.refusals.lock().at_start = error;
             }
         }
         let is_restored = !self.was_interrupted.load(Ordering::Relaxed);
@@ -166,7 +167,7 @@ impl State {
 
     /// Notes that the saved state has nothing that the program lacks.
     fn set_continued(&self, marks: &Marks) {
-        *lock(&self.origin) = Origin::Continued;
+        *self.origin.lock() = Origin::Continued;
         if self.context.args.restore.is_some() {
             marks.set(Mark::HasState);
             marks.remove(Mark::AwaitsState);
@@ -184,8 +185,8 @@ impl State {
                 remedy,
             );
         }
-        lock(&self.refusals).describe(facts);
-        if self.context.args.restore.is_some() && *lock(&self.origin) == Origin::Unknown {
+        self.refusals.lock().describe(facts);
+        if self.context.args.restore.is_some() && *self.origin.lock() == Origin::Unknown {
             let reason = "not restored, because the program started long before this sidecar";
             let remedy =
                 "run `ctl state restore FILE`, or `ctl state save` to keep the present data";
@@ -268,7 +269,7 @@ impl State {
     /// `time_max`.
     pub(super) async fn save_again(&self, time_max: Duration) {
         let is_running = self.context.program.pid().is_some();
-        let Some(first_duration) = lock(&self.save_duration).filter(|_| is_running) else {
+        let Some(first_duration) = self.save_duration.lock().filter(|_| is_running) else {
             return;
         };
         if first_duration > time_max {
@@ -379,11 +380,11 @@ impl SavedState for State {
         let mut saved = scratch::file(self.context.shared.save_dir.as_deref())?;
         let is_after_exit = self.is_after_exit.load(Ordering::SeqCst);
         let start = Instant::now();
-        *lock(&self.save_duration) = None;
+        *self.save_duration.lock() = None;
         self.is_hook_saving.store(true, Ordering::SeqCst);
         let result = self.run_save_hook(&saved);
         self.is_hook_saving.store(false, Ordering::SeqCst);
-        *lock(&self.save_duration) = Some(start.elapsed());
+        *self.save_duration.lock() = Some(start.elapsed());
         result?;
         self.has_saved_after_exit
             .store(is_after_exit, Ordering::Relaxed);
@@ -398,9 +399,9 @@ impl SavedState for State {
 
     fn before_save(&self, file: Option<&Path>) -> Result<()> {
         // A save that is refused here has taken no time, and may be tried again.
-        *lock(&self.save_duration) = Some(Duration::ZERO);
+        *self.save_duration.lock() = Some(Duration::ZERO);
         self.save_hook()?;
-        let includes_saved_state = self.has_loaded()? && *lock(&self.origin) != Origin::Unknown;
+        let includes_saved_state = self.has_loaded()? && *self.origin.lock() != Origin::Unknown;
 
         self.has_begun_save.store(true, Ordering::SeqCst);
         self.failure.begin_save();
@@ -418,7 +419,7 @@ impl SavedState for State {
             Some(error) => self.failure.set(&format!("{error:#}")),
             None => {
                 self.failure.clear();
-                lock(&self.refusals).at_start = None;
+                self.refusals.lock().at_start = None;
                 self.set_continued(&self.context.marks());
             }
         }
@@ -443,7 +444,7 @@ impl SavedState for State {
             self.block_on(program.run_hook_with_retries(hook, &saved, args.hook_timeout))
         };
         let Err(failure) = result else {
-            *lock(&self.refusals) = Refusals::default();
+            *self.refusals.lock() = Refusals::default();
             self.set_continued(&marks);
             return Ok(());
         };
@@ -458,7 +459,7 @@ impl SavedState for State {
         let has_exited = program.pid() != pid || (needs_program && pid.is_none());
         if !has_exited && !self.context.handle.is_shutting_down() {
             if !is_starting {
-                lock(&self.refusals).on_request = Some((Instant::now(), failure.to_string()));
+                self.refusals.lock().on_request = Some((Instant::now(), failure.to_string()));
             }
             return Err(failure.into());
         }
@@ -467,7 +468,7 @@ impl SavedState for State {
     }
 
     fn is_restored_at_start(&self) -> bool {
-        *lock(&self.origin) == Origin::Restore
+        *self.origin.lock() == Origin::Restore
     }
 
     fn saves_by_itself(&self) -> bool {

@@ -1,12 +1,13 @@
 //! Describes the program with its restarts and its last exit, for `ctl status` and the web UI.
 
 use std::ffi::OsString;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use management::facts::{Facts, Level, event_lifetime, rough_duration};
-use management::{lock, secret};
+use management::secret;
+use parking_lot::Mutex;
 use processes::oom_kills;
 use rustix::process::Pid;
 
@@ -57,7 +58,7 @@ impl ProgramStatus {
     /// Notes a start of the program.
     pub(super) fn started(&self) {
         let oom_kills = oom_kills();
-        let mut history = lock(&self.history);
+        let mut history = self.history.lock();
         history.starts += 1;
         history.last_start = Some(Instant::now());
         history.oom_kills = oom_kills;
@@ -65,7 +66,7 @@ impl ProgramStatus {
 
     /// Notes an exit of the program, and logs if the container was out of memory.
     pub(super) fn exited(&self, code: u8) {
-        let kills_at_start = lock(&self.history).oom_kills;
+        let kills_at_start = self.history.lock().oom_kills;
         let is_out_of_memory =
             code == KILLED && kills_at_start.is_some() && oom_kills() > kills_at_start;
         if is_out_of_memory {
@@ -73,7 +74,7 @@ impl ProgramStatus {
                 "the program was killed because the container ran out of memory (OOM kill); raise its memory limit"
             );
         }
-        lock(&self.history).last_exit = Some(Exit {
+        self.history.lock().last_exit = Some(Exit {
             code,
             at: Instant::now(),
             is_out_of_memory,
@@ -83,7 +84,7 @@ impl ProgramStatus {
     /// Adds the facts of the program.
     pub(super) fn describe(&self, facts: &mut Facts) {
         let pid = self.program.pid();
-        let history = *lock(&self.history);
+        let history = *self.history.lock();
         let command = match pid {
             Some(pid) if self.program.is_external() => {
                 // A process that sets its own title leaves empty arguments behind.

@@ -1,12 +1,13 @@
 //! Pauses, drains and stops the program at the request of the management interface.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use management::lifecycle::Request;
-use management::{Critical, Drain, Load, lock};
+use management::{Critical, Drain, Load};
+use parking_lot::Mutex;
 use rustix::process::Pid;
 use tokio::sync::{mpsc, oneshot};
 
@@ -69,7 +70,7 @@ impl Work {
         if args.drain.is_some() || args.undrain.is_some() {
             // After a failed undrain, the program takes no work, and so is not ready.
             let status = Arc::clone(&status);
-            let last_result = move || std::future::ready(lock(&status).last_result.clone());
+            let last_result = move || std::future::ready(status.lock().last_result.clone());
             handle.set_remedy(
                 "hooks",
                 "correct the hook, then run `ctl drain` and `ctl undrain`",
@@ -105,7 +106,7 @@ impl Work {
     }
 
     fn request_drained(&self, is_drained: bool) {
-        let mut status = lock(&self.status);
+        let mut status = self.status.lock();
         status.is_drain_requested = is_drained;
         status.unfinished += 1;
         self.queue(Task::SetDrained(is_drained));
@@ -113,7 +114,7 @@ impl Work {
 
     /// The result of `--drain` or `--undrain`, once the hook has finished.
     fn hook_outcome(&self, is_drain: bool) -> Poll<Result<(), String>> {
-        let status = lock(&self.status);
+        let status = self.status.lock();
         if status.is_drain_requested != is_drain || status.unfinished > 0 {
             return Poll::Pending;
         }
@@ -138,7 +139,7 @@ impl Hooks {
             match task {
                 Task::SetDrained(wanted) => {
                     self.set_drained(wanted).await;
-                    lock(&self.status).unfinished -= 1;
+                    self.status.lock().unfinished -= 1;
                 }
                 Task::Started if self.is_drain_wanted => self.drain_after_start(&tasks).await,
                 Task::Started => self.undo_earlier_drain().await,
@@ -156,7 +157,7 @@ impl Hooks {
             return;
         }
         self.is_drain_wanted = wanted;
-        lock(&self.status).last_result = Ok(());
+        self.status.lock().last_result = Ok(());
         if wanted {
             self.drain().await;
         } else {
@@ -231,7 +232,7 @@ impl Hooks {
             Ok(()) => tracing::info!("the {flag} hook succeeded"),
             Err(error) => tracing::error!(%error, "the {flag} hook failed"),
         }
-        lock(&self.status).last_result =
+        self.status.lock().last_result =
             result.map_err(|error| format!("the {flag} hook failed: {error}"));
     }
 }

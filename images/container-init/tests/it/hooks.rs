@@ -2,8 +2,9 @@
 
 use std::fs;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tempfile::tempdir;
 use testing::server::Server;
 use testing::{child, free_port, http, wait};
@@ -35,7 +36,7 @@ fn hook_server() -> (String, Arc<Mutex<Vec<String>>>) {
     let received = Arc::clone(&requests);
     let server = Server::start(move |request| {
         let line = format!("{} {} {}", request.method, request.path, request.text());
-        received.lock().unwrap().push(line.trim_end().to_owned());
+        received.lock().push(line.trim_end().to_owned());
         let body = if request.path == "/save" {
             "42 orders"
         } else {
@@ -94,7 +95,7 @@ fn all_hooks_by_url() {
         "POST /save",
         "POST /restore 42 orders",
     ];
-    assert_eq!(*requests.lock().unwrap(), expected);
+    assert_eq!(*requests.lock(), expected);
 }
 
 #[test]
@@ -253,7 +254,7 @@ fn a_restore_by_url_is_repeated_after_a_restart() {
 
     wrapped.child.write_line("");
     wait::until("the state is restored twice", || {
-        *requests.lock().unwrap() == ["POST /restore"; 2]
+        *requests.lock() == ["POST /restore"; 2]
     });
 
     let status = wrapped.ctl("status");
@@ -395,7 +396,7 @@ fn a_state_survives_a_crash_and_a_status_503_during_its_restore() {
     let requests = Arc::new(Mutex::new(Vec::new()));
     let received = Arc::clone(&requests);
     let server = Server::start(move |request| {
-        let mut received = received.lock().unwrap();
+        let mut received = received.lock();
         received.push(request.text().to_owned());
         let status = match received.len() {
             1 => 503,
@@ -425,7 +426,7 @@ fn a_state_survives_a_crash_and_a_status_503_during_its_restore() {
 
     let _restarted = start_script(dir.path(), &flags, NOTES_ITS_STOP);
     wait::until("the restarted program has got the state", || {
-        *requests.lock().unwrap() == ["42 orders\n"; 3]
+        *requests.lock() == ["42 orders\n"; 3]
     });
 }
 

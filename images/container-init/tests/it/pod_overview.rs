@@ -6,9 +6,10 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{self, UnixDatagram};
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::{env, fs};
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 use testing::chromium::Browser;
@@ -195,7 +196,7 @@ fn only_listed_reads_are_forwarded_and_never_the_token() {
     let credentials = Arc::clone(&seen);
     let neighbour = Server::start(move |request| {
         let found = request.header("authorization").or(request.header("cookie"));
-        credentials.lock().unwrap().push(found.map(str::to_owned));
+        credentials.lock().push(found.map(str::to_owned));
         (200, MARKUP.to_owned())
     });
     let view = format!("/mgmt/v1/pod/{}", neighbour.address);
@@ -239,7 +240,7 @@ fn only_listed_reads_are_forwarded_and_never_the_token() {
     let response = pod.send("GET", &status, &[("Cookie", "login=code")]);
     assert_eq!(response.text(), MARKUP);
     assert_eq!(response.header("content-type"), Some("application/json"));
-    assert_eq!(*seen.lock().unwrap(), [None]);
+    assert_eq!(*seen.lock(), [None]);
 
     pod.child.signal(Signal::SIGTERM);
     assert_eq!(pod.child.end().code(), Some(0));

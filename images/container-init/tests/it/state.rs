@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use tempfile::tempdir;
 use testing::server::Server;
 use testing::{Child, child, wait};
@@ -176,7 +177,7 @@ fn a_program_that_starts_more_slowly_than_the_hook_timeout_gets_its_state() {
                 if !has_started.load(Ordering::SeqCst) {
                     return (503, String::new());
                 }
-                restores.lock().unwrap().push(request.text().to_owned());
+                restores.lock().push(request.text().to_owned());
                 (200, String::new())
             }
         });
@@ -189,7 +190,7 @@ fn a_program_that_starts_more_slowly_than_the_hook_timeout_gets_its_state() {
 
         has_started.store(true, Ordering::SeqCst);
         wrapped.until_status("/readyz", 200);
-        assert_eq!(*restores.lock().unwrap(), ["41 orders"]);
+        assert_eq!(*restores.lock(), ["41 orders"]);
     }
 }
 

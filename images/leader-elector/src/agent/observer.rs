@@ -4,10 +4,10 @@
 //! All clients that watch an election share one task, which ends with the last of them.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use management::lock;
+use parking_lot::Mutex;
 use raft_leases::Boottime;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
@@ -70,7 +70,7 @@ impl ObservedElection {
 impl Observers {
     /// Notifies all clients that watch this election that the sidecar has acquired or lost its lease.
     pub(super) fn refresh(&self, agent: &Agent, election: &str) {
-        let sender = lock(&self.0).get(election).cloned();
+        let sender = self.0.lock().get(election).cloned();
         if let Some(sender) = sender {
             publish(agent, election, &sender, None);
         }
@@ -78,13 +78,13 @@ impl Observers {
 
     /// Shares the task that watches this election, if there is one.
     fn join(&self, election: &str) -> Option<watch::Receiver<ObservedElection>> {
-        lock(&self.0).get(election).map(|sender| sender.subscribe())
+        self.0.lock().get(election).map(|sender| sender.subscribe())
     }
 
     /// Removes an election that no client watches any longer. Returns whether it was removed, and so
     /// whether its task must end.
     fn remove_unwatched(&self, election: &str) -> bool {
-        let mut map = lock(&self.0);
+        let mut map = self.0.lock();
         let is_unwatched = map
             .get(election)
             .is_none_or(|sender| sender.receiver_count() == 0);
@@ -115,7 +115,7 @@ impl Agent {
         let (sender, receiver) = watch::channel(ObservedElection::new(self, election, view));
         let sender = Arc::new(sender);
         {
-            let mut map = lock(&self.observers.0);
+            let mut map = self.observers.0.lock();
             if let Some(other) = map.get(election) {
                 return Ok(other.subscribe());
             }

@@ -4,9 +4,9 @@
 //! until its application has resigned or its deadline has passed. `--await-resign` makes that the default.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use management::lock;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::{Agent, HeldLease};
@@ -26,7 +26,7 @@ impl AwaitedResignations {
     /// Returns a token that is cancelled when the application has resigned.
     pub(super) fn expect(&self, claim: Claim<'_>) -> CancellationToken {
         let key = (Arc::clone(claim.election), claim.session);
-        let mut resignations = lock(&self.0);
+        let mut resignations = self.0.lock();
         let resignation = resignations.entry(key).or_default();
         resignation.fencing_token = claim.token;
         resignation.done.clone()
@@ -35,13 +35,13 @@ impl AwaitedResignations {
     /// The fencing token of a session's lease, if a withdrawal waits for its resignation.
     pub(super) fn fencing_token(&self, claim: Claim<'_>) -> Option<u64> {
         let key = (Arc::clone(claim.election), claim.session);
-        lock(&self.0).get(&key).map(|it| it.fencing_token)
+        self.0.lock().get(&key).map(|it| it.fencing_token)
     }
 
     /// Takes the token of a lease, if a withdrawal waits for its resignation.
     pub(super) fn take(&self, claim: Claim<'_>) -> Option<CancellationToken> {
         let key = (Arc::clone(claim.election), claim.session);
-        lock(&self.0).remove(&key).map(|it| it.done)
+        self.0.lock().remove(&key).map(|it| it.done)
     }
 }
 
@@ -75,7 +75,7 @@ impl Agent {
 
     /// The session for whose resignation this sidecar waits in an election.
     pub(crate) fn awaited_session(&self, election: &Arc<str>) -> Option<Session> {
-        let resignations = lock(&self.awaited_resignations.0);
+        let resignations = self.awaited_resignations.0.lock();
         let (_, session) = resignations.keys().find(|(name, _)| name == election)?;
         Some(*session)
     }

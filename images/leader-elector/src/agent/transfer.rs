@@ -7,7 +7,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use management::lock;
 use raft_leases::Boottime;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -160,14 +159,14 @@ impl Agent {
 
     /// The transfer of exactly this lease, if one is in progress. Token 0 stands for any token.
     pub(super) fn transfer_of(&self, claim: Claim<'_>) -> Option<Arc<Transfer>> {
-        let transfers = lock(&self.transfers);
+        let transfers = self.transfers.lock();
         let transfer = transfers.get(claim.election)?;
         let is_same = claim.matches(&transfer.held_lease.lease);
         is_same.then(|| Arc::clone(transfer))
     }
 
     fn transfer_in(&self, election: &str) -> Option<Arc<Transfer>> {
-        lock(&self.transfers).get(election).cloned()
+        self.transfers.lock().get(election).cloned()
     }
 
     /// Fixes the deadline of the lease, and starts the task of the transfer.
@@ -177,7 +176,7 @@ impl Agent {
         lease: &Lease,
         successor: &Arc<str>,
     ) -> Result<TransferStart, TransferRefusal> {
-        let mut transfers = lock(&self.transfers);
+        let mut transfers = self.transfers.lock();
         if let Some(transfer) = transfers.get(election) {
             return join(Arc::clone(transfer), successor);
         }
@@ -224,7 +223,7 @@ impl Agent {
 
         self.leases()
             .end_withdrawal(election, transfer.claim().session);
-        lock(&self.transfers).remove(election);
+        self.transfers.lock().remove(election);
         transfer.result.send_replace(Some(result));
     }
 

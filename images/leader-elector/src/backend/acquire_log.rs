@@ -1,9 +1,10 @@
 //! Logs why leases cannot be acquired, each reason once.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use management::{LoggedReasons, lock};
+use management::LoggedReasons;
+use parking_lot::Mutex;
 use raft_leases::election::ELECTIONS_MAX;
 use tracing::warn;
 
@@ -33,7 +34,7 @@ impl AcquireLog {
             return;
         }
 
-        let mut failures = lock(&self.0);
+        let mut failures = self.0.lock();
         if failures.elections.len() < ELECTIONS_MAX {
             failures.elections.insert(Arc::clone(election));
         }
@@ -48,7 +49,7 @@ impl AcquireLog {
 
     /// Notes that the store has granted a lease, or has named its holder.
     pub fn note_success(&self, election: &str) {
-        let mut failures = lock(&self.0);
+        let mut failures = self.0.lock();
         if failures.elections.contains(election) {
             *failures = Failures::default();
         }

@@ -22,10 +22,10 @@ mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use management::lock;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -134,7 +134,7 @@ impl Kubernetes {
     /// Watches a Lease object from now on, and waits until it was read.
     async fn follow(&self, election: &Arc<str>) -> Result<(), Failure> {
         let mut first_read = {
-            let mut followers = lock(&self.followers);
+            let mut followers = self.followers.lock();
             if followers.len() >= WATCHED_MAX && !followers.contains_key(election) {
                 let oldest_unwatched = followers
                     .iter()
@@ -199,7 +199,7 @@ async fn check(objects: Arc<LeaseObjects>, election: Arc<str>, followers: Arc<Fo
             CHECK_EVERY
         };
         sleep(pause).await;
-        lock(&followers).retain(|election, follower| {
+        followers.lock().retain(|election, follower| {
             follower.last_use.elapsed() < FOLLOW_TIME || objects.views.is_watched(election)
         });
     }

@@ -5,10 +5,10 @@
 
 mod core;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use management::lock;
+use parking_lot::{Mutex, MutexGuard};
 use raft_leases::Boottime;
 use raft_leases::election::{Command, Outcome};
 use tokio::sync::{Notify, watch};
@@ -79,7 +79,7 @@ impl Single {
 
     fn core(&self) -> MutexGuard<'_, Core> {
         // A panic cannot leave these data half changed, so they can be used after one.
-        lock(&self.core)
+        self.core.lock()
     }
 
     /// Carries out a command. Returns the time at which it was applied, and its result.

@@ -1,10 +1,10 @@
 //! Remembers the elections of etcd and Kubernetes for clients that watch them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
-use management::lock;
+use parking_lot::Mutex;
 use raft_leases::Boottime;
 use raft_leases::election::ELECTIONS_MAX;
 use tokio::sync::watch;
@@ -53,7 +53,7 @@ impl Views {
     /// If a response is older than earlier responses, the store was restored from a backup. Then the older state
     /// counts.
     pub(super) fn update(&self, election: &Arc<str>, observation: Observation) -> bool {
-        let mut entries = lock(&self.entries);
+        let mut entries = self.entries.lock();
         if let Some(entry) = entries.get(election)
             && observation.revision < entry.revision
         {
@@ -89,7 +89,8 @@ impl Views {
 
     /// Revision of the store up to which the view of an election is true.
     pub(super) fn revision(&self, election: &str) -> u64 {
-        lock(&self.entries)
+        self.entries
+            .lock()
             .get(election)
             .map_or(0, |entry| entry.revision)
     }
@@ -101,14 +102,15 @@ impl Views {
 
     /// Whether a client watches the election.
     pub(super) fn is_watched(&self, election: &str) -> bool {
-        lock(&self.entries)
+        self.entries
+            .lock()
             .get(election)
             .is_some_and(|entry| entry.sender.receiver_count() > 0)
     }
 
     /// Stores that all views were still true at this time.
     pub(super) fn confirm_all(&self, time: Boottime) {
-        for entry in lock(&self.entries).values() {
+        for entry in self.entries.lock().values() {
             entry.sender.send_if_modified(|view| {
                 view.observed = view.observed.max(time);
                 false
@@ -117,14 +119,15 @@ impl Views {
     }
 
     pub(super) fn get(&self, election: &str) -> Option<View> {
-        lock(&self.entries)
+        self.entries
+            .lock()
             .get(election)
             .map(|entry| entry.sender.borrow().clone())
     }
 
     /// Follows an election from now on. An unknown election counts as free since `revision`.
     pub(super) fn subscribe(&self, election: &Arc<str>, revision: u64) -> watch::Receiver<View> {
-        let mut entries = lock(&self.entries);
+        let mut entries = self.entries.lock();
         if !entries.contains_key(election) {
             let view = View {
                 version: revision,
@@ -141,7 +144,8 @@ impl Views {
     }
 
     pub(super) fn list(&self) -> Vec<(Arc<str>, View)> {
-        lock(&self.entries)
+        self.entries
+            .lock()
             .iter()
             .map(|(name, entry)| (Arc::clone(name), entry.sender.borrow().clone()))
             .collect()
@@ -245,7 +249,7 @@ mod tests {
         for number in 0..2 * KEPT_MAX {
             views.update(&number.to_string().into(), event(1, 1, None));
         }
-        assert!(lock(&views.entries).len() <= KEPT_MAX);
+        assert!(views.entries.lock().len() <= KEPT_MAX);
         assert!(views.get("held").is_some() && views.is_watched("watched"));
         drop(receiver);
     }

@@ -1,11 +1,12 @@
 //! State of the driver thread that other threads can read.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use management::{NamedMutex, lock};
+use management::NamedMutex;
+use parking_lot::Mutex;
 use raft_leases::Boottime;
 use raft_leases::bootstrap::{Fenced, Group};
 use raft_leases::election::{Change, ELECTIONS_MAX, Table};
@@ -92,13 +93,13 @@ impl Shared {
     /// Progress of this member in joining a group.
     #[must_use]
     pub fn phase(&self) -> Phase {
-        lock(&self.phase).clone()
+        self.phase.lock().clone()
     }
 
     /// The group of this member, if it has one.
     #[must_use]
     pub fn group(&self) -> Option<Group> {
-        lock(&self.group).clone()
+        self.group.lock().clone()
     }
 
     /// State of the replica after its last turn.
@@ -110,17 +111,17 @@ impl Shared {
     /// Ids of the reachable members.
     #[must_use]
     pub fn reachable(&self) -> Vec<u64> {
-        lock(&self.known).hellos.keys().copied().collect()
+        self.known.lock().hellos.keys().copied().collect()
     }
 
     /// The connected members, and the addresses that do not respond.
     pub(super) fn known(&self) -> KnownPeers {
-        lock(&self.known).clone()
+        self.known.lock().clone()
     }
 
     /// When a member last connected or disconnected.
     pub(crate) fn known_since(&self) -> Boottime {
-        *lock(&self.known_since)
+        *self.known_since.lock()
     }
 
     /// Announces that this process is about to exit, or takes that back.
@@ -139,12 +140,12 @@ impl Shared {
 
     /// Why this member may not acquire or renew leases.
     pub(crate) fn fenced(&self) -> Option<Fenced> {
-        *lock(&self.fenced)
+        *self.fenced.lock()
     }
 
     /// Whether this member has recently been connected to a second group.
     pub(crate) fn has_conflict(&self, now: Boottime) -> bool {
-        now < *lock(&self.conflict_until)
+        now < *self.conflict_until.lock()
     }
 
     /// Whether the stop of one other member could fence this one. Never true without `--follow-pods`.
@@ -154,7 +155,7 @@ impl Shared {
 
     /// Why this member will soon get a vote. Always `None` without `--follow-pods`.
     pub(crate) fn awaited_vote(&self) -> Option<AwaitedVote> {
-        *lock(&self.awaited_vote)
+        *self.awaited_vote.lock()
     }
 
     /// When this member last heard from the leader of the group.
@@ -278,16 +279,16 @@ impl Shared {
 
     /// Returns whether the phase has changed.
     pub(super) fn set_phase(&self, phase: Phase) -> bool {
-        let previous_phase = std::mem::replace(&mut *lock(&self.phase), phase.clone());
+        let previous_phase = std::mem::replace(&mut *self.phase.lock(), phase.clone());
         previous_phase != phase
     }
 
     pub(super) fn set_fenced(&self, fenced: Option<Fenced>) {
-        *lock(&self.fenced) = fenced;
+        *self.fenced.lock() = fenced;
     }
 
     pub(super) fn note_conflict(&self, now: Boottime) {
-        *lock(&self.conflict_until) = now + CONFLICT_REPORT_TIME;
+        *self.conflict_until.lock() = now + CONFLICT_REPORT_TIME;
     }
 
     pub(super) fn set_lacks_spare_seed(&self, lacks_seed: bool) {
@@ -299,7 +300,7 @@ impl Shared {
         self.id.store(id, Ordering::Relaxed);
         self.set_phase(Phase::Starting);
         self.set_fenced(None);
-        *lock(&self.group) = None;
+        *self.group.lock() = None;
 
         let status = std::mem::take(&mut *self.status.lock());
         self.version_offset
@@ -316,7 +317,7 @@ impl Shared {
     /// Stores that this member belongs to a group.
     pub(super) fn set_group(&self, group: &Group) {
         self.set_phase(Phase::Member);
-        *lock(&self.group) = Some(group.clone());
+        *self.group.lock() = Some(group.clone());
     }
 
     pub(super) fn set_status(&self, status: Status) {
@@ -324,9 +325,9 @@ impl Shared {
     }
 
     pub(super) fn set_known(&self, now: Boottime, known: KnownPeers) {
-        let mut previous = lock(&self.known);
+        let mut previous = self.known.lock();
         if !previous.hellos.keys().eq(known.hellos.keys()) {
-            *lock(&self.known_since) = now;
+            *self.known_since.lock() = now;
         }
         *previous = known;
     }
@@ -336,7 +337,7 @@ impl Shared {
     }
 
     pub(super) fn set_awaited_vote(&self, vote: Option<AwaitedVote>) {
-        *lock(&self.awaited_vote) = vote;
+        *self.awaited_vote.lock() = vote;
     }
 
     pub(super) fn set_contact(&self, now: Boottime) {

@@ -1,15 +1,14 @@
 //! Queues the frames for one member. The thread that creates a frame also encodes it, and all
 //! queued frames are written together.
 
-use std::sync::Mutex;
-
+use parking_lot::Mutex;
 use raft_leases::bootstrap::{GroupId, Hello};
 use raft_leases::codec::Writer;
 use raft_leases::wire::{self, FRAME_BYTES_MAX, Frame};
 use tokio::sync::Notify;
 
 use super::packet::{BUFFER_BYTES_KEPT, Key, Kind};
-use super::{QUEUE_BYTES_MAX, QUEUE_FRAMES_MAX, lock};
+use super::{QUEUE_BYTES_MAX, QUEUE_FRAMES_MAX};
 
 /// The queue of a connection to a member.
 pub(super) struct Route {
@@ -54,12 +53,12 @@ impl Route {
 
     /// Stores the group of the receiver, which may have joined one since the handshake.
     pub(super) fn set_group(&self, group: GroupId) {
-        lock(&self.queue).group = group;
+        self.queue.lock().group = group;
     }
 
     /// Queues a frame. Returns false if the receiver belongs to another group or the queue is full.
     pub(super) fn send(&self, group: GroupId, frame: &Frame) -> bool {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         let length_before = queue.packets.bytes.len();
         let is_full = queue.frames >= QUEUE_FRAMES_MAX || length_before >= QUEUE_BYTES_MAX;
         if is_full || group == GroupId::NONE || queue.group != group {
@@ -94,7 +93,9 @@ impl Route {
     pub(super) fn greet(&self, own: &Hello) {
         let hello = own.to_bytes_in(self.key.version());
         let append = |bytes: &mut Vec<u8>| bytes.extend(hello);
-        lock(&self.queue).append(&self.key, Kind::Hello, own.group_id(), append);
+        self.queue
+            .lock()
+            .append(&self.key, Kind::Hello, own.group_id(), append);
         self.filled.notify_one();
     }
 
@@ -104,7 +105,7 @@ impl Route {
         buffer.clear();
         buffer.shrink_to(BUFFER_BYTES_KEPT);
         {
-            let mut queue = lock(&self.queue);
+            let mut queue = self.queue.lock();
             std::mem::swap(&mut queue.packets.bytes, buffer);
             queue.frames = 0;
         }

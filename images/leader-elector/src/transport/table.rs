@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_leases::bootstrap::Hello;
 use tokio::sync::{Notify, watch};
 
 use super::handshake::{Process, Session, Versions};
 use super::route::Route;
-use super::{Counters, Credentials, Inbox, KnownPeers, Refused, lock};
+use super::{Counters, Credentials, Inbox, KnownPeers, Refused};
 use crate::discovery;
 
 /// Data that all connections share.
@@ -118,7 +119,7 @@ impl Shared {
 
     /// The newest connection to a member.
     pub(super) fn route(&self, id: u64) -> Option<Arc<Route>> {
-        lock(&self.table).routes.get(&id).cloned()
+        self.table.lock().routes.get(&id).cloned()
     }
 
     /// Adds a connection. `target` is `None` if the other member has opened it.
@@ -153,7 +154,7 @@ impl Shared {
 
     /// Stores whether an address is this member's own.
     pub(super) fn set_own(&self, address: &str, is_own: bool) {
-        if is_own == lock(&self.table).own_addresses.contains(address) {
+        if is_own == self.table.lock().own_addresses.contains(address) {
             return;
         }
         self.update(|table| {
@@ -187,7 +188,7 @@ impl Shared {
     /// that undiscovered members have sent, those that members of the group pass on, and existing
     /// connections without which a member could not be reached.
     pub(super) fn target_addresses(&self) -> BTreeSet<String> {
-        let table = lock(&self.table);
+        let table = self.table.lock();
         let own_hello = self.own_hello.borrow().clone();
         let own_id = own_hello.id;
         let mut addresses = table.targets.clone();
@@ -216,7 +217,7 @@ impl Shared {
 
     /// Changes the table, and publishes the effects.
     fn update<T>(&self, change: impl FnOnce(&mut Table) -> T) -> T {
-        let mut table = lock(&self.table);
+        let mut table = self.table.lock();
         let result = change(&mut table);
         table.routes = table.newest(|connection| {
             let target = connection.target.as_ref()?;

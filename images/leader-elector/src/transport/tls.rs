@@ -5,15 +5,15 @@
 //! by address have no name to check. There it is enough that the authority has signed the
 //! certificate.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use parking_lot::Mutex;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tls::{Identity, NameCheck, Setup, Verifier};
 use tokio::time::Instant;
 
-use super::lock;
 use crate::config::TlsFiles;
 
 /// Certificates are read again after this time, because they may have been renewed.
@@ -47,7 +47,7 @@ impl Certificates {
 
     /// The current configurations.
     pub(super) fn configs(&self) -> Configs {
-        let mut guard = lock(&self.configs);
+        let mut guard = self.configs.lock();
         let (last_read, configs) = &mut *guard;
         if last_read.elapsed() >= READ_PAUSE {
             *last_read = Instant::now();

@@ -4,14 +4,14 @@
 //! can be held back.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leader_elector::backend::Backend;
 use leader_elector::backend::raft::Raft;
 use leader_elector::driver::{self, Driver, Input, Mailbox, Peers};
-use management::lock;
+use parking_lot::Mutex;
 use raft_leases::bootstrap::Hello;
 use raft_leases::replica::{Options, Replica};
 use raft_leases::store::MemoryStore;
@@ -48,7 +48,7 @@ impl Peers for Link {
         if self.network.cut.load(Ordering::Relaxed) {
             return false;
         }
-        let mailboxes = lock(&self.network.mailboxes);
+        let mailboxes = self.network.mailboxes.lock();
         let input = Input::Frame {
             from: self.own,
             frame,
@@ -59,9 +59,9 @@ impl Peers for Link {
     }
 
     fn greet(&self, hello: Hello) {
-        let mut hellos = lock(&self.network.hellos);
+        let mut hellos = self.network.hellos.lock();
         hellos.insert(hello.id, hello);
-        for mailbox in lock(&self.network.mailboxes).values() {
+        for mailbox in self.network.mailboxes.lock().values() {
             assert!(mailbox.send(Input::Peers(driver::KnownPeers {
                 hellos: hellos.clone(),
                 listed: hellos.keys().copied().collect(),
@@ -74,7 +74,7 @@ impl Peers for Link {
 impl Drop for Group {
     fn drop(&mut self) {
         // A driver ends when all its mailboxes are dropped.
-        lock(&self.network.mailboxes).clear();
+        self.network.mailboxes.lock().clear();
     }
 }
 
@@ -120,10 +120,10 @@ impl Deployment for Group {
                 driver.shared(),
                 election,
             )));
-            network.mailboxes.lock().unwrap().insert(id, mailbox);
+            network.mailboxes.lock().insert(id, mailbox);
             std::thread::spawn(move || driver.run(|| {}));
         }
-        let first = network.mailboxes.lock().unwrap()[&first].clone();
+        let first = network.mailboxes.lock()[&first].clone();
         let place = Self {
             network,
             sidecars,

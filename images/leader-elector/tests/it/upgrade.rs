@@ -6,11 +6,11 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use testing::{Child, http, wait};
 
@@ -61,7 +61,7 @@ impl Clients {
     /// hears that another one has it.
     fn request(&self, first: usize, path: &str, body: &Value) -> Option<(u16, Value)> {
         for number in (first..).take(3) {
-            let member = self.members.lock().unwrap()[number % 3];
+            let member = self.members.lock()[number % 3];
             let (status, response) = status_and_json(http::post(member, path, &body.to_string()));
             if matches!(status, 200 | 409) {
                 return Some((status, response));
@@ -90,7 +90,7 @@ impl Clients {
             };
             assert_eq!(status, 200, "the lease was lost: {renewed}");
             assert_eq!(renewed["token"], lease["token"]);
-            let mut longest_pause = self.longest_pause.lock().unwrap();
+            let mut longest_pause = self.longest_pause.lock();
             *longest_pause = longest_pause.max(sent - last_renewal);
             last_renewal = sent;
             self.renewals.fetch_add(1, Ordering::Relaxed);
@@ -120,7 +120,7 @@ impl Clients {
             self.is_led.store(false, Ordering::Relaxed);
             if is_in_time && let Some((200, lease)) = renewed {
                 let token = lease["token"].as_u64().unwrap();
-                let mut tokens = self.tokens.lock().unwrap();
+                let mut tokens = self.tokens.lock();
                 let last = tokens.last().copied().unwrap_or(0);
                 assert!(token > last, "token {token} after {last}");
                 tokens.push(token);
@@ -135,10 +135,10 @@ impl Clients {
     /// Waits until all clients have had some success.
     fn wait_for_progress(&self) {
         let renewals = self.renewals.load(Ordering::Relaxed);
-        let turns = self.tokens.lock().unwrap().len();
+        let turns = self.tokens.lock().len();
         wait::until("the clients go on", || {
             let renewals_since = self.renewals.load(Ordering::Relaxed) - renewals;
-            let turns_since = self.tokens.lock().unwrap().len() - turns;
+            let turns_since = self.tokens.lock().len() - turns;
             renewals_since >= 20 && turns_since >= 10
         });
     }
@@ -175,7 +175,7 @@ fn a_group_is_upgraded_member_by_member_and_back() {
                 group.launch_binary(program, number);
                 group.introduce();
                 group.await_ready(number);
-                *clients.members.lock().unwrap() = addresses(&group);
+                *clients.members.lock() = addresses(&group);
                 clients.wait_for_progress();
                 assert!(running.iter().all(|client| !client.is_finished()));
             }
@@ -183,9 +183,9 @@ fn a_group_is_upgraded_member_by_member_and_back() {
     });
     println!(
         "longest pause between two renewals: {:?}; renewals: {}; tokens issued: {}",
-        clients.longest_pause.lock().unwrap(),
+        clients.longest_pause.lock(),
         clients.renewals.load(Ordering::Relaxed),
-        clients.tokens.lock().unwrap().len(),
+        clients.tokens.lock().len(),
     );
 }
 

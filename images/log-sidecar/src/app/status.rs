@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use management::facts::{Facts, Level, Table, event_lifetime, rough_duration, rough_size};
-use management::lock;
 use tailing::tail::Incident;
 
 use super::Tailer;
@@ -59,7 +58,7 @@ pub(super) fn describe(tailer: &Tailer, facts: &mut Facts) {
     facts.note("saved", &saved);
     add_lag(&snapshot, tailer.config.spare.max_lag, facts);
     add_losses(&snapshot, facts);
-    add_files(&snapshot, &lock(&tailer.patterns), facts);
+    add_files(&snapshot, &tailer.patterns.lock(), facts);
 }
 
 fn add_lag(snapshot: &Snapshot, max_lag: Duration, facts: &mut Facts) {

@@ -5,12 +5,13 @@
 use std::io::ErrorKind;
 use std::os::fd::OwnedFd;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Instant;
 
 use management::duration::millis;
 use management::{Drain, Handle, Loaded, LoggedReasons, NamedMutex, Reloaded};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustix::event::{EventfdFlags, eventfd};
 use serde_json::json;
 use tailing::generation::Cause;
@@ -192,7 +193,7 @@ impl Tailer {
             .map(|(name, _)| name.to_owned())
             .collect();
 
-        *management::lock(&self.patterns) = list_patterns(&new);
+        *self.patterns.lock() = list_patterns(&new);
         let report = json!({"logs": new.logs.len()});
         let mut policy = Policy {
             raw: old.policy.raw,

@@ -1,12 +1,11 @@
 //! The threads that upload logs.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use jiff::tz::TimeZone;
-use management::lock;
 use tailing::object::Encoder;
 use tailing::period::Timestamps;
 use tailing::save::{Outcome, Saver};
@@ -91,8 +90,7 @@ impl Tailer {
                 None
             };
             let Some(job) = job else {
-                let wait_result = self.changed.wait(tail);
-                tail = wait_result.unwrap_or_else(PoisonError::into_inner);
+                self.changed.wait(&mut tail);
                 continue;
             };
             drop(tail);
@@ -122,7 +120,7 @@ impl Tailer {
 
     /// Logs the end of an outage.
     pub(super) fn store_has_responded(&self) {
-        lock(&self.upload_failures).clear();
+        self.upload_failures.lock().clear();
         let mut snapshot = self.snapshot.lock();
         snapshot.store_test_error = None;
         if snapshot.store_error.take().is_some() {
@@ -134,7 +132,7 @@ impl Tailer {
     pub(super) fn wait_for_store(&self, attempt: u32, failure: &Failure) -> bool {
         let reason = failure.to_string();
         self.snapshot.lock().store_error = Some(reason.clone());
-        if lock(&self.upload_failures).is_new(&reason) {
+        if self.upload_failures.lock().is_new(&reason) {
             warn!(reason = %failure, "uploading to the store failed; trying again. No line is lost while its log file exists");
         }
 

@@ -1,8 +1,9 @@
 //! Passes pauses, drains and the shutdown on to the [`Tailer`], which exists only when the journal has been opened.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use management::{Drain, Load, lock};
+use management::{Drain, Load};
+use parking_lot::Mutex;
 
 use super::Tailer;
 
@@ -23,7 +24,7 @@ struct Opened {
 impl Work {
     /// Takes the tailer when the journal and the store have been opened.
     pub(super) fn set_tailer(&self, tailer: Arc<Tailer>) {
-        let mut opened = lock(&self.0);
+        let mut opened = self.0.lock();
         if opened.stopping {
             tailer.stop_accepting();
         }
@@ -32,13 +33,13 @@ impl Work {
 
     /// The tailer; `None` while the journal and the store are being opened.
     pub(super) fn tailer(&self) -> Option<Arc<Tailer>> {
-        lock(&self.0).tailer.clone()
+        self.0.lock().tailer.clone()
     }
 }
 
 impl Drain for Work {
     fn load(&self) -> Load {
-        let opened = lock(&self.0);
+        let opened = self.0.lock();
         match &opened.tailer {
             Some(tailer) => tailer.load(),
             None => Load {
@@ -49,7 +50,7 @@ impl Drain for Work {
     }
 
     fn stop_accepting(&self) {
-        let mut opened = lock(&self.0);
+        let mut opened = self.0.lock();
         opened.stopping = true;
         if let Some(tailer) = &opened.tailer {
             tailer.stop_accepting();
@@ -83,7 +84,7 @@ impl Drain for Work {
     }
 
     fn undrain(&self) -> Result<(), String> {
-        let mut opened = lock(&self.0);
+        let mut opened = self.0.lock();
         opened.stopping = false;
         match &opened.tailer {
             Some(tailer) => tailer.undrain(),

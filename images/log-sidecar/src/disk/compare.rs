@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Read};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use management::lock;
+use parking_lot::Mutex;
 use tailing::disk::{Beginning, Inode, Stat};
 use tailing::prefix::Prefix;
 
@@ -74,7 +74,7 @@ impl Comparisons {
                 content,
             })
         };
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         if let Some(cached) = state.results.get_mut(&key) {
             match &cached.beginning {
                 None if cached.at.elapsed() < LATE => return Ok(None),
@@ -130,7 +130,7 @@ impl Comparisons {
             cpu_priority::set_idle_priority();
         }
         loop {
-            let mut state = lock(&self.0);
+            let mut state = self.0.lock();
             let Some(task) = state.waiting.pop_front() else {
                 if yields {
                     state.is_running = false;
@@ -156,6 +156,6 @@ impl Comparisons {
             beginning: Some(beginning),
             at: Instant::now(),
         };
-        lock(&self.0).results.insert(task.key, cached);
+        self.0.lock().results.insert(task.key, cached);
     }
 }

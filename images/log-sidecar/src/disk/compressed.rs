@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
 use std::io::{self, Read};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use flate2::read::MultiGzDecoder;
-use management::lock;
+use parking_lot::Mutex;
 use tailing::disk::{Inode, Stat, WINDOW_BYTES, Window};
 use tailing::object::PIECE_BYTES;
 
@@ -133,7 +133,7 @@ impl Compressed {
             unclear: content.is_none(),
             is_compressed: true,
             // A part of a member changes the time and not the text, which must not count as written again.
-            is_touched: compressed.is_touched || lock(&self.members).has_partial(compressed.size),
+            is_touched: compressed.is_touched || self.members.lock().has_partial(compressed.size),
             ..compressed
         })
     }
@@ -142,7 +142,10 @@ impl Compressed {
     fn content(&self, compressed: &Stat) -> Option<Content> {
         let is_quiet = !may_be_incomplete(compressed);
         if self.format == Format::Gzip
-            && let Some(size) = lock(&self.members).text_size(&self.file, compressed.size, is_quiet)
+            && let Some(size) = self
+                .members
+                .lock()
+                .text_size(&self.file, compressed.size, is_quiet)
         {
             // The windows of a growing log are read on demand.
             return Some(Content {
@@ -171,10 +174,10 @@ impl Compressed {
     }
 
     pub(super) fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let mut last_reading = lock(&self.reading);
+        let mut last_reading = self.reading.lock();
         // The file may have been overwritten, as by `gzip -c app.log > app.log.1.gz`.
         let written = last_write(&self.file)?;
-        let start = lock(&self.members).start_before(&self.file, offset);
+        let start = self.members.lock().start_before(&self.file, offset);
         let can_continue = |reading: &Reading| {
             reading.written == written
                 && reading.start() <= offset
@@ -217,7 +220,7 @@ impl Contents {
         file: &Arc<fs::File>,
         format: Format,
     ) -> Option<Content> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if let Some(entry) = state.entries.get_mut(&version)
             && !self.is_stale(entry.content.and_then(|content| content.hole))
         {
@@ -245,7 +248,7 @@ impl Contents {
     fn read_queued(&self) {
         cpu_priority::set_idle_priority();
         loop {
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             let Some((version, file, format)) = state.queue.pop_front() else {
                 state.has_thread = false;
                 return;
@@ -257,7 +260,7 @@ impl Contents {
                 ..Content::default()
             };
             let content = Content::read(format, &file, &self.holes).unwrap_or(damaged);
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             state.entries.insert(version, Entry::new(Some(content)));
         }
     }

@@ -7,10 +7,11 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirEntryExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use management::LoggedReasons;
 use management::listener::is_spare;
-use management::{LoggedReasons, lock};
+use parking_lot::Mutex;
 use rustix::fs::OFlags;
 use rustix::process::{Resource, getrlimit};
 use tailing::disk::{
@@ -162,13 +163,13 @@ impl Local {
     /// The directories in which files may appear.
     #[must_use]
     pub(crate) fn dirs(&self) -> Vec<PathBuf> {
-        lock(&self.dirs).clone()
+        self.dirs.lock().clone()
     }
 
     /// Files that are left out though a pattern matches them, and directories with such files.
     #[must_use]
     pub(crate) fn excluded(&self) -> Vec<PathBuf> {
-        lock(&self.excluded).iter().cloned().collect()
+        self.excluded.lock().iter().cloned().collect()
     }
 
     /// Checks that an opened file is inside the directory of its pattern, unless `follow-links` is set. A link may
@@ -232,8 +233,8 @@ impl Disk for Local {
         if let Some(watch) = &self.writer_watch {
             watch.watch_dirs(&dirs);
         }
-        *lock(&self.dirs) = dirs;
-        *lock(&self.excluded) = excluded.into_iter().collect();
+        *self.dirs.lock() = dirs;
+        *self.excluded.lock() = excluded.into_iter().collect();
         self.found_count.store(found.len(), Ordering::Relaxed);
 
         if let Some(stream) = &self.stream {
@@ -261,7 +262,7 @@ impl Disk for Local {
     }
 
     fn is_excluded(&self, path: &Path) -> bool {
-        let excluded = lock(&self.excluded);
+        let excluded = self.excluded.lock();
         !excluded.is_empty() && path.ancestors().any(|path| excluded.contains(path))
     }
 
@@ -384,7 +385,7 @@ impl Disk for Local {
 
     fn remove(&self, path: &Path, inode: Inode) -> io::Result<bool> {
         let result = remove_file(path, inode);
-        let mut failures = lock(&self.removal_failures);
+        let mut failures = self.removal_failures.lock();
         match &result {
             Ok(true) => failures.clear(),
             Err(error) if failures.is_new(&format!("{}: {error}", path.display())) => {
@@ -552,10 +553,10 @@ impl File for LocalFile {
             _ => {}
         }
 
-        let mut text_end = lock(&self.text_end);
+        let mut text_end = self.text_end.lock();
         let previous = *text_end;
         let end = text_end.find(&self.file, raw_stat.size, raw_stat.modified_ns)?;
-        let mut hole = lock(&self.hole);
+        let mut hole = self.hole.lock();
         if *text_end != previous || hole.is_stale(&self.contents.holes) {
             hole.update(&self.file, end, &self.contents.holes)?;
         }
@@ -584,7 +585,7 @@ impl File for LocalFile {
             Some(compressed) => compressed.reader(),
             None => Ok(Box::new(OffsetReader(
                 Arc::clone(&self.file),
-                lock(&self.hole).skipped(),
+                self.hole.lock().skipped(),
             )) as _),
         };
         self.comparisons.request(&stat, end, open)
@@ -616,7 +617,7 @@ impl File for LocalFile {
         if let Some(compressed) = self.compressed() {
             return compressed.read_at(buffer, offset);
         }
-        let offset = offset + lock(&self.hole).skipped();
+        let offset = offset + self.hole.lock().skipped();
         let mut length = 0;
         while length < buffer.len() {
             let position = offset + length as u64;

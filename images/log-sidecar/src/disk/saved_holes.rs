@@ -6,9 +6,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Mutex;
 
-use management::lock;
+use parking_lot::Mutex;
 use tailing::disk::{WINDOW_BYTES, Window};
 
 /// The zeros at the beginning of a file.
@@ -58,11 +57,11 @@ impl SavedHoles {
     }
 
     pub(super) fn add(&self, part: SavedPart) {
-        lock(&self.parts).push(part);
+        self.parts.lock().push(part);
     }
 
     pub(super) fn revision(&self) -> Revision {
-        Revision(lock(&self.parts).len() as u32)
+        Revision(self.parts.lock().len() as u32)
     }
 
     /// Whether the offsets of a file include its hole. `read_at` reads the file with its zeros, in ascending order.
@@ -71,7 +70,9 @@ impl SavedHoles {
         hole: &Hole,
         mut read_at: impl FnMut(&mut [u8], u64) -> io::Result<usize>,
     ) -> io::Result<bool> {
-        let is_recognised = lock(&self.recognised)
+        let is_recognised = self
+            .recognised
+            .lock()
             .get(&hole.length)
             .is_some_and(|heads| heads.iter().any(|head| begins_with(&hole.text, *head)));
         if self.includes_all || is_recognised {
@@ -99,7 +100,8 @@ impl SavedHoles {
         }
         if furthest == Form::WithHole {
             let head = Window::over(hole.text.len() as u64, &hole.text);
-            lock(&self.recognised)
+            self.recognised
+                .lock()
                 .entry(hole.length)
                 .or_default()
                 .push(head);
@@ -115,7 +117,7 @@ impl SavedHoles {
         // Most heads have the same length, so each length is hashed once.
         let mut heads = BTreeMap::new();
         let mut candidates = Vec::new();
-        for SavedPart { head, tail } in lock(&self.parts).iter().copied() {
+        for SavedPart { head, tail } in self.parts.lock().iter().copied() {
             let [with_hole, after_hole] = *heads
                 .entry(head.end)
                 .or_insert_with(|| [&with_zeros, &hole.text].map(|it| head_of(it, head.end)));

@@ -11,9 +11,9 @@ mod processes;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use management::lock;
+use parking_lot::Mutex;
 use tailing::disk::{Stat, Writers};
 
 pub(super) use openings::Departure;
@@ -57,27 +57,27 @@ impl WriterWatch {
     /// Notices the files that are created in these directories after this call.
     pub(super) fn watch_dirs(&self, dirs: &[PathBuf]) {
         if let Some(openings) = &self.openings {
-            lock(openings).watch_dirs(dirs);
+            openings.lock().watch_dirs(dirs);
         }
     }
 
     /// Reads the events that the kernel has queued.
     pub(super) fn read_events(&self) {
         if let Some(openings) = &self.openings {
-            lock(openings).read_events();
+            openings.lock().read_events();
         }
     }
 
     /// The new files that have lost a name since the last call, and that this process has never opened.
     pub(super) fn take_departures(&self) -> Vec<Departure> {
         let openings = self.openings.as_ref();
-        openings.map_or_else(Vec::new, |it| lock(it).take_departures())
+        openings.map_or_else(Vec::new, |it| it.lock().take_departures())
     }
 
     /// See [`tailing::disk::Disk::take_still_open`].
     pub(super) fn take_still_open(&self) -> Vec<PathBuf> {
         let openings = self.openings.as_ref();
-        openings.map_or_else(Vec::new, |it| lock(it).take_still_open())
+        openings.map_or_else(Vec::new, |it| it.lock().take_still_open())
     }
 
     /// Begins to observe a file that this process has just opened at `path`.
@@ -85,7 +85,7 @@ impl WriterWatch {
         let openings = self.openings.as_ref();
         WatchedFile {
             watch: Arc::clone(self),
-            number: openings.and_then(|openings| lock(openings).watch_file(path, file)),
+            number: openings.and_then(|openings| openings.lock().watch_file(path, file)),
         }
     }
 }
@@ -98,14 +98,14 @@ impl WatchedFile {
         let (Some(openings), Some(number)) = (&self.watch.openings, self.number) else {
             return false;
         };
-        lock(openings).check_when_released(number, path);
+        openings.lock().check_when_released(number, path);
         true
     }
 
     /// Returns the state of the file's writers according to inotify events.
     pub(super) fn counted_writers(&self, file: &fs::File) -> Writers {
         match (&self.watch.openings, self.number) {
-            (Some(openings), Some(number)) => lock(openings).writers(number, file),
+            (Some(openings), Some(number)) => openings.lock().writers(number, file),
             _ => Writers::Unknown,
         }
     }
@@ -116,7 +116,7 @@ impl WatchedFile {
         let Some(processes) = &self.watch.processes else {
             return counted;
         };
-        let listed = lock(processes).writers(file, stat);
+        let listed = processes.lock().writers(file, stat);
         // The list of processes may be some seconds old, so a counted opening outweighs it.
         if listed == Writers::Unknown || (listed, counted) == (Writers::Gone, Writers::Likely) {
             counted
@@ -129,7 +129,7 @@ impl WatchedFile {
 impl Drop for WatchedFile {
     fn drop(&mut self) {
         if let (Some(openings), Some(number)) = (&self.watch.openings, self.number) {
-            lock(openings).release(number);
+            openings.lock().release(number);
         }
     }
 }

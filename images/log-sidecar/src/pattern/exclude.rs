@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{Arc, LazyLock};
 
-use management::lock;
+use parking_lot::Mutex;
 use regex::bytes::Regex;
 use serde::Deserialize;
 
@@ -186,7 +186,7 @@ impl Exclude {
         let Some(cache) = &self.docker else {
             return Owners::new();
         };
-        let mut cache = lock(cache);
+        let mut cache = cache.lock();
         let key = dir.as_os_str().as_bytes();
         if let Some(owners) = cache.get(key) {
             return owners.clone();

@@ -5,16 +5,16 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
-use management::lock;
 use object_storage::{Counters, Problem, ProblemKind, StoreConfig};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload};
+use parking_lot::Mutex;
 use tailing::object::{LABEL_BYTES_MAX, Label};
 use tailing::store::pause::Pause;
 use tailing::store::{Failure, Fencing, Listed, Reader, Store, Stored};
@@ -109,13 +109,13 @@ impl Remote {
 
     /// Sets the result of an earlier test of this store, so that the test is not repeated.
     pub(crate) fn set_fencing(&self, fencing: Fencing) {
-        *lock(&self.fencing) = Some(fencing);
+        *self.fencing.lock() = Some(fencing);
     }
 
     /// The result of the store's test, if the store was tested.
     #[must_use]
     pub(crate) fn tested_fencing(&self) -> Option<Fencing> {
-        *lock(&self.fencing)
+        *self.fencing.lock()
     }
 
     /// Sets whether a drain is in progress. During a drain, retry delays are short and stalled requests are sent again.

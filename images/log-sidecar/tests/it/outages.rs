@@ -3,9 +3,10 @@
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use testing::server::{Server, respond};
 use testing::{Signal, free_address, http, seaweed, wait};
 
@@ -34,7 +35,7 @@ impl Outage {
         let proxy_failure = Arc::clone(&failure);
         let proxy_count = Arc::clone(&failed_requests);
         let proxy = Server::streaming(move |request, client| {
-            let Some(failure) = *proxy_failure.lock().unwrap() else {
+            let Some(failure) = *proxy_failure.lock() else {
                 return request.forward(store, client);
             };
             proxy_count.fetch_add(1, Ordering::Relaxed);
@@ -62,14 +63,14 @@ impl Outage {
     }
 
     fn begin(&self, failure: Failure) {
-        *self.failure.lock().unwrap() = Some(failure);
+        *self.failure.lock() = Some(failure);
     }
 
     fn end_after_a_failure(&self) {
         wait::until("a request fails", || {
             self.failed_requests.load(Ordering::Relaxed) > 0
         });
-        *self.failure.lock().unwrap() = None;
+        *self.failure.lock() = None;
     }
 }
 

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::process::Output;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use testing::http;
 use testing::seaweed;
 use testing::server::{Request, Server, respond};
@@ -129,7 +130,7 @@ fn a_busy_store_is_not_taken_for_one_without_conditional_writes() {
         if request.method != "PUT" {
             return None;
         }
-        let mut written = written.lock().unwrap();
+        let mut written = written.lock();
         let last = written.get(&request.path);
         if last.is_some_and(|last| last.elapsed() < WRITES_OF_OBJECT_EVERY) {
             return Some((429, "SlowDown"));

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::process::Command;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use testing::proxy::{Fault, FaultProxy};
 use testing::server::{Server, respond};
 use testing::{Child, free_port, http, python, seaweed, wait};
@@ -199,7 +200,7 @@ fn a_kill_at_any_step_of_an_upload_loses_no_line() {
         let due = |(_, object): &mut (usize, fn(&str) -> bool)| {
             request.method == "PUT" && object(&request.path)
         };
-        let Some((step, _)) = next_kill.lock().unwrap().take_if(due) else {
+        let Some((step, _)) = next_kill.lock().take_if(due) else {
             return request.forward(store, client);
         };
         match step {
@@ -221,7 +222,7 @@ fn a_kill_at_any_step_of_an_upload_loses_no_line() {
     for object in objects {
         for step in 0..3 {
             let mut child = rig.start();
-            *next.lock().unwrap() = Some((step, object));
+            *next.lock() = Some((step, object));
             rig.write(&format!("{written}.log"), &lines(written..written + 60));
             written += 60;
             is_reached.recv_timeout(Duration::from_secs(60)).unwrap();
@@ -255,7 +256,7 @@ fn refused_uploads_are_retried() {
     };
     let refused = Mutex::new(BTreeSet::new());
     let way = Server::streaming(move |request, client| {
-        let mut refused = refused.lock().unwrap();
+        let mut refused = refused.lock();
         let is_new = request.method == "PUT"
             && request.path.contains(".zst")
             && refused.insert(request.path.clone());
@@ -295,7 +296,7 @@ fn each_reason_of_failing_uploads_is_logged_once() {
     let uploads = Mutex::new(0);
     let way = Server::streaming(move |request, client| {
         let is_upload = request.method == "PUT" && request.path.contains(".zst");
-        let mut uploads = uploads.lock().unwrap();
+        let mut uploads = uploads.lock();
         *uploads += u32::from(is_upload);
         let (status, code) = match *uploads {
             _ if !is_upload => return request.forward(([127, 0, 0, 1], port).into(), client),

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
+use parking_lot::Mutex;
 use testing::server::{Server, respond};
 
 use crate::harness::Rig;
@@ -82,7 +83,7 @@ fn archive(text: &str, has_dates: bool, first_upload: i64) -> (Rig, Arc<Mutex<Bu
 
 fn serve(bucket: Arc<Mutex<Bucket>>) -> Server {
     Server::streaming(move |request, client| {
-        let mut bucket = bucket.lock().unwrap();
+        let mut bucket = bucket.lock();
         if request.path.contains("list-type") {
             let mut entries = String::new();
             for (key, (object, uploaded)) in &bucket.objects {
@@ -138,7 +139,7 @@ fn ten_minutes_of_thirty_days_download_at_most_a_tenth() {
         let (rig, bucket) = archive(&log(0..30 * DAY), has_dates, 0);
         for since in [DAY + 600, 15 * DAY - 10, 29 * DAY] {
             assert_eq!(window(&rig, &["cat"], since), log(since..since + 10));
-            let mut bucket = bucket.lock().unwrap();
+            let mut bucket = bucket.lock();
             let total = bucket
                 .objects
                 .keys()
@@ -183,7 +184,7 @@ fn an_old_line_among_later_ones_is_found() {
 #[test]
 fn cold_objects_before_the_window_are_not_read() {
     let (rig, bucket) = archive(&log(0..4 * DAY), true, 0);
-    let mut content = bucket.lock().unwrap();
+    let mut content = bucket.lock();
     content.cold = content
         .objects
         .keys()
@@ -203,12 +204,12 @@ fn a_missing_object_is_damage_unless_it_came_before_the_window() {
             let output = rig.run(&["cat", "--since", &at(since).to_string()]);
             assert_eq!(output.status.code(), Some(1), "{}", errors(&output));
         };
-        bucket.lock().unwrap().objects.pop_first();
+        bucket.lock().objects.pop_first();
         assert_eq!(window(&rig, &["cat"], 600), log(600..610));
         assert_damage(10);
 
-        let key = bucket.lock().unwrap().objects.keys().nth(10).cloned();
-        bucket.lock().unwrap().objects.remove(&key.unwrap());
+        let key = bucket.lock().objects.keys().nth(10).cloned();
+        bucket.lock().objects.remove(&key.unwrap());
         assert_damage(600);
     }
 }

@@ -1,12 +1,13 @@
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use jmx::session::SessionError;
 use jmx::session::fake::{Action, Call, Fake, exception, info, list, names};
 use jmx::session::methods;
 use jmx_rules::JmxConfig;
+use parking_lot::Mutex;
 
 use super::Collector;
 
@@ -25,7 +26,7 @@ fn beans(beans: &[(&str, &[&'static str])]) -> Beans {
 }
 
 fn respond(beans: &Beans, call: &Call) -> Action {
-    let beans = beans.lock().unwrap();
+    let beans = beans.lock();
     if call.hash == methods::QUERY_NAMES.hash {
         return Action::Value(names(&beans.keys().cloned().collect::<Vec<_>>()));
     }
@@ -91,16 +92,13 @@ fn bean_infos_are_requested_only_for_new_beans() {
     assert_eq!(read(&mut collector), ["a:n=1: X Y", "a:n=2: X"]);
     assert_eq!(infos(), 2);
 
-    there.lock().unwrap().insert("a:n=3".to_owned(), vec!["Z"]);
-    there.lock().unwrap().remove("a:n=2");
+    there.lock().insert("a:n=3".to_owned(), vec!["Z"]);
+    there.lock().remove("a:n=2");
     assert_eq!(read(&mut collector), ["a:n=1: X Y", "a:n=3: Z"]);
     assert_eq!((infos(), collector.known_beans()), (3, 2));
 
     // Another bean by the same name: noticed when its reply changes, and listed again at the next scrape.
-    there
-        .lock()
-        .unwrap()
-        .insert("a:n=1".to_owned(), vec!["Y", "Z"]);
+    there.lock().insert("a:n=1".to_owned(), vec!["Y", "Z"]);
     assert_eq!(read(&mut collector), ["a:n=1: Y", "a:n=3: Z"]);
     assert_eq!(read(&mut collector), ["a:n=1: Y Z", "a:n=3: Z"]);
     assert_eq!(infos(), 4);
@@ -114,10 +112,7 @@ fn every_bean_info_is_refreshed_periodically() {
     let fake = Fake::start(move |call| respond(&served, call));
     let mut collector = collector(&fake, "");
     read(&mut collector);
-    there
-        .lock()
-        .unwrap()
-        .insert("a:n=1".to_owned(), vec!["X", "Y"]);
+    there.lock().insert("a:n=1".to_owned(), vec!["X", "Y"]);
     let scrapes = (1..)
         .find(|_| read(&mut collector)[0] == "a:n=1: X Y")
         .unwrap();
@@ -239,7 +234,7 @@ fn a_failed_query_keeps_the_known_beans() {
     let queries = AtomicUsize::new(0);
     let fake = Fake::start(move |call| {
         if call.hash == methods::QUERY_NAMES.hash {
-            let names: Vec<String> = served.lock().unwrap().keys().cloned().collect();
+            let names: Vec<String> = served.lock().keys().cloned().collect();
             let names = names.into_iter().filter(|name| name[..1] == call.name[..1]);
             // The second query of the first and of the third scrape.
             if matches!(queries.fetch_add(1, Ordering::Relaxed), 1 | 5) {
@@ -254,7 +249,7 @@ fn a_failed_query_keeps_the_known_beans() {
     assert!(fails(&mut collector).to_string().contains("not now"));
     // Now as another bean by the same name, noticed at the end of a scrape.
     assert_eq!(read(&mut collector), ["a:n=1: X", "b:n=1: X"]);
-    there.lock().unwrap().insert("a:n=1".to_owned(), vec!["Y"]);
+    there.lock().insert("a:n=1".to_owned(), vec!["Y"]);
     assert!(fails(&mut collector).to_string().contains("not now"));
     assert_eq!(read(&mut collector), ["a:n=1: ", "b:n=1: X"]);
     assert_eq!(read(&mut collector), ["a:n=1: Y", "b:n=1: X"]);
@@ -267,16 +262,10 @@ fn short_lived_beans_do_not_delay_the_refresh_of_others() {
     let fake = Fake::start(move |call| respond(&served, call));
     let mut collector = collector(&fake, "");
     read(&mut collector);
-    there
-        .lock()
-        .unwrap()
-        .insert("a:n=1".to_owned(), vec!["X", "Y"]);
+    there.lock().insert("a:n=1".to_owned(), vec!["X", "Y"]);
     let found = (0..300).any(|number| {
-        there.lock().unwrap().retain(|name, _| name == "a:n=1");
-        there
-            .lock()
-            .unwrap()
-            .insert(format!("b:n={number}"), vec!["X"]);
+        there.lock().retain(|name, _| name == "a:n=1");
+        there.lock().insert(format!("b:n={number}"), vec!["X"]);
         read(&mut collector)[0] == "a:n=1: X Y"
     });
     assert!(found);
@@ -302,10 +291,7 @@ fn bean_infos_of_a_failed_scrape_are_kept_until_the_jvm_restarts() {
     assert_eq!((infos_of(&fake, "a:n=1"), infos_of(&fake, "a:n=3")), (1, 2));
 
     // Another process has other beans, whatever they are called.
-    there
-        .lock()
-        .unwrap()
-        .insert("a:n=1".to_owned(), vec!["X", "Y"]);
+    there.lock().insert("a:n=1".to_owned(), vec!["X", "Y"]);
     fake.restart();
     collector
         .session

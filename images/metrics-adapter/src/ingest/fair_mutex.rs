@@ -1,11 +1,10 @@
 //! A mutex that threads get in turns.
 //!
-//! With the standard mutex, a running thread can lock again before a waiting thread has woken up. Under heavy load the
+//! With an ordinary mutex, a running thread can lock again before a waiting thread has woken up. Under heavy load the
 //! reader thread always runs, and a page with many slices would wait long for each of them.
 
-use std::sync::{Mutex, MutexGuard};
-
-use management::{NamedMutex, lock};
+use management::NamedMutex;
+use parking_lot::{Mutex, MutexGuard};
 
 #[cfg(test)]
 mod tests;
@@ -31,7 +30,7 @@ impl<T> FairMutex<T> {
 
     /// Waits for the value, also after a thread has panicked while it had the lock.
     pub fn lock(&self) -> MutexGuard<'_, T> {
-        let turn = lock(&self.turn);
+        let turn = self.turn.lock();
         let value = self.value.lock();
         drop(turn);
         value

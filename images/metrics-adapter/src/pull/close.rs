@@ -1,9 +1,9 @@
 //! Closes the connections of all pulled inputs when the process ends.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use management::lock;
+use parking_lot::Mutex;
 use tracing::debug;
 
 use super::Pulled;
@@ -25,7 +25,7 @@ pub fn close(inputs: &[Arc<Pulled>]) {
     for _ in 0..threads {
         let closers = Arc::clone(&closers);
         let running = running.clone();
-        let next = move || lock(&closers).pop();
+        let next = move || closers.lock().pop();
         let thread = std::thread::Builder::new().name("close_session".to_owned());
         let thread = thread.spawn(move || {
             let _running = running;

@@ -1,9 +1,9 @@
 //! Scrapes the targets that requests to `/probe` name, if they are allowed.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use management::lock;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::{Deadlines, InputContext, Pulled, Snapshot};
@@ -96,7 +96,7 @@ impl Probes {
     /// Sessions kept.
     #[must_use]
     pub fn sessions(&self) -> Vec<Arc<Pulled>> {
-        lock(&self.sessions).clone()
+        self.sessions.lock().clone()
     }
 
     /// Scrapes a target with the named module, or else the first one.
@@ -136,7 +136,7 @@ impl Probes {
         port: u16,
     ) -> Result<Arc<Pulled>, ProbeError> {
         let name = format!("{}@{}", module.name, target.to_ascii_lowercase());
-        let mut sessions = lock(&self.sessions);
+        let mut sessions = self.sessions.lock();
         if let Some(index) = sessions.iter().position(|session| session.name() == name) {
             let pulled = sessions.remove(index);
             sessions.push(Arc::clone(&pulled));

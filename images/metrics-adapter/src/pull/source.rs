@@ -1,12 +1,12 @@
 //! Reads an input over JMX, Jolokia or JSON.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jmx::attach::{self, Selector, SignalBackoff};
 use jmx::session::Target;
 use jmx_rules::JmxConfig;
-use management::lock;
+use parking_lot::Mutex;
 
 use crate::collector::Collector;
 use crate::config::{PullLimits, PulledConfig, PulledKind, size};
@@ -77,7 +77,7 @@ impl Source {
         match self {
             Self::Jmx(jvm) => {
                 let jvm = Arc::clone(jvm);
-                blocking(move || lock(&jvm).scrape(end)).await?
+                blocking(move || jvm.lock().scrape(end)).await?
             }
             Self::Jolokia(jolokia) => jolokia.scrape().await,
             Self::Json(json) => json.scrape().await,
@@ -108,7 +108,7 @@ impl Source {
         };
         let jvm = Arc::clone(jvm);
         Some(Box::new(move || {
-            if let Ok(mut jvm) = jvm.try_lock()
+            if let Some(mut jvm) = jvm.try_lock()
                 && let Some(collector) = jvm.collector()
             {
                 action(collector);

@@ -13,7 +13,6 @@ use axum::http::{HeaderMap, HeaderValue, header};
 use exposition::{Family, Format, Kind, Page};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use management::lock;
 use statsd::registry::Cursor;
 use tokio::task::JoinSet;
 use tracing::warn;
@@ -169,7 +168,7 @@ pub(super) async fn pulled_families(app: &AppState, page: &mut Page, snapshots: 
         .pulled_left_out
         .fetch_add(page.left_out() - before, Ordering::Relaxed);
     for name in refused {
-        let mut logged_names = lock(&app.logged_names);
+        let mut logged_names = app.logged_names.lock();
         if logged_names.len() < LOGGED_NAMES_MAX && logged_names.insert(name.clone()) {
             warn!(
                 target: LOG_TARGET,

@@ -3,8 +3,9 @@
 mod jvm;
 
 use std::net::{SocketAddr, TcpListener};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::Value;
 use tempfile::TempDir;
 use testing::server::Server;
@@ -60,7 +61,7 @@ impl Pod {
         let response = Arc::new(Mutex::new(STATS));
         let served = Arc::clone(&response);
         let application = Server::start(move |_| {
-            let (status, body) = *served.lock().unwrap();
+            let (status, body) = *served.lock();
             (status, body.to_owned())
         });
         let (adapter, dir) = start(&inputs("json", application.address));
@@ -75,7 +76,7 @@ impl Pod {
     }
 
     fn respond(&self, response: (u16, &'static str)) {
-        *self.response.lock().unwrap() = response;
+        *self.response.lock() = response;
     }
 
     fn reload(&self, kind: &str, address: SocketAddr) {

@@ -1,10 +1,11 @@
 //! The certificate for clients that send their requests over TLS. A reload reads its files again.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use anyhow::Result;
-use management::{ConfigError, Loaded, Location, lock};
+use management::{ConfigError, Loaded, Location};
+use parking_lot::Mutex;
 use tls::{Role, Setup};
 use tokio_rustls::rustls::ServerConfig;
 
@@ -46,13 +47,13 @@ impl Certificate {
 
     /// The settings for the next connection.
     pub(super) fn current(&self) -> Arc<ServerConfig> {
-        Arc::clone(&lock(&self.current))
+        Arc::clone(&self.current.lock())
     }
 
     /// Reads the files again. After an error, the previous certificate stays in use.
     pub(super) fn reload(&self) -> Result<()> {
         let config = read(&self.chain, &self.key)?;
-        *lock(&self.current) = config;
+        *self.current.lock() = config;
         Ok(())
     }
 }

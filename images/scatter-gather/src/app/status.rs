@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use management::duration;
 use management::facts::{Facts, Level, Table, rough_size};
-use management::{duration, lock};
 use serde_json::{Value, json};
 
 use crate::config::{MergeConfig, Route, Target};
@@ -125,7 +125,7 @@ fn failure_level(served: &ServedRoute) -> Level {
 }
 
 fn report_failures(served: &ServedRoute, facts: &mut Facts) {
-    if let Some(error) = lock(&served.leaves.file_error).as_ref() {
+    if let Some(error) = served.leaves.file_error.lock().as_ref() {
         let remedy = "correct the file; the known leaves stay in use until then";
         facts.report(Level::Warning, "file of leaves", error, remedy);
     }

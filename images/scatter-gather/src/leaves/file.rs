@@ -53,7 +53,7 @@ fn update(
         Ok(text) => parse(path, text, shards).map_err(|error| error.to_string()),
         Err(error) => Err(error.clone()),
     };
-    *management::lock(&leaves.file_error) = targets.as_ref().err().cloned();
+    *leaves.file_error.lock() = targets.as_ref().err().cloned();
     match targets {
         Ok(targets) => leaves.set_targets(targets),
         Err(error) => warn!(

@@ -20,7 +20,7 @@ async fn served(pool: &Arc<MemoryPool>, count: usize, bytes: u64) -> usize {
         let memory = admit(pool)?;
         for _ in 0..16 {
             memory.add(bytes / 16).await.ok()?;
-            assert!(lock(&pool.ledger).used_bytes <= pool.bytes_max);
+            assert!(pool.ledger.lock().used_bytes <= pool.bytes_max);
             sleep(Duration::from_millis(1)).await;
         }
         memory.complete();
@@ -68,10 +68,10 @@ async fn a_buffer_counts_until_its_last_reference_is_dropped() {
     reservation.grow(5000).await.unwrap();
     let unsent_part = reservation.attach(vec![0; 3000].into()).slice(1000..);
     drop(memory);
-    assert_eq!(lock(&pool.ledger).used_bytes, 3000);
+    assert_eq!(pool.ledger.lock().used_bytes, 3000);
 
     drop(unsent_part);
-    assert_eq!(lock(&pool.ledger).used_bytes, 0);
+    assert_eq!(pool.ledger.lock().used_bytes, 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,8 +1,8 @@
 //! Gathers the responses of the leaves for a request, and merges them into one: with a built-in merger, or in the
 //! merge container.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
@@ -12,7 +12,7 @@ use gathering::merge::differing;
 use gathering::merge::warning::MergeWarning;
 use gathering::policy::{Coverage, Status};
 use gathering::record::{Record, envelope, envelope_bytes};
-use management::lock;
+use parking_lot::Mutex;
 
 use super::builtin_merge::BuiltinMerge;
 use super::error_response::{ErrorResponse, add_coverage_headers, mark_degraded, within};
@@ -122,7 +122,7 @@ impl Root {
 
         // The body can be sent only once, because it is a stream.
         let body = Mutex::new(Some(body));
-        let take_body = || lock(&body).take();
+        let take_body = || body.lock().take();
         let now_us = || self.now_us();
         let merging =
             merge_container::merge(container, &headers, take_body, now_us, plan.end(), memory);

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, HashSet};
 use std::mem::{Discriminant, discriminant};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use axum::http::Method;
 use gathering::balance::Endpoint;
 use gathering::hedge::HedgeConfig;
 use gathering::merge::warning::MergeWarning;
-use management::lock;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tracing::warn;
 
@@ -79,7 +79,7 @@ impl ServedRoute {
 
     /// Logs the first warning of each kind. Most requests of the route would repeat it.
     pub(super) fn log_once(&self, warning: &MergeWarning) {
-        let is_first = lock(&self.logged_warnings).insert(discriminant(warning));
+        let is_first = self.logged_warnings.lock().insert(discriminant(warning));
         if is_first {
             // Users filter the log by this target.
             warn!(
@@ -97,7 +97,7 @@ impl ServedRoute {
         let Some(remembered_for) = self.route.canary else {
             return false;
         };
-        let mut last_successes = lock(&self.last_successes);
+        let mut last_successes = self.last_successes.lock();
         last_successes.retain(|_, last_success| last_success.elapsed() < remembered_for);
         !last_successes.contains_key(method.as_str())
     }
@@ -107,7 +107,7 @@ impl ServedRoute {
         if self.route.canary.is_none() {
             return;
         }
-        let mut last_successes = lock(&self.last_successes);
+        let mut last_successes = self.last_successes.lock();
         if last_successes.len() < METHODS_MAX {
             last_successes.insert(method.to_string(), Instant::now());
         }

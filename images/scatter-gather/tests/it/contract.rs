@@ -1,8 +1,9 @@
 //! The headers that leaves receive, and the options that clients may set.
 
 use std::process::Command;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use testing::server::Server;
 use testing::{Child, child, free_port, http, wait};
 
@@ -34,7 +35,7 @@ fn headers_that_matter_pass_and_others_do_not() {
     let heard = Arc::new(Mutex::new(Vec::new()));
     let hearing = Arc::clone(&heard);
     let leaf = Server::start(move |request| {
-        hearing.lock().unwrap().push((
+        hearing.lock().push((
             request.path.clone(),
             request.head.to_lowercase(),
             request.text().to_owned(),
@@ -63,7 +64,7 @@ fn headers_that_matter_pass_and_others_do_not() {
             .status,
         200
     );
-    let (path, head, body) = heard.lock().unwrap().remove(0);
+    let (path, head, body) = heard.lock().remove(0);
     assert_eq!((path.as_str(), body.as_str()), ("/b/c?k=1&q=%20", "body"));
     for line in [
         "authorization: bearer x",
@@ -112,7 +113,7 @@ fn parts_of_a_split_list_keep_the_text_of_the_client() {
     let heard = Arc::new(Mutex::new(Vec::new()));
     let hearing = Arc::clone(&heard);
     let leaf = Server::start(move |request| {
-        hearing.lock().unwrap().push(request.text().to_owned());
+        hearing.lock().push(request.text().to_owned());
         (200, String::new())
     });
     let route = format!(
@@ -122,7 +123,7 @@ fn parts_of_a_split_list_keep_the_text_of_the_client() {
     let root = Root::start(&[&route]);
     let body = r#"{"z": 1.10, "q": {"ids": [12345678901234567890123, 1E+2, 0.10], "max": 98765432109876543210}, "a": -0.0}"#;
     assert_eq!(http::post(root.at, "/", body).unwrap().status, 200);
-    let mut heard = heard.lock().unwrap().clone();
+    let mut heard = heard.lock().clone();
     heard.sort();
     let part = |ids: &str| {
         format!(r#"{{"z": 1.10, "q": {{"ids": {ids}, "max": 98765432109876543210}}, "a": -0.0}}"#)

@@ -1,8 +1,9 @@
 //! The merge container, with each of the three formats.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use testing::server::{Server, respond};
 use testing::{Child, child, free_port, http, wait};
 
@@ -97,7 +98,7 @@ pub(crate) fn lines(heard: Arc<Mutex<Vec<String>>>) -> Server {
                 if text.contains("\"end\":true") {
                     response = 200;
                 }
-                heard.lock().unwrap().push(text.chars().take(60).collect());
+                heard.lock().push(text.chars().take(60).collect());
                 if size == 0 {
                     let _ = respond(&mut stream, response, "Connection: close\r\n", "merged");
                     break;
@@ -121,7 +122,6 @@ fn a_stream_begins_before_the_slowest_leaf_and_ends_with_a_line() {
             wait::until("the merge container has heard of the other", || {
                 hearing
                     .lock()
-                    .unwrap()
                     .iter()
                     .any(|line: &String| line.contains("\"shard\":1"))
             });
@@ -134,7 +134,7 @@ fn a_stream_begins_before_the_slowest_leaf_and_ends_with_a_line() {
     );
     let response = Root::start(&[&route]).get("/");
     assert_eq!((response.status, response.text().as_str()), (200, "merged"));
-    let heard = heard.lock().unwrap();
+    let heard = heard.lock();
     assert!(
         heard[0].starts_with("{\"request\":") && heard[3].contains("\"end\":true"),
         "{heard:?}"
@@ -160,7 +160,6 @@ fn a_thousand_shards_pass_through_little_memory() {
     assert_eq!(
         heard
             .lock()
-            .unwrap()
             .iter()
             .filter(|line| line.contains("\"shard\":"))
             .count(),

@@ -1,7 +1,8 @@
 //! Pauses, charts, network statistics and `check`.
 
-use std::sync::{Mutex, mpsc};
+use std::sync::mpsc;
 
+use parking_lot::Mutex;
 use testing::server::Server;
 use testing::{child, http, wait};
 
@@ -27,7 +28,7 @@ fn a_pause_refuses_new_requests_finishes_the_others_and_ends_by_itself() {
     let leaf = Server::start(move |request| {
         if request.path.contains("slow") {
             arrived.send(()).unwrap();
-            released.lock().unwrap().recv().unwrap();
+            released.lock().recv().unwrap();
         }
         (200, "{}".to_owned())
     });

@@ -1,9 +1,10 @@
 //! URLs of the configuration: each is called as it is written, or refused before the start.
 
 use std::path::Path;
-use std::sync::{Mutex, mpsc};
+use std::sync::mpsc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use testing::server::{Server, respond};
 use testing::{child, wait};
 
@@ -254,11 +255,7 @@ fn spans_go_to_the_url_of_the_collector() {
         let (requested, paths) = mpsc::channel();
         let requested = Mutex::new(requested);
         let collector = Server::start(move |request| {
-            requested
-                .lock()
-                .unwrap()
-                .send(request.path.clone())
-                .unwrap();
+            requested.lock().send(request.path.clone()).unwrap();
             (200, String::new())
         });
         let url = format!("http://{}{written}", collector.address);

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, bail};
-use management::{Handle, Loaded, lock};
+use management::{Handle, Loaded};
+use parking_lot::Mutex;
 use queue::{Choice, Item, Pause, StageStatus, State, Submission, ask};
 use queue_store::QueueStore;
 
@@ -178,10 +179,10 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     };
     let reason = foreground::run(&handle, work, &each.display, loaded.shared.grace);
 
-    let outcome = tally(&broker, &lock(&driver.files))?;
+    let outcome = tally(&broker, &driver.files.lock())?;
     each.print_summary();
     print::result(&outcome)?;
-    if let Some(error) = lock(&driver.failure).take() {
+    if let Some(error) = driver.failure.lock().take() {
         return Ok(misconfigured(&error));
     }
     if reason.code() != 0 {
@@ -207,11 +208,11 @@ impl Driver {
             result = name_crashing_items(&self.each, &self.broker)
                 .and_then(|()| self.settle_obsolete_outputs());
         }
-        *lock(&self.failure) = result.err();
+        *self.failure.lock() = result.err();
 
         // A user who stops the run needs no notification of its end.
         let has_ended_by_itself = !self.is_stopped();
-        if let Ok(outcome) = tally(&self.broker, &lock(&self.files)) {
+        if let Ok(outcome) = tally(&self.broker, &self.files.lock()) {
             if let Some(page) = page {
                 page.end(outcome.clone());
             }
@@ -223,7 +224,7 @@ impl Driver {
     }
 
     fn settle_obsolete_outputs(&self) -> Result<()> {
-        let Some(ids) = self.ids.as_ref().map(lock) else {
+        let Some(ids) = self.ids.as_ref().map(Mutex::lock) else {
             return Ok(());
         };
         let ids: Vec<&str> = ids.iter().map(AsRef::as_ref).collect();
@@ -323,7 +324,7 @@ impl Driver {
 
     /// Submits the files that are complete, and returns the others.
     fn submit_complete(&self, mut planned: Vec<Planned>) -> Result<Vec<Planned>> {
-        lock(&self.files).waiting = planned.len() as u64;
+        self.files.lock().waiting = planned.len() as u64;
         let growing = planned.extract_if(.., |file| !file.at_rest).collect();
         let mut rest = planned.as_slice();
         while !rest.is_empty() && !self.is_stopped() {
@@ -332,7 +333,7 @@ impl Driver {
             rest = later;
         }
         if let Some(ids) = &self.ids {
-            lock(ids).extend(planned.into_iter().map(|file| file.id));
+            ids.lock().extend(planned.into_iter().map(|file| file.id));
         }
         Ok(growing)
     }
@@ -350,7 +351,7 @@ impl Driver {
         }
         let receipt = reply?;
 
-        let mut files = lock(&self.files);
+        let mut files = self.files.lock();
         files.submitted += planned.len() as u64;
         files.waiting -= planned.len() as u64;
         drop(files);

@@ -4,10 +4,11 @@
 //! the records can be replaced only before the blobs and the queue are opened.
 
 use std::io::{Read, Write};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result, bail};
-use management::{Handle, SavedState, State, lock};
+use management::{Handle, SavedState, State};
+use parking_lot::Mutex;
 use queue::has_had_items;
 use queue::records::INCOMPLETE;
 use queue_store::QueueStore;
@@ -39,9 +40,9 @@ impl SavedQueue {
 
     /// Registers the state. If the queue is new, fills it from the file in `--save-dir`.
     pub(super) fn restore_at_start(self: &Arc<Self>, store: QueueStore) -> Result<QueueStore> {
-        *lock(&self.store) = Some(store);
+        *self.store.lock() = Some(store);
         self.handle.keep_state(Arc::<Self>::clone(self));
-        let store = lock(&self.store).take();
+        let store = self.store.lock().take();
         store.context("internal error: the queue was closed while its saved state was restored")
     }
 
@@ -77,7 +78,7 @@ impl SavedState for SavedQueue {
     }
 
     fn restore(&self, _version: u32, mut input: &mut dyn Read) -> Result<()> {
-        let mut store = lock(&self.store);
+        let mut store = self.store.lock();
         let Some(store) = store.as_mut() else {
             bail!(
                 "a running queue cannot be replaced; stop it, and read the file into a queue without \
@@ -94,7 +95,7 @@ impl SavedState for SavedQueue {
 
     fn is_restored_at_start(&self) -> bool {
         // Records that cannot be read are not replaced. Opening the queue reports their error.
-        let mut store = lock(&self.store);
+        let mut store = self.store.lock();
         store
             .as_mut()
             .is_some_and(|store| is_new(store).unwrap_or(false))

@@ -1,13 +1,14 @@
 //! Runs the command `scale` until the process is stopped.
 
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Result;
 use clap::ArgMatches;
-use management::{Builder, Critical, Drain, Load, Loaded, LoggedReasons, lock};
+use management::{Builder, Critical, Drain, Load, Loaded, LoggedReasons};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -47,7 +48,7 @@ pub(super) fn run(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCod
     let checked = Arc::clone(&scaling);
     let remedy = "check --url, and that this process may scale the workers";
     add_check(&handle, "scale", Critical::Yes, remedy, move || {
-        lock(&checked.error).clone()
+        checked.error.lock().clone()
     });
     handle.set_ready(true);
     Ok(handle.run(scaling).into())
@@ -70,7 +71,7 @@ impl Scaling {
             }
             Some(_) => {}
         }
-        *lock(&self.error) = error;
+        *self.error.lock() = error;
     }
 
     /// Adjusts the workers again and again, except while the process is paused or drained.
@@ -93,17 +94,17 @@ impl Scaling {
                     "copies of the worker's container may be left; stop them with `docker stop`"
                 );
             }
-            *lock(&self.has_ended) = true;
+            *self.has_ended.lock() = true;
             // The sender is in `self`, so this cannot fail.
             let _ = is_drained.wait_for(|is_drained| !is_drained).await;
-            *lock(&self.has_ended) = false;
+            *self.has_ended.lock() = false;
         }
     }
 }
 
 impl Drain for Scaling {
     fn load(&self) -> Load {
-        let is_ending = *self.is_drained.borrow() && !*lock(&self.has_ended);
+        let is_ending = *self.is_drained.borrow() && !*self.has_ended.lock();
         Load {
             in_flight: is_ending.into(),
             taken: 0,

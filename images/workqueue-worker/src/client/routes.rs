@@ -1,12 +1,12 @@
 //! The addresses of a queue, and which of them a client uses.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use management::lock;
 use management::secret::redact_text;
+use parking_lot::Mutex;
 use reqwest::Url;
 use tower::util::MapResponseLayer;
 
@@ -97,7 +97,7 @@ impl Routes {
 
     /// The route for new requests.
     pub(super) fn current(&self) -> Arc<Route> {
-        Arc::clone(&lock(&self.current))
+        Arc::clone(&self.current.lock())
     }
 
     /// A new route to the next address. If there is only one, a balancer may give its new connections to another
@@ -110,7 +110,7 @@ impl Routes {
 
     /// Sends new requests over another route, unless another request has left the old one already.
     pub(super) fn switch(&self, old: &Arc<Route>, new: &Arc<Route>) {
-        let mut current = lock(&self.current);
+        let mut current = self.current.lock();
         if !Arc::ptr_eq(&current, old) {
             return;
         }

@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use anyhow::Result;
-use management::lock;
+use parking_lot::Mutex;
 use queue::name::decoded;
 use queue::{Item, Request, State};
 
@@ -79,7 +79,7 @@ impl Source for EachSource {
 
     fn reserve(&self, item: &Item, outputs: &[Output]) -> Result<()> {
         let input = item.input_name();
-        let mut owners = lock(&self.owners);
+        let mut owners = self.owners.lock();
 
         let is_new = |output: &Output| !owners.by_output.contains_key(&output.name);
         let may_be_earlier = |output: &Output| is_new(output) && output.to.exists();

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use command_quoting::NameInProgram;
-use management::lock;
 use queue::name::{decoded_path, encoded_path, hash};
 use queue::{Content, File, Item, Meta, Submitted, Version};
 
@@ -132,7 +131,7 @@ impl Each {
         if let Input::File { content, .. } = &mut planned.input
             && let Some(id) = content.distinguish(&path, &planned.id, known)
         {
-            let mut current = lock(&self.known);
+            let mut current = self.known.lock();
             current.remove(&hash(&planned.id));
             current.insert(hash(&id));
             planned.id = id.into();
@@ -143,7 +142,7 @@ impl Each {
     fn register(&self, name: &str, version: &str) -> Box<str> {
         // Another command makes other outputs.
         let id = item_id(name, &format!("{version} {:?}", self.command));
-        lock(&self.known).insert(hash(&id));
+        self.known.lock().insert(hash(&id));
         id.into()
     }
 

@@ -2,11 +2,12 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, bail};
 use axum::http::HeaderMap;
-use management::{ConfigError, Location, Secret, WatchedFile, bearer, lock};
+use management::{ConfigError, Location, Secret, WatchedFile, bearer};
+use parking_lot::Mutex;
 
 /// Permissions of a token. Each includes the ones before it.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -84,7 +85,7 @@ impl Tokens {
             .iter()
             .filter(|(scope, _)| Some(*scope) == best_scope);
         let mut candidates: Vec<Secret> = best.rev().map(|(_, token)| token.clone()).collect();
-        if let Some(preferred) = &*lock(&self.preferred) {
+        if let Some(preferred) = &*self.preferred.lock() {
             candidates.sort_by_key(|token| token.expose() != preferred.expose());
         }
         candidates
@@ -92,7 +93,7 @@ impl Tokens {
 
     /// Lets all clones send this token for as long as it is one of the [`Tokens::candidates`].
     pub(crate) fn prefer(&self, token: Secret) {
-        *lock(&self.preferred) = Some(token);
+        *self.preferred.lock() = Some(token);
     }
 
     pub(crate) fn admit(&self, headers: &HeaderMap, scope: Scope) -> bool {

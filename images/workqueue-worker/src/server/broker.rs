@@ -9,13 +9,14 @@ mod thread;
 mod workers;
 
 use std::io::{self, PipeWriter, Write};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use management::{Handle, NamedMutex, lock};
+use management::{Handle, NamedMutex};
+use parking_lot::Mutex;
 use queue::ask::Ask;
 use queue::pipeline::Pipeline;
 use queue::{Counters, Item, Outcome, Reply, Report, Request, Status};
@@ -235,13 +236,13 @@ impl Broker {
 
     /// Why the queue does not run the pipeline that this process has loaded.
     pub(crate) fn pipeline_difference(&self) -> Option<String> {
-        lock(&self.latest.differences).pipeline.clone()
+        self.latest.differences.lock().pipeline.clone()
     }
 
     /// The numbers after the latest transaction. The status is empty while another process serves the queue.
     pub(crate) fn statistics(&self) -> Statistics {
         let mut statistics = self.latest.statistics.lock().clone();
-        let differences = lock(&self.latest.differences);
+        let differences = self.latest.differences.lock();
         statistics.differences = differences.all().map(str::to_owned).collect();
         statistics
     }

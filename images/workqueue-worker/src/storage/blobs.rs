@@ -12,16 +12,16 @@ mod upload;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use axum::body::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
-use management::lock;
 use object_storage::{StoreConfig, object_below};
 use object_store::path::Path as Key;
 use object_store::{GetResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutOptions};
+use parking_lot::Mutex;
 use queue::records::Records;
 use queue::{Collected, Leftover, Leftovers};
 use tokio::io::{AsyncRead, AsyncWriteExt};
@@ -113,12 +113,12 @@ impl Blobs {
         let followed_dir = Arc::clone(&queue_dir);
         let followed_config = config.clone();
         let follow = move |record: &[u8]| {
-            *lock(&followed_dir) = QueueDir::new(Namespace::parse(record)?, &followed_config);
+            *followed_dir.lock() = QueueDir::new(Namespace::parse(record)?, &followed_config);
             Ok(())
         };
         let find = |records: &mut dyn Records| Namespace::find(records, &config.id());
         let home = records.constant(namespace::KEY, find, follow)?;
-        *lock(&queue_dir) = QueueDir::new(home, config);
+        *queue_dir.lock() = QueueDir::new(home, config);
 
         Ok(Self {
             store,
@@ -131,16 +131,16 @@ impl Blobs {
     }
 
     fn own(&self) -> Key {
-        lock(&self.queue_dir).own.clone()
+        self.queue_dir.lock().own.clone()
     }
 
     fn earlier(&self) -> Option<Arc<LegacyBlobs>> {
-        lock(&self.queue_dir).earlier.clone()
+        self.queue_dir.lock().earlier.clone()
     }
 
     /// Fails if the process that serves the queue has another store. Another process may be able to respond.
     fn ensure_same_store(&self) -> Result<()> {
-        match lock(&self.differences).blobs.clone() {
+        match self.differences.lock().blobs.clone() {
             Some(difference) => Err(Unavailable(difference).into()),
             None => Ok(()),
         }
@@ -284,14 +284,14 @@ impl Blobs {
     /// Whether [`Blobs::remember`] must be called before items are removed.
     pub(crate) fn has_to_remember(&self) -> bool {
         self.earlier()
-            .is_some_and(|earlier| lock(&earlier.named).is_none())
+            .is_some_and(|earlier| earlier.named.lock().is_none())
     }
 
     /// Stores the keys that records name. A blob of an earlier version is recognised by its key when its record
     /// was removed.
     pub(crate) fn remember(&self, named: BTreeSet<String>) {
         if let Some(earlier) = self.earlier() {
-            *lock(&earlier.named) = Some(named);
+            *earlier.named.lock() = Some(named);
         }
     }
 
@@ -379,7 +379,7 @@ impl Blobs {
             is_named_by_queue(key) && !objects.any(|object| own_objects.contains(&object))
         };
         unneeded.still_named = needed.iter().filter(is_of_earlier).cloned().collect();
-        let previously_named = lock(&earlier.named).clone().unwrap_or_default();
+        let previously_named = earlier.named.lock().clone().unwrap_or_default();
         let dropped = previously_named.difference(needed).filter(is_of_earlier);
         let dropped: Vec<Key> = dropped.map(|key| below(&self.shared, key)).collect();
 

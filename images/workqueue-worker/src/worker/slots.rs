@@ -1,10 +1,9 @@
 //! Lets only `--jobs` commands run at the same time, and gives each of them a number that no other one has.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::Mutex;
 use std::sync::mpsc::{SyncSender, sync_channel};
 
-use management::lock;
+use parking_lot::Mutex;
 
 /// The slots of a worker, which have the numbers from 0.
 pub(super) struct Slots {
@@ -35,7 +34,7 @@ impl Slots {
 
     /// Takes the free slot with the lowest number. If all are used, calls `before_waiting` and waits for one.
     pub(super) fn take(&self, before_waiting: impl FnOnce()) -> Slot<'_> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if let Some(number) = (0..self.count).find(|number| !state.used.contains(number)) {
             state.used.insert(number);
             return Slot {
@@ -59,7 +58,7 @@ impl Slots {
 
 impl Drop for Slot<'_> {
     fn drop(&mut self) {
-        let mut state = lock(&self.slots.state);
+        let mut state = self.slots.state.lock();
         let Some(next) = state.waiting.pop_front() else {
             state.used.remove(&self.number);
             return;

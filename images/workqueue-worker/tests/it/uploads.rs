@@ -4,8 +4,9 @@ use std::ffi::OsStr;
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::ffi::OsStrExt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::Value;
 use testing::server::{Request, Server, respond};
 use testing::{Child, http, seaweed, wait};
@@ -46,7 +47,7 @@ impl Store {
         let noted = Arc::clone(&requests);
         let way = Server::streaming(move |request, client| {
             let shown = format!("{} {}", request.method, request.path);
-            let mut noted = noted.lock().unwrap();
+            let mut noted = noted.lock();
             let earlier = noted.iter().filter(|other| **other == shown).count();
             noted.push(shown);
             drop(noted);
@@ -77,7 +78,7 @@ impl Store {
 
     /// How many requests had this method and this text in their path.
     fn count(&self, method: &str, part: &str) -> usize {
-        let requests = self.requests.lock().unwrap();
+        let requests = self.requests.lock();
         let is_counted = |request: &&String| request.starts_with(method) && request.contains(part);
         requests.iter().filter(is_counted).count()
     }

@@ -1,11 +1,12 @@
 //! Watches who leads among pods that come and go, and measures the time without a leader.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use e2e::kubernetes::{Namespace, Pod};
 use e2e::observer::{LeaderQuery, Observer};
+use parking_lot::Mutex;
 use testing::http;
 
 pub(crate) const PROBE_PORT: u16 = 9611;
@@ -43,7 +44,7 @@ impl Leaders {
             // One further thread of the observer keeps the list of pods.
             if member == PODS_MAX {
                 let pods = Pod::list(&namespace, selector).ok()?;
-                seen.lock().unwrap().update(pods);
+                seen.lock().update(pods);
                 #[expect(clippy::disallowed_methods, reason = "paces the requests")]
                 std::thread::sleep(LIST_EVERY);
                 return None;
@@ -51,9 +52,9 @@ impl Leaders {
 
             #[expect(clippy::disallowed_methods, reason = "paces the requests")]
             std::thread::sleep(ASK_EVERY);
-            let pod = seen.lock().unwrap().pods.get(member)?.clone()?;
+            let pod = seen.lock().pods.get(member)?.clone()?;
             let token = token_of(&pod)?;
-            seen.lock().unwrap().note_leader();
+            seen.lock().note_leader();
             Some(token)
         });
         Self {
@@ -66,12 +67,12 @@ impl Leaders {
     pub(crate) fn report(&self, step: &str) -> Result<()> {
         let start = Instant::now();
         e2e::kubernetes::until("a leader that the observer sees", || {
-            let last_leader = self.shared.lock().unwrap().last_leader;
+            let last_leader = self.shared.lock().last_leader;
             ensure!(last_leader > Some(start), "no sidecar has a token");
             Ok(())
         })?;
 
-        let mut seen = self.shared.lock().unwrap();
+        let mut seen = self.shared.lock();
         ensure!(seen.pods.len() <= PODS_MAX, "some pods were not watched");
         let gap = std::mem::take(&mut seen.longest_gap);
         println!("{step}: the longest time without a leader was {gap:.2?}");

@@ -11,7 +11,8 @@
 //! stored, and the client gets a hash that only this process can look up.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 const POSITION_BITS: u32 = 40;
 const POSITION_MASK: u64 = (1 << POSITION_BITS) - 1;
@@ -49,7 +50,7 @@ impl Cursors {
         let fields = [cursor.server_cursor, cursor.server, cursor.checksum];
         let hash = fingerprint(fields.map(u64::to_le_bytes).as_flattened());
         let number = STORED << POSITION_BITS | hash >> (u64::BITS - POSITION_BITS);
-        let mut stored = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stored = self.stored.lock();
         if stored.len() == STORED_MAX {
             stored.pop_back();
         }
@@ -61,7 +62,7 @@ impl Cursors {
     pub fn decode(&self, number: u64, servers: u64) -> Option<Cursor> {
         let (checksum, position) = match number >> POSITION_BITS {
             STORED => {
-                let stored = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
+                let stored = self.stored.lock();
                 let (_, cursor) = stored.iter().find(|(known, _)| *known == number)?;
                 return Some(*cursor).filter(|cursor| cursor.server < servers);
             }

@@ -1,7 +1,8 @@
 //! Remembers the requests that a pool has rejected and that an operator can allow, for the log and the status.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::config::{Compat, PoolConfig};
 
@@ -131,6 +132,6 @@ impl Rejections {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Rejection>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -4,10 +4,10 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::time::SystemTime;
 
-use management::{lock, rfc3339};
+use management::rfc3339;
+use parking_lot::Mutex;
 
 const FILE_NAME: &str = "container-init.save-failed";
 const UNFINISHED: &str = "the save did not finish; changes since the previous save are lost";
@@ -51,7 +51,7 @@ impl SaveFailure {
             failure = text,
             "the last save before this start failed, so the saved state lacks the latest changes"
         );
-        lock(&self.status).text = Some(text);
+        self.status.lock().text = Some(text);
     }
 
     /// Writes the file before a save, because a process that is killed during the save cannot write it.
@@ -61,7 +61,7 @@ impl SaveFailure {
 
     pub(super) fn set(&self, reason: &str) {
         let text = self.record(reason);
-        lock(&self.status).text = Some(text);
+        self.status.lock().text = Some(text);
     }
 
     /// Forgets the failure after a save that has succeeded.
@@ -70,32 +70,32 @@ impl SaveFailure {
             // The save has just written to this directory, so only a missing file can make this fail.
             let _ = fs::remove_file(path);
         }
-        *lock(&self.status) = Status::default();
+        *self.status.lock() = Status::default();
     }
 
     /// The time and the reason of the failure, if the last save has failed.
     pub(super) fn text(&self) -> Option<String> {
-        lock(&self.status).text.clone()
+        self.status.lock().text.clone()
     }
 
     /// Whether a save of this process has begun and has not succeeded.
     pub(super) fn is_open(&self) -> bool {
-        lock(&self.status).is_open
+        self.status.lock().is_open
     }
 
     /// Whether a save of this process has not succeeded, and no file records it.
     pub(super) fn is_unrecorded(&self) -> bool {
-        let status = lock(&self.status);
+        let status = self.status.lock();
         status.is_open && !status.is_in_file
     }
 
     /// Writes the file, and returns its text.
     fn record(&self, reason: &str) -> String {
-        lock(&self.status).is_open = true;
+        self.status.lock().is_open = true;
         let text = format!("{}: {reason}", rfc3339(SystemTime::now()));
         if let Some(path) = &self.path {
             let is_in_file = write(path, &text).is_ok() || path.is_file();
-            lock(&self.status).is_in_file = is_in_file;
+            self.status.lock().is_in_file = is_in_file;
         }
         text
     }

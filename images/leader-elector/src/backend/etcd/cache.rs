@@ -1,10 +1,10 @@
 //! An in-memory copy of all elections in etcd. The cache sends no requests; `follow` keeps it up to date.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use management::lock;
+use parking_lot::Mutex;
 use raft_leases::Boottime;
 use tokio::sync::watch;
 
@@ -82,16 +82,16 @@ impl Cache {
 
     /// Revision of etcd up to which the copy is complete.
     pub(super) fn revision(&self) -> u64 {
-        lock(&self.inner).revision
+        self.inner.lock().revision
     }
 
     pub(super) fn elections(&self) -> usize {
-        lock(&self.inner).elections.len()
+        self.inner.lock().elections.len()
     }
 
     /// Makes sure that this version can read an election, as far as its keys are known here.
     pub(super) fn check_format(&self, election: &str) -> Result<(), Error> {
-        match lock(&self.inner).elections.get(election) {
+        match self.inner.lock().elections.get(election) {
             Some(election) => election.state.check_format(),
             None => Ok(()),
         }
@@ -99,7 +99,8 @@ impl Cache {
 
     /// Notifies of every change of an election, including its queue.
     pub(super) fn changes(&self, election: &Arc<str>) -> watch::Receiver<u64> {
-        lock(&self.inner)
+        self.inner
+            .lock()
             .elections
             .entry(Arc::clone(election))
             .or_default()
@@ -109,7 +110,7 @@ impl Cache {
 
     /// The holder that has lost its key without resigning, until its lease would have expired.
     pub(super) fn removed_leader(&self, election: &str) -> Option<RemovedLeader> {
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock();
         let election = inner.elections.get(election)?;
         let removed = election.removed_leader.as_ref()?;
         let may_lead =
@@ -121,7 +122,7 @@ impl Cache {
     pub(super) fn holders_to_poll(&self) -> Vec<(Arc<str>, Record)> {
         let now = Boottime::now();
         let mut holders = Vec::new();
-        for (name, election) in &lock(&self.inner).elections {
+        for (name, election) in &self.inner.lock().elections {
             if let Some(holder) = &election.state.leader
                 && election.expiry.is_due(now)
             {
@@ -140,7 +141,7 @@ impl Cache {
         sent_at: Boottime,
         remaining: Option<Duration>,
     ) {
-        if let Some(election) = lock(&self.inner).elections.get_mut(election)
+        if let Some(election) = self.inner.lock().elections.get_mut(election)
             && election.state.leader.as_ref() == Some(holder)
         {
             election.expiry.note(sent_at, Boottime::now(), remaining);
@@ -150,7 +151,7 @@ impl Cache {
     /// The holders and waiting candidates whose etcd leases may be forgotten, with their elections.
     pub(super) fn possible_orphans(&self) -> Vec<(Arc<str>, Record)> {
         let mut records = Vec::new();
-        for (name, CachedElection { state, .. }) in &lock(&self.inner).elections {
+        for (name, CachedElection { state, .. }) in &self.inner.lock().elections {
             for record in state.leader.iter().chain(&state.queue) {
                 if record.lease_id.may_be_forgotten() && state.check_format().is_ok() {
                     records.push((Arc::clone(name), record.clone()));
@@ -162,7 +163,7 @@ impl Cache {
 
     /// Looks for a removed holder in the response to a read, which may be ahead of the watch.
     pub(super) fn note_removal(&self, election: &str, state: &ElectionState) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         // With other tokens, the copy may be the newer one.
         if let Some(election) = inner.elections.get_mut(election)
             && election.state.tokens == state.tokens
@@ -174,7 +175,7 @@ impl Cache {
     }
 
     pub(super) fn queue_place(&self, election: &str, session: Session) -> QueuePlace {
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock();
         let Some(CachedElection { state, .. }) = inner.elections.get(election) else {
             return QueuePlace::Unknown;
         };
@@ -221,7 +222,7 @@ impl Cache {
     pub(super) fn apply_events(&self, events: Vec<Event>) {
         let now = Boottime::now();
         let mut changed_elections = BTreeMap::new();
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         for event in events {
             inner.revision = inner.revision.max(event.kv.mod_revision);
             if let Some(election) = inner.apply(&self.keys, event.kind, &event.kv) {
@@ -238,7 +239,7 @@ impl Cache {
             new_copy.apply(&self.keys, EventKind::Put, kv);
         }
 
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         inner.revision = revision;
         inner.keys = new_copy.keys;
         let complete_at = std::mem::replace(&mut inner.complete_at, sent_at);
@@ -258,14 +259,14 @@ impl Cache {
 
     /// Whether the copy has this number of keys, and the same latest change.
     pub(super) fn matches(&self, key_count: u64, latest_revision: Option<u64>) -> bool {
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock();
         let latest_known = inner.keys.values().max().copied();
         latest_known == latest_revision && inner.keys.len() as u64 == key_count
     }
 
     /// Records that the copy was complete at this time.
     pub(super) fn confirm_complete(&self, time: Boottime) {
-        lock(&self.inner).complete_at = time;
+        self.inner.lock().complete_at = time;
         self.views.confirm_all(time);
     }
 

@@ -1,8 +1,8 @@
 //! The client that reads and changes elections in etcd.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use management::lock;
+use parking_lot::Mutex;
 use raft_leases::Boottime;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -48,7 +48,7 @@ impl EtcdClient {
     }
 
     pub(super) fn health(&self) -> Result<(), String> {
-        lock(&self.health).clone()
+        self.health.lock().clone()
     }
 
     /// Reads a key or a range of keys.

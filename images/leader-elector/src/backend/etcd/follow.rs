@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use management::{LoggedReasons, lock};
+use management::LoggedReasons;
 use raft_leases::Boottime;
 use serde_json::json;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
@@ -162,7 +162,7 @@ impl EtcdClient {
                 warn!("the watch of etcd has missed changes; reading all elections again");
                 self.list_again.notify_one();
             }
-            *lock(&self.health) = health.map_err(|error| error.to_string());
+            *self.health.lock() = health.map_err(|error| error.to_string());
         }
     }
 

@@ -1,12 +1,12 @@
 //! Sends requests to etcd's HTTP gateway: chooses the endpoint, limits the time, and interprets
 //! errors.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use management::{Secret, lock};
+use management::Secret;
+use parking_lot::Mutex;
 use reqwest::header::AUTHORIZATION;
 use reqwest::{Client, Response};
 use serde::de::DeserializeOwned;
@@ -195,7 +195,7 @@ impl Gateway {
         })?;
         let credentials = json!({ "name": user, "password": password.expose() });
         let bytes = self.exchange(endpoint, LOGIN, &credentials, until).await?;
-        *lock(&self.token) = Some(read::<AuthResponse>(&bytes)?.token);
+        *self.token.lock() = Some(read::<AuthResponse>(&bytes)?.token);
         self.exchange(endpoint, path, body, until).await
     }
 
@@ -223,10 +223,10 @@ impl Gateway {
         body: &Value,
     ) -> Result<Response, http_client::Error> {
         let url = format!("{}{path}", self.config.endpoints[endpoint]);
-        let mut request = lock(&self.client).post(url).json(body);
+        let mut request = self.client.lock().post(url).json(body);
         // etcd refuses a login that shows an expired token.
         if path != LOGIN
-            && let Some(token) = lock(&self.token).clone()
+            && let Some(token) = self.token.lock().clone()
         {
             request = request.header(AUTHORIZATION, token);
         }
@@ -240,13 +240,13 @@ impl Gateway {
     /// Lets later requests use the present certificates, because a connection may have failed for old ones.
     fn read_certificates_again(&self) {
         let has_certificates = self.config.ca.is_some() || self.config.identity.is_some();
-        let mut last_read = lock(&self.last_read);
+        let mut last_read = self.last_read.lock();
         if !has_certificates || last_read.elapsed() < CERTIFICATES_READ_PAUSE {
             return;
         }
         *last_read = Instant::now();
         if let Ok(client) = client(&self.config) {
-            *lock(&self.client) = client;
+            *self.client.lock() = client;
         }
     }
 

@@ -5,10 +5,11 @@
 //! their leader is therefore in another namespace, which this module reads and never changes.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use management::{LoggedReasons, lock};
+use management::LoggedReasons;
+use parking_lot::Mutex;
 use raft_leases::Boottime;
 use raft_leases::election::ELECTIONS_MAX;
 use tracing::warn;
@@ -100,7 +101,7 @@ impl FormerNamespace {
             Err(error) => return Err(error),
         };
 
-        let mut observations = lock(&self.observations);
+        let mut observations = self.observations.lock();
         let observation =
             LastObservation::new(observations.remove(election), object, Boottime::now());
         if observations.len() >= ELECTIONS_MAX {
@@ -121,7 +122,7 @@ impl FormerNamespace {
              --election-namespace {former} to take part in that election, or --election-namespace \
              {own} if the two are unrelated"
         );
-        if lock(&self.logged_reasons).is_new(&reason) {
+        if self.logged_reasons.lock().is_new(&reason) {
             warn!(
                 election,
                 reason, "the application does not lead while another namespace has a leader"

@@ -8,10 +8,10 @@
 //! and go on leading. So its lease is remembered until it would have expired.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use management::lock;
+use parking_lot::Mutex;
 use raft_leases::Boottime;
 use raft_leases::election::ELECTIONS_MAX;
 use tokio::sync::watch;
@@ -171,7 +171,8 @@ impl LeaseObjects {
 
     /// The last known state of a Lease object.
     pub(super) fn last_seen(&self, election: &str) -> ObservedLease {
-        lock(&self.leases)
+        self.leases
+            .lock()
             .get(election)
             .cloned()
             .unwrap_or_default()
@@ -186,7 +187,7 @@ impl LeaseObjects {
         sent_at: Option<Boottime>,
     ) -> ObservedLease {
         let now = Boottime::now();
-        let mut leases = lock(&self.leases);
+        let mut leases = self.leases.lock();
         evict_if_full(&mut leases, election);
         let last_seen = leases.entry(Arc::clone(election)).or_default();
         last_seen.count += 1;
@@ -241,7 +242,7 @@ impl LeaseObjects {
     /// Stores that an object does not exist.
     fn store_absence(&self, election: &Arc<str>, absence: &Absence) -> ObservedLease {
         let now = Boottime::now();
-        let mut leases = lock(&self.leases);
+        let mut leases = self.leases.lock();
         evict_if_full(&mut leases, election);
         let last_seen = leases.entry(Arc::clone(election)).or_default();
         let (version, observed) = match absence {
@@ -323,7 +324,7 @@ impl LeaseObjects {
     /// Watches a Lease object, again and again. `first_read` gets the result of the first read.
     pub(super) async fn follow(&self, election: &Arc<str>, first_read: &watch::Sender<FirstRead>) {
         // Creates the entry, so that changes can be published.
-        lock(&self.leases).entry(Arc::clone(election)).or_default();
+        self.leases.lock().entry(Arc::clone(election)).or_default();
         let mut version = None;
         let mut backoff = RETRY.backoff();
         loop {

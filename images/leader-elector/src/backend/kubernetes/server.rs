@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -16,7 +16,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use kube::Api;
 use kube::api::{ListParams, PostParams, WatchEvent, WatchParams};
 use kube::client::ClientBuilder;
-use management::lock;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tower::util::MapResponseLayer;
@@ -153,7 +153,7 @@ impl Server {
         if let Some(reason) = self.traffic.outage() {
             return Err(reason);
         }
-        let health = lock(&self.health);
+        let health = self.health.lock();
         health.last_result.clone()?;
         for (refusal_time, reason) in health.forbidden.values() {
             if refusal_time.elapsed() < FORBIDDEN_FOR {
@@ -165,12 +165,12 @@ impl Server {
 
     /// Stores that the API server has just responded, or sent an event.
     pub(super) fn record_contact(&self) {
-        *lock(&self.last_heard) = Instant::now();
+        *self.last_heard.lock() = Instant::now();
     }
 
     /// Time since the API server has last sent anything.
     pub(super) fn silence(&self) -> Duration {
-        lock(&self.last_heard).elapsed()
+        self.last_heard.lock().elapsed()
     }
 
     /// Longest wait for a response that concerns no particular lease.
@@ -205,7 +205,7 @@ impl Server {
                     self.namespace().unwrap_or_default()
                 );
                 let refusal = (Instant::now(), reason.clone());
-                lock(&self.health).forbidden.insert(Write::Create, refusal);
+                self.health.lock().forbidden.insert(Write::Create, refusal);
                 Err(Error::NotDone(reason))
             }
             result => result,
@@ -247,10 +247,10 @@ impl Server {
         match &result {
             Err(Error::Forbidden(reason)) => {
                 let refusal = (Instant::now(), reason.clone());
-                lock(&self.health).forbidden.insert(kind, refusal);
+                self.health.lock().forbidden.insert(kind, refusal);
             }
             Ok(_) => {
-                lock(&self.health).forbidden.remove(&kind);
+                self.health.lock().forbidden.remove(&kind);
             }
             Err(_) => {}
         }
@@ -305,7 +305,7 @@ impl Server {
         F: Future<Output = kube::Result<Lease>>,
     {
         let result = self.request(timeouts, operation).await;
-        lock(&self.health).last_result = match &result {
+        self.health.lock().last_result = match &result {
             Ok(_) | Err(Error::Absent | Error::Conflict | Error::Gone | Error::Refused(_)) => {
                 Ok(())
             }
@@ -333,7 +333,7 @@ impl Server {
             let Ok(result) = timeout_at(until, self.send(access, timeouts.hedge, &operation)).await
             else {
                 // The connections of the spare client got no response either, so they are not used again.
-                lock(&access.client).spare = None;
+                access.client.lock().spare = None;
                 return Err(Error::Unknown(
                     "the request to the Kubernetes API server timed out".to_owned(),
                 ));
@@ -378,7 +378,7 @@ impl Server {
     /// Lets later requests use the present token and certificates, whose files may have been replaced.
     fn read_credentials_again(&self, access: &Access) {
         if let Ok(leases) = connect(&self.config, &access.namespace, &self.traffic) {
-            lock(&access.client).replace(leases);
+            access.client.lock().replace(leases);
         }
     }
 
@@ -396,7 +396,7 @@ impl Server {
         // The library logs each failure without its cause. Callers log the cause.
         let operation = |leases| operation(leases).with_subscriber(Dispatch::none());
         let (leases, number) = {
-            let client = lock(&access.client);
+            let client = access.client.lock();
             (client.leases.clone(), client.number)
         };
         let mut first = pin!(operation(leases));
@@ -424,7 +424,7 @@ impl Server {
 
     /// Returns a client with other connections than those of the client with this number.
     fn other_client(&self, access: &Access, number: u64) -> Option<Api<Lease>> {
-        let mut client = lock(&access.client);
+        let mut client = access.client.lock();
         if client.number != number {
             return Some(client.leases.clone());
         }
@@ -437,7 +437,7 @@ impl Server {
     /// Replaces the client with this number by the spare one if its connections hang. Otherwise drops
     /// the spare one.
     fn replace_client(&self, access: &Access, number: u64, hangs: bool) {
-        let mut client = lock(&access.client);
+        let mut client = access.client.lock();
         if client.number != number {
             return;
         }

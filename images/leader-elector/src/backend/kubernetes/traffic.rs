@@ -3,10 +3,9 @@
 //! All elections of a sidecar share these limits. While the API server cannot be reached, one request at a time tests
 //! it, after pauses that grow. After a 429 response (too many requests), fewer requests are sent at the same time.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
-use management::lock;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
@@ -87,7 +86,7 @@ impl Traffic {
             // This future is created before the state is read, so that it completes at every later change.
             let change = self.changed.notified();
             let opens_at = {
-                let mut state = lock(&self.state);
+                let mut state = self.state.lock();
                 let now = Instant::now();
                 let opens_at = match state.opens_at {
                     // During an outage only one request is sent, so there is nothing to spread.
@@ -128,7 +127,7 @@ impl Traffic {
 
     /// Ends an outage, because the API server has responded to a request.
     pub(super) fn note_response(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.outage.take().is_some() {
             // The response may have requested a longer pause.
             state.opens_at = state.opens_at.max(Some(Instant::now()));
@@ -148,26 +147,26 @@ impl Traffic {
     /// Halves the number of requests at the same time, because the API server has refused one with status
     /// 429.
     pub(super) fn refused(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.limit = (state.limit.min(state.in_flight) / 2).max(1);
         state.responses = 0;
     }
 
     /// Sends no requests for some time, as the API server has requested.
     pub(super) fn pause(&self, pause: Duration) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.opens_at = state.opens_at.max(Some(Instant::now() + pause));
     }
 
     /// Why the API server cannot be reached; `None` if it can.
     pub(super) fn outage(&self) -> Option<String> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         state.outage.as_ref().map(|outage| outage.reason.clone())
     }
 
     /// Starts or prolongs an outage, because a connection to the API server failed.
     pub(super) fn unreachable(&self, reason: &str) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let now = Instant::now();
         if state.outage.is_some() && state.opens_at.is_some_and(|opens_at| now < opens_at) {
             // The request was sent before the last failure, so it does not prolong the outage.
@@ -207,7 +206,7 @@ impl State {
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        let mut state = lock(&self.traffic.state);
+        let mut state = self.traffic.state.lock();
         state.in_flight -= 1;
         if self.is_test {
             if let Some(outage) = &mut state.outage {

@@ -9,9 +9,10 @@ mod store;
 use std::collections::HashSet;
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde_json::{Value, json};
 use testing::server::{Request, Server, respond};
 
@@ -100,7 +101,7 @@ impl ApiServer {
 
     /// Switches faults on and off.
     pub(crate) fn fault(&self, set: impl FnOnce(&mut Faults)) {
-        let mut state = self.shared.state.lock().unwrap();
+        let mut state = self.shared.state.lock();
         set(&mut state.faults);
         self.server.set_open(!state.faults.silent);
         self.shared.changed.notify_all();
@@ -108,13 +109,13 @@ impl ApiServer {
 
     /// Lets all existing connections hang. Their requests are carried out, but get no response. New connections work.
     pub(crate) fn hang_connections(&self) {
-        let mut state = self.shared.state.lock().unwrap();
+        let mut state = self.shared.state.lock();
         state.hanging = state.connections.clone();
     }
 
     /// Number of writes that came on a connection that hangs.
     pub(crate) fn writes_without_response(&self) -> usize {
-        self.shared.state.lock().unwrap().writes_without_response
+        self.shared.state.lock().writes_without_response
     }
 
     /// Number of received requests.
@@ -124,12 +125,12 @@ impl ApiServer {
 
     /// Number of requests that were refused because too many were served at the same time.
     pub(crate) fn refused(&self) -> usize {
-        self.shared.state.lock().unwrap().refused
+        self.shared.state.lock().refused
     }
 
     /// Reads or changes the stored objects directly.
     pub(crate) fn store<T>(&self, with: impl FnOnce(&mut Store) -> T) -> T {
-        let result = with(&mut self.shared.state.lock().unwrap().store);
+        let result = with(&mut self.shared.state.lock().store);
         self.shared.changed.notify_all();
         result
     }
@@ -145,7 +146,6 @@ impl ApiServer {
         self.shared
             .state
             .lock()
-            .unwrap()
             .authorizations
             .iter()
             .filter(|it| **it == shown)
@@ -158,12 +158,10 @@ impl ApiServer {
 impl Shared {
     fn serve(&self, request: &Request, stream: &mut TcpStream) -> io::Result<()> {
         let client = stream.peer_addr()?;
-        let state = self.state.lock().unwrap();
+        let mut state = self.state.lock();
         let delay = state.faults.delay;
-        let (mut state, _) = self
-            .changed
-            .wait_timeout_while(state, delay, |_| !delay.is_zero())
-            .unwrap();
+        self.changed
+            .wait_while_for(&mut state, |_| !delay.is_zero(), delay);
         if state.faults.away {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
@@ -182,10 +180,8 @@ impl Shared {
                 return respond(stream, 429, "Retry-After: 1\r\n", "too many requests");
             }
             state.served += 1;
-            let served = self
-                .changed
-                .wait_timeout_while(state, SERVICE_TIME, |_| true);
-            state = served.unwrap().0;
+            self.changed
+                .wait_while_for(&mut state, |_| true, SERVICE_TIME);
             state.served -= 1;
         }
         let (status, response) = refused.unwrap_or_else(|| state.handle(request));
@@ -194,7 +190,7 @@ impl Shared {
         }
         if state.hanging.contains(&client) {
             state.writes_without_response += usize::from(request.method != "GET");
-            drop(self.changed.wait_while(state, |_| true).unwrap());
+            self.changed.wait_while(&mut state, |_| true);
             return Ok(());
         }
         let busy = state.faults.busy.filter(|_| status == 429);
@@ -233,7 +229,7 @@ impl Shared {
                 let line = format!("{event}\n");
                 stream.write_all(format!("{:x}\r\n{line}\r\n", line.len()).as_bytes())?;
             }
-            state = self.changed.wait(state).unwrap();
+            self.changed.wait(&mut state);
             if state.faults.silent || state.hanging.contains(&stream.peer_addr()?) {
                 continue;
             }

@@ -1,12 +1,12 @@
 //! A backend that can be cut off.
 
 use std::sync::Arc;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use leader_elector::backend::{
     Acquire, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, Reply, View,
 };
+use parking_lot::Mutex;
 use raft_leases::Boottime;
 use tokio::sync::watch;
 
@@ -40,11 +40,11 @@ impl Faulty {
     }
 
     pub(crate) fn set(&self, fault: Fault) {
-        *self.fault.lock().unwrap() = (fault, Boottime::now());
+        *self.fault.lock() = (fault, Boottime::now());
     }
 
     fn check(&self) -> Result<(), Failure> {
-        match self.fault.lock().unwrap().0 {
+        match self.fault.lock().0 {
             Fault::None | Fault::Stuck => Ok(()),
             Fault::NoQuorum => Err(Failure::NoQuorum("cut off".to_owned())),
             Fault::Unknown => Err(Failure::Unknown("the request timed out".to_owned())),
@@ -53,7 +53,7 @@ impl Faulty {
 
     /// Returns the view with an age that is not newer than the fault.
     fn seen(&self, view: View) -> View {
-        let (fault, since) = *self.fault.lock().unwrap();
+        let (fault, since) = *self.fault.lock();
         if fault == Fault::None {
             view
         } else {
@@ -74,7 +74,7 @@ impl Backend for Faulty {
         Box::pin(async move {
             self.check()?;
             let result = self.inner.acquire(acquire, wait).await;
-            if self.fault.lock().unwrap().0 == Fault::Stuck {
+            if self.fault.lock().0 == Fault::Stuck {
                 std::future::pending::<()>().await;
             }
             result
@@ -85,7 +85,7 @@ impl Backend for Faulty {
         Box::pin(async move {
             self.check()?;
             let result = self.inner.renew(claim).await;
-            if self.fault.lock().unwrap().0 == Fault::Stuck {
+            if self.fault.lock().0 == Fault::Stuck {
                 std::future::pending::<()>().await;
             }
             result

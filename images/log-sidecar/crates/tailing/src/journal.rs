@@ -6,10 +6,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use flate2::Crc;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use crate::generation::{Cause, Generation, GenerationId};
@@ -281,26 +282,21 @@ impl Journal {
     /// The error of the last write, if it failed.
     #[must_use]
     pub fn last_error(&self) -> Option<String> {
-        lock(&self.last_error).clone()
+        self.last_error.lock().clone()
     }
 
     /// Keeps the result of a write, and passes it to the medium.
     fn note(&self, result: io::Result<()>) {
         let error = result.err().map(|error| error.to_string());
         self.medium.report(error.as_deref());
-        *lock(&self.last_error) = error;
+        *self.last_error.lock() = error;
     }
 }
 
 impl WriteLock for Mutex<UploadLines> {
     fn acquire(&self) -> MutexGuard<'_, UploadLines> {
-        lock(self)
+        self.lock()
     }
-}
-
-/// Waits for a lock, also after a thread has panicked while it had the lock.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Medium for NullMedium {

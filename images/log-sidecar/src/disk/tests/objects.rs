@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::io::Read;
-use std::sync::Mutex;
 
 use bytes::Bytes;
-use management::lock;
+use parking_lot::Mutex;
 use tailing::generation::Compression;
 use tailing::object::Label;
 use tailing::store::{Failure, Store, Stored};
@@ -21,7 +20,7 @@ impl Objects {
     /// The lines of one stream or of all, sorted.
     pub(super) fn lines(&self, stream: Option<&str>) -> Vec<String> {
         let mut text = String::new();
-        for object in lock(&self.contents).iter() {
+        for object in self.contents.lock().iter() {
             if Label::parse(object)
                 .is_some_and(|label| stream.is_none_or(|it| it == label.origin.stream))
             {
@@ -38,8 +37,8 @@ impl Objects {
 
 impl Store for Objects {
     fn create(&self, key: &str, object: &Bytes) -> Result<(), Failure> {
-        lock(&self.contents).push(object.clone());
-        lock(&self.keys).insert(key.to_owned());
+        self.contents.lock().push(object.clone());
+        self.keys.lock().insert(key.to_owned());
         Ok(())
     }
 
@@ -48,6 +47,6 @@ impl Store for Objects {
             label: None,
             bytes: 1,
         };
-        Ok(lock(&self.keys).contains(key).then_some(stored))
+        Ok(self.keys.lock().contains(key).then_some(stored))
     }
 }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpStream;
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
+use parking_lot::{Mutex, MutexGuard};
 use testing::server::{Request, Server, respond};
 
 /// Ten logs have made one object per minute for this many days: 2,016,000 objects.
@@ -54,8 +55,7 @@ impl Store {
     pub(super) fn start() -> Self {
         let bucket = Arc::new(Mutex::new(Bucket::default()));
         let served = Arc::clone(&bucket);
-        let server =
-            Server::streaming(move |request, client| served.lock().unwrap().serve(request, client));
+        let server = Server::streaming(move |request, client| served.lock().serve(request, client));
         Self { server, bucket }
     }
 
@@ -64,7 +64,7 @@ impl Store {
     }
 
     pub(super) fn bucket(&self) -> MutexGuard<'_, Bucket> {
-        self.bucket.lock().unwrap()
+        self.bucket.lock()
     }
 
     /// Returns the requests since the last call.

@@ -14,7 +14,7 @@ fn a_waiting_thread_gets_the_lock_before_its_last_holder() {
         });
         waiting.recv().unwrap();
         // Wait until the second thread holds `turn`, which makes it the next to get the lock.
-        while fair.turn.try_lock().is_ok() {
+        while fair.turn.try_lock().is_some() {
             std::thread::yield_now();
         }
         first.push("first");

@@ -7,8 +7,9 @@
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ServerConfig, ServerConnection, StreamOwned};
 use testing::wait::{LONGEST, until};
@@ -326,12 +327,8 @@ impl Recorder {
     pub(crate) fn finish(self) -> Transcript {
         self.stop.send(()).unwrap();
         self.thread.join().unwrap();
-        lock(&self.transcript).clone()
+        self.transcript.lock().clone()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn record(
@@ -348,7 +345,7 @@ async fn record(
             accepted = objects.accept() => (accepted.unwrap().0, 1),
             _ = &mut stopped => break,
         };
-        let number = lock(&shared.transcript).open(listener);
+        let number = shared.transcript.lock().open(listener);
         connections.spawn(connect(tcp, listener, number, Arc::clone(&shared)));
     }
     // Forwards the remaining bytes of connections that are closed already.
@@ -356,7 +353,7 @@ async fn record(
 }
 
 async fn connect(client: tokio::net::TcpStream, listener: u8, number: u8, shared: Arc<Shared>) {
-    let port = lock(&shared.theirs)[usize::from(listener)];
+    let port = shared.theirs.lock()[usize::from(listener)];
     let server = tokio::net::TcpStream::connect(("127.0.0.1", port))
         .await
         .unwrap();
@@ -386,7 +383,7 @@ async fn pass(
         tokio::select! {
             read = client.read(&mut asked) => {
                 let Ok(count @ 1..) = read else { return };
-                lock(&shared.transcript).record_bytes(true, number, &asked[..count]);
+                shared.transcript.lock().record_bytes(true, number, &asked[..count]);
                 let _ = server.write_all(&asked[..count]).await;
                 let _ = server.flush().await;
             }
@@ -406,7 +403,7 @@ fn redirect(bytes: &mut [u8], number: u8, shared: &Shared) {
     let mut kept = bytes.to_vec();
     for place in ports(bytes) {
         let port = port_at(bytes, place);
-        let mut theirs = lock(&shared.theirs);
+        let mut theirs = shared.theirs.lock();
         let listener = u16::from(port != theirs[0]);
         if listener == 1 {
             theirs[1] = port;
@@ -414,5 +411,5 @@ fn redirect(bytes: &mut [u8], number: u8, shared: &Shared) {
         set_port(&mut kept, place, listener);
         set_port(bytes, place, shared.ours[usize::from(listener)]);
     }
-    lock(&shared.transcript).record_bytes(false, number, &kept);
+    shared.transcript.lock().record_bytes(false, number, &kept);
 }

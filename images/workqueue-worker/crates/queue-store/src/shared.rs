@@ -6,12 +6,12 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
+use parking_lot::Mutex;
 use queue::records::{MemoryRecords, Record, Records};
 use queue::{SUMMARY_KEY, has_had_items};
-use telemetry::lock;
 use tracing::{error, warn};
 
 use crate::disk::{self, Disk};
@@ -304,7 +304,7 @@ impl Shared {
     /// threads.
     pub(crate) fn update_differences(&self) {
         let differences = self.records.differences().unwrap_or_default();
-        let previous = std::mem::replace(&mut *lock(&self.differences), differences.clone());
+        let previous = std::mem::replace(&mut *self.differences.lock(), differences.clone());
         for difference in differences.all() {
             if previous.all().all(|known| known != difference) {
                 warn!(

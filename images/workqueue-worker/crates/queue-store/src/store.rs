@@ -1,10 +1,11 @@
 //! Where the records of a queue are: in files, or on a Redis server with a copy on this machine.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result};
+use parking_lot::Mutex;
 use queue::pipeline::Pipeline;
 use queue::records::{MemoryRecords, Records};
 

@@ -1,11 +1,11 @@
 //! Shows the progress of each stage of `make`, and the output of its commands.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use management::lock;
+use parking_lot::Mutex;
 use queue::pipeline::{Pipeline, Retry};
 use queue::{Item, Outcome, State, Status};
 
@@ -89,7 +89,7 @@ impl Progress {
                 );
             }
         }
-        let mut printed_at = lock(&self.printed_at);
+        let mut printed_at = self.printed_at.lock();
         if self.display.is_terminal {
             let bars = self.stages.iter().take(BARS_MAX).map(|stage| {
                 let RunOutcome {

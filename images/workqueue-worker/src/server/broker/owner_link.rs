@@ -2,11 +2,12 @@
 //! cannot pass requests on is not ready, and never passes them to another queue.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use http_client::Error;
-use management::{LoggedReasons, lock};
+use management::LoggedReasons;
+use parking_lot::Mutex;
 use queue::{Reply, Request, ask};
 use queue_store::redis::other_pipeline;
 use tokio::runtime::Handle;
@@ -111,7 +112,7 @@ impl OwnerLink {
     }
 
     fn state(&self) -> LinkState {
-        lock(&self.state).clone()
+        self.state.lock().clone()
     }
 
     /// Tests the link with each token until the owner accepts one, and keeps that token. While a token is replaced, the
@@ -183,7 +184,7 @@ async fn test_repeatedly(link: Weak<OwnerLink>) {
             (Err(_), state) => state,
         };
         let is_usable = matches!(state, LinkState::Working | LinkState::Interrupted(_));
-        *lock(&link.state) = state;
+        *link.state.lock() = state;
 
         match link.problem() {
             None => logged.clear(),

@@ -4,13 +4,12 @@
 //! same request would fail again.
 
 use std::io;
-use std::sync::Mutex;
 use std::time::Instant;
 
 use anyhow::Error;
 use management::facts::event_lifetime;
-use management::lock;
 use object_storage::{Problem, ProblemKind};
+use parking_lot::Mutex;
 
 use crate::protocol::reply::Unavailable;
 
@@ -33,17 +32,17 @@ impl LastFailure {
     pub(super) fn note(&self, error: &Error) {
         let Some(error) = of_store(error) else { return };
         if !is_about_name(error) || system_error(error) == Some(io::ErrorKind::PermissionDenied) {
-            *lock(&self.0) = Some((Instant::now(), Problem::new(error).reason));
+            *self.0.lock() = Some((Instant::now(), Problem::new(error).reason));
         }
     }
 
     pub(super) fn clear(&self) {
-        *lock(&self.0) = None;
+        *self.0.lock() = None;
     }
 
     /// The reason, if the failure is recent enough for the status.
     pub(crate) fn recent(&self) -> Option<String> {
-        let (at, reason) = lock(&self.0).clone()?;
+        let (at, reason) = self.0.lock().clone()?;
         (at.elapsed() < event_lifetime()).then_some(reason)
     }
 }

@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use anyhow::{Context, Error, Result, bail};
 use futures_util::TryStreamExt;
-use management::lock;
 use object_storage::{Problem, ProblemKind};
 use object_store::path::Path as Key;
 use object_store::{Attribute, Attributes, GetResult, ObjectStoreExt, PutMode, PutOptions};
+use parking_lot::Mutex;
 use queue::name::{encoded, hash};
 use rustix::io::Errno;
 use tokio::fs::File;
@@ -45,7 +45,7 @@ pub(super) struct BucketTarget<'a> {
 impl<'a> BucketTarget<'a> {
     pub(super) fn open(attempt: &'a Attempt<'a>, url: &str) -> Result<Self> {
         let _entered = attempt.executors.runtime.enter();
-        let mut buckets = lock(&BUCKETS);
+        let mut buckets = BUCKETS.lock();
         if !buckets.contains_key(url) {
             buckets.insert(url.to_owned(), Arc::new(Bucket::open(url)?));
         }

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use management::lock;
+use parking_lot::{Condvar, Mutex};
 use rustix::fs::{Mode, OFlags, fsync, open};
 use rustix::io::Errno;
 
@@ -59,10 +59,10 @@ impl SyncGroups {
         }
 
         let is_open = |state: &mut State| !state.is_closed;
+        let mut state = group.state.lock();
         let waited = group
             .changed
-            .wait_timeout_while(lock(&group.state), GATHER_TIME_MAX, is_open);
-        let (mut state, waited) = waited.unwrap_or_else(PoisonError::into_inner);
+            .wait_while_for(&mut state, is_open, GATHER_TIME_MAX);
         state.is_closed = true;
         drop(state);
         if waited.timed_out() {
@@ -73,9 +73,9 @@ impl SyncGroups {
 
     /// Adds a member to the group that is open. Returns the group, and whether it is full.
     fn enter(&self) -> (Arc<Group>, bool) {
-        let mut latest = lock(&self.latest);
+        let mut latest = self.latest.lock();
         loop {
-            let mut state = lock(&latest.state);
+            let mut state = latest.state.lock();
             if !state.is_closed {
                 state.publishing += 1;
                 state.is_closed = state.publishing == GROUP_SIZE;
@@ -93,7 +93,7 @@ impl Member {
     /// The only member of a group, which waits for no other attempt.
     pub(super) fn alone() -> Self {
         let group = Group::default();
-        lock(&group.state).publishing = 1;
+        group.state.lock().publishing = 1;
         Self::of(Arc::new(group))
     }
 
@@ -114,13 +114,12 @@ impl Member {
         let group = Arc::clone(&self.group);
         drop(self);
 
-        let mut state = lock(&group.state);
+        let mut state = group.state.lock();
         loop {
             if let Some(synced) = state.synced {
                 return synced;
             }
-            let woken = group.changed.wait(state);
-            state = woken.unwrap_or_else(PoisonError::into_inner);
+            group.changed.wait(&mut state);
         }
     }
 }
@@ -128,7 +127,7 @@ impl Member {
 impl Drop for Member {
     /// The last member syncs the directories of all.
     fn drop(&mut self) {
-        let mut state = lock(&self.group.state);
+        let mut state = self.group.state.lock();
         state.dirs.append(&mut self.dirs);
         state.publishing -= 1;
         if state.publishing > 0 {
@@ -150,7 +149,6 @@ mod tests {
     use std::sync::Arc;
     use std::thread;
 
-    use management::lock;
     use rustix::io::Errno;
 
     use super::{GROUP_SIZE, Member, SyncGroups};
@@ -188,9 +186,9 @@ mod tests {
         first.add(&dir.path().join("missing/result"));
         let waiting = thread::spawn(|| first.sync_dirs());
         testing::wait::until("the first member has published", || {
-            lock(&group.state).publishing == 1
+            group.state.lock().publishing == 1
         });
-        assert_eq!(lock(&group.state).synced, None);
+        assert_eq!(group.state.lock().synced, None);
 
         drop(last);
         assert_eq!(waiting.join().unwrap(), Err(Errno::NOENT));

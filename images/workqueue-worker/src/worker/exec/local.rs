@@ -9,10 +9,9 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, ExitStatus, Stdio};
-use std::sync::Mutex;
 use std::time::Duration;
 
-use management::lock;
+use parking_lot::Mutex;
 use processes::{descendants, oom_kills, own_binary};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
@@ -107,7 +106,7 @@ impl Local {
         }) = last_event
             && self.keeps_supervisor
         {
-            lock(&IDLE).push(supervisor);
+            IDLE.lock().push(supervisor);
             return Ok(self.ended_with(code));
         }
 
@@ -162,7 +161,7 @@ impl SupervisorProcess {
     /// Gives a command to a waiting supervisor, or to a new one.
     fn give(spawn: &Spawn, files: &[BorrowedFd<'_>]) -> io::Result<Self> {
         loop {
-            let idle = lock(&IDLE).pop();
+            let idle = IDLE.lock().pop();
             let is_new = idle.is_none();
             let supervisor = idle.map_or_else(Self::start, Ok)?;
             let Err(error) = spawn_request::send(&supervisor.socket, spawn, files) else {
@@ -190,7 +189,7 @@ impl SupervisorProcess {
         command.process_group(0);
 
         // The lock keeps `kill_and_reap` from taking the new supervisor for an orphan.
-        let mut supervisors = lock(&SUPERVISORS);
+        let mut supervisors = SUPERVISORS.lock();
         let child = command.spawn()?;
         supervisors.push(Pid::from_child(&child));
         Ok(Self { child, socket })
@@ -202,7 +201,7 @@ impl SupervisorProcess {
         drop(socket);
         let status = child.wait()?;
 
-        let mut supervisors = lock(&SUPERVISORS);
+        let mut supervisors = SUPERVISORS.lock();
         supervisors.retain(|&pid| pid != Pid::from_child(&child));
         if status.code().is_none() {
             // A supervisor that was killed leaves its processes to this one.
@@ -214,7 +213,7 @@ impl SupervisorProcess {
 
 /// Ends the supervisors that wait for a command. The next commands get new ones.
 pub(crate) fn end_idle_supervisors() {
-    let idle = std::mem::take(&mut *lock(&IDLE));
+    let idle = std::mem::take(&mut *IDLE.lock());
     for supervisor in idle {
         // The supervisor exits in any case, because its socket is closed.
         let _ = supervisor.end();

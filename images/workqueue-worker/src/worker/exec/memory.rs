@@ -8,12 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use management::lock;
+use parking_lot::{Condvar, Mutex};
 use processes::Stat;
 use rustix::process::Pid;
 use serde::{Deserialize, Serialize};
@@ -73,13 +72,13 @@ pub(crate) fn start_measuring() -> anyhow::Result<()> {
 
 /// Measures the command of an item from now on.
 pub(super) fn add(supervisor: u32, item: MeasuredItem) {
-    lock(&RUNNING).insert(supervisor, item);
+    RUNNING.lock().insert(supervisor, item);
     STARTED.notify_one();
 }
 
 /// Ends the measurement of a command.
 pub(super) fn remove(supervisor: u32) {
-    lock(&RUNNING).remove(&supervisor);
+    RUNNING.lock().remove(&supervisor);
 }
 
 fn measure_forever() {
@@ -107,9 +106,9 @@ fn measure_forever() {
 
 /// Waits until a command is running, and returns all that are running.
 fn wait_for_commands() -> BTreeMap<u32, MeasuredItem> {
-    let running = lock(&RUNNING);
-    let running = STARTED.wait_while(running, |running| running.is_empty());
-    running.unwrap_or_else(PoisonError::into_inner).clone()
+    let mut running = RUNNING.lock();
+    STARTED.wait_while(&mut running, |running| running.is_empty());
+    running.clone()
 }
 
 /// Reads the memory of all processes that this one can see.

@@ -12,13 +12,14 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use management::{Drain, Load, lock};
+use management::{Drain, Load};
+use parking_lot::Mutex;
 use rustix::io::Errno;
 
 use super::{Ended, Local, NotStarted, Spawn, end_idle_supervisors, spawn_request};
@@ -148,7 +149,7 @@ impl Shim {
     /// Runs the command of a connection, and counts it.
     fn serve(&self, stream: &Arc<UnixStream>) {
         let number = self.begun.fetch_add(1, Relaxed);
-        lock(&self.waiting).insert(number, Arc::clone(stream));
+        self.waiting.lock().insert(number, Arc::clone(stream));
 
         match run_command(stream) {
             Ok(()) => {}
@@ -159,13 +160,13 @@ impl Shim {
             }
         }
 
-        lock(&self.waiting).remove(&number);
+        self.waiting.lock().remove(&number);
     }
 
     /// Notifies the workers that their commands are stopped, so that no item loses an attempt. Removes the
     /// socket.
     pub(crate) fn end(&self) {
-        for stream in std::mem::take(&mut *lock(&self.waiting)).into_values() {
+        for stream in std::mem::take(&mut *self.waiting.lock()).into_values() {
             // The worker may have ended.
             let _ = (&*stream).write_all(&ENDING);
         }
@@ -182,7 +183,7 @@ impl Shim {
 impl Drain for Shim {
     fn load(&self) -> Load {
         Load {
-            in_flight: lock(&self.waiting).len() as u64,
+            in_flight: self.waiting.lock().len() as u64,
             taken: self.begun.load(Relaxed),
         }
     }

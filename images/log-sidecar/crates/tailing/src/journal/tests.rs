@@ -34,7 +34,7 @@ struct Small(Arc<Mutex<(usize, Vec<u8>)>>);
 
 impl Medium for Small {
     fn append(&self, lines: &[u8]) -> io::Result<()> {
-        let (free_bytes, written) = &mut *lock(&self.0);
+        let (free_bytes, written) = &mut *self.0.lock();
         let length = lines.len().min(*free_bytes);
         *free_bytes -= length;
         written.extend(&lines[..length]);
@@ -58,15 +58,15 @@ impl Medium for Small {
 fn a_full_disk_loses_only_the_entry_that_did_not_fit() {
     let disk = Small::default();
     let journal = Journal::new(Box::new(disk.clone()), std::iter::empty());
-    lock(&disk.0).0 = line(&store("a")).len() + 20;
+    disk.0.lock().0 = line(&store("a")).len() + 20;
     journal.write(&store("a"));
     assert_eq!(journal.last_error(), None);
     journal.write_safely(&store("b"));
     assert!(journal.last_error().is_some(), "part of it is not written");
-    lock(&disk.0).0 = 1000;
+    disk.0.lock().0 = 1000;
     journal.write(&store("c"));
     assert_eq!(journal.last_error(), None);
-    let recorded = JournalState::parse(&lock(&disk.0).1);
+    let recorded = JournalState::parse(&disk.0.lock().1);
     assert!(
         recorded.stores.keys().eq(["a", "c"]),
         "{:?}",

@@ -12,9 +12,10 @@ mod workers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use testing::Rng;
 
 use self::inode::SimInode;
@@ -208,8 +209,7 @@ impl World {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // A failed assertion poisons the lock, and ends the test of this world alone.
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 
     /// Prints an event, when a single seed is replayed.

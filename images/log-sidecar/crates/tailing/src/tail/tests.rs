@@ -10,16 +10,16 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use redaction::Redaction;
 
 use super::*;
 use crate::digest::Digest;
 use crate::disk::{File, Inode, Neighbour};
 use crate::generation::Compression;
-use crate::journal::{NullMedium, lock};
+use crate::journal::NullMedium;
 use crate::object::{Encoder, Label};
 use crate::save::Saver;
 use crate::seal::Layout;
@@ -58,16 +58,16 @@ struct Objects(Mutex<Vec<Bytes>>, Mutex<BTreeSet<String>>);
 impl Files {
     /// Counts an access to the disk, and lets another program change the files if it is its turn.
     fn count_access(&self) {
-        let interference = lock(&self.0).interference.take();
+        let interference = self.0.lock().interference.take();
         match interference {
             Some((0, change)) => change(self),
-            Some((left, change)) => lock(&self.0).interference = Some((left - 1, change)),
+            Some((left, change)) => self.0.lock().interference = Some((left - 1, change)),
             None => {}
         }
     }
 
     fn write(&self, name: &str, text: &str, wall_ms: u64) {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         let file = state
             .texts
             .entry(Path::new("/logs").join(name))
@@ -77,7 +77,9 @@ impl Files {
     }
 
     fn copy_and_empty(&self, name: &str, copy: &str, wall_ms: u64) {
-        let text = lock(&self.0)
+        let text = self
+            .0
+            .lock()
             .texts
             .remove(&Path::new("/logs").join(name))
             .unwrap_or_default()
@@ -121,7 +123,7 @@ impl Disk for Files {
                 dir,
             }
         };
-        let state = lock(&self.0);
+        let state = self.0.lock();
         let texts = &state.texts;
         let there = |path: &PathBuf| !path.ends_with(UNNAMED) && !state.unlinked.contains(path);
         let named = texts.iter().filter(|(path, _)| there(path));
@@ -129,7 +131,7 @@ impl Disk for Files {
     }
 
     fn neighbours(&self, _: &Path) -> Vec<Neighbour> {
-        let state = lock(&self.0);
+        let state = self.0.lock();
         let there = state.texts.iter();
         let there = there.filter(|(path, _)| !state.unlinked.contains(path));
         let neighbour = |(path, file): (&PathBuf, &(String, u64))| Neighbour {
@@ -140,7 +142,7 @@ impl Disk for Files {
     }
 
     fn stat(&self, path: &Path) -> io::Result<Stat> {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         state.stat_calls += 1;
         let file = state.texts.get(path);
         let file = file.filter(|_| !state.unlinked.iter().any(|it| it == path));
@@ -148,17 +150,17 @@ impl Disk for Files {
     }
 
     fn open_max(&self) -> usize {
-        lock(&self.0).open_max.unwrap_or(usize::MAX)
+        self.0.lock().open_max.unwrap_or(usize::MAX)
     }
 
     fn open(&self, path: &Path) -> io::Result<Open> {
-        let exists = lock(&self.0).texts.contains_key(path);
+        let exists = self.0.lock().texts.contains_key(path);
         let file = exists.then(|| Open(self.clone(), path.to_owned()));
         file.ok_or(io::ErrorKind::NotFound.into())
     }
 
     fn remove(&self, path: &Path, _: Inode) -> io::Result<bool> {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         state.texts.remove(path);
         state.deleted.push(path.to_owned());
         Ok(true)
@@ -170,7 +172,7 @@ impl File for Open {
 
     fn stat(&self) -> io::Result<Stat> {
         self.0.count_access();
-        let mut state = lock(&self.0.0);
+        let mut state = self.0.0.lock();
         state.stat_calls += 1;
         let there = state.texts.get(&self.1).map(|file| stat(&self.1, file));
         let links = u32::from(there.is_some() && !state.unlinked.contains(&self.1));
@@ -182,7 +184,7 @@ impl File for Open {
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.0.count_access();
-        let state = lock(&self.0.0);
+        let state = self.0.0.lock();
         let text = state
             .texts
             .get(&self.1)
@@ -199,13 +201,13 @@ impl File for Open {
 
 impl Store for Objects {
     fn create(&self, key: &str, object: &Bytes) -> Result<(), Failure> {
-        lock(&self.0).push(object.clone());
-        lock(&self.1).insert(key.to_owned());
+        self.0.lock().push(object.clone());
+        self.1.lock().insert(key.to_owned());
         Ok(())
     }
 
     fn find(&self, key: &str) -> Result<Option<Stored>, Failure> {
-        Ok(lock(&self.1).contains(key).then_some(Stored {
+        Ok(self.1.lock().contains(key).then_some(Stored {
             label: None,
             bytes: 1,
         }))
@@ -268,7 +270,9 @@ fn upload<D: Disk>(tail: &mut Tail<D>, store: &Objects, now: Now) {
 /// All lines in the store, sorted.
 fn lines(store: &Objects) -> Vec<String> {
     let mut text = String::new();
-    for object in lock(&store.0)
+    for object in store
+        .0
+        .lock()
         .iter()
         .filter(|object| Label::parse(object).is_some())
     {
@@ -297,16 +301,16 @@ fn quiet_files_are_checked_rarely() {
     };
     (0..40).for_each(|second| save(&mut tail, &store, at(second)));
     assert_eq!(tail.lag(at(40)).unsaved_bytes, 0);
-    let before = lock(&files.0).stat_calls;
+    let before = files.0.lock().stat_calls;
     for second in 40..70 {
         tail.look(at(second));
     }
-    let stat_calls = lock(&files.0).stat_calls - before;
+    let stat_calls = files.0.lock().stat_calls - before;
     assert!(stat_calls < 1200, "100 files in 30 seconds: {stat_calls}");
     // So a line is seen a little later.
     files.write("7.log", "another\n", 70_000);
     save(&mut tail, &store, at(70));
-    assert_eq!(lock(&store.0).len(), 101);
+    assert_eq!(store.0.lock().len(), 101);
 }
 
 /// A search finds most new files while they are still empty.
@@ -385,7 +389,7 @@ fn a_drain_waits_for_an_incomplete_line() {
     save(&mut tail, &store, at(100));
     assert_eq!(waits(&mut tail, 999), 11);
     save(&mut tail, &store, at(1100));
-    assert_eq!((waits(&mut tail, 1100), lock(&store.0).len()), (0, 1));
+    assert_eq!((waits(&mut tail, 1100), store.0.lock().len()), (0, 1));
 }
 
 #[test]
@@ -418,7 +422,7 @@ fn a_drain_waits_until_a_loss_is_recorded_in_the_store() {
     // The text is too long to be kept in memory, so it is lost when the file is emptied.
     files.write("a.log", &"a line\n".repeat(3_000_000), 0);
     tail.scan(at(0));
-    lock(&files.0).texts.clear();
+    files.0.lock().texts.clear();
     files.write("a.log", "", 100);
     tail.drain(at(100));
 
@@ -460,7 +464,7 @@ fn a_clock_that_jumps_loses_nothing() {
             wall_ms: 0,
         },
     );
-    let objects = lock(&store.0);
+    let objects = store.0.lock();
     let mut parts: Vec<_> = objects
         .iter()
         .filter_map(|object| Some((Label::parse(object)?, object)))
@@ -511,7 +515,7 @@ fn files_rotated_before_the_start_are_deleted_too() {
             },
         );
     }
-    let deleted = &lock(&files.0).deleted;
+    let deleted = &files.0.lock().deleted;
     assert_eq!(
         *deleted,
         ["/logs/a.log.1", "/logs/b.log-20260101"].map(PathBuf::from)
@@ -534,9 +538,9 @@ fn a_file_whose_objects_are_missing_is_not_deleted() {
                 wall_ms: (30 + turn) * DAY_MS,
             },
         );
-        lock(&store.1).clear();
+        store.1.lock().clear();
     }
-    assert!(lock(&files.0).deleted.is_empty());
+    assert!(files.0.lock().deleted.is_empty());
 }
 
 #[test]
@@ -555,7 +559,7 @@ fn unsaved_deleted_files_stay_within_max_pinned() {
         .for_each(|name| files.write(name, &format!("{name}\n"), 0));
     tail.scan(at(0));
     tail.look(at(0));
-    lock(&files.0).unlinked = names.map(|name| Path::new("/logs").join(name)).into();
+    files.0.lock().unlinked = names.map(|name| Path::new("/logs").join(name)).into();
     tail.look(at(1));
     assert_eq!(
         (tail.lag(at(1)).pinned_bytes, tail.lost(Cause::Pinned)),
@@ -589,7 +593,7 @@ fn lines_written_between_copy_and_truncation_are_saved() {
                 10 => files.write(copy, "one\n", 10_000),
                 12 => files.write("a.log", "two\n", 12_000),
                 16 => {
-                    lock(&files.0).texts.remove(Path::new("/logs/a.log"));
+                    files.0.lock().texts.remove(Path::new("/logs/a.log"));
                     files.write("a.log", "three\n", 16_000);
                 }
                 _ => {}

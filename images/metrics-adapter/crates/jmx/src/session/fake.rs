@@ -2,8 +2,10 @@
 
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex};
+
+use parking_lot::Mutex;
 
 use crate::rmi::LOOKUP;
 use crate::serialization::sample::Sample;
@@ -102,7 +104,7 @@ impl Fake {
 
     /// Calls of a method so far.
     pub fn calls(&self, method: crate::rmi::Method) -> Vec<Call> {
-        let calls = self.calls.lock().unwrap();
+        let calls = self.calls.lock();
         calls
             .iter()
             .filter(|call| call.hash == method.hash)
@@ -139,7 +141,7 @@ impl Fake {
                 other => panic!("message {other:#x}"),
             }
             let call = read_call(&mut input, &mut graph, connection)?;
-            self.calls.lock().unwrap().push(call.clone());
+            self.calls.lock().push(call.clone());
             let action = match call.hash {
                 hash if hash == LOOKUP.hash => Action::Value(self.stub()),
                 hash if hash == methods::CLOSE.hash => Action::Void,

@@ -2,14 +2,14 @@
 
 use std::fs;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use queue::pipeline::{Pipeline, Stage};
 use queue::{
     Checked, Claim, Content, File, Outcome, Page, Queue, Reply, Report, Request, Submission,
     Submitted,
 };
-use telemetry::lock;
 use testing::Rng;
 
 use super::*;
@@ -33,7 +33,7 @@ struct State {
 impl FaultyDisk {
     /// The content after a power failure.
     fn after_crash(&self, rng: &mut Rng) -> Self {
-        let state = lock(&self.0);
+        let state = self.0.lock();
         let mut bytes = state.synced.clone();
         for (offset, data) in &state.unsynced {
             let kept = match rng.below(3) {
@@ -56,7 +56,7 @@ impl FaultyDisk {
     }
 
     fn works(&self) -> io::Result<()> {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         state.left = state.left.checked_sub(1).ok_or(ErrorKind::StorageFull)?;
         Ok(())
     }
@@ -64,18 +64,18 @@ impl FaultyDisk {
 
 impl StorageBackend for FaultyDisk {
     fn len(&self) -> io::Result<u64> {
-        Ok(lock(&self.0).bytes.len() as u64)
+        Ok(self.0.lock().bytes.len() as u64)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let from = usize::try_from(offset).unwrap();
-        out.copy_from_slice(&lock(&self.0).bytes[from..from + out.len()]);
+        out.copy_from_slice(&self.0.lock().bytes[from..from + out.len()]);
         Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.works()?;
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         state.bytes.resize(usize::try_from(len).unwrap(), 0);
         state.synced.resize(usize::try_from(len).unwrap(), 0);
         Ok(())
@@ -83,7 +83,7 @@ impl StorageBackend for FaultyDisk {
 
     fn sync_data(&self) -> io::Result<()> {
         self.works()?;
-        let state = &mut *lock(&self.0);
+        let state = &mut *self.0.lock();
         for (offset, data) in state.unsynced.drain(..) {
             state.synced[offset..offset + data.len()].copy_from_slice(&data);
         }
@@ -92,7 +92,7 @@ impl StorageBackend for FaultyDisk {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         self.works()?;
-        let (state, from) = (&mut *lock(&self.0), usize::try_from(offset).unwrap());
+        let (state, from) = (&mut *self.0.lock(), usize::try_from(offset).unwrap());
         // Sizes are journalled.
         let length = state.bytes.len().max(from + data.len());
         state.bytes.resize(length, 0);
@@ -166,7 +166,7 @@ fn confirmed_transactions_survive_a_power_failure() {
         println!("TEST_SEED={seed}");
         let mut rng = Rng::new(seed);
         let files = [FaultyDisk::default(), FaultyDisk::default()];
-        let allow = |writes| files.iter().for_each(|file| lock(&file.0).left = writes);
+        let allow = |writes| files.iter().for_each(|file| file.0.lock().left = writes);
         allow(usize::MAX);
         let over = |[records, log]: [FaultyDisk; 2]| Disk::over(records, log, LOG).unwrap();
         let mut disk = over(files.clone());
@@ -232,7 +232,7 @@ fn the_disk_space_of_removed_items_is_reused() {
     let files = [FaultyDisk::default(), FaultyDisk::default()];
     files
         .iter()
-        .for_each(|file| lock(&file.0).left = usize::MAX);
+        .for_each(|file| file.0.lock().left = usize::MAX);
     let [records, log] = files.clone();
     let mut disk = Disk::over(records, log, LOG).unwrap();
     let mut queue = open(&mut disk);
@@ -241,7 +241,7 @@ fn the_disk_space_of_removed_items_is_reused() {
             work(&mut disk, &mut queue, (round * 100 + id, 1000), &mut 0).unwrap();
         }
         ask(&mut disk, &mut queue, Request::Forget(0), round as u64 + 2).unwrap();
-        lock(&files[0].0).bytes.len()
+        files[0].0.lock().bytes.len()
     });
     let lengths: Vec<_> = rounds.collect();
     let (first, last) = lengths.split_at(8);

@@ -103,8 +103,9 @@ impl Disk for SimDisk {
 
 impl Drop for SimFile {
     fn drop(&mut self) {
-        // A failed assertion has poisoned the lock.
-        if let Ok(mut state) = self.world.0.lock() {
+        // A failed assertion may still hold the lock.
+        if !std::thread::panicking() {
+            let mut state = self.world.0.lock();
             state.files[self.index].open -= 1;
         }
     }

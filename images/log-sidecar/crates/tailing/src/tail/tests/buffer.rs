@@ -27,7 +27,7 @@ fn run(tail: &mut Tail<Files>, store: &Objects, second: u64) {
 }
 
 fn saved_bytes(store: &Objects) -> u64 {
-    let objects = lock(&store.0);
+    let objects = store.0.lock();
     let labels = objects.iter().filter_map(|object| Label::parse(object));
     labels.map(|label| label.end - label.start).sum()
 }
@@ -53,7 +53,7 @@ fn truncation_loses_no_line_that_was_readable_for_5_seconds() {
             run(&mut tail, &store, second);
         }
 
-        lock(&files.0).texts.clear();
+        files.0.lock().texts.clear();
         files.write("a.log", "", 700_000);
         (writing.end + 3..writing.end + 8).for_each(|second| run(&mut tail, &store, second));
         let written = 1000 + 1000 * busy_seconds * kilobytes_per_second as u64;
@@ -71,7 +71,7 @@ fn logs_below_100_kilobytes_per_second_get_one_object_a_minute() {
         files.write("b.log", &kilobytes(10), second * 1000);
         run(&mut tail, &store, second);
     }
-    assert_eq!(lock(&store.0).len(), 4);
+    assert_eq!(store.0.lock().len(), 4);
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn a_saved_rotated_file_is_closed_and_its_late_lines_are_saved() {
 fn the_quietest_file_is_closed_when_descriptors_run_out() {
     let files = Files::default();
     let store = Objects::default();
-    lock(&files.0).open_max = Some(2);
+    files.0.lock().open_max = Some(2);
     let mut tail = tail(&files, None);
     for (second, name) in [(1, "a.log"), (4, "b.log"), (7, "a.log"), (10, "c.log")] {
         files.write(name, &format!("{name}\n"), second * 1000);
@@ -52,7 +52,7 @@ fn the_quietest_file_is_closed_when_descriptors_run_out() {
 fn a_file_with_unsaved_lines_stays_open_and_the_others_wait() {
     let files = Files::default();
     let store = Objects::default();
-    lock(&files.0).open_max = Some(1);
+    files.0.lock().open_max = Some(1);
     let mut tail = tail(&files, None);
     for name in ["a.log", "b.log", "c.log"] {
         files.write(name, &format!("{name}\n"), 0);
@@ -61,7 +61,7 @@ fn a_file_with_unsaved_lines_stays_open_and_the_others_wait() {
     assert_eq!(open_names(&tail), ["a.log"]);
     assert_eq!(tail.lag(at(20)).waiting_files, 2);
 
-    lock(&files.0).texts.remove(Path::new("/logs/b.log"));
+    files.0.lock().texts.remove(Path::new("/logs/b.log"));
     (20..23).for_each(|second| save(&mut tail, &store, at(second)));
     assert_eq!(lines(&store), ["a.log", "c.log"]);
     assert_eq!(tail.lost(Cause::Gone), 6);
@@ -72,14 +72,14 @@ fn a_file_with_unsaved_lines_stays_open_and_the_others_wait() {
 fn the_deletion_of_a_closed_file_is_counted() {
     let files = Files::default();
     let store = Objects::default();
-    lock(&files.0).open_max = Some(1);
+    files.0.lock().open_max = Some(1);
     let mut tail = tail(&files, None);
     files.write("a.log", "saved\n", 0);
     files.write("b.log", "open\n", 1);
     (1..4).for_each(|second| save(&mut tail, &store, at(second)));
     assert_eq!(open_names(&tail), ["b.log"]);
 
-    lock(&files.0).texts.remove(Path::new("/logs/a.log"));
+    files.0.lock().texts.remove(Path::new("/logs/a.log"));
     (4..20).for_each(|second| save(&mut tail, &store, at(second)));
     assert_eq!(tail.incidents()[&Incident::DeletedWhileClosed], 1);
 }
@@ -88,7 +88,7 @@ fn the_deletion_of_a_closed_file_is_counted() {
 fn logs_that_grow_all_the_time_take_turns() {
     let files = Files::default();
     let store = Objects::default();
-    lock(&files.0).open_max = Some(1);
+    files.0.lock().open_max = Some(1);
     let mut tail = tail(&files, None);
     for second in 1..20 {
         for name in ["a.log", "b.log", "c.log"] {

@@ -35,7 +35,7 @@ fn at(second: u64) -> Now {
 
 /// Empties the log. Linux changes the length first and the time of the last write a moment later, so that stays.
 fn truncate(files: &Files) {
-    let mut state = lock(&files.0);
+    let mut state = files.0.lock();
     let (text, _) = state.texts.get_mut(Path::new("/logs/a.log")).unwrap();
     text.clear();
 }
@@ -43,7 +43,7 @@ fn truncate(files: &Files) {
 /// The content of the store, in the order in which `restore` and `cat` give it.
 fn restored(store: &Objects) -> String {
     let mut parts = BTreeMap::new();
-    for object in lock(&store.0).iter() {
+    for object in store.0.lock().iter() {
         if let Some(label) = Label::parse(object) {
             let mut text = String::new();
             let mut content = Compression::Zstd.decompress(&object[..]).unwrap();
@@ -94,7 +94,7 @@ fn play(case: Case) -> Option<String> {
             files.write("a.log", NEW_LINE, 30_100);
         }
     };
-    lock(&files.0).interference = Some((case.accesses_before, Box::new(rotate)));
+    files.0.lock().interference = Some((case.accesses_before, Box::new(rotate)));
 
     tail.look(at(31));
     if case.is_copied_early || tail.wants_scan(at(31)) {
@@ -102,7 +102,7 @@ fn play(case: Case) -> Option<String> {
     }
     upload(&mut tail, &store, at(31));
 
-    while lock(&files.0).interference.is_some() {
+    while files.0.lock().interference.is_some() {
         files.count_access();
     }
     if !case.is_refilled_at_once {

@@ -12,7 +12,7 @@ fn at(second: u64) -> Now {
 }
 
 fn work(files: &Files) -> u64 {
-    VISITS.get() + lock(&files.0).stat_calls as u64
+    VISITS.get() + files.0.lock().stat_calls as u64
 }
 
 /// The work of saving, rotating and deleting a number of logs with 10 descriptors. `log` gives the name and the text of
@@ -20,7 +20,7 @@ fn work(files: &Files) -> u64 {
 fn work_of_a_life(count: usize, log: fn(usize) -> (String, String)) -> u64 {
     let files = Files::default();
     let store = Objects::default();
-    lock(&files.0).open_max = Some(10);
+    files.0.lock().open_max = Some(10);
     let mut tail = tail(&files, Some(DAY_MS));
     let work_before = work(&files);
 
@@ -37,7 +37,7 @@ fn work_of_a_life(count: usize, log: fn(usize) -> (String, String)) -> u64 {
     let written_lines = log(0).1.lines().count() + 1;
     assert_eq!(lines(&store).len(), count * written_lines);
 
-    lock(&files.0).texts.clear();
+    files.0.lock().texts.clear();
     (1..7).for_each(|step| save(&mut tail, &store, at(step * 20)));
     assert_eq!(tail.lag(at(120)).files, 0);
     work(&files) - work_before

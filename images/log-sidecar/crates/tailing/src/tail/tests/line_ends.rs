@@ -11,7 +11,7 @@ fn at(second: u64) -> Now {
 
 /// The text of each object with lines, in the order of the uploads.
 fn texts(store: &Objects) -> Vec<String> {
-    let objects = lock(&store.0);
+    let objects = store.0.lock();
     let with_lines = objects.iter().filter(|it| Label::parse(it).is_some());
     let decompress =
         |object: &Bytes| io::read_to_string(Compression::Zstd.decompress(&object[..])?);
