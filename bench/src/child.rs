@@ -95,8 +95,10 @@ pub(crate) fn python_programs(packages: &str) -> Result<PathBuf> {
 /// The last lines of a program's log for an error message. After a panic they begin with the panic.
 pub(crate) fn log_tail(child: &Child) -> String {
     let lines = child.log();
-    let panic = lines.iter().rposition(|line| line.contains("panicked at"));
-    let from = panic.unwrap_or_else(|| lines.len().saturating_sub(LAST_LINES));
+    let from = lines
+        .iter()
+        .rposition(|line| line.contains("panicked at"))
+        .unwrap_or_else(|| lines.len().saturating_sub(LAST_LINES));
     lines[from..]
         .iter()
         .take(LAST_LINES)

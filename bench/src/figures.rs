@@ -73,8 +73,11 @@ impl Rounds {
     /// The ratio of each round to the same round of another program. Both were measured within
     /// seconds, so a change of the machine's speed cancels out.
     pub(crate) fn divided_by(&self, other: &Self) -> Self {
-        let pairs = self.0.iter().zip(&other.0);
-        let ratios = pairs.map(|(ours, theirs)| ours / theirs);
+        let ratios = self
+            .0
+            .iter()
+            .zip(&other.0)
+            .map(|(ours, theirs)| ours / theirs);
         Self(ratios.filter(|ratio| ratio.is_finite()).collect())
     }
 

@@ -134,8 +134,11 @@ impl Client {
                 let length = reply.length;
                 // etcd's streaming calls return several JSON values, one on each line. The first is
                 // enough.
-                let mut values = serde_json::Deserializer::from_slice(&reply.body).into_iter();
-                let value = values.next().and_then(Result::ok).unwrap_or(Value::Null);
+                let value = serde_json::Deserializer::from_slice(&reply.body)
+                    .into_iter()
+                    .next()
+                    .and_then(Result::ok)
+                    .unwrap_or(Value::Null);
                 self.received.drain(..length);
                 return Ok((status, value));
             }
@@ -159,8 +162,11 @@ impl Batch for Work {
         let Some(reply) = parse(bytes)? else {
             return Ok((0, None));
         };
-        let windows = reply.body.windows(self.marker.len());
-        let found = windows.filter(|it| *it == self.marker.as_bytes()).count();
+        let found = reply
+            .body
+            .windows(self.marker.len())
+            .filter(|it| *it == self.marker.as_bytes())
+            .count();
         let is_correct = reply.status == 200 && found == self.operations;
         ensure!(
             is_correct,

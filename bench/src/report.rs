@@ -75,8 +75,10 @@ impl Report {
 
     /// The median of a figure without a peer.
     pub(crate) fn median(&self, label: &str) -> Option<f64> {
-        let mut figures = self.without_peer.iter();
-        let (_, rounds) = figures.find(|(case, _)| case.label == label)?;
+        let (_, rounds) = self
+            .without_peer
+            .iter()
+            .find(|(case, _)| case.label == label)?;
         Some(rounds.median())
     }
 

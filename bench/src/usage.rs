@@ -56,8 +56,8 @@ fn field(pid: impl Display + Copy, file: &str, name: &str) -> Result<u64> {
     let path = format!("/proc/{pid}/{file}");
     let text = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
     let line = text.lines().find_map(|line| line.strip_prefix(name));
-    let kilobytes = line.and_then(|line| line.split_whitespace().next());
-    let kilobytes: u64 = kilobytes
+    let kilobytes: u64 = line
+        .and_then(|line| line.split_whitespace().next())
         .and_then(|number| number.parse().ok())
         .with_context(|| format!("{path} lacks the line {name}; the process may have exited"))?;
     Ok(kilobytes * 1024)

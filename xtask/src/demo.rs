@@ -100,8 +100,11 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> Result<()> {
     let demos = chosen(args.recipe.as_deref())?;
     // The images are built together, because they share most of their dependencies.
-    let shown = demos.iter().flat_map(|demo| demo.images);
-    let mut images: Vec<String> = shown.map(ToString::to_string).collect();
+    let mut images: Vec<String> = demos
+        .iter()
+        .flat_map(|demo| demo.images)
+        .map(ToString::to_string)
+        .collect();
     // The service `pod` of the recipes is container-init.
     images.push("container-init".to_owned());
     images.sort();

@@ -26,8 +26,9 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     }
 
     // Without a node, the tests still run, and each reports itself as skipped.
-    let node = steps.run("node", || Ok(start_node(args)));
-    let node = node.expect("this step cannot fail");
+    let node = steps
+        .run("node", || Ok(start_node(args)))
+        .expect("this step cannot fail");
     if node.is_ok() {
         steps.run("images", || provide_images(args));
     }

@@ -149,8 +149,8 @@ fn next_port() -> Result<u16> {
         let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
         let port = text
             .lines()
-            .find_map(|line| line.trim().strip_prefix("probe_port: "));
-        let port = port.and_then(|it| it.trim_end_matches(',').parse().ok());
+            .find_map(|line| line.trim().strip_prefix("probe_port: "))
+            .and_then(|it| it.trim_end_matches(',').parse().ok());
         last = last.max(port.with_context(|| format!("{image} has no probe port"))?);
     }
     Ok(last + PORT_STEP)
@@ -191,8 +191,9 @@ fn add_after_images(page: &str, link: &str, lines: &str) -> Result<()> {
     let last_image = text
         .rfind(link)
         .with_context(|| format!("{page} has no list of the images to add the new one to"))?;
-    let end = text[last_image..].find("\n\n");
-    let end = end.map_or(text.trim_end().len(), |offset| last_image + offset);
+    let end = text[last_image..]
+        .find("\n\n")
+        .map_or(text.trim_end().len(), |offset| last_image + offset);
     text.insert_str(end, &format!("\n{lines}"));
     write(page, &text)
 }

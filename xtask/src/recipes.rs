@@ -62,10 +62,10 @@ mod tests {
         let mut references = 0;
         for (path, bytes) in files(&PATHS, None).unwrap() {
             let text = String::from_utf8(bytes).unwrap();
-            let lines = text
+            let words = text
                 .lines()
-                .filter(|line| !line.trim_start().starts_with('#'));
-            let words = lines.flat_map(|line| line.split([' ', '[', ']', '}', ',']));
+                .filter(|line| !line.trim_start().starts_with('#'))
+                .flat_map(|line| line.split([' ', '[', ']', '}', ',']));
             for relative in words.filter(|word| word.starts_with("../")) {
                 let target = args.dir.join(&path).with_file_name(relative);
                 assert!(target.exists(), "{path} refers to {relative}");

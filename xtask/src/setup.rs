@@ -524,8 +524,9 @@ fn is_debian() -> bool {
 }
 
 fn is_root() -> bool {
-    let id = command("id", &["-u"]).output();
-    id.is_ok_and(|output| output.stdout.trim_ascii() == b"0")
+    command("id", &["-u"])
+        .output()
+        .is_ok_and(|output| output.stdout.trim_ascii() == b"0")
 }
 
 /// Whether a program is in a directory of `PATH`, or in Debian's directory for daemons.

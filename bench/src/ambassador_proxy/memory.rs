@@ -166,11 +166,11 @@ fn get_large(proxy: &Proxy, servers: &Servers) -> Result<()> {
 /// Pauses all servers, and lets them continue after the stall. The caller keeps writing in the
 /// meantime.
 fn stall_servers(servers: &Servers) -> Result<()> {
-    let pids = servers
+    let pids: Vec<Pid> = servers
         .running
         .iter()
-        .filter_map(|server| Pid::from_raw(server.pid().as_raw()));
-    let pids: Vec<Pid> = pids.collect();
+        .filter_map(|server| Pid::from_raw(server.pid().as_raw()))
+        .collect();
     pids.iter()
         .try_for_each(|pid| kill_process(*pid, Signal::STOP))?;
     std::thread::spawn(move || {

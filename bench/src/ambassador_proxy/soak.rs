@@ -140,8 +140,11 @@ fn start_servers(bench: &Bench) -> Result<Vec<Server>> {
 
 /// Returns the ports of the Redis servers or of the memcached servers.
 fn ports(servers: &[Server], redis: bool) -> Vec<u16> {
-    let servers = servers.iter().filter(|server| server.redis == redis);
-    servers.map(|server| server.port).collect()
+    servers
+        .iter()
+        .filter(|server| server.redis == redis)
+        .map(|server| server.port)
+        .collect()
 }
 
 /// Samples memory and reply counts at regular intervals. If the disturber stops early
@@ -216,8 +219,9 @@ fn record_profiles(proxy: &Child, count: usize) -> Result<()> {
     let limit = Duration::from_secs(10);
     let admin = until("the admin address in the log of the proxy", limit, || {
         let log = proxy.log().join(" ");
-        let mut words = log.split_whitespace();
-        Ok(words.find_map(|word| word.strip_prefix("admin=")?.parse().ok()))
+        Ok(log
+            .split_whitespace()
+            .find_map(|word| word.strip_prefix("admin=")?.parse().ok()))
     })?;
 
     for number in 1..=count {

@@ -71,12 +71,11 @@ impl Beans {
             .args(["--rounds", &rounds.to_string()])
             .arg("--cache-infos");
         let text = child::run(&mut client)?;
-        let rounds = text
-            .lines()
+        text.lines()
             .map(serde_json::from_str)
-            .collect::<Result<_, _>>();
-        rounds.with_context(|| {
-            format!("the JDK's client must print lines of JSON, but printed: {text}")
-        })
+            .collect::<Result<_, _>>()
+            .with_context(|| {
+                format!("the JDK's client must print lines of JSON, but printed: {text}")
+            })
     }
 }

@@ -84,9 +84,12 @@ impl Server {
 
     /// Waits until a socket is readable or the next response is due.
     fn wait(&self) -> Result<Vec<Event>> {
-        let next_call = self.calls.front();
-        let time_left = next_call.map(|(due, _)| due.saturating_duration_since(Instant::now()));
-        let limit = time_left.map(Timespec::try_from).transpose()?;
+        let limit = self
+            .calls
+            .front()
+            .map(|(due, _)| due.saturating_duration_since(Instant::now()))
+            .map(Timespec::try_from)
+            .transpose()?;
 
         let mut events = Vec::with_capacity(1024);
         let buffer = rustix::buffer::spare_capacity(&mut events);

@@ -30,17 +30,19 @@ pub fn management_page(text: &str) -> Result<String, MarkerError> {
 /// Renders the commands of `ctl` as a table.
 fn commands_table(image: &Image) -> String {
     let ctl = operator_tools::ctl::full_command(image, &[]);
-    let commands = ctl.get_subcommands().filter(|it| !it.is_hide_set());
-    let rows = commands.map(|command| {
-        let mut words = vec![command.get_name().to_owned()];
-        words.extend(command.get_arguments().map(usage));
-        let inner: Vec<&str> = command.get_subcommands().map(Command::get_name).collect();
-        if !inner.is_empty() {
-            words.push(format!("[{}] [FILE]", inner.join(" or ")));
-        }
-        let about = command.get_about().map(ToString::to_string);
-        vec![format!("`{}`", words.join(" ")), about.unwrap_or_default()]
-    });
+    let rows = ctl
+        .get_subcommands()
+        .filter(|it| !it.is_hide_set())
+        .map(|command| {
+            let mut words = vec![command.get_name().to_owned()];
+            words.extend(command.get_arguments().map(usage));
+            let inner: Vec<&str> = command.get_subcommands().map(Command::get_name).collect();
+            if !inner.is_empty() {
+                words.push(format!("[{}] [FILE]", inner.join(" or ")));
+            }
+            let about = command.get_about().map(ToString::to_string);
+            vec![format!("`{}`", words.join(" ")), about.unwrap_or_default()]
+        });
     table(&["Command", "Meaning"], rows)
 }
 

@@ -186,8 +186,10 @@ pub fn router<S: Clone + Send + Sync + 'static>(calls: &[AdminCall<S>]) -> Route
 fn query_parameters(takes: Describe, generator: &mut SchemaGenerator) -> Vec<Value> {
     // The schema is a reference to the definition of the type.
     let schema = takes(generator);
-    let reference = schema.get("$ref").and_then(Value::as_str);
-    let name = reference.and_then(|path| path.rsplit('/').next());
+    let name = schema
+        .get("$ref")
+        .and_then(Value::as_str)
+        .and_then(|path| path.rsplit('/').next());
     let definition = name.and_then(|name| generator.definitions().get(name));
     let fields = definition.and_then(|definition| definition["properties"].as_object());
     let parameter = |(name, schema)| json!({"name": name, "in": "query", "schema": schema});

@@ -64,11 +64,11 @@ pub(crate) fn wants_page(method: &Method, headers: &HeaderMap) -> bool {
 /// The login form, which redirects to `page` afterwards.
 pub(crate) fn form(access: &Access, page: &Uri, problem: &str) -> Response {
     // The cookie is not sent to aliases such as `/debug/threads`, so these lead to the web UI.
-    let own = page
+    let page = page
         .path_and_query()
         .map(|page| page.as_str())
-        .filter(|page| own_page(page).is_some());
-    let page = own.unwrap_or("/mgmt/v1/ui/");
+        .filter(|page| own_page(page).is_some())
+        .unwrap_or("/mgmt/v1/ui/");
     let is_generated = access.tokens.as_ref().is_some_and(Tokens::are_generated);
     let hint = if is_generated {
         TOKEN_IN_LOG
@@ -95,12 +95,14 @@ pub(crate) fn form(access: &Access, page: &Uri, problem: &str) -> Response {
 /// The scope of the token with which a browser has logged in, from its cookie.
 pub(crate) fn scope_of_cookie(access: &Access, headers: &HeaderMap) -> Option<Scope> {
     let name = cookie_name(access);
-    let cookies = headers.get_all(COOKIE).iter();
-    let pairs = cookies
+    let codes = headers
+        .get_all(COOKIE)
+        .iter()
         .filter_map(|value| value.to_str().ok())
         .flat_map(|value| value.split(';'))
-        .filter_map(|pair| pair.trim().split_once('='));
-    let codes = pairs.filter(|(key, _)| *key == name).map(|(_, code)| code);
+        .filter_map(|pair| pair.trim().split_once('='))
+        .filter(|(key, _)| *key == name)
+        .map(|(_, code)| code);
     let tokens = access.tokens.as_ref()?;
     codes.filter_map(|code| tokens.scope_of_code(code)).max()
 }

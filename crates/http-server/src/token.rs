@@ -72,8 +72,8 @@ impl Tokens {
     /// Generates one random token with the scope `read`, and also returns it for the user.
     pub fn generate_for_reading() -> std::io::Result<(Self, Arc<Secret>)> {
         let mut bytes = [0; 24];
-        let filled = SystemRandom::new().fill(&mut bytes);
-        filled
+        SystemRandom::new()
+            .fill(&mut bytes)
             .map_err(|_| std::io::Error::other("the kernel gives no random numbers for a token"))?;
         let token = Arc::new(Secret::from(hex::encode(bytes)));
         let tokens = Self(vec![(Scope::Read, Token::Generated(Arc::clone(&token)))]);
@@ -96,14 +96,20 @@ impl Tokens {
 
     /// The scope of a token. If a change of the files gives two scopes the same token, the lower one counts.
     pub(crate) fn scope_of(&self, token: &str) -> Option<Scope> {
-        let matching = self.0.iter().filter(|(_, known)| known.admits(token));
-        matching.map(|(scope, _)| *scope).min()
+        self.0
+            .iter()
+            .filter(|(_, known)| known.admits(token))
+            .map(|(scope, _)| *scope)
+            .min()
     }
 
     /// The scope of the code in a browser's cookie.
     pub(crate) fn scope_of_code(&self, code: &str) -> Option<Scope> {
-        let matching = self.0.iter().filter(|(_, known)| known.admits_code(code));
-        matching.map(|(scope, _)| *scope).min()
+        self.0
+            .iter()
+            .filter(|(_, known)| known.admits_code(code))
+            .map(|(scope, _)| *scope)
+            .min()
     }
 
     /// The code for the cookie of a browser that has submitted this token; `None` if the token is not valid.

@@ -281,17 +281,21 @@ impl Lifecycle {
     pub(crate) fn open_requests(&self) -> Vec<(&'static str, u64)> {
         let mut listeners = self.listeners.lock().clone();
         listeners.extend(self.own_listeners.lock().iter().cloned());
-        let open = listeners
+        listeners
             .iter()
-            .map(|(name, requests)| (*name, requests.load().in_flight));
-        open.filter(|(_, in_flight)| *in_flight > 0).collect()
+            .map(|(name, requests)| (*name, requests.load().in_flight))
+            .filter(|(_, in_flight)| *in_flight > 0)
+            .collect()
     }
 
     /// Requests in flight on the probe port, the admin port and the admin socket.
     pub(crate) fn own_in_flight(&self) -> u64 {
         let listeners = self.own_listeners.lock();
-        let loads = listeners.iter().map(|(_, requests)| requests.load());
-        loads.map(|load| load.in_flight).sum()
+        listeners
+            .iter()
+            .map(|(_, requests)| requests.load())
+            .map(|load| load.in_flight)
+            .sum()
     }
 
     /// Stores the exit reason and wakes all waiting threads. Only the first call has an effect.

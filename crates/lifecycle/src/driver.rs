@@ -116,8 +116,10 @@ async fn drive(
                 }
             }
             Step::StopAccepting => {
-                let effect = drain.as_ref().and_then(|drain| drain.drain_effect());
-                let effect = effect.unwrap_or("new work is refused");
+                let effect = drain
+                    .as_ref()
+                    .and_then(|drain| drain.drain_effect())
+                    .unwrap_or("new work is refused");
                 tracing::info!(target: "management", in_flight, "{effect}");
                 drain.iter().for_each(|drain| drain.stop_accepting());
             }

@@ -194,8 +194,12 @@ impl Health {
         let network_lost = self.network_lost.load(Ordering::Relaxed);
         let network_lost = network_lost.then(|| NETWORK_LOST.to_owned());
         let image_error = self.liveness.lock().clone().and_then(|check| check().err());
-        let errors = stalled.into_iter().map(describe);
-        errors.chain(network_lost).chain(image_error).collect()
+        stalled
+            .into_iter()
+            .map(describe)
+            .chain(network_lost)
+            .chain(image_error)
+            .collect()
     }
 
     /// Adds the metrics of the state, the probes, the heartbeats and the health checks.

@@ -223,16 +223,16 @@ impl StateStore {
         let write = move |image: &Image, state: &dyn SavedState| {
             file::write(&mut file, bytes_max, image, state).map(|_| file)
         };
-        let result = self.run_exclusively(write).await?;
-        result.map_err(|error| Problem::internal(format!("making the snapshot failed: {error:#}")))
+        self.run_exclusively(write)
+            .await?
+            .map_err(|error| Problem::internal(format!("making the snapshot failed: {error:#}")))
     }
 
     /// Restores a snapshot that a client has sent.
     pub async fn restore(&self, mut snapshot: File) -> Result<(), Problem> {
         let read =
             move |image: &Image, state: &dyn SavedState| file::restore(&mut snapshot, image, state);
-        let result = self.run_exclusively(read).await?;
-        let report = result.map_err(|error| {
+        let report = self.run_exclusively(read).await?.map_err(|error| {
             Problem::unprocessable(format!("the snapshot is refused: {error:#}"))
         })?;
         tracing::info!(target: "management", saved = report.saved, "the state is restored from a snapshot");
@@ -251,8 +251,7 @@ impl StateStore {
         };
 
         // Some sandboxes refuse `memfd_create`. The files of these directories may be in memory too.
-        let mut dirs = ["/tmp", "/dev/shm"].into_iter().map(Path::new);
-        let (file, bytes_max) = dirs.find_map(unnamed_file_in).ok_or_else(|| {
+        let (file, bytes_max) = ["/tmp", "/dev/shm"].into_iter().map(Path::new).find_map(unnamed_file_in).ok_or_else(|| {
             Problem::internal(format!(
                 "creating a temporary file failed: {error}; set --save-dir to a writable directory"
             ))
@@ -280,8 +279,10 @@ impl StateStore {
     }
 
     fn state(&self) -> Result<Arc<dyn SavedState>, Problem> {
-        let state = self.state.get().cloned();
-        state.ok_or_else(|| Problem::unsupported(*self.reason.lock()))
+        self.state
+            .get()
+            .cloned()
+            .ok_or_else(|| Problem::unsupported(*self.reason.lock()))
     }
 
     /// Runs `work` on a thread for blocking calls, after all earlier saves and restores have ended.

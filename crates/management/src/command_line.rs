@@ -135,16 +135,21 @@ pub fn load_with_ctl<A: Args>(
 ) -> Result<Invocation<A>, LoadError> {
     let argv: Vec<OsString> = argv.into_iter().collect();
     // clap stops at a wrong flag, and so cannot report which subcommand follows it.
-    let mut own_words = argv.iter().skip(1).take_while(|word| *word != "--");
-    let names_healthcheck = own_words.any(|word| word == "healthcheck");
+    let names_healthcheck = argv
+        .iter()
+        .skip(1)
+        .take_while(|word| *word != "--")
+        .any(|word| word == "healthcheck");
     let mut command_line = CommandLine::new(image, command, argv, env);
 
     // The flags of `ctl` are read apart, because an image may have flags with the same names and other meanings, such
     // as `--url`.
     if let Some((typed, words)) = command_line.split_at_subcommand("ctl") {
         let matches = ctl::full_command(image, ctl_commands).try_get_matches_from(words)?;
-        let config = command_line.config_path(&typed);
-        let settings = config.and_then(|path| file(&path).ok()).unwrap_or_default();
+        let settings = command_line
+            .config_path(&typed)
+            .and_then(|path| file(&path).ok())
+            .unwrap_or_default();
         let configured = |name: &str| Some(command_line.configured_value(name, &settings)?.1);
         let request = ctl::Request::new(
             image,
@@ -216,8 +221,9 @@ fn healthcheck_request(
     matches: &ArgMatches,
     settings: &FileSettings,
 ) -> Result<healthcheck::Request, ConfigError> {
-    let found = command_line.unchecked_value("probe-addr", typed, settings);
-    let (location, value) = found.unwrap_or((Location::Start, String::new()));
+    let (location, value) = command_line
+        .unchecked_value("probe-addr", typed, settings)
+        .unwrap_or((Location::Start, String::new()));
     let addr = value
         .parse()
         .map_err(|_| ConfigError::new(location, None, &value, shared::ADDRESS_EXPECTED))?;

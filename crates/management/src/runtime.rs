@@ -255,8 +255,12 @@ impl Builder {
         let listen = |flag, address| bind::tcp(flag, address, self.may_replace_port(flag));
         let probe = listen("probe-addr", self.shared.probe_addr)?;
         let admin = listen("admin-addr", self.shared.admin_addr)?;
-        let socket_path = self.shared.admin_socket.as_deref();
-        let socket = socket_path.map(bind::unix).transpose()?;
+        let socket = self
+            .shared
+            .admin_socket
+            .as_deref()
+            .map(bind::unix)
+            .transpose()?;
         let probe_addr = probe.local_addr().map_err(StartError::Thread)?;
         let admin_addr = admin.local_addr().map_err(StartError::Thread)?;
         let token_file = self.shared.token_files().next();
@@ -335,8 +339,8 @@ impl Builder {
 #[must_use]
 pub fn metrics() -> Vec<Metric> {
     let image = PLACEHOLDER_IMAGE;
-    let builder = Builder::detached(image, &SharedArgs::defaults(&image));
-    let builder = builder.expect("the defaults are valid");
+    let builder =
+        Builder::detached(image, &SharedArgs::defaults(&image)).expect("the defaults are valid");
     let unused = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let parts = Parts::new(&builder, unused, unused, None, Instant::now());
     operator_tools::shared_metrics(&parts.api).declared()

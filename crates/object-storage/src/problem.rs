@@ -118,8 +118,9 @@ impl Problem {
     /// their expiry.
     pub(crate) fn is_about_credentials(error: &object_store::Error) -> bool {
         let codes = ["ExpiredToken", "InvalidAccessKeyId", "InvalidToken"];
-        let refusal = causes(error).find_map(|cause| cause.downcast_ref::<Refusal>());
-        refusal.is_some_and(|it| it.status == 401 || codes.contains(&it.code.as_str()))
+        causes(error)
+            .find_map(|cause| cause.downcast_ref::<Refusal>())
+            .is_some_and(|it| it.status == 401 || codes.contains(&it.code.as_str()))
     }
 
     /// Whether a read has failed for the state of this one object, which is archived or has lost its encryption key.
@@ -132,8 +133,9 @@ impl Problem {
             "KMS.KMSInvalidStateException",
             "KMS.NotFoundException",
         ];
-        let refusal = causes(error).find_map(|cause| cause.downcast_ref::<Refusal>());
-        refusal.is_some_and(|it| codes.contains(&it.code.as_str()))
+        causes(error)
+            .find_map(|cause| cause.downcast_ref::<Refusal>())
+            .is_some_and(|it| codes.contains(&it.code.as_str()))
     }
 
     fn described(kind: ProblemKind, error: &(impl fmt::Display + ?Sized)) -> Self {

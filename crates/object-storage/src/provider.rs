@@ -183,8 +183,12 @@ pub(crate) fn variables_without_effect(config: &StoreConfig) -> Vec<&str> {
             _ => false,
         }
     };
-    let names = config.environment.keys().map(String::as_str);
-    names.filter(|name| is_without_effect(name)).collect()
+    config
+        .environment
+        .keys()
+        .map(String::as_str)
+        .filter(|name| is_without_effect(name))
+        .collect()
 }
 
 /// Each request is sent once. If the library repeated it, a response that was lost would look like
@@ -371,8 +375,11 @@ fn google(config: &StoreConfig, service: Service) -> Result<Client> {
 /// Adds the settings of an Azure connection string, unless the configuration or another variable overrides them.
 fn with_connection_string(config: &StoreConfig) -> StoreConfig {
     let mut config = config.clone();
-    let text = config.environment.get("AZURE_STORAGE_CONNECTION_STRING");
-    let text = text.cloned().unwrap_or_default();
+    let text = config
+        .environment
+        .get("AZURE_STORAGE_CONNECTION_STRING")
+        .cloned()
+        .unwrap_or_default();
     let mut protocol = "https";
     let mut suffix = None;
     for part in text.split(';') {

@@ -158,8 +158,10 @@ impl Service {
         }
 
         // Services that give credentials may need TLS where the store does not.
-        let client = self.client.for_url(url.as_str());
-        let client = client.map_err(|error| broken(&server, error))?;
+        let client = self
+            .client
+            .for_url(url.as_str())
+            .map_err(|error| broken(&server, error))?;
         let is_large = body.size_hint().lower() > LARGE_BYTES;
         let moved = Arc::new(AtomicU64::new(0));
         let body = self.counted(body, &moved, |counters| &counters.sent, None);
@@ -272,11 +274,11 @@ impl HttpConnector for Service {
             return Ok(HttpClient::new(self.clone()));
         }
 
-        let client = http_client::Client::new(|it| it.connect_timeout(METADATA_CONNECT_TIMEOUT));
-        let client = client.map_err(|error| object_store::Error::Generic {
-            store: "metadata service",
-            source: error.into(),
-        })?;
+        let client = http_client::Client::new(|it| it.connect_timeout(METADATA_CONNECT_TIMEOUT))
+            .map_err(|error| object_store::Error::Generic {
+                store: "metadata service",
+                source: error.into(),
+            })?;
         Ok(HttpClient::new(Self {
             client,
             timeout: self.credentials.metadata_timeout,

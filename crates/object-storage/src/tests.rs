@@ -35,8 +35,7 @@ fn recorder() -> (Server, Arc<Mutex<Vec<Request>>>) {
 }
 
 fn path(request: &Request) -> &str {
-    let path = request.path.split('?').next();
-    path.unwrap_or_default()
+    request.path.split('?').next().unwrap_or_default()
 }
 
 fn config(scheme: &str, endpoint: Option<String>, environment: &[(&str, &str)]) -> StoreConfig {

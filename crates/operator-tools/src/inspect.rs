@@ -101,8 +101,9 @@ impl Inspector {
         }
 
         // Without the helper, all threads are listed, and those that wait have stacks.
-        let dump = tokio::task::spawn_blocking(move || stacks::dump(pid, false)).await?;
-        dump.map_err(|error| Problem::unsupported(format!("the threads cannot be listed: {error}")))
+        tokio::task::spawn_blocking(move || stacks::dump(pid, false))
+            .await?
+            .map_err(|error| Problem::unsupported(format!("the threads cannot be listed: {error}")))
     }
 
     /// Records a CPU profile of the processes of `job`, and returns it as a file.
@@ -131,9 +132,8 @@ impl Inspector {
 impl Helper {
     /// Runs a job that takes at least `duration`, and returns its result.
     async fn run(job: &Job, duration: Duration) -> Result<Vec<u8>, String> {
-        let started = Self::start(job);
-        let (_helper, mut output) =
-            started.map_err(|error| format!("starting the helper process failed: {error}"))?;
+        let (_helper, mut output) = Self::start(job)
+            .map_err(|error| format!("starting the helper process failed: {error}"))?;
 
         let mut bytes = Vec::new();
         let reading = output.read_to_end(&mut bytes);

@@ -67,8 +67,11 @@ async fn file(
     State(files): State<Arc<[File]>>,
     Path(name): Path<String>,
 ) -> Result<Response, StatusCode> {
-    let file = files.iter().find(|file| file.name() == name);
-    file.map(File::response).ok_or(StatusCode::NOT_FOUND)
+    files
+        .iter()
+        .find(|file| file.name() == name)
+        .map(File::response)
+        .ok_or(StatusCode::NOT_FOUND)
 }
 
 pub(crate) async fn index() -> Response {

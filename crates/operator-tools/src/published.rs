@@ -107,17 +107,19 @@ pub(crate) fn lack_interface(processes: &[Process]) -> bool {
 
 /// Looks for the published file among the open files of the process with this directory in `/proc`.
 fn read(process: &Path, prefix: &str) -> Option<Process> {
-    let mut files = fs::read_dir(process.join("fd")).ok()?.flatten();
-    files.find_map(|file| {
-        let target = fs::read_link(file.path()).ok()?;
-        let probe = target.to_str()?.strip_prefix(prefix)?.split(' ').next()?;
-        Some(Process {
-            probe: probe.parse().ok(),
-            admin: read_admin(process, &file.path()),
-            is_idle: probe == IDLE,
-            is_in_this_container: shares(process, "ns/mnt"),
+    fs::read_dir(process.join("fd"))
+        .ok()?
+        .flatten()
+        .find_map(|file| {
+            let target = fs::read_link(file.path()).ok()?;
+            let probe = target.to_str()?.strip_prefix(prefix)?.split(' ').next()?;
+            Some(Process {
+                probe: probe.parse().ok(),
+                admin: read_admin(process, &file.path()),
+                is_idle: probe == IDLE,
+                is_in_this_container: shares(process, "ns/mnt"),
+            })
         })
-    })
 }
 
 fn read_admin(process: &Path, file: &Path) -> Option<Admin> {

@@ -67,8 +67,7 @@ impl Replicator {
 
         let executor = self.settings.executor.name();
         let to = request.replicas;
-        let result = tokio::time::timeout(TIME_MAX, self.scale(&request, &mut copies)).await;
-        let result = result.with_context(|| {
+        let result = tokio::time::timeout(TIME_MAX, self.scale(&request, &mut copies)).await.with_context(|| {
             format!(
                 "the platform ({executor}) did not respond in time to the request for {to} replicas; unless this was \
                  a dry run, it may still scale"

@@ -80,8 +80,11 @@ impl Tool {
 
 /// The endpoints that the admin port serves beside the probes.
 pub fn admin_endpoints() -> Vec<Endpoint> {
-    let calls = TOOLS.iter().flat_map(|tool| tool.calls);
-    calls.map(Call::endpoint).collect()
+    TOOLS
+        .iter()
+        .flat_map(|tool| tool.calls)
+        .map(Call::endpoint)
+        .collect()
 }
 
 /// The file name and the text of each script that adds a section to the web UI.

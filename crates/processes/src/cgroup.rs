@@ -69,13 +69,15 @@ impl Cgroup {
     /// The lowest limit in a file such as `pids.max`, among the cgroup and its ancestors, whose limits apply too.
     #[must_use]
     pub fn lowest_limit(&self, names: &[&str]) -> Option<u64> {
-        let limits = self.files(names).filter_map(|file| read_number(&file));
-        limits.min()
+        self.files(names)
+            .filter_map(|file| read_number(&file))
+            .min()
     }
 
     fn files(&self, names: &[&str]) -> impl Iterator<Item = PathBuf> {
-        let directories = self.directories.iter();
-        directories.flat_map(move |directory| names.iter().map(|name| directory.join(name)))
+        self.directories
+            .iter()
+            .flat_map(move |directory| names.iter().map(|name| directory.join(name)))
     }
 }
 

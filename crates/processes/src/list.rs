@@ -6,8 +6,11 @@ use rustix::process::Pid;
 
 /// The ids of all processes in `/proc`, including this one. The list is empty if `/proc` cannot be read.
 pub fn pids() -> impl Iterator<Item = Pid> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
+    fs::read_dir("/proc")
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
 }
 
 /// Whether `/proc` shows the PID namespace of this process. If it shows another one, its ids mean other processes.

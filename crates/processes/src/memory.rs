@@ -11,8 +11,10 @@ const UNKNOWN: u64 = u64::MAX / 1024;
 /// or the memory of the machine.
 #[must_use]
 pub fn memory_bytes() -> u64 {
-    let limit = Cgroup::own("memory").lowest_limit(&["memory.max", "memory.limit_in_bytes"]);
-    limit.unwrap_or(UNKNOWN).min(machine_memory_bytes())
+    Cgroup::own("memory")
+        .lowest_limit(&["memory.max", "memory.limit_in_bytes"])
+        .unwrap_or(UNKNOWN)
+        .min(machine_memory_bytes())
 }
 
 /// The memory of the machine in bytes, or a huge number without `/proc`.
@@ -29,8 +31,9 @@ pub fn oom_kills() -> Option<u64> {
 }
 
 fn total_bytes(meminfo: &str) -> Option<u64> {
-    let mut lines = meminfo.lines();
-    let value = lines.find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let value = meminfo
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:"))?;
     let kib: u64 = value.split_whitespace().next()?.parse().ok()?;
     Some(kib * 1024)
 }

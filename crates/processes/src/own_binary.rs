@@ -33,8 +33,7 @@ pub fn install(image: &str, directory: &Path) -> Result<PathBuf> {
         )
     })?;
 
-    let trial = Command::new(&target).arg("--version").output();
-    let trial = trial.with_context(|| {
+    let trial = Command::new(&target).arg("--version").output().with_context(|| {
         format!(
             "the binary was copied to {}, but cannot be started there; is the volume mounted with \
              noexec?",
@@ -75,8 +74,10 @@ fn path(image: &str) -> PathBuf {
 
 /// The name with which this process was started, as `ps` shows it.
 fn name(image: &str) -> PathBuf {
-    let name = std::env::args_os().next();
-    name.unwrap_or_else(|| image.into()).into()
+    std::env::args_os()
+        .next()
+        .unwrap_or_else(|| image.into())
+        .into()
 }
 
 #[cfg(test)]

@@ -175,8 +175,11 @@ impl Copies {
     /// Describes a copy that has exited soon after its start, with its exit code and its last lines. Each failure is
     /// returned at most once.
     pub fn take_failed_start(&mut self) -> Option<String> {
-        let ended = self.watches.extract_if(.., |_, watch| watch.has_ended());
-        let mut failures: Vec<String> = ended.filter_map(|(_, watch)| watch.failure()).collect();
+        let mut failures: Vec<String> = self
+            .watches
+            .extract_if(.., |_, watch| watch.has_ended())
+            .filter_map(|(_, watch)| watch.failure())
+            .collect();
         failures.pop()
     }
 

@@ -93,10 +93,12 @@ impl Workload {
     /// # Errors
     /// The API server does not respond, or refuses the request.
     pub async fn replicas(&self) -> Result<u64> {
-        let scale = self.call(Method::GET, &self.scale_path(), None).await;
-        let scale = scale.with_context(|| {
-            format!("querying Kubernetes for the number of replicas of {self} failed")
-        })?;
+        let scale = self
+            .call(Method::GET, &self.scale_path(), None)
+            .await
+            .with_context(|| {
+                format!("querying Kubernetes for the number of replicas of {self} failed")
+            })?;
         // Kubernetes leaves out the number 0.
         Ok(scale["spec"]["replicas"].as_u64().unwrap_or(0))
     }
@@ -108,10 +110,11 @@ impl Workload {
     pub async fn set_replicas(&self, replicas: u64) -> Result<()> {
         let patch = json!({"spec": {"replicas": replicas}});
         let path = self.scale_path();
-        let result = self.call(Method::PATCH, &path, Some(patch)).await;
-        result.with_context(|| {
-            format!("changing the number of replicas of {self} in Kubernetes failed")
-        })?;
+        self.call(Method::PATCH, &path, Some(patch))
+            .await
+            .with_context(|| {
+                format!("changing the number of replicas of {self} in Kubernetes failed")
+            })?;
         Ok(())
     }
 
@@ -137,9 +140,12 @@ impl Workload {
             let target = &autoscaler["spec"]["scaleTargetRef"];
             target["kind"] == self.kind.as_str() && target["name"] == self.name
         };
-        let mut autoscalers = list["items"].as_array().into_iter().flatten();
-        let found = autoscalers.find(controls_this);
-        Ok(found.map(|it| it["metadata"]["name"].as_str().unwrap_or("").to_owned()))
+        Ok(list["items"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .find(controls_this)
+            .map(|it| it["metadata"]["name"].as_str().unwrap_or("").to_owned()))
     }
 
     fn scale_path(&self) -> String {

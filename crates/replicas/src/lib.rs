@@ -38,8 +38,11 @@ fn has_status(error: &anyhow::Error, statuses: &[u16]) -> bool {
 
 /// Sends a request, and returns the body of a successful response.
 async fn send(request: RequestBuilder) -> Result<Vec<u8>> {
-    let response = request.timeout(REQUEST_TIMEOUT).send().await;
-    let response = response.map_err(http_client::Error::from)?;
+    let response = request
+        .timeout(REQUEST_TIMEOUT)
+        .send()
+        .await
+        .map_err(http_client::Error::from)?;
     let status = response.status();
     let body = http_client::body(response, RESPONSE_BYTES_MAX).await?;
     if status.is_success() {

@@ -38,17 +38,18 @@ impl Webhook {
             request = request.header(SIGNATURE, signature(secret, &body));
         }
         let request = request.header(CONTENT_TYPE, "application/json").body(body);
-        let result = crate::send(request)
+        crate::send(request)
             .await
-            .map_err(|error| self.without_path(&error));
-        result.map(drop).with_context(|| {
-            // The rest of the URL may be a secret.
-            let url = Url::parse(&self.url).ok();
-            match url.as_ref().and_then(Url::host_str) {
-                Some(host) => format!("calling the webhook at {host} failed"),
-                None => "calling the webhook failed".to_owned(),
-            }
-        })
+            .map_err(|error| self.without_path(&error))
+            .map(drop)
+            .with_context(|| {
+                // The rest of the URL may be a secret.
+                let url = Url::parse(&self.url).ok();
+                match url.as_ref().and_then(Url::host_str) {
+                    Some(host) => format!("calling the webhook at {host} failed"),
+                    None => "calling the webhook failed".to_owned(),
+                }
+            })
     }
 
     /// Servers repeat the path in refusals such as "Cannot POST /hooks/…", and the path of a webhook is a secret.

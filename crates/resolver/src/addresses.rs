@@ -29,8 +29,10 @@ impl Addresses {
 
     /// The addresses to which no other name has moved.
     pub(crate) fn uncontested(&self) -> Vec<SocketAddr> {
-        let usable = (self.0.iter()).filter(|(_, trust)| *trust != Trust::Contested);
-        usable.map(|(address, _)| *address).collect()
+        (self.0.iter())
+            .filter(|(_, trust)| *trust != Trust::Contested)
+            .map(|(address, _)| *address)
+            .collect()
     }
 
     /// Whether a connection to this address needs no lookup.

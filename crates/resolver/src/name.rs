@@ -135,11 +135,13 @@ impl Name {
         if state.addresses.all().contains(&address) {
             return None;
         }
-        let departure = state
-            .departures
-            .iter()
-            .find(|(former, _)| *former == address);
-        Some(departure.map_or(Duration::MAX, |(_, since)| since.elapsed()))
+        Some(
+            state
+                .departures
+                .iter()
+                .find(|(former, _)| *former == address)
+                .map_or(Duration::MAX, |(_, since)| since.elapsed()),
+        )
     }
 
     /// Records that connecting to this address has failed, so that the next connection begins with another one.
@@ -354,8 +356,11 @@ impl Name {
 
     fn others(&self) -> Vec<Arc<Name>> {
         let names = NAMES.lock();
-        let alive = names.values().filter_map(Weak::upgrade);
-        alive.filter(|other| other.text != self.text).collect()
+        names
+            .values()
+            .filter_map(Weak::upgrade)
+            .filter(|other| other.text != self.text)
+            .collect()
     }
 
     /// Changes the state without waking the tasks that wait for a lookup.

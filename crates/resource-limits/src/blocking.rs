@@ -71,8 +71,7 @@ pub fn spawn_thread<T: Send + 'static>(
     name: &str,
     run: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<thread::JoinHandle<T>> {
-    let started = thread::Builder::new().name(name.to_owned()).spawn(run);
-    started.map_err(|error| {
+    thread::Builder::new().name(name.to_owned()).spawn(run).map_err(|error| {
         let message = format!(
             "starting the thread {name} failed: {error}; raise the limit of processes, such as --pids-limit"
         );
@@ -97,8 +96,9 @@ fn ensure_free_thread() -> io::Result<()> {
 
 /// Opens as many descriptors as a runtime needs, and closes them again.
 fn ensure_free_descriptors() -> io::Result<()> {
-    let pipes = (0..DESCRIPTORS_OF_RUNTIME / 2).map(|_| io::pipe());
-    let trial: io::Result<Vec<_>> = pipes.collect();
+    let trial: io::Result<Vec<_>> = (0..DESCRIPTORS_OF_RUNTIME / 2)
+        .map(|_| io::pipe())
+        .collect();
     trial.map(drop).map_err(|error| {
         let message = format!("{error}; raise the limit of open files, such as --ulimit nofile");
         io::Error::new(error.kind(), message)

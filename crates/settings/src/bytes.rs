@@ -55,30 +55,31 @@ fn shift(unit: &str) -> Option<u32> {
         Some(letter) => letter,
         None => short,
     };
-    let known = UNITS
+    UNITS
         .iter()
-        .find(|(name, _)| name.eq_ignore_ascii_case(letter));
-    known.map(|(_, shift)| *shift)
+        .find(|(name, _)| name.eq_ignore_ascii_case(letter))
+        .map(|(_, shift)| *shift)
 }
 
 /// Writes a number of bytes with the largest unit that needs no fraction. [`parse`] can read the result.
 #[must_use]
 pub fn format(bytes: u64) -> String {
-    let whole = UNITS
+    UNITS
         .iter()
         .rev()
-        .find(|(_, shift)| bytes > 0 && bytes.is_multiple_of(1 << shift));
-    whole.map_or(bytes.to_string(), |(unit, shift)| {
-        format!("{}{unit}", bytes >> shift)
-    })
+        .find(|(_, shift)| bytes > 0 && bytes.is_multiple_of(1 << shift))
+        .map_or(bytes.to_string(), |(unit, shift)| {
+            format!("{}{unit}", bytes >> shift)
+        })
 }
 
 /// Returns a parser for clap that accepts a number of bytes within `range`:
 /// `value_parser = management::bytes::within(1 << 20..=1 << 40)`.
 pub fn within(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u64, String> + Clone {
     move |text| {
-        let bytes = parse(text).filter(|bytes| range.contains(bytes));
-        bytes.ok_or_else(|| format!("expected {}", expected(&range)))
+        parse(text)
+            .filter(|bytes| range.contains(bytes))
+            .ok_or_else(|| format!("expected {}", expected(&range)))
     }
 }
 

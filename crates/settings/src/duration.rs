@@ -101,8 +101,10 @@ fn scale(unit: &str) -> Option<u64> {
         "wk" | "week" | "weeks" => "w",
         short => short,
     };
-    let known = UNITS.iter().find(|(name, _)| *name == unit);
-    known.map(|(_, scale)| *scale)
+    UNITS
+        .iter()
+        .find(|(name, _)| *name == unit)
+        .map(|(_, scale)| *scale)
 }
 
 /// Returns the whole milliseconds of a duration, or `u64::MAX` if there are more.

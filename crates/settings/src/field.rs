@@ -346,8 +346,9 @@ impl<'a> Field<'a> {
         expected: &str,
         read: impl FnOnce(&str) -> Option<T>,
     ) -> Result<T, ConfigError> {
-        let text = self.written().filter(|_| !self.node.is_null());
-        text.and_then(read)
+        self.written()
+            .filter(|_| !self.node.is_null())
+            .and_then(read)
             .ok_or_else(|| self.wrong_value(expected))
     }
 

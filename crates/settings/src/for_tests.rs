@@ -6,8 +6,9 @@ use std::time::Duration;
 /// A built-in duration. A test changes it with the variable `TEST_<name>`, such as `TEST_LIVE_STALL=3s`.
 #[must_use]
 pub fn fixed_time(name: &str, built_in: Duration) -> Duration {
-    let shortened = variable(name).and_then(|text| crate::duration::parse(&text).ok());
-    shortened.unwrap_or(built_in)
+    variable(name)
+        .and_then(|text| crate::duration::parse(&text).ok())
+        .unwrap_or(built_in)
 }
 
 /// Whether a test has set the variable `TEST_<name>`.

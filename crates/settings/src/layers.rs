@@ -25,8 +25,7 @@ impl Layered {
     /// Inserts these values as flags into the command line `argv`, before the arguments that the user typed.
     pub(crate) fn argv(&self, argv: Vec<OsString>) -> Vec<OsString> {
         let mut argv = argv.into_iter();
-        let program = argv.next();
-        program
+        argv.next()
             .into_iter()
             .chain(self.typed.iter().cloned())
             .chain(argv)

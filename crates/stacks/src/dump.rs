@@ -45,16 +45,18 @@ pub fn dump(pid: u32, may_stop: bool) -> Result<Vec<ThreadDump>, Error> {
     let addresses = traces.iter().flatten().flat_map(|trace| &trace.addresses);
     let names = process.names(&addresses.copied().collect());
 
-    let dumps = threads.into_iter().zip(traces);
-    let dumps = dumps.map(|(thread, trace)| match trace {
-        Ok(trace) => ThreadDump {
-            thread,
-            frames: trace.addresses.iter().map(|it| names[it].clone()).collect(),
-            partial: !trace.is_complete,
-            error: None,
-        },
-        Err(error) => ThreadDump::without_stack(thread, error),
-    });
+    let dumps = threads
+        .into_iter()
+        .zip(traces)
+        .map(|(thread, trace)| match trace {
+            Ok(trace) => ThreadDump {
+                thread,
+                frames: trace.addresses.iter().map(|it| names[it].clone()).collect(),
+                partial: !trace.is_complete,
+                error: None,
+            },
+            Err(error) => ThreadDump::without_stack(thread, error),
+        });
     Ok(dumps.collect())
 }
 
@@ -117,8 +119,10 @@ mod tests {
 
             let start = Instant::now();
             while start.elapsed() < Duration::from_mins(1) {
-                let mut threads = dump(std::process::id(), false).unwrap().into_iter();
-                let waiter = threads.find(|it| it.thread.name == "waiter");
+                let waiter = dump(std::process::id(), false)
+                    .unwrap()
+                    .into_iter()
+                    .find(|it| it.thread.name == "waiter");
                 if waiter
                     .as_ref()
                     .is_some_and(|it| it.thread.state == "sleeping")

@@ -76,8 +76,9 @@ fn for_each_symbol(elf: &Elf<'_>, mut visit: impl FnMut(Range<u64>, &[u8])) {
             let is_function = symbol.st_type() == object::elf::STT_FUNC;
             let start = symbol.st_value(endian);
             let size = symbol.st_size(endian);
-            let name = strings.get(symbol.st_name(endian) as usize..);
-            let name = name.and_then(|rest| std::ffi::CStr::from_bytes_until_nul(rest).ok());
+            let name = strings
+                .get(symbol.st_name(endian) as usize..)
+                .and_then(|rest| std::ffi::CStr::from_bytes_until_nul(rest).ok());
             if let Some(name) = name.filter(|_| is_function && size > 0) {
                 visit(start..start.saturating_add(size), name.to_bytes());
             }

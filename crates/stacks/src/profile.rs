@@ -232,13 +232,14 @@ fn stacks(process: &Process, recordings: &BTreeMap<u32, Recording>) -> Vec<Stack
         }
     }
 
-    let stacks = merged.into_iter();
-    let stacks = stacks.map(|((thread, frames), (samples, cpu_ns))| Stack {
-        thread: thread.to_owned(),
-        frames: frames.into_iter().map(str::to_owned).collect(),
-        samples,
-        cpu_ns,
-    });
+    let stacks = merged
+        .into_iter()
+        .map(|((thread, frames), (samples, cpu_ns))| Stack {
+            thread: thread.to_owned(),
+            frames: frames.into_iter().map(str::to_owned).collect(),
+            samples,
+            cpu_ns,
+        });
     stacks.collect()
 }
 

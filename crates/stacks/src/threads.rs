@@ -60,8 +60,8 @@ pub fn threads(pid: u32) -> Result<Vec<Thread>, Error> {
 
 pub(crate) fn thread_ids(pid: u32) -> Result<Vec<u32>, Error> {
     let dir = format!("/proc/{pid}/task");
-    let entries = fs::read_dir(&dir).map_err(Error::proc(dir))?;
-    let mut ids: Vec<u32> = entries
+    let mut ids: Vec<u32> = fs::read_dir(&dir)
+        .map_err(Error::proc(dir))?
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
         .collect();
     ids.sort_unstable();
@@ -158,8 +158,10 @@ fn waits_for(state: char, wchan: Option<&str>) -> Option<&'static str> {
         't' => Some("a debugger"),
         'S' => {
             let wchan = wchan?;
-            let known = WAITS.iter().find(|(part, _)| wchan.contains(part));
-            known.map(|(_, words)| *words)
+            WAITS
+                .iter()
+                .find(|(part, _)| wchan.contains(part))
+                .map(|(_, words)| *words)
         }
         _ => None,
     }

@@ -320,12 +320,14 @@ fn named_level(part: &str) -> Option<usize> {
 /// Moves the general level of a filter by `step` places in [`LEVELS`], and keeps its other directives.
 fn stepped(filter: &str, step: i8) -> String {
     let mut parts: Vec<&str> = filter.split(',').map(str::trim).collect();
-    let general_level = parts.iter().position(|part| named_level(part).is_some());
-    let index = general_level.unwrap_or_else(|| {
-        // A filter without a general level is treated as if that level were `error`.
-        parts.insert(0, "error");
-        0
-    });
+    let index = parts
+        .iter()
+        .position(|part| named_level(part).is_some())
+        .unwrap_or_else(|| {
+            // A filter without a general level is treated as if that level were `error`.
+            parts.insert(0, "error");
+            0
+        });
     let current = named_level(parts[index]).unwrap_or_default();
     let next = current.saturating_add_signed(isize::from(step));
     parts[index] = LEVELS[next.min(LEVELS.len() - 1)];

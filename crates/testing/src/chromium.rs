@@ -113,8 +113,10 @@ impl Browser {
             .unwrap();
 
         loop {
-            let message = self.messages.recv_timeout(wait::LONGEST);
-            let message = message.unwrap_or_else(|error| panic!("{method}: {error}"));
+            let message = self
+                .messages
+                .recv_timeout(wait::LONGEST)
+                .unwrap_or_else(|error| panic!("{method}: {error}"));
             if message["id"] == id {
                 return message;
             }

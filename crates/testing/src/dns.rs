@@ -48,8 +48,10 @@ impl NameServer {
             let tcp = TcpListener::bind((address, 53))?;
             Ok((udp, tcp))
         });
-        let unshared = Command::new("unshare").args(["-m", "true"]).status();
-        let can_unshare = unshared.is_ok_and(|status| status.success());
+        let can_unshare = Command::new("unshare")
+            .args(["-m", "true"])
+            .status()
+            .is_ok_and(|status| status.success());
         let (Ok((udp, tcp)), true) = (bound, can_unshare) else {
             skip::because("only root can use port 53 and mount namespaces");
             return None;

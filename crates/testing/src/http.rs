@@ -51,8 +51,8 @@ impl Response {
 /// Returns the value of a header from the header lines of a request or a response. Upper and lower case
 /// are the same in its name.
 pub(crate) fn header<'h>(head: &'h str, name: &str) -> Option<&'h str> {
-    let mut lines = head.lines().filter_map(|line| line.split_once(':'));
-    lines
+    head.lines()
+        .filter_map(|line| line.split_once(':'))
         .find(|(key, _)| key.eq_ignore_ascii_case(name))
         .map(|(_, value)| value.trim())
 }
@@ -90,9 +90,8 @@ pub fn call(
     headers: &[(&str, &str)],
     body: &str,
 ) -> io::Result<Response> {
-    let response = connect(at, LONGEST)
-        .and_then(|stream| exchange(stream, &request(method, path, headers, body)));
-    response
+    connect(at, LONGEST)
+        .and_then(|stream| exchange(stream, &request(method, path, headers, body)))
         .map_err(|error| io::Error::new(error.kind(), format!("{method} {path} at {at}: {error}")))
 }
 

@@ -115,8 +115,10 @@ impl Offered {
 
     /// Adds a flag that a help shows as `-o, --output <FILE>`, with the variable that its meaning names.
     fn add_flag(&mut self, command: &str, usage: &str, meaning: &str) {
-        let words = usage.split([',', ' ']).filter(|word| !word.is_empty());
-        let (flags, values): (Vec<&str>, Vec<&str>) = words.partition(|word| word.starts_with('-'));
+        let (flags, values): (Vec<&str>, Vec<&str>) = usage
+            .split([',', ' '])
+            .filter(|word| !word.is_empty())
+            .partition(|word| word.starts_with('-'));
         let value = if values.is_empty() { "" } else { " VALUE" };
         for flag in flags {
             self.add(format!("flag {command} {flag}{value}"));

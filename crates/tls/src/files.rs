@@ -178,14 +178,18 @@ impl Contents {
         let verifier = Verifier::new(authorities(&trusted), NameCheck::Always);
         let verifier = verifier.with_self_signed(trusted);
 
-        let pair = self.identity.as_ref();
-        let identity = pair.map(|(cert, key)| identity(cert, key)).transpose()?;
+        let identity = self
+            .identity
+            .as_ref()
+            .map(|(cert, key)| identity(cert, key))
+            .transpose()?;
 
-        let config = Setup::default().client(verifier, identity);
-        let mut config = config.map_err(|error| FileError {
-            role: Role::Key,
-            message: describe_error(error.to_string()),
-        })?;
+        let mut config = Setup::default()
+            .client(verifier, identity)
+            .map_err(|error| FileError {
+                role: Role::Key,
+                message: describe_error(error.to_string()),
+            })?;
         // Servers that request client certificates may refuse a resumed session, as OpenSSL does by default. A resumed
         // session would also skip the check of the server's certificate.
         config.resumption = Resumption::disabled();

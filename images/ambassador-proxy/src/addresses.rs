@@ -16,8 +16,10 @@ use crate::workers::{ServedPool, Workers};
 
 /// Resolves the host names that are new in these pools. The addresses are kept for as long as the result exists.
 pub(crate) async fn resolve_new_names(pools: &[PoolSource]) -> Vec<Arc<Name>> {
-    let servers = pools.iter().flat_map(|pool| pool.effective().servers);
-    let names = servers.filter_map(|server| name_of(&server.address));
+    let names = pools
+        .iter()
+        .flat_map(|pool| pool.effective().servers)
+        .filter_map(|server| name_of(&server.address));
     let mut tasks = JoinSet::new();
     for name in names.filter(|name| name.is_new()) {
         tasks.spawn(async move {

@@ -49,8 +49,10 @@ pub(crate) async fn prepare(pools: Pools, served: &[ServedPool]) -> Vec<PoolSour
     let mut sources = Vec::new();
     let mut tasks = JoinSet::new();
     for conf in pools.0 {
-        let previous = served.iter().find(|old| old.conf.name == conf.name);
-        let previous = previous.map(|old| old.source.clone());
+        let previous = served
+            .iter()
+            .find(|old| old.conf.name == conf.name)
+            .map(|old| old.source.clone());
         let source = PoolSource::new(conf, previous.as_ref());
         for discovery in source.discoveries.iter() {
             tasks.spawn(initial_refresh(

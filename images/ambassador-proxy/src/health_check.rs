@@ -194,8 +194,10 @@ async fn exchange(
     }
     if conf.protocol == Protocol::Memcache {
         let line = session.query_line("version\r\n").await?;
-        let version = line.strip_prefix("VERSION ").map(str::to_owned);
-        return version.ok_or_else(|| ServerError::unusable(format!("unexpected reply: {line}")));
+        return line
+            .strip_prefix("VERSION ")
+            .map(str::to_owned)
+            .ok_or_else(|| ServerError::unusable(format!("unexpected reply: {line}")));
     }
     match probe {
         Probe::Ping => {

@@ -65,23 +65,23 @@ pub(crate) fn locate(pool: &PoolConfig, key: &[u8]) -> Explanation {
     let hash_value = rules.hash(key);
     // `None` is not possible, because a pool has at least one server.
     let found = ring.slot(hash_value).unwrap_or(Slot::OnlyServer);
-    let owner = placement
+    let server = placement
         .locate(key, || 0)
-        .filter(|_| found != Slot::AnyServer);
-    let server = owner.map(|index| {
-        let server = &pool.servers[index as usize];
-        Server {
-            index,
-            label: server.label.clone(),
-            address: match server.address.primary_name() {
-                Some(name) => format!("the primary {name}"),
-                None => server.address.to_string(),
-            },
-            weight: server.weight,
-            share: ring.shares()[index as usize],
-            line: server.line,
-        }
-    });
+        .filter(|_| found != Slot::AnyServer)
+        .map(|index| {
+            let server = &pool.servers[index as usize];
+            Server {
+                index,
+                label: server.label.clone(),
+                address: match server.address.primary_name() {
+                    Some(name) => format!("the primary {name}"),
+                    None => server.address.to_string(),
+                },
+                weight: server.weight,
+                share: ring.shares()[index as usize],
+                line: server.line,
+            }
+        });
 
     Explanation {
         pool: pool.name.clone(),

@@ -75,8 +75,11 @@ pub(crate) fn read(
     let servers = || {
         pools.iter().flat_map(|pool| {
             let name = pool.conf.name.as_str();
-            let servers = pool.health.servers.iter().enumerate();
-            servers.map(move |(index, server)| (pool, index, server, [name, &server.label]))
+            pool.health
+                .servers
+                .iter()
+                .enumerate()
+                .map(move |(index, server)| (pool, index, server, [name, &server.label]))
         })
     };
     let server_rows: Vec<_> = servers()
@@ -190,8 +193,10 @@ impl TrafficSource for Workers {
         let mut traffic = Vec::new();
         for pool in self.pools() {
             let clients = |of: fn(&PoolStats) -> u64| -> u64 {
-                let workers = pool.counters.iter();
-                workers.map(|counters| of(&counters.pool)).sum()
+                pool.counters
+                    .iter()
+                    .map(|counters| of(&counters.pool))
+                    .sum()
             };
             traffic.push(Traffic {
                 kind: TrafficKind::Listener,

@@ -29,8 +29,10 @@ pub(crate) async fn reload(
     // Without this, requests to servers with new host names would fail until the names are looked up.
     let _resolved_names = addresses::resolve_new_names(&pools).await;
     let reload = tokio::task::spawn_blocking(move || workers.reload(pools, moved_max));
-    let report = reload.await.map_err(|error| error.to_string())?;
-    let report = report.map_err(|error| error.to_string())?;
+    let report = reload
+        .await
+        .map_err(|error| error.to_string())?
+        .map_err(|error| error.to_string())?;
     Ok(Reloaded {
         report: json!(report),
         ..Reloaded::default()

@@ -134,9 +134,10 @@ impl Target<'_> {
         } else {
             self.timeout
         };
-        let resolved = name.resolve(wait_max).await;
-        let addresses =
-            resolved.map_err(|error| ServerError::new(Failure::HostDown, error.to_string()))?;
+        let addresses = name
+            .resolve(wait_max)
+            .await
+            .map_err(|error| ServerError::new(Failure::HostDown, error.to_string()))?;
 
         let mut last_error = Failure::HostDown.into();
         for address in addresses {
@@ -279,6 +280,8 @@ async fn within<T>(
     limit: Duration,
     step: impl Future<Output = Result<T, impl Into<ServerError>>>,
 ) -> Result<T, ServerError> {
-    let result = timeout(limit, step).await.map_err(|_| Failure::TimedOut)?;
-    result.map_err(Into::into)
+    timeout(limit, step)
+        .await
+        .map_err(|_| Failure::TimedOut)?
+        .map_err(Into::into)
 }

@@ -30,8 +30,9 @@ impl PoolSource {
         };
         access.read_files();
 
-        let previous = previous.filter(|old| has_same_seeds(&old.configured, &conf));
-        let mut kept = previous.map_or_else(Vec::new, |old| old.discoveries.to_vec());
+        let mut kept = previous
+            .filter(|old| has_same_seeds(&old.configured, &conf))
+            .map_or_else(Vec::new, |old| old.discoveries.to_vec());
         let discovery_of = |name| match kept
             .iter()
             .position(|it| it.primary_name.as_deref() == name)

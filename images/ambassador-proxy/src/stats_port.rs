@@ -190,8 +190,9 @@ pub(crate) fn add_up(tables: impl Iterator<Item = Vec<u64>>) -> Vec<u64> {
 
 /// JSON members with the name and the value of each counter.
 fn json_members(descriptions: Descriptions, values: Vec<u64>) -> Map<String, Value> {
-    let pairs = descriptions.iter().zip(values);
-    pairs
+    descriptions
+        .iter()
+        .zip(values)
         .map(|(row, value)| (row.name.to_owned(), value.into()))
         .collect()
 }

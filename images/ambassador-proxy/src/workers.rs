@@ -357,8 +357,10 @@ impl Workers {
 
     /// Number of clients that were accepted since the start.
     pub(crate) fn accepted(&self) -> u64 {
-        let workers = self.handles.iter();
-        workers.map(|worker| worker.stats.accepted.get()).sum()
+        self.handles
+            .iter()
+            .map(|worker| worker.stats.accepted.get())
+            .sum()
     }
 
     /// Number of connected clients.
@@ -420,14 +422,19 @@ impl ServedPool {
 
     /// A counter of the server with this index, summed over all workers.
     pub(crate) fn server_total(&self, index: usize, counter: fn(&ServerStats) -> &Counter) -> u64 {
-        let workers = self.counters.iter();
-        workers.map(|it| counter(&it.servers[index]).get()).sum()
+        self.counters
+            .iter()
+            .map(|it| counter(&it.servers[index]).get())
+            .sum()
     }
 
     /// A counter of the servers, summed over all servers and workers.
     pub(crate) fn total(&self, counter: fn(&ServerStats) -> &Counter) -> u64 {
-        let servers = self.counters.iter().flat_map(|it| &it.servers);
-        servers.map(|server| counter(server).get()).sum()
+        self.counters
+            .iter()
+            .flat_map(|it| &it.servers)
+            .map(|server| counter(server).get())
+            .sum()
     }
 
     /// The servers without the replicas.

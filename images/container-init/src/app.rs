@@ -218,9 +218,9 @@ fn check(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
 
     let mut found = Vec::new();
     if let Some(name) = matches.get_one::<OsString>("checked-program") {
-        let path = spawn::find(name).and_then(spawn::ensure_runnable);
-        let path =
-            path.map_err(|error| ConfigError::message(Location::Start, error.to_string()))?;
+        let path = spawn::find(name)
+            .and_then(spawn::ensure_runnable)
+            .map_err(|error| ConfigError::message(Location::Start, error.to_string()))?;
         found.push(format!("program: {}", path.display()));
     }
     let probes = [

@@ -223,8 +223,10 @@ impl Config {
 
     /// The signal that the program gets in place of this one, if any. The last rule for a signal counts.
     pub(crate) fn rewritten(&self, signal: Signal) -> Option<Signal> {
-        let rule = self.rewrites.iter().rfind(|(from, _)| *from == signal);
-        rule.map_or(Some(signal), |(_, to)| *to)
+        self.rewrites
+            .iter()
+            .rfind(|(from, _)| *from == signal)
+            .map_or(Some(signal), |(_, to)| *to)
     }
 
     /// Whether a signal begins a stop. The first signal of `--stop` does, because an image's STOPSIGNAL may be that
@@ -236,8 +238,10 @@ impl Config {
 
     /// The exit code of this process for an exit code of the program.
     pub(crate) fn mapped(&self, exit_code: u8) -> u8 {
-        let rule = self.exit_map.iter().rfind(|(from, _)| *from == exit_code);
-        rule.map_or(exit_code, |(_, to)| *to)
+        self.exit_map
+            .iter()
+            .rfind(|(from, _)| *from == exit_code)
+            .map_or(exit_code, |(_, to)| *to)
     }
 
     /// Whether the signals of the terminal must come to this process first, because some are changed or dropped.
@@ -268,9 +272,9 @@ fn is_stopped_by_resize(target: &Target) -> bool {
         return false;
     };
     // The second word counts too, because images put a script such as `docker-php-entrypoint` in front.
-    let mut names = words
+    words
         .iter()
         .take(2)
-        .filter_map(|word| Path::new(word).file_name());
-    names.any(|name| STOPPED_BY_RESIZE.iter().any(|known| name == *known))
+        .filter_map(|word| Path::new(word).file_name())
+        .any(|name| STOPPED_BY_RESIZE.iter().any(|known| name == *known))
 }

@@ -98,10 +98,11 @@ impl Program {
                 Hook::Command(line) => Ok(self.commands.run_hook(line, input, output).await?),
             }
         };
-        let result = tokio::time::timeout(timeout, request).await;
-        let result = result.unwrap_or_else(|_| {
-            Err(format!("not finished within {}", duration::format(timeout)).into())
-        });
+        let result = tokio::time::timeout(timeout, request)
+            .await
+            .unwrap_or_else(|_| {
+                Err(format!("not finished within {}", duration::format(timeout)).into())
+            });
         result.map_err(|failure| Failure {
             reason: format!("{}: {failure}", hook.short_name()),
             ..failure

@@ -31,8 +31,11 @@ struct SpareThread {
 pub(crate) fn processes_max() -> u64 {
     let of_container = Cgroup::own("pids").lowest_limit(&["pids.max"]);
     let of_user = getrlimit(Resource::Nproc).current;
-    let limits = [of_container, of_user].into_iter().flatten();
-    limits.min().unwrap_or(u64::MAX)
+    [of_container, of_user]
+        .into_iter()
+        .flatten()
+        .min()
+        .unwrap_or(u64::MAX)
 }
 
 /// Whether an error means that a limit of processes, open files or memory is reached.

@@ -205,8 +205,9 @@ impl Metrics {
 
 impl Wrapped for Metrics {
     fn processes(&self) -> Vec<u32> {
-        let processes = self.program.processes().into_iter();
-        processes
+        self.program
+            .processes()
+            .into_iter()
             .map(|process| process.pid.as_raw_pid().cast_unsigned())
             .collect()
     }
@@ -215,8 +216,10 @@ impl Wrapped for Metrics {
         let Some(url) = &self.url else {
             return text;
         };
-        let fetched = self.runtime.block_on(self.fetch(url));
-        let merged = fetched.and_then(|own| merge::join(&text, &own));
+        let merged = self
+            .runtime
+            .block_on(self.fetch(url))
+            .and_then(|own| merge::join(&text, &own));
         let failure = merged.as_ref().err().filter(|_| !self.program.is_paused());
         *self.last_failure.lock() = failure.map(|error| (Instant::now(), error.clone()));
 

@@ -125,10 +125,10 @@ impl fmt::Display for Probe {
 impl Program {
     /// Runs a probe once. An error names the probe and describes the failure.
     pub(crate) async fn check(&self, probe: &Probe, timeout: Duration) -> Result<(), String> {
-        let result = tokio::time::timeout(timeout, self.run_probe(probe)).await;
-        let result = result
-            .unwrap_or_else(|_| Err(format!("no response within {}", duration::format(timeout))));
-        result.map_err(|error| format!("{}: {error}", probe.short_name()))
+        tokio::time::timeout(timeout, self.run_probe(probe))
+            .await
+            .unwrap_or_else(|_| Err(format!("no response within {}", duration::format(timeout))))
+            .map_err(|error| format!("{}: {error}", probe.short_name()))
     }
 
     async fn run_probe(&self, probe: &Probe) -> Result<(), String> {
@@ -144,14 +144,14 @@ impl Program {
                     Err(format!("status {status}"))
                 }
             }
-            Probe::Tcp(address) => {
-                let connection = tokio::net::TcpStream::connect(address).await;
-                connection.map(drop).map_err(|error| error.to_string())
-            }
+            Probe::Tcp(address) => tokio::net::TcpStream::connect(address)
+                .await
+                .map(drop)
+                .map_err(|error| error.to_string()),
             Probe::Command(line) => self.commands.run_check(line).await,
             Probe::File(path, age_max) => {
-                let metadata = tokio::fs::metadata(path).await;
-                let changed = metadata
+                let changed = tokio::fs::metadata(path)
+                    .await
                     .and_then(|it| it.modified())
                     .map_err(|error| error.to_string())?;
                 // A time in the future counts as fresh.
@@ -199,8 +199,10 @@ fn is_loopback(url: &str) -> bool {
 }
 
 pub(crate) async fn send(request: reqwest::RequestBuilder) -> Result<reqwest::Response, String> {
-    let response = request.send().await;
-    response.map_err(|error| http_client::Error::from(error).to_string())
+    request
+        .send()
+        .await
+        .map_err(|error| http_client::Error::from(error).to_string())
 }
 
 #[cfg(test)]

@@ -36,9 +36,11 @@ impl Process {
     /// Whether no thread of the process can run after a SIGSTOP. A thread that waits in the kernel without interruption
     /// stops when it returns. The parent of a `vfork` waits in that way for its stopped child.
     pub(crate) fn is_halted(&self) -> bool {
-        let threads = fs::read_dir(format!("/proc/{}/task", self.pid));
-        let threads = threads.into_iter().flatten().flatten();
-        let mut stats = threads.filter_map(|thread| Stat::read(thread.path().join("stat")));
+        let mut stats = fs::read_dir(format!("/proc/{}/task", self.pid))
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(|thread| Stat::read(thread.path().join("stat")));
         stats.all(|stat| matches!(stat.state, 'T' | 't' | 'D' | 'Z' | 'X'))
     }
 

@@ -18,8 +18,10 @@ pub(crate) fn file(dir: Option<&Path>) -> io::Result<File> {
         Err(error) => error,
     };
 
-    let mut dirs = dir.into_iter().chain(DIRS.map(Path::new));
-    let file = dirs.find_map(|dir| file_in(dir).ok());
+    let file = dir
+        .into_iter()
+        .chain(DIRS.map(Path::new))
+        .find_map(|dir| file_in(dir).ok());
     file.ok_or_else(|| {
         io::Error::other(format!(
             "creating a temporary file failed in memory ({error}), in /dev/shm and in /tmp"

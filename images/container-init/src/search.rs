@@ -113,8 +113,12 @@ impl Table {
             Some(name) => self.is_topmost_with_name(entry, name),
             None => self.is_application(entry),
         };
-        let running = self.entries.iter().filter(|entry| entry.runs_program);
-        let found: Vec<&Entry> = running.filter(is_wanted).collect();
+        let found: Vec<&Entry> = self
+            .entries
+            .iter()
+            .filter(|entry| entry.runs_program)
+            .filter(is_wanted)
+            .collect();
 
         match (found.as_slice(), name) {
             ([only], _) => Ok(only.pid),

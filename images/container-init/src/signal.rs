@@ -49,8 +49,11 @@ pub(crate) fn parse(text: &str) -> Result<Signal, String> {
     } else if let Some(rest) = name.strip_prefix("RTMAX") {
         real_time_number(Signal::rt_max(), rest)
     } else {
-        let named = format!("SIG{name}").parse::<signal::Signal>();
-        named.ok().map(|it| it as i32).or(name.parse().ok())
+        format!("SIG{name}")
+            .parse::<signal::Signal>()
+            .ok()
+            .map(|it| it as i32)
+            .or(name.parse().ok())
     };
     number
         .and_then(from_number)
@@ -160,8 +163,9 @@ fn next_from_flags(flags: &[(Signal, Arc<AtomicBool>)]) -> Option<Received> {
     let _ = handled.thread_unblock();
     let _ = handled.thread_block();
 
-    let mut flags = flags.iter();
-    let (signal, _) = flags.find(|(_, flag)| flag.swap(false, Ordering::SeqCst))?;
+    let (signal, _) = flags
+        .iter()
+        .find(|(_, flag)| flag.swap(false, Ordering::SeqCst))?;
     Some(Received {
         signal: *signal,
         is_from_kernel: *signal == Signal::WINCH,

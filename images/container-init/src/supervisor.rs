@@ -274,9 +274,11 @@ impl Supervisor {
         let lacks_descriptor = descriptors.iter().any(Option::is_none);
         let next_check = lacks_descriptor.then(|| now + POLLING.pause_max);
 
-        let wake_up = [until, next_beat, next_check].into_iter().flatten().min();
-        let timeout =
-            wake_up.and_then(|time| Timespec::try_from(time.saturating_duration_since(now)).ok());
+        let timeout = [until, next_beat, next_check]
+            .into_iter()
+            .flatten()
+            .min()
+            .and_then(|time| Timespec::try_from(time.saturating_duration_since(now)).ok());
         let mut sources: Vec<PollFd<'_>> = descriptors
             .into_iter()
             .flatten()
@@ -308,8 +310,9 @@ impl Supervisor {
 
             let by_signal = status.terminating_signal().map(|number| 128 + number);
             let code = status.exit_status().or(by_signal);
-            let exit_code = code.and_then(|code| u8::try_from(code).ok());
-            let exit_code = exit_code.unwrap_or(OWN_FAILURE);
+            let exit_code = code
+                .and_then(|code| u8::try_from(code).ok())
+                .unwrap_or(OWN_FAILURE);
 
             match self.phase {
                 Phase::Running { pid, since } if pid == child => {
@@ -429,8 +432,10 @@ impl Supervisor {
     }
 
     fn is_stopping(&self) -> bool {
-        let observer = self.observer.as_deref();
-        let is_shutting_down = observer.is_some_and(Observer::is_shutting_down);
+        let is_shutting_down = self
+            .observer
+            .as_deref()
+            .is_some_and(Observer::is_shutting_down);
         is_shutting_down || self.stop_signal.is_some() || self.stop.is_some()
     }
 

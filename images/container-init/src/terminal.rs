@@ -21,8 +21,12 @@ impl Terminal {
 
     /// The terminal, if it is the standard input.
     pub(crate) fn of_input() -> Option<Self> {
-        let input = std::io::stdin().as_fd().try_clone_to_owned();
-        input.ok().map(Self).filter(Self::is_controlling)
+        std::io::stdin()
+            .as_fd()
+            .try_clone_to_owned()
+            .ok()
+            .map(Self)
+            .filter(Self::is_controlling)
     }
 
     fn is_controlling(&self) -> bool {
@@ -45,8 +49,11 @@ impl Terminal {
 
     pub(crate) fn open() -> Option<Self> {
         let standard_input = || std::io::stdin().as_fd().try_clone_to_owned();
-        let device = File::open("/dev/tty").map(OwnedFd::from);
-        device.or_else(|_| standard_input()).ok().map(Self)
+        File::open("/dev/tty")
+            .map(OwnedFd::from)
+            .or_else(|_| standard_input())
+            .ok()
+            .map(Self)
     }
 
     /// Puts a process group into the foreground. The caller must block SIGTTOU.

@@ -305,8 +305,10 @@ impl Agent {
 
         // A transfer or a withdrawal stops waiting after the release.
         let transfer_guard = transfer.as_ref().map(|it| it.resigned.clone().drop_guard());
-        let awaited_resignation = self.awaited_resignations.take(claim);
-        let withdrawal_guard = awaited_resignation.map(CancellationToken::drop_guard);
+        let withdrawal_guard = self
+            .awaited_resignations
+            .take(claim)
+            .map(CancellationToken::drop_guard);
 
         // The release continues if the application disconnects, and a shutdown waits for it.
         let agent = Arc::clone(self);

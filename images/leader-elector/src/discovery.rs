@@ -131,8 +131,10 @@ fn members(path: &Path) -> Result<Vec<Target>, String> {
 
 /// The members of a template, numbered from 0. A pod of a StatefulSet is named like the first label of its host.
 fn template_targets(template: &str, count: u16) -> Vec<Target> {
-    let first_label = template.split(['.', ':']).next();
-    let name = first_label.filter(|label| label.contains("{i}"));
+    let name = template
+        .split(['.', ':'])
+        .next()
+        .filter(|label| label.contains("{i}"));
     (0..count)
         .map(|number| number.to_string())
         .map(|number| Target {

@@ -80,14 +80,18 @@ fn parts_without_values() -> Parts {
 
 impl Parts {
     fn leases(&self, all: &mut Families) {
-        let elections = self.agent.config().elections.iter();
-        let held_leases: Vec<_> = elections
+        let held_leases: Vec<_> = self
+            .agent
+            .config()
+            .elections
+            .iter()
             .map(|name| (&**name, self.agent.held_lease(name)))
             .collect();
         // An election that this sidecar does not lead has the value 0.
         let samples = |value: fn(&HeldLease) -> f64| {
-            let leases = held_leases.iter();
-            leases.map(move |(name, held)| ([*name], held.as_ref().map_or(0.0, value)))
+            held_leases
+                .iter()
+                .map(move |(name, held)| ([*name], held.as_ref().map_or(0.0, value)))
         };
         all.gauges(
             "leader_elector_is_leader",

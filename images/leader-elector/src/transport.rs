@@ -205,8 +205,9 @@ async fn open_session(
         .await?;
         Ok((stream, session))
     };
-    let result = timeout(HANDSHAKE_TIMEOUT, handshakes).await;
-    result.map_err(|_| Refused::Slow)?
+    timeout(HANDSHAKE_TIMEOUT, handshakes)
+        .await
+        .map_err(|_| Refused::Slow)?
 }
 
 /// Sends small frames at once, and lets the system notice a network that drops all packets.

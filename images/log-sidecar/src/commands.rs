@@ -120,8 +120,9 @@ fn report_store_error(error: anyhow::Error) -> ExitCode {
 }
 
 fn is_closed(error: &anyhow::Error) -> bool {
-    let cause = error.downcast_ref::<io::Error>();
-    cause.is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+    error
+        .downcast_ref::<io::Error>()
+        .is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
 }
 
 impl StoreCommand<'_> {
@@ -158,8 +159,11 @@ impl StoreCommand<'_> {
     }
 
     async fn prune(&self) -> Result<bool> {
-        let keep = self.matches.get_one::<Duration>("keep");
-        let keep = keep.copied().unwrap_or(Duration::MAX);
+        let keep = self
+            .matches
+            .get_one::<Duration>("keep")
+            .copied()
+            .unwrap_or(Duration::MAX);
         let age_ms = |saved: &Saved| {
             let stored_ms = saved.objects.iter().map(|object| object.listed.stored_ms);
             wall_ms().saturating_sub(stored_ms.max().unwrap_or_default())

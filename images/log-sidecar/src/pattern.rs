@@ -283,8 +283,9 @@ fn add_name(name: &str, any: &str, out: &mut String) -> Result<(), String> {
             '[' => {
                 length = closed(rest, '[', ']')?;
                 let inside = &rest[1..length - 1];
-                let negated_set = inside.strip_prefix('!');
-                let (sign, set) = negated_set.map_or(("", inside), |set| ("^", set));
+                let (sign, set) = inside
+                    .strip_prefix('!')
+                    .map_or(("", inside), |set| ("^", set));
                 let set = set.replace('\\', r"\\").replace('[', r"\[");
                 out.push_str(&format!("[{sign}{set}]"));
             }

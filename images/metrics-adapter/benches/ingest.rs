@@ -33,8 +33,10 @@ const LIMITS: Limits = Limits {
 /// A line of `kind` for each name.
 fn datagrams(line: impl Fn(usize) -> String) -> Vec<String> {
     let datagram = |index| {
-        let lines = (0..LINES).map(|at| line(index * LINES + at));
-        lines.collect::<Vec<_>>().join("\n")
+        (0..LINES)
+            .map(|at| line(index * LINES + at))
+            .collect::<Vec<_>>()
+            .join("\n")
     };
     (0..DATAGRAMS).map(datagram).collect()
 }

@@ -226,8 +226,10 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
     handle.on_reload(ReloadOn::default(), config::load, move |loaded, _| {
         let reloader = Arc::clone(&reloader);
         async move {
-            let result = reloader.reload(loaded).await;
-            result.map_err(|error| format!("{error:#}"))
+            reloader
+                .reload(loaded)
+                .await
+                .map_err(|error| format!("{error:#}"))
         }
     });
     for pulled in &app.live().pulled {

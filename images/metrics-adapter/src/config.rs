@@ -216,10 +216,13 @@ impl Config {
             .ingest
             .iter()
             .flat_map(|plan| [&plan.mapping, &plan.graphite_mapping]);
-        let pulled = self.pulled.iter().map(|pulled| &pulled.kind);
-        let pulled = pulled.chain(self.modules.iter().map(|module| &module.kind));
-        let pushed = pushed.flat_map(|mapping| &mapping.warnings);
+        let pulled = self
+            .pulled
+            .iter()
+            .map(|pulled| &pulled.kind)
+            .chain(self.modules.iter().map(|module| &module.kind));
         pushed
+            .flat_map(|mapping| &mapping.warnings)
             .chain(pulled.flat_map(PulledKind::warnings))
             .cloned()
             .collect()

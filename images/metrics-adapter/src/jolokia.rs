@@ -170,13 +170,15 @@ impl State {
             }
             let known = self.infos.get(&name.canonical());
             let info = |attribute: &str| {
-                let known = known.and_then(|infos| infos.get(attribute)).cloned();
-                known.unwrap_or_else(|| AttributeInfo {
-                    name: attribute.to_owned(),
-                    declared: String::new(),
-                    description: attribute.to_owned(),
-                    readable: true,
-                })
+                known
+                    .and_then(|infos| infos.get(attribute))
+                    .cloned()
+                    .unwrap_or_else(|| AttributeInfo {
+                        name: attribute.to_owned(),
+                        declared: String::new(),
+                        description: attribute.to_owned(),
+                        readable: true,
+                    })
             };
             let pairs: Vec<(AttributeInfo, Value)> = values
                 .into_iter()
@@ -214,12 +216,13 @@ fn request(selection: &Selection) -> String {
 /// A request with a read for each bean that a search has found.
 fn reads(body: &[u8]) -> Result<String, Failure> {
     let responses = responses(body)?;
-    let names = responses
+    let reads: Vec<Json> = responses
         .iter()
         .filter_map(|response| response["value"].as_array())
         .flatten()
-        .filter_map(Json::as_str);
-    let reads: Vec<Json> = names.map(read).collect();
+        .filter_map(Json::as_str)
+        .map(read)
+        .collect();
     if reads.is_empty() {
         return Err(Failure("Jolokia has found no beans".to_owned()));
     }
@@ -340,17 +343,22 @@ fn infos(body: &[u8]) -> Result<Infos, Failure> {
             let Ok(name) = ObjectName::parse(&format!("{domain}:{properties}")) else {
                 continue;
             };
-            let attributes = bean["attr"].as_object().into_iter().flatten();
-            let attributes = attributes.map(|(attribute, metadata)| {
-                let text = |key: &str| metadata[key].as_str().unwrap_or_default().to_owned();
-                let info = AttributeInfo {
-                    name: attribute.clone(),
-                    declared: text("type"),
-                    description: text("desc"),
-                    readable: true,
-                };
-                (attribute.clone(), info)
-            });
+            let attributes =
+                bean["attr"]
+                    .as_object()
+                    .into_iter()
+                    .flatten()
+                    .map(|(attribute, metadata)| {
+                        let text =
+                            |key: &str| metadata[key].as_str().unwrap_or_default().to_owned();
+                        let info = AttributeInfo {
+                            name: attribute.clone(),
+                            declared: text("type"),
+                            description: text("desc"),
+                            readable: true,
+                        };
+                        (attribute.clone(), info)
+                    });
             infos.insert(name.canonical(), attributes.collect());
         }
     }

@@ -199,8 +199,10 @@ fn number_length(rest: &[u8]) -> usize {
         }
     }
     let is_of_number = |byte: &u8| byte.is_ascii_digit() || b".+-eE".contains(byte);
-    let length = rest.iter().position(|byte| !is_of_number(byte));
-    length.unwrap_or(rest.len()).max(1)
+    rest.iter()
+        .position(|byte| !is_of_number(byte))
+        .unwrap_or(rest.len())
+        .max(1)
 }
 
 /// The length of a text with its quotes, or of what there is of it.

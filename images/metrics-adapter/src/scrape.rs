@@ -27,8 +27,7 @@ impl From<http_client::Error> for Failure {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Failure> {
-    let result = tokio::task::spawn_blocking(work).await;
-    result.map_err(|error| {
+    tokio::task::spawn_blocking(work).await.map_err(|error| {
         Failure(format!(
             "the scrape stopped because of an internal error: {error}"
         ))

@@ -145,8 +145,7 @@ impl Peer {
     /// # Errors
     /// Path and query are too long together.
     pub(crate) fn uri(&self, path: &str, query: &str) -> Result<Uri, String> {
-        let uri = self.target.uri(self.protocol, path, query);
-        uri.map_err(|error| {
+        self.target.uri(self.protocol, path, query).map_err(|error| {
             let host = &self.target.authority;
             format!(
                 "the URL for {host} is not valid with the path and query of the request: {error}"
@@ -331,8 +330,9 @@ impl Peer {
             self.name.resolve(within.lookup).await?;
         }
         let connecting = async {
-            let result = tokio::time::timeout(within.connect, Connection::open(self.address)).await;
-            result.map_err(|_| io::ErrorKind::TimedOut)?
+            tokio::time::timeout(within.connect, Connection::open(self.address))
+                .await
+                .map_err(|_| io::ErrorKind::TimedOut)?
         };
         self.name
             .connect(self.address, within.lookup, connecting)
@@ -362,8 +362,9 @@ impl Peer {
         if !self.target.tls {
             return Ok(Box::new(connection));
         }
-        let encrypted = self.encrypt(connection).await;
-        encrypted.map_err(|message| (Outcome::NotSent, message))
+        self.encrypt(connection)
+            .await
+            .map_err(|message| (Outcome::NotSent, message))
     }
 
     async fn encrypt(&self, stream: Connection) -> Result<Box<dyn Stream>, String> {
@@ -373,8 +374,10 @@ impl Peer {
             Some(Err(error)) => return Err(error.to_string()),
             None => return Err("this connection to an https:// URL has no TLS client; this is a bug in scatter-gather".to_owned()),
         };
-        let name = self.target.server_name();
-        let name = name.map_err(|error| error.to_string())?;
+        let name = self
+            .target
+            .server_name()
+            .map_err(|error| error.to_string())?;
         let host = &self.target.authority;
         let connected = TlsConnector::from(Arc::clone(tls)).connect(name, stream);
         let stream = connected.await.map_err(|error| {
@@ -404,15 +407,21 @@ fn leased(
     if !is_kept_alive(&response) {
         return (response, Lease(None));
     }
-    let keep_alive = response.headers().get(&KEEP_ALIVE);
-    let keep_alive = keep_alive.and_then(|value| value.to_str().ok());
-    let seconds = keep_alive.and_then(|text| {
-        let mut parameters = text.split(',').map(str::trim);
-        let timeout = parameters.find_map(|it| it.strip_prefix("timeout="))?;
-        timeout.parse::<u64>().ok()
-    });
-    let announced = seconds.map(|seconds| Duration::from_secs(seconds.saturating_sub(1)));
-    let idle_for = announced.unwrap_or(IDLE_TIMEOUT).min(IDLE_TIMEOUT);
+    let seconds = response
+        .headers()
+        .get(&KEEP_ALIVE)
+        .and_then(|value| value.to_str().ok())
+        .and_then(|text| {
+            let timeout = text
+                .split(',')
+                .map(str::trim)
+                .find_map(|it| it.strip_prefix("timeout="))?;
+            timeout.parse::<u64>().ok()
+        });
+    let idle_for = seconds
+        .map(|seconds| Duration::from_secs(seconds.saturating_sub(1)))
+        .unwrap_or(IDLE_TIMEOUT)
+        .min(IDLE_TIMEOUT);
     (response, Lease(Some(Leased { sender, idle_for })))
 }
 

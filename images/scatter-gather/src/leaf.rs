@@ -122,8 +122,10 @@ pub(crate) async fn call(
     };
     let status = response.status();
     let mut outcome = classify(status, response.headers());
-    let kind = response.headers().get(header::CONTENT_TYPE);
-    let kind = kind.and_then(|value| value.to_str().ok());
+    let kind = response
+        .headers()
+        .get(header::CONTENT_TYPE)
+        .and_then(|value| value.to_str().ok());
     let mut record = Record {
         http: Some(status.as_u16()),
         kind: kind.unwrap_or_default().to_owned(),
@@ -193,9 +195,11 @@ pub(crate) async fn call(
 /// Whether a leaf forbids caches to store its response.
 fn forbids_caching(headers: &HeaderMap) -> bool {
     const WORDS: [&str; 3] = ["no-store", "no-cache", "private"];
-    let rules = headers.get_all(header::CACHE_CONTROL).iter();
-    let mut rules = rules.map(|rule| rule.to_str().unwrap_or_default().to_ascii_lowercase());
-    rules.any(|rule| WORDS.iter().any(|word| rule.contains(word)))
+    headers
+        .get_all(header::CACHE_CONTROL)
+        .iter()
+        .map(|rule| rule.to_str().unwrap_or_default().to_ascii_lowercase())
+        .any(|rule| WORDS.iter().any(|word| rule.contains(word)))
 }
 
 /// Whether a response is JSON by its media type. Some small servers send none, and then the body decides.
@@ -235,8 +239,9 @@ async fn decompressed(
 
 /// The length that a response declares.
 fn declared(response: &Response<Incoming>) -> u64 {
-    let length = response.headers().get(header::CONTENT_LENGTH);
-    length
+    response
+        .headers()
+        .get(header::CONTENT_LENGTH)
         .and_then(|it| it.to_str().ok()?.parse().ok())
         .unwrap_or(0)
 }

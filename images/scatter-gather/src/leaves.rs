@@ -121,16 +121,21 @@ impl Leaves {
     /// Names of the parameters that select the shard at a leaf, such as `part` in `?part={shard}`.
     pub(crate) fn reserved_parameters(&self) -> Vec<String> {
         let state = self.state.lock();
-        let targets = state.targets.iter().flatten();
-        let names: BTreeSet<&String> = targets.flat_map(|target| &target.reserved).collect();
+        let names: BTreeSet<&String> = state
+            .targets
+            .iter()
+            .flatten()
+            .flat_map(|target| &target.reserved)
+            .collect();
         names.into_iter().cloned().collect()
     }
 
     /// Whether a shard has a replica that is not in `tried`.
     pub(crate) fn has_other(&self, shard: usize, tried: &[usize]) -> bool {
         self.with(|balancer| {
-            let mut replicas = balancer.shards[shard].iter();
-            replicas.any(|replica| !tried.contains(replica))
+            balancer.shards[shard]
+                .iter()
+                .any(|replica| !tried.contains(replica))
         })
     }
 
@@ -197,8 +202,13 @@ impl Leaves {
     /// Explains why a shard has no address, with the host names that the user has to check.
     pub(crate) fn why_no_address(&self, shard: usize) -> String {
         let state = self.state.lock();
-        let targets = state.targets.get(shard).into_iter().flatten();
-        let mut names: Vec<&str> = targets.map(|target| target.authority.as_str()).collect();
+        let mut names: Vec<&str> = state
+            .targets
+            .get(shard)
+            .into_iter()
+            .flatten()
+            .map(|target| target.authority.as_str())
+            .collect();
         names.dedup();
         if names.is_empty() {
             return "the file of leaves has no URL for it".to_owned();
@@ -284,8 +294,11 @@ async fn follow(leaves: Weak<Leaves>, name: Arc<Name>) {
 impl State {
     /// The host names of the replicas of a shard.
     fn names_of(&self, shard: usize) -> impl Iterator<Item = &Arc<Name>> {
-        let targets = self.targets.get(shard).into_iter().flatten();
-        targets.filter_map(|target| self.names.get(&target.authority))
+        self.targets
+            .get(shard)
+            .into_iter()
+            .flatten()
+            .filter_map(|target| self.names.get(&target.authority))
     }
 
     /// Assigns to each shard the endpoints of its replicas, by the addresses that are known.
@@ -402,8 +415,10 @@ mod tests {
                 .insert("leaf:80".to_owned(), addresses.to_vec());
             state.update_shards();
 
-            let endpoints = state.balancer.shards[0].iter();
-            let called: Vec<SocketAddr> = endpoints.map(|&it| state.peers[it].address).collect();
+            let called: Vec<SocketAddr> = state.balancer.shards[0]
+                .iter()
+                .map(|&it| state.peers[it].address)
+                .collect();
             assert_eq!(called, addresses, "after {change} changes");
         }
     }

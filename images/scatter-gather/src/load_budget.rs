@@ -58,8 +58,9 @@ impl LoadBudget {
     /// The budget is used up, and too many requests wait already, or this one has waited for too long.
     pub(crate) async fn take(&self, calls: usize, end: Instant) -> Result<CallPermits, String> {
         let calls = u32::try_from(calls).unwrap_or(u32::MAX).min(self.calls_max);
-        let permits = self.take_calls(calls, end).await;
-        permits.ok_or_else(|| self.refusal())
+        self.take_calls(calls, end)
+            .await
+            .ok_or_else(|| self.refusal())
     }
 
     async fn take_calls(&self, calls: u32, end: Instant) -> Option<CallPermits> {

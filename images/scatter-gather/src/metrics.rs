@@ -221,8 +221,12 @@ fn per_route<'r, T>(
 /// The counters of all shards, with their values for the labels `route` and `shard`.
 fn shards(served_routes: &ServedRoutes) -> impl Iterator<Item = ([String; 2], &ShardCounters)> {
     served_routes.iter().flat_map(|served| {
-        let shards = served.counters.shards.iter().enumerate();
-        shards.map(|(number, shard)| ([path(served), number.to_string()], shard))
+        served
+            .counters
+            .shards
+            .iter()
+            .enumerate()
+            .map(|(number, shard)| ([path(served), number.to_string()], shard))
     })
 }
 
@@ -290,8 +294,11 @@ impl TrafficSource for Network {
 
 fn server_traffic(name: &str, address: SocketAddr, peers: &[&Peer]) -> Traffic {
     let sum = |counter: fn(&Counters) -> &AtomicU64| {
-        let counters = peers.iter().map(|peer| counter(&peer.counters));
-        counters.map(|counter| counter.load(Relaxed)).sum()
+        peers
+            .iter()
+            .map(|peer| counter(&peer.counters))
+            .map(|counter| counter.load(Relaxed))
+            .sum()
     };
     Traffic {
         kind: TrafficKind::Upstream,

@@ -134,8 +134,11 @@ impl Root {
         let path = request.uri().path();
         let served_routes = self.served_routes();
         // Routes may overlap, such as `/` and `/search`. The longest path is the most specific one.
-        let matching = served_routes.iter().filter(|served| served.takes(path));
-        let Some(served) = matching.max_by_key(|served| served.route.path_length()) else {
+        let Some(served) = served_routes
+            .iter()
+            .filter(|served| served.takes(path))
+            .max_by_key(|served| served.route.path_length())
+        else {
             if self.is_paused.load(Relaxed) {
                 return ErrorResponse::paused().into_response();
             }

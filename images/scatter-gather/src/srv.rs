@@ -58,9 +58,10 @@ async fn look_up(name: &str) -> Result<Vec<SocketAddr>> {
 
 /// The values of a key in `resolv.conf`, from all lines that begin with it.
 fn settings<'c>(configuration: &'c str, key: &'static str) -> impl Iterator<Item = &'c str> {
-    let lines = configuration.lines();
-    let values = lines.filter_map(move |line| line.trim().strip_prefix(key));
-    values.flat_map(str::split_whitespace)
+    configuration
+        .lines()
+        .filter_map(move |line| line.trim().strip_prefix(key))
+        .flat_map(str::split_whitespace)
 }
 
 /// Queries one DNS server for the SRV records of a name. Returns `host:port` for each record.
@@ -101,8 +102,8 @@ async fn query(server: SocketAddr, name: &str) -> Result<Vec<String>> {
 async fn look_up_hosts(hosts: &[String]) -> Result<Vec<SocketAddr>> {
     let mut addresses = Vec::new();
     for host in hosts {
-        let found = resolver::look_up(host).await;
-        let found = found
+        let found = resolver::look_up(host)
+            .await
             .with_context(|| format!("looking up {host}, which an SRV record names, failed"))?;
         addresses.extend(found);
     }
@@ -116,8 +117,9 @@ pub(crate) fn name(authority: &str) -> Arc<resolver::Name> {
     }
     resolver::Name::with_lookup(authority, |name| {
         Box::pin(async move {
-            let addresses = look_up(&name).await;
-            addresses.map_err(|error| std::io::Error::other(format!("{error:#}")))
+            look_up(&name)
+                .await
+                .map_err(|error| std::io::Error::other(format!("{error:#}")))
         })
     })
 }

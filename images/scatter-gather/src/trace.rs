@@ -140,8 +140,9 @@ impl Context {
     /// The header for calls that are made under a span.
     pub(crate) fn header(&self, span: u64) -> Option<HeaderValue> {
         let text = format!("00-{}-{span:016x}-{:02x}", self.trace, self.flags);
-        let value = HeaderValue::try_from(text).ok();
-        value.filter(|_| self.is_passed_on)
+        HeaderValue::try_from(text)
+            .ok()
+            .filter(|_| self.is_passed_on)
     }
 
     /// A unique name for the request.

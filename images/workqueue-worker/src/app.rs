@@ -354,8 +354,9 @@ fn shim(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
     );
     supervisor::adopt_orphans()?;
     memory::start_measuring()?;
-    let socket = matches.get_one::<PathBuf>("socket");
-    let socket = socket.context("missing argument SOCKET: where the shim listens for commands")?;
+    let socket = matches
+        .get_one::<PathBuf>("socket")
+        .context("missing argument SOCKET: where the shim listens for commands")?;
     let shim = Shim::start(socket)?;
     handle.set_ready(true);
     let reason = handle.run(Arc::<Shim>::clone(&shim));
@@ -376,21 +377,28 @@ fn reload(handle: &Handle, broker: &Broker, config: &Config) {
         let before = before.clone();
         let stages = Arc::clone(&stages);
         async move {
-            let config = Config::load(loaded.shared.config.as_deref());
-            let config = config.map_err(|error| error.to_string())?;
-            let tokens = loaded.args.read_tokens();
-            tokens.map_err(|error| format!("{error:#}"))?;
+            let config =
+                Config::load(loaded.shared.config.as_deref()).map_err(|error| error.to_string())?;
+            loaded
+                .args
+                .read_tokens()
+                .map_err(|error| format!("{error:#}"))?;
             let others = [
                 ("retention", config.keep_ms != before.keep_ms),
                 ("blobs", config.blobs != before.blobs),
             ];
             let version = config.pipeline.version.clone();
             let new_stages = status::stages_json(&config.pipeline);
-            let adopted = broker.ask(ask::Adopt(config.pipeline)).await;
-            adopted.map_err(|error| error.to_string())?;
+            broker
+                .ask(ask::Adopt(config.pipeline))
+                .await
+                .map_err(|error| error.to_string())?;
             *stages.lock() = new_stages;
-            let changed = others.into_iter().filter(|(_, changed)| *changed);
-            let needs_restart = changed.map(|(name, _)| name.to_owned()).collect();
+            let needs_restart = others
+                .into_iter()
+                .filter(|(_, changed)| *changed)
+                .map(|(name, _)| name.to_owned())
+                .collect();
             let mut report = json!({ "version": version });
             if let Some(difference) = broker.pipeline_difference() {
                 report["not_in_use"] = difference.into();
@@ -485,8 +493,10 @@ fn observe(handle: &Handle, broker: &Broker, state: &Path) {
                 state.display()
             )
         });
-            let error = queue.error().or_else(|| queue.forwarding_error());
-            error.or(replaced)
+            queue
+                .error()
+                .or_else(|| queue.forwarding_error())
+                .or(replaced)
         },
     );
 }

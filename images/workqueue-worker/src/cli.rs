@@ -386,8 +386,11 @@ impl QueueCommand<'_> {
         loop {
             let status = self.client.ask(ask::Status).await?;
             let meant = |name: &str| stage.as_ref().is_none_or(|stage| stage == name);
-            let stages = status.stages.iter().filter(|stage| meant(&stage.name));
-            let leased = stages.map(|stage| stage.count(State::Leased));
+            let leased = status
+                .stages
+                .iter()
+                .filter(|stage| meant(&stage.name))
+                .map(|stage| stage.count(State::Leased));
             if leased.sum::<u64>() == 0 {
                 return Ok(0);
             }

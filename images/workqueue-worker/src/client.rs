@@ -126,12 +126,13 @@ impl Client {
         let (http, request) = request.build_split();
         let request = request?;
         let traffic = &self.traffic;
-        let body = request.body().and_then(reqwest::Body::as_bytes);
-        let body_bytes = body.map_or(0, <[u8]>::len);
+        let body_bytes = request
+            .body()
+            .and_then(reqwest::Body::as_bytes)
+            .map_or(0, <[u8]>::len);
 
         let _waiting = traffic.begin();
-        let response = http.execute(request).await;
-        let response = response.inspect_err(|_| {
+        let response = http.execute(request).await.inspect_err(|_| {
             traffic.errors.fetch_add(1, Relaxed);
         })?;
         traffic.bytes.add_sent(body_bytes);
@@ -224,8 +225,8 @@ impl Client {
         }
         if status.is_success() {
             self.was_accepted.store(true, Relaxed);
-            let reply = serde_json::from_slice(&body);
-            let reply = reply.map_err(|error| Error::Lost(error.to_string()))?;
+            let reply =
+                serde_json::from_slice(&body).map_err(|error| Error::Lost(error.to_string()))?;
             if is_claim {
                 self.claim_timeouts.reset_after(&reply);
             }

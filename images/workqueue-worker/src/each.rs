@@ -120,8 +120,10 @@ impl Each {
         }
 
         let dry_run = matches.get_flag("dry-run");
-        let joblog = matches.get_one::<PathBuf>("joblog").filter(|_| !dry_run);
-        let joblog = joblog.map(|path| JobLog::open(path).map(Mutex::new));
+        let joblog = matches
+            .get_one::<PathBuf>("joblog")
+            .filter(|_| !dry_run)
+            .map(|path| JobLog::open(path).map(Mutex::new));
         Ok(Some(Self {
             input,
             output,
@@ -360,8 +362,11 @@ impl Each {
 
     /// Where the outputs of an item are, also if the directory was moved since they were made.
     fn paths_of(&self, files: &[File]) -> Vec<PathBuf> {
-        let names = files.iter().map(|file| decoded_path(&file.name));
-        names.map(|name| self.output.join(name)).collect()
+        files
+            .iter()
+            .map(|file| decoded_path(&file.name))
+            .map(|name| self.output.join(name))
+            .collect()
     }
 }
 

@@ -30,10 +30,8 @@ impl Reason {
             State::Dead => Some(Self::Failed),
             State::Done if !item.partial => {
                 let directory = directory?;
-                let mut paths = item
-                    .published_names()
-                    .map(|name| directory.join(decoded_path(name)));
-                paths
+                item.published_names()
+                    .map(|name| directory.join(decoded_path(name)))
                     .any(|path| is_missing(&path))
                     .then_some(Self::OutputDeleted)
             }

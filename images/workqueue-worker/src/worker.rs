@@ -307,8 +307,11 @@ impl Worker {
         };
 
         // If the queue does not get this report, the lease expires.
-        let response = self.source.ask(ask::Report(vec![report])).blocking_reply();
-        let was_running = response.is_ok_and(|Held { held }| held == [true]);
+        let was_running = self
+            .source
+            .ask(ask::Report(vec![report]))
+            .blocking_reply()
+            .is_ok_and(|Held { held }| held == [true]);
         if was_running {
             info!(
                 item = item.id,

@@ -58,8 +58,9 @@ pub struct Hit {
 pub fn eventually<T>(what: &str, mut check: impl FnMut() -> Result<T>) -> Result<T> {
     let mut last = String::new();
     wait::until_every(CHECK_EVERY, what, SEEN_WITHIN, || {
-        let result = check().inspect_err(|error| last = format!("{error:#}"));
-        Ok(result.ok())
+        Ok(check()
+            .inspect_err(|error| last = format!("{error:#}"))
+            .ok())
     })
     .context(last)
 }

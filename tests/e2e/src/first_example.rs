@@ -18,7 +18,9 @@ pub fn orders(compose: &Compose) -> Result<String> {
     let page = compose.address("metrics", 9102)?;
     wait::until("an order in /metrics", COUNTED_WITHIN, || {
         let text = http::get(page, "/metrics")?.text();
-        let line = text.lines().find(|line| line.starts_with("orders "));
-        Ok(line.map(str::to_owned))
+        Ok(text
+            .lines()
+            .find(|line| line.starts_with("orders "))
+            .map(str::to_owned))
     })
 }

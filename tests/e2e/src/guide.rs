@@ -31,8 +31,10 @@ pub struct Step {
 /// The README shows output before its first command.
 #[must_use]
 pub fn steps(readme: &str) -> Vec<Step> {
-    let blocks = readme.split("```sh\n").skip(1);
-    let lines = blocks.flat_map(|block| block.lines().take_while(|line| *line != "```"));
+    let lines = readme
+        .split("```sh\n")
+        .skip(1)
+        .flat_map(|block| block.lines().take_while(|line| *line != "```"));
 
     let mut steps: Vec<Step> = Vec::new();
     for line in lines {

@@ -224,10 +224,11 @@ impl LeaderElection {
     /// No sidecar knows it in time.
     pub fn group_leader(&self) -> Result<usize> {
         wait::until("a sidecar that leads the group", NEXT_LEADER_WITHIN, || {
-            let clusters = (0..INSTANCES).filter_map(|instance| self.cluster(instance).ok());
-            let mut members = clusters.flat_map(|cluster| cluster.members);
-            let leader = members.find(|member| member.leads);
-            Ok(leader.and_then(|member| member.name.strip_prefix("app-")?.parse().ok()))
+            Ok((0..INSTANCES)
+                .filter_map(|instance| self.cluster(instance).ok())
+                .flat_map(|cluster| cluster.members)
+                .find(|member| member.leads)
+                .and_then(|member| member.name.strip_prefix("app-")?.parse().ok()))
         })
     }
 
@@ -302,11 +303,11 @@ impl LeaderElection {
         let Ok(cluster) = self.cluster(instance) else {
             return 0;
         };
-        let voters = cluster
+        cluster
             .members
             .iter()
-            .filter(|member| member.role == "voter");
-        voters.count()
+            .filter(|member| member.role == "voter")
+            .count()
     }
 
     /// Checks that there were never two leaders, and that the store has lost nothing.

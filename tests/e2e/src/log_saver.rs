@@ -99,8 +99,9 @@ impl LogSaver {
         })?;
 
         let verified = self.command(&["verify", "--deep"])?;
-        let result = verified.lines().last();
-        Ok(result
+        Ok(verified
+            .lines()
+            .last()
             .context("`log-sidecar verify --deep` printed nothing")?
             .to_owned())
     }

@@ -94,8 +94,11 @@ impl Observer {
     pub fn after(&self, token: u64, limit: Duration) -> Result<Term> {
         wait::until("the next leader", limit, || {
             let next = self.history.with(|observed| {
-                let mut later = observed.terms.range(token + 1..);
-                later.next().map(|(_, term)| *term)
+                observed
+                    .terms
+                    .range(token + 1..)
+                    .next()
+                    .map(|(_, term)| *term)
             });
             Ok(next)
         })

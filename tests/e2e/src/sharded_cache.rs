@@ -166,10 +166,10 @@ impl ShardedCache {
     /// ambassador-proxy does not respond, or does not know the pool.
     pub fn pool_stats(&self, store: Store) -> Result<Value> {
         let mut pools: Value = json(&http::get(self.stats, "/stats")?)?;
-        let stats = pools
+        Ok(pools
             .get_mut(store.pool())
-            .with_context(|| format!("the proxy's /stats has no pool {}", store.pool()))?;
-        Ok(stats.take())
+            .with_context(|| format!("the proxy's /stats has no pool {}", store.pool()))?
+            .take())
     }
 
     /// How often ambassador-proxy has stopped using a dead server of a pool.

@@ -65,8 +65,8 @@ impl WorkQueueOnRedis {
                 .run(service, &["redis-cli", "exists", "{workqueue}:meta"]);
             response.is_ok_and(|response| response == "1")
         };
-        let mut services = (0..6).map(|number| format!("redis-{number}"));
-        services
+        (0..6)
+            .map(|number| format!("redis-{number}"))
             .find(has_queue)
             .context("no Redis server has the queue")
     }

@@ -82,8 +82,7 @@ impl Build {
 
         let mut crates = Vec::new();
         for id in &ids {
-            let found = self.crates.get(id).cloned();
-            let mut found = found.with_context(|| {
+            let mut found = self.crates.get(id).cloned().with_context(|| {
                 format!("`cargo tree` lists {id:?}, but `cargo metadata` does not")
             })?;
             found.uses = &self.graph[id] & &ids;
@@ -107,8 +106,14 @@ impl Crate {
 
     /// The licence as an SPDX expression. Old crates write `/` for `OR`.
     pub(super) fn licence(&self) -> Option<String> {
-        let choices = self.license.as_ref()?.split('/').map(str::trim);
-        Some(choices.collect::<Vec<_>>().join(" OR "))
+        Some(
+            self.license
+                .as_ref()?
+                .split('/')
+                .map(str::trim)
+                .collect::<Vec<_>>()
+                .join(" OR "),
+        )
     }
 
     pub(super) fn authors(&self) -> String {

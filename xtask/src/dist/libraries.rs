@@ -65,8 +65,12 @@ impl DebianPackage {
 
         let system = std::fs::read_to_string("/etc/os-release").ok()?;
         let value = |key: &str| {
-            let value = system.lines().find_map(|line| line.strip_prefix(key));
-            value.unwrap_or_default().trim_matches('"').to_owned()
+            system
+                .lines()
+                .find_map(|line| line.strip_prefix(key))
+                .unwrap_or_default()
+                .trim_matches('"')
+                .to_owned()
         };
         Some(Self {
             name,

@@ -95,8 +95,12 @@ fn scanners_can_tell_public_crates_from_those_of_the_workspace() {
     let image = "scatter-gather";
     let crates = whole_build().crates_of(image, |_| false).unwrap();
     let named = |list: &Value, name: &str| {
-        let mut items = list.as_array().unwrap().iter();
-        items.find(|item| item["name"] == name).unwrap().clone()
+        list.as_array()
+            .unwrap()
+            .iter()
+            .find(|item| item["name"] == name)
+            .unwrap()
+            .clone()
     };
 
     let mut text = String::new();

@@ -117,10 +117,11 @@ fn with_time(layer: &[u8], time: u64) -> Result<Vec<u8>> {
 
 /// Seconds since the epoch as `2026-01-31T12:00:00Z`.
 fn time(seconds: u64) -> String {
-    let time = i64::try_from(seconds)
+    i64::try_from(seconds)
         .ok()
-        .and_then(|it| jiff::Timestamp::from_second(it).ok());
-    time.unwrap_or_default().to_string()
+        .and_then(|it| jiff::Timestamp::from_second(it).ok())
+        .unwrap_or_default()
+        .to_string()
 }
 
 #[cfg(test)]

@@ -39,9 +39,9 @@ pub(super) fn provide() -> Result<String> {
 /// The image that the Dockerfiles use by default.
 fn public_name() -> Result<String> {
     let dockerfile = fs::read_to_string(e2e::root().join("Dockerfile.build"))?;
-    let mut lines = dockerfile.lines();
-    let name = lines.find_map(|line| line.strip_prefix("ARG RUST_IMAGE="));
-    Ok(name
+    Ok(dockerfile
+        .lines()
+        .find_map(|line| line.strip_prefix("ARG RUST_IMAGE="))
         .context("Dockerfile.build has no line that begins with `ARG RUST_IMAGE=`")?
         .to_owned())
 }

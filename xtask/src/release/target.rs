@@ -31,8 +31,9 @@ pub(super) const ALL: [Target; 2] = [
 impl Target {
     /// The architecture of this machine. Fails if releases have no binaries for it.
     pub(crate) fn of_this_machine() -> Result<Self> {
-        let target = ALL.into_iter().find(Self::is_this_machine);
-        target.with_context(|| format!("the images do not run on {}", std::env::consts::ARCH))
+        ALL.into_iter()
+            .find(Self::is_this_machine)
+            .with_context(|| format!("the images do not run on {}", std::env::consts::ARCH))
     }
 
     pub(crate) fn is_this_machine(&self) -> bool {

@@ -71,8 +71,8 @@ mod tests {
             let status = shell
                 .args(["-c", &script, "policy-rc.d"])
                 .args(arguments)
-                .status();
-            let status = status.expect("sh starts");
+                .status()
+                .expect("sh starts");
             assert_eq!(status.code(), Some(code), "{arguments:?}");
         }
     }

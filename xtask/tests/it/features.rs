@@ -37,10 +37,9 @@ fn dependencies(arguments: &[&str]) -> Dependencies {
 #[test]
 fn no_dependency_is_built_twice() {
     const LIST: &str = "crates/workspace-hack/Cargo.toml";
-    let manifests = files()
+    let with_list: Vec<String> = files()
         .into_iter()
-        .filter(|path| path.ends_with("/Cargo.toml"));
-    let with_list: Vec<String> = manifests
+        .filter(|path| path.ends_with("/Cargo.toml"))
         .filter(|path| read(path).contains("\nworkspace-hack.workspace = true\n"))
         .filter_map(|path| {
             Some(
@@ -77,9 +76,12 @@ fn the_tests_reuse_the_dependencies_of_xtask() {
 fn missing_features(all: &Dependencies, arguments: &[&str]) -> Vec<String> {
     let mut missing = Vec::new();
     for (package, features) in dependencies(arguments).difference(all) {
-        let same = all.iter().filter(|(other, _)| other == package);
-        let lacks = same.map(|(_, all)| all.difference(features).cloned().collect::<Vec<_>>());
-        let lacks = lacks.min_by_key(Vec::len).unwrap_or_default();
+        let lacks = all
+            .iter()
+            .filter(|(other, _)| other == package)
+            .map(|(_, all)| all.difference(features).cloned().collect::<Vec<_>>())
+            .min_by_key(Vec::len)
+            .unwrap_or_default();
         missing.push(format!(
             "{package} with the features {lacks:?} (for {arguments:?})"
         ));

@@ -56,11 +56,11 @@ fn sources() -> impl Iterator<Item = String> {
 /// The lines of a file without comments, with their numbers.
 fn code(path: &str) -> Vec<(usize, String)> {
     let text = read(path);
-    let lines = text
-        .lines()
+    text.lines()
         .enumerate()
-        .filter(|(_, line)| !line.trim_start().starts_with("//"));
-    lines.map(|(at, line)| (at + 1, line.to_owned())).collect()
+        .filter(|(_, line)| !line.trim_start().starts_with("//"))
+        .map(|(at, line)| (at + 1, line.to_owned()))
+        .collect()
 }
 
 #[test]
@@ -142,11 +142,14 @@ fn only_configuration_reads_the_environment() {
 #[test]
 fn only_the_resolver_has_unsafe_code() {
     let has_unsafe = |path: &String| {
-        let mut lines = code(path).into_iter();
-        lines.any(|(_, line)| line.contains("unsafe_code") && !line.contains("#![forbid"))
+        code(path)
+            .into_iter()
+            .any(|(_, line)| line.contains("unsafe_code") && !line.contains("#![forbid"))
     };
-    let others = sources().filter(|path| path != file!());
-    let found: Vec<String> = others.filter(has_unsafe).collect();
+    let found: Vec<String> = sources()
+        .filter(|path| path != file!())
+        .filter(has_unsafe)
+        .collect();
     assert_eq!(found, ["crates/resolver/src/sources.rs"]);
 }
 

@@ -22,10 +22,9 @@ fn every_crate_is_named_after_its_directory() {
 #[test]
 fn every_dockerfile_has_an_image() {
     let files = files();
-    let dockerfiles = files
+    let named: Vec<&str> = files
         .iter()
-        .filter_map(|path| path.strip_prefix("Dockerfile."));
-    let named: Vec<&str> = dockerfiles
+        .filter_map(|path| path.strip_prefix("Dockerfile."))
         .filter(|name| !name.starts_with("build"))
         .collect();
     assert_eq!(named, images());
@@ -34,8 +33,10 @@ fn every_dockerfile_has_an_image() {
 #[test]
 fn dockerfiles_are_alike_but_for_the_name() {
     let build = read("Dockerfile.build");
-    let rust_image = build.lines().find(|it| it.starts_with("ARG RUST_IMAGE="));
-    let rust_image = rust_image.expect("a Rust image in Dockerfile.build");
+    let rust_image = build
+        .lines()
+        .find(|it| it.starts_with("ARG RUST_IMAGE="))
+        .expect("a Rust image in Dockerfile.build");
 
     for image in images() {
         let text = read(&format!("Dockerfile.{image}"));

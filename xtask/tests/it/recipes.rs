@@ -53,10 +53,10 @@ fn services_in(path: &str) -> BTreeMap<String, Value> {
 /// The image of a service. For `${VARIABLE:-default}`, this is the default.
 fn image(service: &Value) -> String {
     let text = service["image"].as_str().expect("an image");
-    let default = text
-        .split_once(":-")
-        .and_then(|(_, rest)| rest.strip_suffix('}'));
-    default.unwrap_or(text).to_owned()
+    text.split_once(":-")
+        .and_then(|(_, rest)| rest.strip_suffix('}'))
+        .unwrap_or(text)
+        .to_owned()
 }
 
 fn assert_tag(image: &str) {
@@ -93,10 +93,11 @@ fn compose_services_are_hardened_limited_and_watched() {
 /// The tests of the recipes then also hold for the fragments.
 #[test]
 fn every_image_has_a_fragment_that_a_recipe_uses() {
-    let all = recipes()
+    let extended: Vec<Value> = recipes()
         .into_iter()
-        .flat_map(|recipe| services(&recipe).into_values());
-    let extended: Vec<Value> = all.map(|service| service["extends"].clone()).collect();
+        .flat_map(|recipe| services(&recipe).into_values())
+        .map(|service| service["extends"].clone())
+        .collect();
     for name in images().into_iter().chain(["pod".to_owned()]) {
         let file = format!("sidecars/{name}.yml");
         let services = services_in(&format!("compose/{file}"));
@@ -151,10 +152,11 @@ fn images_are_given_more_time_to_stop_than_their_grace_period() {
             let ends_at_once =
                 ["--idle", "install"].contains(&service["command"][0].as_str().unwrap_or_default());
             if own(&image(&service)) && !ends_at_once {
-                let given = service["stop_grace_period"]
+                let given: u64 = service["stop_grace_period"]
                     .as_str()
-                    .and_then(|it| it.strip_suffix('s'));
-                let given: u64 = given.and_then(|it| it.parse().ok()).unwrap_or(10);
+                    .and_then(|it| it.strip_suffix('s'))
+                    .and_then(|it| it.parse().ok())
+                    .unwrap_or(10);
                 assert!(given > GRACE_S, "{recipe}: {name}");
             }
         }

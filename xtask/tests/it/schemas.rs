@@ -28,8 +28,8 @@ fn configuration_files_of_recipes_name_a_schema_that_exists() {
         let schema = text
             .lines()
             .next()
-            .and_then(|line| line.strip_prefix(COMMENT));
-        let schema = schema.unwrap_or_else(|| panic!("{path} must begin with `{COMMENT}PATH`"));
+            .and_then(|line| line.strip_prefix(COMMENT))
+            .unwrap_or_else(|| panic!("{path} must begin with `{COMMENT}PATH`"));
         let dir = Path::new(&path).parent().expect("a directory");
         assert!(
             root().join(dir).join(schema).is_file(),

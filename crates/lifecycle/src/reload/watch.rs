@@ -36,8 +36,10 @@ impl Reloader {
             }
 
             if !self.is_enabled() {
-                let paths = changed.keys().map(|path| path.display().to_string());
-                let paths: Vec<String> = paths.collect();
+                let paths: Vec<String> = changed
+                    .keys()
+                    .map(|path| path.display().to_string())
+                    .collect();
                 if paths != needs_restart {
                     needs_restart = paths;
                     self.show_needs_restart(&needs_restart);

@@ -249,8 +249,10 @@ fn a_tilde_in_a_path_flag_is_the_home_directory() {
         state: PathBuf,
     }
     let state = |argv: &[&str], env: &[(&str, &str)], yaml: &str| {
-        let argv = ["e", "--config", "~/e.yml"].iter().chain(argv);
-        let argv = argv.map(OsString::from);
+        let argv = ["e", "--config", "~/e.yml"]
+            .iter()
+            .chain(argv)
+            .map(OsString::from);
         let file = |path: &Path| {
             assert_eq!(path, Path::new("/srv/ann/e.yml"));
             yaml_settings(path, yaml, &[])

@@ -64,8 +64,10 @@ impl Parts {
         let wrapped = Arc::new(WrappedProgram::default());
         let network = Arc::new(NetworkEndpoint::new(Arc::clone(&wrapped)));
         let inspector = Inspector::new(Arc::clone(&wrapped), builder.role != Role::Detached);
-        let replicate = shared.replicate.clone();
-        let replicator = replicate.map(|settings| Replicator::new(image, settings));
+        let replicator = shared
+            .replicate
+            .clone()
+            .map(|settings| Replicator::new(image, settings));
 
         Self {
             signals: Arc::new(SignalActions::new(Arc::clone(&lifecycle), logs.clone())),

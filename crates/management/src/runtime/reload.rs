@@ -78,8 +78,9 @@ impl Handle {
 async fn load_again<A: Send + 'static>(
     load: fn() -> Result<Invocation<A>, LoadError>,
 ) -> Result<Box<Loaded<A>>, String> {
-    let result = tokio::task::spawn_blocking(load).await;
-    let result = result.map_err(|error| error.to_string())?;
+    let result = tokio::task::spawn_blocking(load)
+        .await
+        .map_err(|error| error.to_string())?;
     match result.map_err(|error| error.to_string())? {
         Invocation::Program(loaded) => Ok(loaded),
         _ => Err("a health check has no configuration to reload".to_owned()),

@@ -43,11 +43,10 @@ fn a_changed_config_map_is_reloaded_and_the_effective_values_are_shown() {
     let reloads = |outcome: &str| {
         let page = http::get(probe, "/metrics").unwrap();
         let count = format!("mgmt_reloads_total{{outcome=\"{outcome}\"}} ");
-        let found = page
-            .text()
+        page.text()
             .lines()
-            .find_map(|line| line.strip_prefix(&count)?.parse().ok());
-        found.unwrap_or(-1)
+            .find_map(|line| line.strip_prefix(&count)?.parse().ok())
+            .unwrap_or(-1)
     };
     assert_eq!((grace(), reloads("success")), (in_force(1), 0));
 

@@ -140,9 +140,11 @@ fn closes(address: SocketAddr) -> bool {
     client
         .write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
         .unwrap();
-    let lines = BufReader::new(client).lines().map(Result::unwrap);
-    let mut head = lines.take_while(|line| !line.is_empty());
-    head.any(|line| line.eq_ignore_ascii_case("connection: close"))
+    BufReader::new(client)
+        .lines()
+        .map(Result::unwrap)
+        .take_while(|line| !line.is_empty())
+        .any(|line| line.eq_ignore_ascii_case("connection: close"))
 }
 
 fn is_accepting(handle: &Handle) -> bool {

@@ -185,8 +185,11 @@ async fn retention_ends_after_its_period() {
     let request = upload("s3", &S3_CREDENTIALS, settings).await;
     let mode = request.header("x-amz-object-lock-mode");
     assert_eq!(mode, Some("GOVERNANCE"));
-    let until = request.header("x-amz-object-lock-retain-until-date");
-    let until: jiff::Timestamp = until.unwrap().parse().unwrap();
+    let until: jiff::Timestamp = request
+        .header("x-amz-object-lock-retain-until-date")
+        .unwrap()
+        .parse()
+        .unwrap();
     let late = until.duration_since(before);
     assert!((-1..60).contains(&late.as_secs()), "{until} {before}");
     let authorization = request.header("authorization").unwrap();

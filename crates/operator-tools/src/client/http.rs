@@ -141,8 +141,9 @@ impl Client {
     }
 
     pub(crate) async fn read(&self, response: Response) -> Result<Vec<u8>, Failure> {
-        let body = http_client::body(response, RESPONSE_BYTES_MAX).await;
-        body.map_err(|error| self.unreachable(error))
+        http_client::body(response, RESPONSE_BYTES_MAX)
+            .await
+            .map_err(|error| self.unreachable(error))
     }
 
     pub(crate) async fn read_json(&self, response: Response) -> Result<Value, Failure> {

@@ -92,11 +92,10 @@ impl Output {
         let Some(part) = &self.part else {
             return Ok(());
         };
-        let result = self
-            .file
+        self.file
             .sync_all()
-            .and_then(|()| fs::rename(part, &self.path));
-        result.map_err(|error| failed(&self.path, &error))?;
+            .and_then(|()| fs::rename(part, &self.path))
+            .map_err(|error| failed(&self.path, &error))?;
         self.part = None;
         note(&format!("wrote {}", self.path.display()));
         Ok(())

@@ -57,11 +57,11 @@ pub fn table(rows: &[Vec<String>]) -> String {
         .chain([0])
         .collect();
     let line = |row: &Vec<String>| {
-        let cells = row
-            .iter()
+        row.iter()
             .zip(&widths)
-            .map(|(cell, width)| format!("{cell:width$}", width = (*width).min(200)));
-        cells.collect::<Vec<_>>().join("  ")
+            .map(|(cell, width)| format!("{cell:width$}", width = (*width).min(200)))
+            .collect::<Vec<_>>()
+            .join("  ")
     };
     rows.iter().map(line).collect::<Vec<_>>().join("\n")
 }

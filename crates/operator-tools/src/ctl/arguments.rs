@@ -44,8 +44,10 @@ pub fn full_command(image: &Image, image_commands: &[CtlCommand]) -> Command {
 
 /// The commands of all images, and then those of this image.
 fn all_commands(image_commands: &[CtlCommand]) -> impl Iterator<Item = &CtlCommand> {
-    let shared = TOOLS.iter().flat_map(|tool| tool.commands);
-    shared.chain(image_commands)
+    TOOLS
+        .iter()
+        .flat_map(|tool| tool.commands)
+        .chain(image_commands)
 }
 
 impl Request {

@@ -96,8 +96,8 @@ pub(crate) async fn collect(own: Option<OwnStatus>) -> Result<Overview, Problem>
     let mut unsorted = Vec::new();
     if let Some(own) = own {
         announced.remove(&own.admin);
-        let service = serde_json::from_value(serde_json::json!(own.facts));
-        let service = service.map_err(|_| Unreadable::NotAStatus);
+        let service = serde_json::from_value(serde_json::json!(own.facts))
+            .map_err(|_| Unreadable::NotAStatus);
         unsorted.push(Process {
             page: Some("ui/".to_owned()),
             ..describe(own.image.to_owned(), own.admin, service)
@@ -208,8 +208,8 @@ fn unknown_service(reason: &Unreadable) -> Service {
 
 /// Keeps a neighbour's text from adding rows to a table, or from filling the memory.
 fn one_line(text: &str) -> String {
-    let characters = text.chars().take(CHARS_MAX);
-    characters
+    text.chars()
+        .take(CHARS_MAX)
         .map(|it| if it.is_control() { ' ' } else { it })
         .collect()
 }

@@ -52,20 +52,26 @@ async fn serve(
     let admin: SocketAddr = admin.parse().map_err(|_| not_found())?;
     if let Some(name) = path.strip_prefix("mgmt/v1/ui/") {
         let name = if name.is_empty() { "index.html" } else { name };
-        let file = files.iter().find(|file| file.name() == name);
-        return file.map(File::response).ok_or_else(not_found);
+        return files
+            .iter()
+            .find(|file| file.name() == name)
+            .map(File::response)
+            .ok_or_else(not_found);
     }
 
-    let forwarded = FORWARDED.iter().find(|(listed, _)| *listed == path);
-    let (path, media_type) = forwarded.ok_or_else(not_found)?;
+    let (path, media_type) = FORWARDED
+        .iter()
+        .find(|(listed, _)| *listed == path)
+        .ok_or_else(not_found)?;
     if !announcement::find().await?.contains_key(&admin) {
         let detail =
             format!("no process of this pod has the admin address {admin}; it may have exited");
         return Err(Problem::new(StatusCode::NOT_FOUND, detail));
     }
     let target = query.map_or_else(|| (*path).to_owned(), |query| format!("{path}?{query}"));
-    let response = forward(admin, &target, media_type, &slot).await;
-    response.map_err(|reason| Problem::new(StatusCode::BAD_GATEWAY, reason.to_string()))
+    forward(admin, &target, media_type, &slot)
+        .await
+        .map_err(|reason| Problem::new(StatusCode::BAD_GATEWAY, reason.to_string()))
 }
 
 /// Passes on the status and the body of the neighbour's response, and none of its headers.
@@ -77,8 +83,9 @@ async fn forward(
 ) -> Result<Response, Unreadable> {
     // A followed log or a frozen neighbour must not delay the shutdown of this process.
     let guards = (slot.busy(), slot.mark_long_poll());
-    let response = tokio::time::timeout(RESPONSE_TIMEOUT, overview::get(admin, target)).await;
-    let response = response.unwrap_or(Err(Unreadable::NoResponse))?;
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, overview::get(admin, target))
+        .await
+        .unwrap_or(Err(Unreadable::NoResponse))?;
 
     let status = response.status();
     let headers = [

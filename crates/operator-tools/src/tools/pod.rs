@@ -43,8 +43,9 @@ async fn pod(State(parts): State<ApiParts>) -> Result<Json<Value>, Problem> {
 
 /// Runs `ctl pod` without the process of this container, which may hang or have no admin interface.
 pub(crate) async fn run_here(as_json: bool) -> Result<(), Failure> {
-    let overview = overview::collect(None).await;
-    let overview = overview.map_err(|problem| Failure::Refused(problem.detail().to_owned()))?;
+    let overview = overview::collect(None)
+        .await
+        .map_err(|problem| Failure::Refused(problem.detail().to_owned()))?;
     show(json!(overview), as_json)
 }
 

@@ -48,8 +48,11 @@ async fn reload(
     State(reloader): State<Arc<Reloader>>,
     Query(ReloadQuery { force }): Query<ReloadQuery>,
 ) -> Result<Json<Value>, Problem> {
-    let result = reloader.reload("request", force).await;
-    result.map(Json).map_err(Problem::unprocessable)
+    reloader
+        .reload("request", force)
+        .await
+        .map(Json)
+        .map_err(Problem::unprocessable)
 }
 
 async fn run_reload(ctl: &Ctl<'_>) -> Result<(), Failure> {
@@ -70,6 +73,7 @@ async fn run_reload(ctl: &Ctl<'_>) -> Result<(), Failure> {
 /// Whether the admin interface responds, and does not list this path.
 async fn lacks_endpoint(ctl: &Ctl<'_>, path: &str) -> bool {
     let list = ctl.get("/mgmt/v1").await.unwrap_or_default();
-    let endpoints = list["endpoints"].as_array();
-    endpoints.is_some_and(|all| all.iter().all(|endpoint| endpoint["path"] != path))
+    list["endpoints"]
+        .as_array()
+        .is_some_and(|all| all.iter().all(|endpoint| endpoint["path"] != path))
 }

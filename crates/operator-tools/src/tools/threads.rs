@@ -70,11 +70,17 @@ async fn threads(
         Some("text") => true,
         Some(_) => return Err(Problem::bad_request("format: expected json or text")),
     };
-    let with_stacks = query.stacks.as_deref().map_or(Some(true), flag_value);
-    let with_stacks = with_stacks.ok_or_else(|| Problem::bad_request("stacks: expected 1 or 0"))?;
+    let with_stacks = query
+        .stacks
+        .as_deref()
+        .map_or(Some(true), flag_value)
+        .ok_or_else(|| Problem::bad_request("stacks: expected 1 or 0"))?;
 
-    let is_native = query.native.as_deref().map_or(Some(false), flag_value);
-    let is_native = is_native.ok_or_else(|| Problem::bad_request("native: expected 1 or 0"))?;
+    let is_native = query
+        .native
+        .as_deref()
+        .map_or(Some(false), flag_value)
+        .ok_or_else(|| Problem::bad_request("native: expected 1 or 0"))?;
 
     let mut threads = Vec::new();
     for (index, pid) in inspector.wrapped_processes().await.into_iter().enumerate() {
@@ -97,9 +103,12 @@ async fn dump(
     if with_stacks {
         return inspector.threads(pid).await;
     }
-    let threads = tokio::task::spawn_blocking(move || stacks::threads(pid)).await?;
-    let threads = threads.map_err(|error| Problem::unsupported(error.to_string()))?;
-    Ok(threads.into_iter().map(ThreadDump::from).collect())
+    Ok(tokio::task::spawn_blocking(move || stacks::threads(pid))
+        .await?
+        .map_err(|error| Problem::unsupported(error.to_string()))?
+        .into_iter()
+        .map(ThreadDump::from)
+        .collect())
 }
 
 /// Show each thread with its CPU time and its stack

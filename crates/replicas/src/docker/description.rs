@@ -80,12 +80,11 @@ fn own_mounts(original: &Value) -> Vec<Value> {
             continue;
         }
         // Only the request that has created the original has options such as the subdirectory of a volume.
-        let mut requested = original["HostConfig"]["Mounts"]
+        let mut kept = original["HostConfig"]["Mounts"]
             .as_array()
             .into_iter()
-            .flatten();
-        let requested = requested.find(|mount| mount["Target"] == target);
-        let mut kept = requested
+            .flatten()
+            .find(|mount| mount["Target"] == target)
             .cloned()
             .unwrap_or_else(|| json!({"Type": mount["Type"], "Target": target}));
         kept["Source"] = source.clone();
@@ -124,8 +123,10 @@ pub(super) fn further_networks(container: &Value) -> Vec<(String, Value)> {
 }
 
 fn networks(container: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    let networks = container["NetworkSettings"]["Networks"].as_object();
-    networks.into_iter().flatten()
+    container["NetworkSettings"]["Networks"]
+        .as_object()
+        .into_iter()
+        .flatten()
 }
 
 /// Whether the engine connects a copy to this network when it creates the copy.
@@ -149,8 +150,10 @@ fn endpoint(original: &Value, settings: &Value) -> Value {
     let name = original["Name"].as_str().unwrap_or_default();
     let own_names = [id.get(..SHORT_ID_CHARS), name.strip_prefix('/')];
 
-    let aliases = settings["Aliases"].as_array().into_iter().flatten();
-    let aliases: Vec<&Value> = aliases
+    let aliases: Vec<&Value> = settings["Aliases"]
+        .as_array()
+        .into_iter()
+        .flatten()
         .filter(|alias| !own_names.contains(&alias.as_str()))
         .collect();
     json!({"Aliases": aliases, "Links": settings["Links"], "DriverOpts": settings["DriverOpts"]})

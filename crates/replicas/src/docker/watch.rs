@@ -50,8 +50,8 @@ impl Watch {
         has_terminal: bool,
     ) -> Self {
         // A copy also runs without its output being known.
-        let output = timeout(ENGINE_WITHIN, output.send()).await;
-        let output = output
+        let output = timeout(ENGINE_WITHIN, output.send())
+            .await
             .ok()
             .and_then(|response| response.ok()?.error_for_status().ok());
 

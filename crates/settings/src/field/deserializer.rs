@@ -152,8 +152,12 @@ impl<'a> Reader<'a> {
     }
 
     fn items(&self) -> Result<Items<'a>, Error> {
-        let fields = self.field.items()?.into_iter();
-        let readers: Vec<Self> = fields.map(|field| self.child(field)).collect();
+        let readers: Vec<Self> = self
+            .field
+            .items()?
+            .into_iter()
+            .map(|field| self.child(field))
+            .collect();
         Ok(Items(readers.into_iter()))
     }
 

@@ -123,26 +123,27 @@ fn password_before_host(word: &str) -> Option<Range<usize>> {
 
 /// The position of the `=` or `:` behind the first secret name in a word, which may be a URL or a JSON object.
 fn end_of_secret_name(word: &str) -> Option<usize> {
-    let mut positions = word.match_indices(['=', ':']).map(|(position, _)| position);
-    positions.find(|position| {
-        let before = &word[..*position];
-        let name = before
-            .rsplit(['?', '&', '=', '{', ',', ';'])
-            .next()
-            .unwrap_or_default();
-        // The keys and values of a connection string may have spaces, as in `Server=db;User Id=app;Pwd=two words`.
-        let is_connection_string =
-            before.contains('=') && before[..before.len() - name.len()].ends_with(';');
-        let is_assignment =
-            word[*position..].starts_with('=') && (!before.contains(' ') || is_connection_string);
-        let rest = &word[*position + 1..];
-        // A quoted HTTP header may lack the space after its colon, as in `'X-Api-Key:secret'`.
-        let is_header = before.starts_with(QUOTES)
-            && before.contains('-')
-            && !word.contains(' ')
-            && !rest.starts_with("//");
-        (is_assignment || is_header || name.ends_with('"')) && is_secret_name(name)
-    })
+    word.match_indices(['=', ':'])
+        .map(|(position, _)| position)
+        .find(|position| {
+            let before = &word[..*position];
+            let name = before
+                .rsplit(['?', '&', '=', '{', ',', ';'])
+                .next()
+                .unwrap_or_default();
+            // The keys and values of a connection string may have spaces, as in `Server=db;User Id=app;Pwd=two words`.
+            let is_connection_string =
+                before.contains('=') && before[..before.len() - name.len()].ends_with(';');
+            let is_assignment = word[*position..].starts_with('=')
+                && (!before.contains(' ') || is_connection_string);
+            let rest = &word[*position + 1..];
+            // A quoted HTTP header may lack the space after its colon, as in `'X-Api-Key:secret'`.
+            let is_header = before.starts_with(QUOTES)
+                && before.contains('-')
+                && !word.contains(' ')
+                && !rest.starts_with("//");
+            (is_assignment || is_header || name.ends_with('"')) && is_secret_name(name)
+        })
 }
 
 fn is_secret_name(name: &str) -> bool {

@@ -70,8 +70,9 @@ impl<'de, const MIN: u64, const MAX: u64> Deserialize<'de> for Bytes<MIN, MAX> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let parse = |text: Option<&str>| {
             let count = text.and_then(bytes::parse);
-            let count = count.filter(|count| (MIN..=MAX).contains(count));
-            count.ok_or_else(|| bytes::expected(&(MIN..=MAX)))
+            count
+                .filter(|count| (MIN..=MAX).contains(count))
+                .ok_or_else(|| bytes::expected(&(MIN..=MAX)))
         };
         scalar(deserializer, parse).map(Self)
     }

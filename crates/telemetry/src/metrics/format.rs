@@ -63,8 +63,11 @@ impl Format {
             return text;
         }
 
-        let declarations = text.lines().filter_map(|line| line.strip_prefix("# TYPE "));
-        let types: HashMap<&str, &str> = declarations.filter_map(|it| it.split_once(' ')).collect();
+        let types: HashMap<&str, &str> = text
+            .lines()
+            .filter_map(|line| line.strip_prefix("# TYPE "))
+            .filter_map(|it| it.split_once(' '))
+            .collect();
 
         let mut exposition = String::with_capacity(text.len() + 16);
         for line in text.lines() {
@@ -98,11 +101,10 @@ impl Format {
 
 /// The parameter `q` of a media range, which is 1 by default.
 fn weight(parameters: &str) -> f32 {
-    let mut pairs = parameters
+    parameters
         .split(';')
-        .filter_map(|parameter| parameter.split_once('='));
-    let weight = pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case("q"));
-    weight
+        .filter_map(|parameter| parameter.split_once('='))
+        .find(|(name, _)| name.trim().eq_ignore_ascii_case("q"))
         .and_then(|(_, value)| value.trim().parse().ok())
         .unwrap_or(1.0)
 }

@@ -65,8 +65,10 @@ pub fn report(source: Option<&dyn TrafficSource>, other_processes: &[u32]) -> Ne
     let groups = groups.unwrap_or_default();
 
     let with_tcp = |traffic: Traffic| {
-        let address = resolved.get(&traffic.address).copied();
-        let address = address.or_else(|| socket_address(&traffic.address));
+        let address = resolved
+            .get(&traffic.address)
+            .copied()
+            .or_else(|| socket_address(&traffic.address));
         let group = address.and_then(|address| {
             let address = address.to_string();
             groups

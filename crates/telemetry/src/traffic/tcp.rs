@@ -104,8 +104,10 @@ fn sockets_of(process: &str) -> io::Result<HashSet<u32>> {
         let number = target.to_str()?.strip_prefix("socket:[")?;
         number.strip_suffix(']')?.parse().ok()
     };
-    let files = std::fs::read_dir(format!("/proc/{process}/fd"))?;
-    Ok(files.flatten().filter_map(inode).collect())
+    Ok(std::fs::read_dir(format!("/proc/{process}/fd"))?
+        .flatten()
+        .filter_map(inode)
+        .collect())
 }
 
 /// The TCP sockets of one address family that have these inode numbers.
@@ -117,8 +119,8 @@ fn list(family: u8, inodes: &HashSet<u32>) -> io::Result<Vec<Socket>> {
         let length = rustix::io::retry_on_intr(|| rustix::io::read(&kernel, &mut buffer))?;
         let mut rest = &buffer[..length];
         while !rest.is_empty() {
-            let message = NetlinkMessage::<SockDiagMessage>::deserialize(rest);
-            let message = message.map_err(|error| io::Error::other(error.to_string()))?;
+            let message = NetlinkMessage::<SockDiagMessage>::deserialize(rest)
+                .map_err(|error| io::Error::other(error.to_string()))?;
             match message.payload {
                 NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(response)) => {
                     if inodes.contains(&response.header.inode) {

@@ -140,8 +140,9 @@ fn hello(head: &str, got: &[u8]) -> Check {
     if !agrees(head.as_bytes(), got) {
         return Check::Bad("not a reply to HELLO".to_owned());
     }
-    let found = got.windows(end.len()).position(|window| window == end);
-    found.map_or(Check::More, |at| Check::Good(at + end.len()))
+    got.windows(end.len())
+        .position(|window| window == end)
+        .map_or(Check::More, |at| Check::Good(at + end.len()))
 }
 
 /// Checks whether the bytes begin with an error reply. Returns `None` if they do not.

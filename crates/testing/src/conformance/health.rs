@@ -46,8 +46,9 @@ pub fn health_check_of_haproxy(subject: &Subject) {
     let _child = instance.start();
     let statuses = |method: &str| {
         ["/livez", "/healthz", "/readyz", "/startupz"].map(|path| {
-            let response = http::call(instance.probe, method, path, &[], "");
-            response.expect("the probe port responds").status
+            http::call(instance.probe, method, path, &[], "")
+                .expect("the probe port responds")
+                .status
         })
     };
     assert_eq!(statuses("OPTIONS"), [200; 4]);

@@ -188,8 +188,10 @@ pub fn network_has_round_trip_times(subject: &Subject) {
                 .unwrap()
                 .json();
             assert!(network["host"]["retransmits"].is_u64(), "{network}");
-            let mut groups = network["tcp"].as_array().unwrap().iter();
-            groups
+            network["tcp"]
+                .as_array()
+                .unwrap()
+                .iter()
                 .find(|group| group["address"] == port.at.to_string())
                 .cloned()
         });

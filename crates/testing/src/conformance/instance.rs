@@ -101,8 +101,8 @@ impl Instance {
 
     /// Sends a `POST` request to the admin interface.
     pub(super) fn change(&self, path: &str, body: &str) -> Response {
-        let response = http::post(self.admin, path, body);
-        response.unwrap_or_else(|error| panic!("POST {path} on the admin port: {error}"))
+        http::post(self.admin, path, body)
+            .unwrap_or_else(|error| panic!("POST {path} on the admin port: {error}"))
     }
 
     /// The value of a series, named as on the metrics page; `None` if the page does not have it.

@@ -78,8 +78,12 @@ impl Cluster {
     /// Moves all keys with the slot of this one to another primary, a few at a time.
     pub fn move_slot(&self, key: &str) {
         let source = &self.nodes[self.primary_of(key)];
-        let mut others = self.nodes.iter().filter(|node| node.port != source.port);
-        let target = others.find(|node| node.is_primary()).unwrap();
+        let target = self
+            .nodes
+            .iter()
+            .filter(|node| node.port != source.port)
+            .find(|node| node.is_primary())
+            .unwrap();
         let slot = source.query(&["cluster", "keyslot", key]);
         let source_id = source.query(&["cluster", "myid"]);
         let target_id = target.query(&["cluster", "myid"]);

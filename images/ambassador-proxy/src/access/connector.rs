@@ -31,8 +31,9 @@ impl Connector {
     /// configuration stays. The reload that their change causes reports the error.
     pub(crate) fn config(&self) -> Result<Arc<ClientConfig>, ServerError> {
         self.files.current().or_else(|error| {
-            let last_valid = self.files.last_valid();
-            last_valid.ok_or_else(|| ServerError::new(Failure::Tls, error.message))
+            self.files
+                .last_valid()
+                .ok_or_else(|| ServerError::new(Failure::Tls, error.message))
         })
     }
 

@@ -89,8 +89,11 @@ impl Login {
     pub(crate) fn next_command(&self, attempt: &mut LoginAttempt) -> Option<Vec<u8>> {
         self.read_file();
         let passwords = self.passwords.lock();
-        let mut known = passwords.recent.iter().chain(&passwords.accepted);
-        let password = known.find(|password| !attempt.tried.contains(password))?;
+        let password = passwords
+            .recent
+            .iter()
+            .chain(&passwords.accepted)
+            .find(|password| !attempt.tried.contains(password))?;
         attempt.tried.push(password.clone());
 
         let mut args = vec![&b"AUTH"[..]];

@@ -129,8 +129,11 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
         refuse("compat", found, expected);
     }
 
-    let mut addresses = pool.servers.iter().map(|server| &server.address);
-    let has_unix_socket = addresses.any(|address| matches!(address, Address::Unix(_)));
+    let has_unix_socket = pool
+        .servers
+        .iter()
+        .map(|server| &server.address)
+        .any(|address| matches!(address, Address::Unix(_)));
     let lacks_name = matches!(&pool.tls, Some(tls) if tls.server_name.is_none());
     if has_unix_socket && lacks_name {
         let expected = "\"server_name\" under \"tls\", because a socket has no host name";

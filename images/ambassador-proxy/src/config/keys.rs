@@ -227,8 +227,9 @@ fn named<T: Copy, const N: usize>(
     names: [&str; N],
     values: [T; N],
 ) -> Result<T, String> {
-    let position = names.iter().position(|name| *name == text);
-    position
+    names
+        .iter()
+        .position(|name| *name == text)
         .map(|index| values[index])
         .ok_or_else(|| one_of(text, &names))
 }

@@ -142,10 +142,11 @@ impl Linter<'_> {
     fn check_neighbours(&mut self, loads: &[Load]) {
         let weights = self.pool.total_weight() as f64;
         let servers = &self.pool.servers;
-        let shares = servers
+        let chance: f64 = servers
             .iter()
-            .map(|server| f64::from(server.weight) / weights);
-        let chance: f64 = shares.map(|share| share * share).sum();
+            .map(|server| f64::from(server.weight) / weights)
+            .map(|share| share * share)
+            .sum();
         let limit = chance + (1.0 - chance) * NEIGHBOUR_SHARE_MAX;
         let worst = loads
             .iter()

@@ -85,8 +85,8 @@ pub(super) fn listen(text: &str) -> Result<Listen, String> {
         let octal = mode.bytes().all(|byte| (b'0'..=b'7').contains(&byte));
         let mode = u32::from_str_radix(mode, 8)
             .ok()
-            .filter(|mode| octal && *mode <= 0o777);
-        let mode = mode.ok_or(LISTEN_FORM)?;
+            .filter(|mode| octal && *mode <= 0o777)
+            .ok_or(LISTEN_FORM)?;
         return Ok(Listen::Unix {
             path: socket_path(path)?,
             mode: Some(mode).filter(|m| *m > 0),

@@ -188,9 +188,8 @@ async fn query(
         let detail = format!("the Sentinel knows no primary with the name {name:?}");
         return Err(ServerError::unusable(detail));
     };
-    let primary = address_of(host.text(), port.text());
-    let primary =
-        primary.ok_or_else(|| ServerError::unusable("the Sentinel reported an invalid port"))?;
+    let primary = address_of(host.text(), port.text())
+        .ok_or_else(|| ServerError::unusable("the Sentinel reported an invalid port"))?;
 
     // A user who may only query the address gets no epoch.
     let epoch = field(&state, "config-epoch").parse().unwrap_or(0);
@@ -199,11 +198,11 @@ async fn query(
     if source.configured.read_from_replicas {
         // Every version knows this name of the subcommand.
         let [list] = session.query([&["SENTINEL", "SLAVES", name]]).await?;
-        let reachable = list
+        let addresses = list
             .items()
             .iter()
-            .filter(|it| !field(it, "flags").contains("s_down"));
-        let addresses = reachable.filter_map(|it| address_of(field(it, "ip"), field(it, "port")));
+            .filter(|it| !field(it, "flags").contains("s_down"))
+            .filter_map(|it| address_of(field(it, "ip"), field(it, "port")));
         replicas.extend(
             addresses
                 .filter(|it| *it != primary)
@@ -252,8 +251,10 @@ async fn open_and_query<const N: usize>(
                 "the Sentinel requires a password; {remedy}"
             )));
         };
-        let result = session.log_in(login).await;
-        result.map_err(|error| ServerError::new(error.failure, format!("{error}; {remedy}")))?;
+        session
+            .log_in(login)
+            .await
+            .map_err(|error| ServerError::new(error.failure, format!("{error}; {remedy}")))?;
         replies = session.query(commands).await?;
     }
     Ok((session, replies))

@@ -47,8 +47,9 @@ impl Reply {
 
     /// The value of a line `name:value`, as the command `INFO` has them.
     pub(crate) fn info(&self, name: &str) -> Option<&str> {
-        let mut lines = self.text().lines();
-        lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+        self.text()
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
     }
 }
 
@@ -70,8 +71,10 @@ fn take_reply(bytes: &mut &[u8], depth_left: usize) -> Option<Reply> {
         b'*' => {
             let count: usize = line.parse().ok()?;
             let depth_left = depth_left.checked_sub(1)?;
-            let items = (0..count).map(|_| take_reply(bytes, depth_left));
-            items.collect::<Option<_>>().map(Reply::List)
+            (0..count)
+                .map(|_| take_reply(bytes, depth_left))
+                .collect::<Option<_>>()
+                .map(Reply::List)
         }
         _ => None,
     }

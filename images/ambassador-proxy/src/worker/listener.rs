@@ -37,10 +37,12 @@ pub(crate) fn bind(pool: &PoolConfig, workers: usize, is_bound: bool) -> io::Res
             bind_unix(path, *mode, pool.backlog, workers)
         }
         Listen::Tcp { host, port } => {
-            let mut addresses = (host.as_str(), *port).to_socket_addrs()?;
-            let address = addresses.next().ok_or_else(|| {
-                io::Error::new(io::ErrorKind::NotFound, "the host name has no address")
-            })?;
+            let address = (host.as_str(), *port)
+                .to_socket_addrs()?
+                .next()
+                .ok_or_else(|| {
+                    io::Error::new(io::ErrorKind::NotFound, "the host name has no address")
+                })?;
             let shared = pool.reuseport || workers > 1;
             if shared && !pool.reuseport && !is_bound {
                 drop(bind_tcp(address, pool.backlog, false)?);

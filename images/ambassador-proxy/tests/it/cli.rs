@@ -39,8 +39,11 @@ fn ran(config: &str, arguments: &str, code: i32) -> String {
         stderr,
     } = run(arguments, dir.path());
     assert_eq!(found, Some(code), "{arguments}: {stdout}{stderr}");
-    let both = [stdout, stderr].into_iter().filter(|text| !text.is_empty());
-    both.collect::<Vec<_>>().join("stderr:\n")
+    [stdout, stderr]
+        .into_iter()
+        .filter(|text| !text.is_empty())
+        .collect::<Vec<_>>()
+        .join("stderr:\n")
 }
 
 #[test]

@@ -9,17 +9,21 @@ use crate::support::{Authority, Client, Cluster, Proxy, free_port};
 fn servers(proxy: &Proxy) -> Vec<String> {
     let text = http::get(proxy.probe, "/metrics").unwrap().text();
     let prefix = "ambassador_proxy_server_live{pool=\"db\",server=\"";
-    let labels = text
+    let mut labels: Vec<String> = text
         .lines()
-        .filter_map(|line| line.strip_prefix(prefix)?.split('"').next());
-    let mut labels: Vec<String> = labels.map(str::to_owned).collect();
+        .filter_map(|line| line.strip_prefix(prefix)?.split('"').next())
+        .map(str::to_owned)
+        .collect();
     labels.sort();
     labels
 }
 
 fn labels(cluster: &Cluster, host: &str, nodes: &[usize]) -> Vec<String> {
-    let ports = nodes.iter().map(|&index| cluster.nodes[index].port);
-    let mut labels: Vec<String> = ports.map(|port| format!("{host}:{port}")).collect();
+    let mut labels: Vec<String> = nodes
+        .iter()
+        .map(|&index| cluster.nodes[index].port)
+        .map(|port| format!("{host}:{port}"))
+        .collect();
     labels.sort();
     labels
 }

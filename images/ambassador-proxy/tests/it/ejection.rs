@@ -77,8 +77,8 @@ fn a_late_reply_fails_only_its_own_request() {
     let connections = || {
         let list = pair.servers[1].client().query(&["CLIENT", "LIST"]);
         let is_used = |line: &&str| line.contains(" cmd=set ") || line.contains(" cmd=get ");
-        let lines = list.lines().filter(is_used);
-        lines
+        list.lines()
+            .filter(is_used)
             .map(|line| line.split(' ').next().unwrap().to_owned())
             .collect::<Vec<_>>()
     };

@@ -79,15 +79,22 @@ fn keys_of_proxy(words: &[&str]) -> BTreeSet<String> {
         spans: &scanner.args,
     };
     let keys = commands::lookup(words[0].as_bytes()).unwrap().keys(args);
-    let names = keys.iter().map(|key| key.span.of(&frame).to_vec());
-    names.map(|name| String::from_utf8(name).unwrap()).collect()
+    keys.iter()
+        .map(|key| key.span.of(&frame).to_vec())
+        .map(|name| String::from_utf8(name).unwrap())
+        .collect()
 }
 
 /// The keys that a server finds in a command. `None` if the server does not accept the command, or finds no key.
 fn keys_of_server(server: &mut Client, words: &[&str]) -> Option<BTreeSet<String>> {
     let reply = server.query(&[&["COMMAND", "GETKEYS"], words].concat());
-    let lines = reply.strip_prefix('*')?.lines().skip(2).step_by(2);
-    let keys: BTreeSet<String> = lines.map(str::to_owned).collect();
+    let keys: BTreeSet<String> = reply
+        .strip_prefix('*')?
+        .lines()
+        .skip(2)
+        .step_by(2)
+        .map(str::to_owned)
+        .collect();
     (!keys.is_empty()).then_some(keys)
 }
 

@@ -357,10 +357,10 @@ fn odd_lines() -> Vec<String> {
         "ms k # T0|x",
         "ms k # q|x",
     ];
-    let filled = forms
+    let mut lines: Vec<String> = forms
         .iter()
-        .flat_map(|form| lengths.iter().map(|length| form.replace('#', length)));
-    let mut lines: Vec<String> = filled.collect();
+        .flat_map(|form| lengths.iter().map(|length| form.replace('#', length)))
+        .collect();
     for flag in (33..127_u8).map(char::from).filter(|flag| *flag != '|') {
         lines.push(format!("ms k 1 {flag}|x"));
         lines.push(format!("ms k 1 T0 {flag}1|x"));

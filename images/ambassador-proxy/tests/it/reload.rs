@@ -362,10 +362,8 @@ fn connections_to_servers_that_stay_are_kept() {
     // Without the connection that requests this list.
     let connected = |server: &Server| -> Vec<String> {
         let list = server.client().query(&["CLIENT", "LIST"]);
-        let lines = list
-            .lines()
-            .filter(|line| line.starts_with("id=") && !line.contains("|list"));
-        lines
+        list.lines()
+            .filter(|line| line.starts_with("id=") && !line.contains("|list"))
             .filter_map(|line| line.split(' ').next().map(ToOwned::to_owned))
             .collect()
     };

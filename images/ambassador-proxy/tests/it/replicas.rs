@@ -150,17 +150,19 @@ fn start_sentinel(primaries: &[Redis]) -> LoneSentinel {
 }
 
 fn number_after(info: &str, prefix: &str) -> u64 {
-    let line = info.lines().find_map(|line| line.strip_prefix(prefix));
-    line.map_or(0, |it| it.split(',').next().unwrap().parse().unwrap())
+    info.lines()
+        .find_map(|line| line.strip_prefix(prefix))
+        .map_or(0, |it| it.split(',').next().unwrap().parse().unwrap())
 }
 
 /// How often these servers have executed a command.
 fn calls(servers: &[Redis], command: &str) -> u64 {
     let prefix = format!("cmdstat_{command}:calls=");
-    let infos = servers
+    servers
         .iter()
-        .map(|it| Client::query_once(it.port, &["INFO", "commandstats"]));
-    infos.map(|info| number_after(&info, &prefix)).sum()
+        .map(|it| Client::query_once(it.port, &["INFO", "commandstats"]))
+        .map(|info| number_after(&info, &prefix))
+        .sum()
 }
 
 fn assert_only_plain_reads_reach_replicas(kind: Kind) {
@@ -307,10 +309,11 @@ fn servers_mark_every_command_for_replicas_as_read_only() {
     let servers = [Redis::start(&[]), Redis::valkey(&[])];
     let mut unknown = Vec::new();
     for command in commands::all().filter(|it| it.suits_replicas) {
-        let infos = servers
+        let infos: Vec<String> = servers
             .iter()
-            .map(|it| Client::query_once(it.port, &["COMMAND", "INFO", command.name]));
-        let infos: Vec<String> = infos.filter(|info| info != "*1\r\n$-1\r\n").collect();
+            .map(|it| Client::query_once(it.port, &["COMMAND", "INFO", command.name]))
+            .filter(|info| info != "*1\r\n$-1\r\n")
+            .collect();
         if infos.is_empty() {
             unknown.push(command.name);
         }

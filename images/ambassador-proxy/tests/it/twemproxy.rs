@@ -299,8 +299,12 @@ fn signals_are_logged(mut play: Play) {
             (_, proxy) => proxy.as_ref().unwrap().child.signal(signal),
         }
         wait_until("the signal is logged", || {
-            let theirs = play.nutcracker.as_ref().map(support::Nutcracker::log);
-            let log = theirs.or(play.proxy.as_ref().map(Proxy::log)).unwrap();
+            let log = play
+                .nutcracker
+                .as_ref()
+                .map(support::Nutcracker::log)
+                .or(play.proxy.as_ref().map(Proxy::log))
+                .unwrap();
             log.to_lowercase().contains(name)
         });
     }

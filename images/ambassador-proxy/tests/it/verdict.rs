@@ -17,11 +17,11 @@ struct Cache {
 }
 
 fn config(port: u16, keys: &str, servers: &[Server]) -> String {
-    let entries = servers
+    let entries: Vec<String> = servers
         .iter()
         .enumerate()
-        .map(|(index, it)| format!("127.0.0.1:{}:1 s{index}", it.port));
-    let entries: Vec<String> = entries.collect();
+        .map(|(index, it)| format!("127.0.0.1:{}:1 s{index}", it.port))
+        .collect();
     format!("p: {{listen: \"127.0.0.1:{port}\", hash: md5, servers: {entries:?}, {keys}}}\n")
 }
 

@@ -46,8 +46,11 @@ async fn dump(State(dumper): State<Dumper>) -> Result<Json<Value>, Problem> {
             "thread dumps are not configured; set --dump-signal, such as QUIT for a JVM",
         ));
     };
-    let pid = dumper.program.pid().filter(|_| !dumper.program.is_paused());
-    let pid = pid.ok_or_else(|| Problem::conflict("the program is paused or not running"))?;
+    let pid = dumper
+        .program
+        .pid()
+        .filter(|_| !dumper.program.is_paused())
+        .ok_or_else(|| Problem::conflict("the program is paused or not running"))?;
     let name = signal::name(*signal);
     let receiver = receiver(&dumper.program, pid, *signal).ok_or_else(|| {
         Problem::conflict(format!(

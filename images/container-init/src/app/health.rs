@@ -269,6 +269,8 @@ impl Health {
 /// Whether this process is so close to its limit of open files that it cannot run a check.
 fn lacks_descriptors() -> bool {
     let files: [_; CHECK_DESCRIPTORS] = std::array::from_fn(|_| File::open("/"));
-    let mut errors = files.iter().filter_map(|file| file.as_ref().err());
-    errors.any(|error| Errno::from_io_error(error) == Some(Errno::MFILE))
+    files
+        .iter()
+        .filter_map(|file| file.as_ref().err())
+        .any(|error| Errno::from_io_error(error) == Some(Errno::MFILE))
 }

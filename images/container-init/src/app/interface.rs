@@ -113,8 +113,9 @@ impl Interface {
         let measured_state = state.clone();
         handle.set_metrics(move |families| {
             metrics::read(&metrics, families);
-            let state = measured_state.as_deref();
-            let has_failed = state.is_some_and(State::has_failed_save);
+            let has_failed = measured_state
+                .as_deref()
+                .is_some_and(State::has_failed_save);
             metrics::add_last_save(has_failed, families);
         });
         handle.set_charts(metrics::CHARTS);
@@ -169,8 +170,9 @@ impl Interface {
     /// Saves the state after the program has exited with `exit_code`. Returns the exit code of this process.
     pub(super) fn finish_saving(&self, supervisor: &mut Supervisor, mut exit_code: u8) -> u8 {
         let is_due = |state: &Arc<State>| {
-            let has_exited_cleanly = supervisor.has_exited_cleanly();
-            has_exited_cleanly.is_some_and(|it| state.prepare_save_after_exit(it))
+            supervisor
+                .has_exited_cleanly()
+                .is_some_and(|it| state.prepare_save_after_exit(it))
         };
         if self.state.as_ref().is_some_and(is_due) {
             // Code 0 must not hide that the last state is lost.
@@ -190,8 +192,10 @@ impl Interface {
         supervisor.wait_while(self.context.shared.grace, || self.is_saving());
 
         // Without a file or a termination message, only the exit code can report a failed save when the log is gone.
-        let state = self.state.as_deref();
-        let is_unrecorded = state.is_some_and(State::record_last_failure);
+        let is_unrecorded = self
+            .state
+            .as_deref()
+            .is_some_and(State::record_last_failure);
         if is_unrecorded
             && !self.context.shared.kubernetes
             && self.context.handle.is_shutting_down()

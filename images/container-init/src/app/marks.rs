@@ -89,7 +89,8 @@ impl Marks {
     }
 
     fn paths(&self, mark: Mark) -> impl Iterator<Item = PathBuf> {
-        let stems = self.paths.iter();
-        stems.map(move |path| path.with_extension(mark.extension()))
+        self.paths
+            .iter()
+            .map(move |path| path.with_extension(mark.extension()))
     }
 }

@@ -58,8 +58,9 @@ pub(super) fn interface_and_program(
         if supervisor.is_finished() {
             return Ok(None);
         }
-        let started = Interface::start(&loaded, supervisor, tee);
-        return Ok(started.map_err(report_missing_interface).ok());
+        return Ok(Interface::start(&loaded, supervisor, tee)
+            .map_err(report_missing_interface)
+            .ok());
     }
 
     let reserved_for_program = Reserve::new(1, DESCRIPTORS_OF_START);
@@ -110,10 +111,10 @@ fn is_interface_first(loaded: &Loaded<Args>) -> bool {
 fn is_refused_by_kernel(error: &StartError) -> bool {
     match error {
         StartError::Thread(_) => true,
-        StartError::Bind { source, .. } => {
-            let number = source.raw_os_error().map(Errno::from_raw);
-            number.is_some_and(limits::is_reached)
-        }
+        StartError::Bind { source, .. } => source
+            .raw_os_error()
+            .map(Errno::from_raw)
+            .is_some_and(limits::is_reached),
         _ => false,
     }
 }

@@ -88,8 +88,10 @@ impl ProgramStatus {
         let command = match pid {
             Some(pid) if self.program.is_external() => {
                 // A process that sets its own title leaves empty arguments behind.
-                let words = process_tree::command_line(pid).into_iter();
-                words.filter(|word| !word.is_empty()).collect()
+                process_tree::command_line(pid)
+                    .into_iter()
+                    .filter(|word| !word.is_empty())
+                    .collect()
             }
             _ => self.command.clone(),
         };

@@ -79,8 +79,10 @@ const ADJUST_OTHERS: [(&str, &[&str]); 8] = [
 
 /// Whether the user has given a value to this flag.
 pub(crate) fn is_set(loaded: &Loaded<Args>, flag: &str) -> bool {
-    let value = loaded.effective.get(flag);
-    value.is_some_and(|it| it.source != Source::Default)
+    loaded
+        .effective
+        .get(flag)
+        .is_some_and(|it| it.source != Source::Default)
 }
 
 /// An error about a flag, which names where the flag was set.
@@ -157,8 +159,7 @@ pub(crate) fn warnings(loaded: &Loaded<Args>, target: &Target) -> Vec<String> {
 /// Names the flags that have no effect with `--idle`.
 pub(crate) fn idle_warnings(loaded: &Loaded<Args>) -> Vec<String> {
     let command = super::command();
-    let flags = command.get_arguments().filter_map(Arg::get_long);
-    flags
+    command.get_arguments().filter_map(Arg::get_long)
         .filter(|flag| is_set(loaded, flag) && !USED_WHEN_IDLE.contains(flag))
         .map(|flag| {
             format!("--{flag} has no effect with --idle, which runs no program and has no admin interface")

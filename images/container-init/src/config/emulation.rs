@@ -279,8 +279,10 @@ impl Options {
     ) -> Result<T, Message> {
         let mut text = std::mem::take(&mut self.rest);
         if text.is_empty() {
-            let word = self.words.pop_front();
-            let word = word.ok_or_else(|| self.error(format!("{option} needs a value")))?;
+            let word = self
+                .words
+                .pop_front()
+                .ok_or_else(|| self.error(format!("{option} needs a value")))?;
             text = word.to_string_lossy().into_owned();
         }
         parse(&text).map_err(|expected| self.error(format!("{option}: found {text:?}, {expected}")))

@@ -72,8 +72,9 @@ pub(super) fn signal_pair(text: &str) -> Result<(Signal, Option<Signal>), String
 
 /// Reads `143=0`.
 pub(super) fn exit_map(text: &str) -> Result<(u8, u8), String> {
-    let codes = text.split_once('=');
-    let codes = codes.and_then(|(from, to)| from.trim().parse().ok().zip(to.trim().parse().ok()));
+    let codes = text
+        .split_once('=')
+        .and_then(|(from, to)| from.trim().parse().ok().zip(to.trim().parse().ok()));
     codes.ok_or_else(|| "expected two exit codes from 0 to 255, as in 143=0".to_owned())
 }
 

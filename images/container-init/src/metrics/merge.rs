@@ -112,10 +112,11 @@ impl<'p> Exposition<'p> {
     /// The name of the metric to which a series belongs.
     fn family_of(&self, series: &'p str) -> &'p str {
         let has_parts = |name: &&str| matches!(self.kind(name), Some("histogram" | "summary"));
-        let mut stems = ENDINGS
+        ENDINGS
             .iter()
-            .filter_map(|ending| series.strip_suffix(ending));
-        stems.find(has_parts).unwrap_or(series)
+            .filter_map(|ending| series.strip_suffix(ending))
+            .find(has_parts)
+            .unwrap_or(series)
     }
 
     fn family(&mut self, name: &'p str) -> &mut Family<'p> {

@@ -90,8 +90,9 @@ impl Supervisor {
 /// Numbers that include all open descriptors of this process.
 fn possible_descriptors() -> Vec<RawFd> {
     if let Ok(entries) = std::fs::read_dir("/proc/self/fd") {
-        let names = entries.flatten().map(|entry| entry.file_name());
-        return names
+        return entries
+            .flatten()
+            .map(|entry| entry.file_name())
             .filter_map(|name| name.to_str()?.parse().ok())
             .collect();
     }

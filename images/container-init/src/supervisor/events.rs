@@ -38,8 +38,9 @@ pub(crate) struct Sender {
 impl Events {
     pub(super) fn new() -> Self {
         let (channel, receiver) = mpsc::channel();
-        let wake_up = eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC);
-        let wake_up = wake_up.ok().map(Arc::new);
+        let wake_up = eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)
+            .ok()
+            .map(Arc::new);
         Self {
             receiver,
             sender: Sender { channel, wake_up },

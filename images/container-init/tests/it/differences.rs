@@ -37,11 +37,10 @@ fn the_manual_lists_exactly_these_differences() {
     let (_, table) = page
         .split_once("| Case | container-init | The original |\n")
         .unwrap();
-    let rows = table
+    let cases: Vec<&str> = table
         .lines()
         .skip(1)
-        .take_while(|line| line.starts_with('|'));
-    let cases: Vec<&str> = rows
+        .take_while(|line| line.starts_with('|'))
         .map(|row| row.split('|').nth(1).unwrap().trim())
         .collect();
     assert_eq!(cases, CASES);

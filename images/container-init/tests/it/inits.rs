@@ -234,10 +234,10 @@ pub(crate) fn compare(
 
     let mut failures = Vec::new();
     for (init, outcome) in inits.iter().zip(outcomes) {
-        let difference = differences
+        let expected = differences
             .iter()
-            .find(|(_, inits, _)| inits.contains(init));
-        let expected = difference.map_or(expected, |(_, _, result)| result);
+            .find(|(_, inits, _)| inits.contains(init))
+            .map_or(expected, |(_, _, result)| result);
         let found = outcome.summary();
         if found != expected {
             let messages = outcome.messages;

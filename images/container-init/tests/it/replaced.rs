@@ -301,8 +301,9 @@ fn catatonit_without_a_program_waits_for_a_stop_signal() {
             // The kernel drops signals for PID 1 until it is ready for them.
             let files = format!("/proc/{}/fd", container.pid());
             wait::until("the init process reads its signals", || {
-                let files = std::fs::read_dir(&files).unwrap().flatten();
-                files
+                std::fs::read_dir(&files)
+                    .unwrap()
+                    .flatten()
                     .filter_map(|file| file.path().read_link().ok())
                     .any(|file| file.ends_with("anon_inode:[signalfd]"))
             });

@@ -156,8 +156,11 @@ impl Drop for Wrapped {
 
 /// Whether a program is installed. If not, the test is skipped.
 pub(crate) fn is_installed(program: &str) -> bool {
-    let search = child::command("/bin/sh", &["-c", "command -v \"$0\"", program]).output();
-    let is_found = search.unwrap().status.success();
+    let is_found = child::command("/bin/sh", &["-c", "command -v \"$0\"", program])
+        .output()
+        .unwrap()
+        .status
+        .success();
     if !is_found {
         testing::skip::because(format!("{program} is not installed"));
     }

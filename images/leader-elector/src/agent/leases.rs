@@ -406,8 +406,10 @@ impl Leases {
 
     /// When this sidecar learned that the backend has ended a lease.
     fn end_time(&self, candidacy: (Session, u64)) -> Option<Boottime> {
-        let mut ended_leases = self.ended_leases.iter();
-        let (_, time) = ended_leases.find(|(ended, _)| *ended == candidacy)?;
+        let (_, time) = self
+            .ended_leases
+            .iter()
+            .find(|(ended, _)| *ended == candidacy)?;
         Some(*time)
     }
 

@@ -206,11 +206,12 @@ fn processes(proc: &Path, own: u32, name: &str) -> Result<Vec<Pid>, ActionError>
     let mut pids = Vec::new();
     for entry in fs::read_dir(proc)? {
         let entry = entry?;
-        let number = entry
+        let Some(pid) = entry
             .file_name()
             .to_str()
-            .and_then(|name| name.parse::<i32>().ok());
-        let Some(pid) = number.and_then(Pid::from_raw) else {
+            .and_then(|name| name.parse::<i32>().ok())
+            .and_then(Pid::from_raw)
+        else {
             continue;
         };
         if pid.as_raw_nonzero().get().unsigned_abs() == own {

@@ -39,8 +39,9 @@ impl Source {
 
     /// Returns the next event, or a comment after a while. `None` at the end of the stream.
     async fn next(&mut self) -> Option<Bytes> {
-        let event = tokio::time::timeout(KEEP_ALIVE, self.event()).await;
-        event.unwrap_or_else(|_| Some(Bytes::from_static(b": keep-alive\n\n")))
+        tokio::time::timeout(KEEP_ALIVE, self.event())
+            .await
+            .unwrap_or_else(|_| Some(Bytes::from_static(b": keep-alive\n\n")))
     }
 
     /// Returns the next event. The future may be dropped and created again.

@@ -309,8 +309,8 @@ impl Api {
     }
 
     fn health(&self) -> ApiResult {
-        let liveness = (self.config.live)().and_then(|()| self.agent.liveness());
-        liveness
+        (self.config.live)()
+            .and_then(|()| self.agent.liveness())
             .map_err(|reason| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not_live", reason))?;
         Ok(ok(&Alive { live: true }))
     }
@@ -367,10 +367,10 @@ fn not_renewed(agent: &Agent, claim: Claim<'_>, failure: &Failure) -> Problem {
         return failure.clone().into();
     }
     let token = agent.with_held_token(claim).token;
-    let held_lease = agent
+    let remaining = agent
         .held_lease(claim.election)
-        .filter(|it| it.lease.token == token);
-    let remaining = held_lease.map_or(Duration::ZERO, |it| it.valid_for(Boottime::now()));
+        .filter(|it| it.lease.token == token)
+        .map_or(Duration::ZERO, |it| it.valid_for(Boottime::now()));
     Problem::not_renewed(failure, remaining)
 }
 
@@ -391,8 +391,10 @@ fn wants_events(headers: &HeaderMap) -> bool {
     let Some(Ok(accept)) = headers.get(header::ACCEPT).map(HeaderValue::to_str) else {
         return false;
     };
-    let mut kinds = accept.split(',').filter_map(|kind| kind.split(';').next());
-    kinds.any(|kind| kind.trim().eq_ignore_ascii_case(EVENT_STREAM))
+    accept
+        .split(',')
+        .filter_map(|kind| kind.split(';').next())
+        .any(|kind| kind.trim().eq_ignore_ascii_case(EVENT_STREAM))
 }
 
 /// Parses a number that a client may have sent. `name` is its place in the request, for the error.

@@ -71,10 +71,11 @@ fn election(parameters: PathParameters) -> Result<Arc<str>, Problem> {
 /// Returns a parameter of a query. The values of this API are never encoded.
 #[must_use]
 pub fn parameter<'q>(query: Option<&'q str>, name: &str) -> Option<&'q str> {
-    let mut pairs = query?
+    query?
         .split('&')
-        .map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
+        .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+        .find(|(key, _)| *key == name)
+        .map(|(_, value)| value)
 }
 
 #[cfg(test)]
@@ -97,8 +98,9 @@ mod tests {
         let mut response = pending_response.now_or_never().unwrap().unwrap();
 
         let routed: Routed = response.extensions_mut().remove().unwrap();
-        let found = routed.map(|(call, _)| call);
-        found.map_err(|problem| problem.status().as_u16())
+        routed
+            .map(|(call, _)| call)
+            .map_err(|problem| problem.status().as_u16())
     }
 
     #[test]
@@ -152,8 +154,11 @@ mod tests {
 
     #[test]
     fn only_health_checks_need_no_token() {
-        let open = CALLS.iter().filter(|row| row.access == Access::Open);
-        let paths: Vec<&str> = open.map(|row| row.path).collect();
+        let paths: Vec<&str> = CALLS
+            .iter()
+            .filter(|row| row.access == Access::Open)
+            .map(|row| row.path)
+            .collect();
         assert_eq!(paths, ["/healthz", "/readyz"]);
     }
 

@@ -225,11 +225,15 @@ impl Backend for Etcd {
             } else {
                 self.wait_until_readable(election).await?;
             }
-            let view = self.client.cache.views.get(election);
-            Ok(view.unwrap_or_else(|| View {
-                version: self.client.cache.revision(),
-                ..View::default()
-            }))
+            Ok(self
+                .client
+                .cache
+                .views
+                .get(election)
+                .unwrap_or_else(|| View {
+                    version: self.client.cache.revision(),
+                    ..View::default()
+                }))
         })
     }
 

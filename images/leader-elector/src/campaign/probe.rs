@@ -44,8 +44,11 @@ impl Probe {
     async fn check(&self) -> Result<(), String> {
         match self {
             Self::Http { url, client } => {
-                let response = client.get(url).send().await;
-                let response = response.map_err(http_client::Error::from);
+                let response = client
+                    .get(url)
+                    .send()
+                    .await
+                    .map_err(http_client::Error::from);
                 match response.map(|response| response.status()) {
                     Ok(status) if status.is_success() => Ok(()),
                     Ok(status) => Err(format!("GET {url} returned {status}, expected 2xx")),

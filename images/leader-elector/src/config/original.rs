@@ -103,8 +103,11 @@ fn split_flags(arguments: &[OsString]) -> (BTreeMap<String, String>, Vec<OsStrin
     let mut others = Vec::new();
     let mut arguments = arguments.iter();
     while let Some(word) = arguments.next() {
-        let flag = word.to_str().filter(|text| text.starts_with('-'));
-        let text = flag.unwrap_or_default().trim_start_matches('-');
+        let text = word
+            .to_str()
+            .filter(|text| text.starts_with('-'))
+            .unwrap_or_default()
+            .trim_start_matches('-');
         let (name, value) = match text.split_once('=') {
             Some((name, value)) => (name, Some(value)),
             None => (text, None),

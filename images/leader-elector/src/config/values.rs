@@ -41,8 +41,9 @@ pub(super) fn id(flags: &Flags<'_>, env: &dyn Environment) -> Result<Arc<str>, C
 pub(super) fn pod_name(env: &dyn Environment) -> String {
     let variable = |name| env.get(name).filter(|value| !value.is_empty());
     let system = rustix::system::uname();
-    let name = variable("POD_NAME").or_else(|| variable("HOSTNAME"));
-    name.unwrap_or_else(|| system.nodename().to_string_lossy().into_owned())
+    variable("POD_NAME")
+        .or_else(|| variable("HOSTNAME"))
+        .unwrap_or_else(|| system.nodename().to_string_lossy().into_owned())
 }
 
 pub(super) fn elections(flags: &Flags<'_>) -> Result<Vec<Arc<str>>, ConfigError> {

@@ -46,8 +46,12 @@ impl Driver {
         let mut pods = Pods::default();
         let may_take_part =
             |hello: &&Hello| hello.group.is_none() || hello.group == self.hello.group;
-        let others = self.known.hellos.values().filter(may_take_part);
-        let others = others.map(|it| (it.id, it.pod.as_ref().is_some_and(|pod| pod.is_stopping)));
+        let others = self
+            .known
+            .hellos
+            .values()
+            .filter(may_take_part)
+            .map(|it| (it.id, it.pod.as_ref().is_some_and(|pod| pod.is_stopping)));
         for (id, is_stopping) in others.chain([(self.hello.id, self.shared.is_stopping())]) {
             if is_stopping {
                 pods.stopping.insert(id);
@@ -98,11 +102,17 @@ impl Driver {
 
         // A member that has come back without its disk replaces its old id, and a removal by name would hit both.
         let is_back = |name| {
-            let mut hellos = self.known.hellos.values().chain([&self.hello]);
-            hellos.any(|hello| hello.name == name)
+            self.known
+                .hellos
+                .values()
+                .chain([&self.hello])
+                .any(|hello| hello.name == name)
         };
-        let gone_voters = status.voters.iter().filter(|id| pods.unlisted.contains(id));
-        let mut members = gone_voters.filter_map(|id| status.members.get(id));
+        let mut members = status
+            .voters
+            .iter()
+            .filter(|id| pods.unlisted.contains(id))
+            .filter_map(|id| status.members.get(id));
         if let Some(member) = members.find(|member| !is_back(member.name.clone())) {
             self.last_removal = now;
             self.peers

@@ -69,8 +69,11 @@ impl Shared {
 
     /// Whether the listed members are bootstrapping a group, so that none exists yet.
     pub(crate) fn is_bootstrapping(&self) -> bool {
-        let hellos = self.known().hellos.into_values();
-        let mut empty_members = hellos.filter(|it| it.group.is_none());
+        let mut empty_members = self
+            .known()
+            .hellos
+            .into_values()
+            .filter(|it| it.group.is_none());
         self.group().is_none() && empty_members.any(|it| it.proposal() != GroupId::NONE)
     }
 
@@ -89,8 +92,9 @@ impl Shared {
     pub(crate) fn unreached_voter(&self) -> Option<Arc<str>> {
         let status = self.status();
         let hellos = self.known().hellos;
-        let pods = hellos.values().filter_map(|hello| hello.pod.as_ref());
-        let id = pods
+        let id = hellos
+            .values()
+            .filter_map(|hello| hello.pod.as_ref())
             .flat_map(|pod| &pod.contacts)
             .map(|(id, _)| id)
             .filter(|id| status.voters.contains(id))
@@ -118,8 +122,10 @@ impl Shared {
             );
         }
         // A lease may have been renewed until the last contact with the leader.
-        let leases = self.views().into_iter().filter_map(|(_, view)| view.lease);
-        let remaining = leases
+        let remaining = self
+            .views()
+            .into_iter()
+            .filter_map(|(_, view)| view.lease)
             .map(|lease| (self.contact() + lease.ttl).since(now))
             .max()
             .unwrap_or_default();

@@ -118,9 +118,10 @@ impl<'c> Sidecar<'c> {
             "wait_ms": millis(QUEUE_STAY),
             "await_resign": true,
         });
-        let response = self.long_poll(&path, &body, cancel).await;
-        let (status, body) =
-            response.map_err(|error| RequestError::Unavailable(format!("{error:#}")))?;
+        let (status, body) = self
+            .long_poll(&path, &body, cancel)
+            .await
+            .map_err(|error| RequestError::Unavailable(format!("{error:#}")))?;
         let grant: Grant = parse_response(status, &body)?;
         let lease = Lease {
             election: grant.election,

@@ -89,8 +89,9 @@ impl EarlySignal {
 
     /// The exit code for the signal that has arrived, if any.
     pub(super) fn exit_code(&self) -> Option<u8> {
-        let exit_code = u8::try_from(self.0.load(Ordering::SeqCst)).ok();
-        exit_code.filter(|code| *code != 0)
+        u8::try_from(self.0.load(Ordering::SeqCst))
+            .ok()
+            .filter(|code| *code != 0)
     }
 }
 

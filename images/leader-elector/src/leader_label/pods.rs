@@ -76,16 +76,19 @@ impl Pods {
             .send(self.requests()?.list_metadata(&selection))
             .await?;
 
-        let pods = list.items.unwrap_or_default().into_iter();
-        let labelled = pods.map(|Pod { metadata }| {
-            let annotations = metadata.annotations.unwrap_or_default();
-            let mark = annotations.get(ANNOTATION);
-            LabelledPod {
-                name: metadata.name.unwrap_or_default(),
-                version: metadata.resource_version.unwrap_or_default(),
-                mark: mark.and_then(|text| serde_json::from_str(text).ok()),
-            }
-        });
+        let labelled = list
+            .items
+            .unwrap_or_default()
+            .into_iter()
+            .map(|Pod { metadata }| {
+                let annotations = metadata.annotations.unwrap_or_default();
+                let mark = annotations.get(ANNOTATION);
+                LabelledPod {
+                    name: metadata.name.unwrap_or_default(),
+                    version: metadata.resource_version.unwrap_or_default(),
+                    mark: mark.and_then(|text| serde_json::from_str(text).ok()),
+                }
+            });
         Ok(labelled.collect())
     }
 

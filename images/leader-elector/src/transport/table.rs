@@ -258,15 +258,18 @@ impl Table {
     /// Whether this member is connected to another one at an address that discovery has found, other
     /// than `address`.
     fn has_found(&self, id: u64, address: &str) -> bool {
-        let connections = self.connections.values().filter(|it| it.hello.id == id);
-        let mut targets = connections.filter_map(|it| it.target.as_ref());
-        targets.any(|it| it.address != address && self.targets.contains(&it.address))
+        self.connections
+            .values()
+            .filter(|it| it.hello.id == id)
+            .filter_map(|it| it.target.as_ref())
+            .any(|it| it.address != address && self.targets.contains(&it.address))
     }
 
     /// The addresses of members that other members of the group reach, and this one does not.
     fn missing_contacts(&self, own: &Hello) -> Vec<String> {
-        let hellos = self.connections.values().map(|it| &it.hello);
-        hellos
+        self.connections
+            .values()
+            .map(|it| &it.hello)
             .filter(|hello| hello.group_id() == own.group_id())
             .filter_map(|hello| hello.pod.as_ref())
             .flat_map(|pod| &pod.contacts)
@@ -317,11 +320,12 @@ impl Table {
 
     /// The addresses at which no member is reachable.
     fn unreachable_addresses(&self) -> impl Iterator<Item = &String> {
-        let targets = self
+        let connected_addresses: BTreeSet<&String> = self
             .connections
             .values()
-            .filter_map(|it| it.target.as_ref());
-        let connected_addresses: BTreeSet<&String> = targets.map(|it| &it.address).collect();
+            .filter_map(|it| it.target.as_ref())
+            .map(|it| &it.address)
+            .collect();
         self.targets.iter().filter(move |address| {
             !connected_addresses.contains(address) && !self.own_addresses.contains(*address)
         })
@@ -356,10 +360,10 @@ impl Entry {
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        let connection = self
+        let was_dialed = self
             .shared
-            .update(|table| table.connections.remove(&self.number));
-        let was_dialed = connection.is_some_and(|it| it.target.is_some());
+            .update(|table| table.connections.remove(&self.number))
+            .is_some_and(|it| it.target.is_some());
         if was_dialed && self.shared.route(self.id).is_none() {
             self.shared.inbox.unreachable(self.id);
         }

@@ -58,8 +58,11 @@ fn exec(sidecar: SocketAddr, flags: &[&str], script: &str) -> Child {
 fn printed(exec: &Child, prefix: &str, count: usize) -> Vec<String> {
     until_some(&format!("{prefix:?} is printed"), || {
         let log = exec.log();
-        let rests = log.iter().filter_map(|line| line.strip_prefix(prefix));
-        let rests: Vec<String> = rests.map(|rest| rest.trim().to_owned()).collect();
+        let rests: Vec<String> = log
+            .iter()
+            .filter_map(|line| line.strip_prefix(prefix))
+            .map(|rest| rest.trim().to_owned())
+            .collect();
         (rests.len() >= count).then_some(rests)
     })
 }

@@ -685,8 +685,9 @@ fn automatic_mode_logs_each_reason_why_acquiring_fails_once() {
     server.fault(|faults| faults.no_namespace = true);
     let child = candidate(&server, 3);
     let times_logged = |message: &str, reason: &str| {
-        let lines = child.log().into_iter();
-        lines
+        child
+            .log()
+            .into_iter()
             .filter(|line| line.contains(message) && line.contains(reason))
             .count()
     };

@@ -22,8 +22,10 @@ fn cluster(group: &Group, at: usize) -> Value {
 /// The sorted names of the members with this role, as the member `at` knows them.
 fn names(group: &Group, at: usize, role: &str) -> Vec<String> {
     let cluster = cluster(group, at);
-    let members = cluster["members"].as_array().unwrap().iter();
-    let mut names: Vec<String> = members
+    let mut names: Vec<String> = cluster["members"]
+        .as_array()
+        .unwrap()
+        .iter()
         .filter(|member| member["role"] == role)
         .map(|member| member["name"].as_str().unwrap().to_owned())
         .collect();

@@ -121,8 +121,9 @@ fn each_failure_of_the_webhook_is_logged_once() {
     wait::until("the webhook is called again", || webhook.requests() > 3);
 
     let message = "failed to call the --on-lost webhook; retrying";
-    let errors = warnings(&child).into_iter();
-    let errors = errors.filter(|line| line["message"] == message);
+    let errors = warnings(&child)
+        .into_iter()
+        .filter(|line| line["message"] == message);
     let errors = Vec::from_iter(errors.map(|line| line["error"].to_string()));
     assert_eq!(errors.len(), 2, "{errors:?}");
     assert!(
@@ -146,8 +147,9 @@ fn each_failure_of_another_member_is_logged_once() {
         drop(listener.accept().unwrap());
     }
     let message = "connecting to another member failed; trying again";
-    let failures = warnings(&child).into_iter();
-    let failures = failures.filter(|line| line["message"] == message);
+    let failures = warnings(&child)
+        .into_iter()
+        .filter(|line| line["message"] == message);
     assert!(failures.count() > 1, "the second reason is not logged");
     assert_no_repetition(&child);
 }

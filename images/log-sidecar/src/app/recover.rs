@@ -58,13 +58,14 @@ impl Tailer {
             raw: self.config.policy.raw,
             timestamps: has_line_dates.then_some(&partition_times as &dyn Timestamps),
         };
-        let logs_of_pod = self
+        let lasting_dirs: Vec<_> = self
             .config
             .logs
             .iter()
-            .filter(|logs| logs.pod_parent.is_some());
-        let dirs = logs_of_pod.map(|logs| logs.path.base());
-        let lasting_dirs: Vec<_> = dirs.filter(|dir| !is_ephemeral(dir)).collect();
+            .filter(|logs| logs.pod_parent.is_some())
+            .map(|logs| logs.path.base())
+            .filter(|dir| !is_ephemeral(dir))
+            .collect();
         let pod_prefix = |found: &Found| {
             let outlives_pod = lasting_dirs.iter().any(|dir| found.path.starts_with(dir));
             outlives_pod.then_some(self.config.store.prefix.as_str())

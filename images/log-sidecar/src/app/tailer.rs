@@ -238,8 +238,10 @@ impl Tailer {
         let mut losses = Vec::new();
         if unsaved_bytes > 0 {
             let store = self.config.store.url();
-            let cause = snapshot.store_error.as_deref();
-            let cause = cause.unwrap_or("the process exited before the store confirmed them");
+            let cause = snapshot
+                .store_error
+                .as_deref()
+                .unwrap_or("the process exited before the store confirmed them");
             losses.push(format!(
                 "{unsaved_bytes} bytes of logs are not saved in {store}: {cause}"
             ));

@@ -144,8 +144,10 @@ fn shortened(name: &[u8], bytes_max: usize) -> Vec<u8> {
         return name.to_vec();
     }
     let last_bytes = name.len() - EXTENSIONS_BYTES_MAX.min(bytes_max);
-    let first_dot = name[last_bytes..].iter().position(|byte| *byte == b'.');
-    let extensions = first_dot.map_or(&b""[..], |dot| &name[last_bytes + dot..]);
+    let extensions = name[last_bytes..]
+        .iter()
+        .position(|byte| *byte == b'.')
+        .map_or(&b""[..], |dot| &name[last_bytes + dot..]);
     let mut end = bytes_max - extensions.len();
     let is_within_character = |byte: u8| byte & 0b1100_0000 == 0b1000_0000;
     while end > 0 && is_within_character(name[end]) {

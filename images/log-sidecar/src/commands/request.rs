@@ -49,8 +49,10 @@ impl StoreCommand<'_> {
     /// Reads the flags that select lines by time, which `cat`, `restore` and `export` share.
     pub(super) fn time_request(&self) -> Result<Request<'_>> {
         let matches = self.matches;
-        let format = matches.get_one::<TimeFormat>("times").copied();
-        let format = format.unwrap_or_default();
+        let format = matches
+            .get_one::<TimeFormat>("times")
+            .copied()
+            .unwrap_or_default();
         let named_zone = matches.get_one::<TimeZone>("zone");
         let zone = match named_zone {
             Some(zone) => zone.clone(),
@@ -97,10 +99,11 @@ impl StoreCommand<'_> {
         let is_sorted = matches.get_flag("sort");
         let format = matches.get_one::<TimeFormat>("times").copied();
         let context_lines = |flag| {
-            let lines = matches
+            matches
                 .get_one::<usize>(flag)
-                .or(matches.get_one("context"));
-            lines.copied().unwrap_or_default()
+                .or(matches.get_one("context"))
+                .copied()
+                .unwrap_or_default()
         };
         Ok(Request {
             times: if is_sorted { format } else { request.times },

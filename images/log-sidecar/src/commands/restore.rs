@@ -45,8 +45,10 @@ impl StoreCommand<'_> {
             let mut printer = Printer::new(BufWriter::new(&file), &request);
             let copy = |part: &Part<'_>| printer.print_part(part, &Owner::new());
             let is_damaged = take_objects(downloads.by_ref().take(log.objects.len()), copy).await?;
-            let result = printer.end_file().and_then(|()| printer.finish());
-            result.with_context(|| format!("cannot write {}", path.display()))?;
+            printer
+                .end_file()
+                .and_then(|()| printer.finish())
+                .with_context(|| format!("cannot write {}", path.display()))?;
             printer.add_notes(&log.name.display().to_string(), &mut notes);
             file.set_modified(UNIX_EPOCH + Duration::from_nanos(log.modified_ns))?;
             progress.step(1);

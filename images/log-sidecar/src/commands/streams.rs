@@ -40,10 +40,11 @@ pub(super) fn local_streams(config: &Config) -> BTreeSet<String> {
         .generations
         .values()
         .map(|generation| &*generation.stream);
-    let all = configured_streams
+    configured_streams
         .chain(file_streams)
-        .chain(journal_streams);
-    all.map(str::to_owned).collect()
+        .chain(journal_streams)
+        .map(str::to_owned)
+        .collect()
 }
 
 pub(super) fn require_one_of(stream: &str, streams: &BTreeSet<String>) -> Result<()> {
@@ -77,6 +78,8 @@ pub(super) fn one_of_nearest(found: &str, known: &BTreeSet<String>) -> String {
 }
 
 fn shared_beginning(left: &str, right: &str) -> usize {
-    let pairs = left.bytes().zip(right.bytes());
-    pairs.take_while(|(left, right)| left == right).count()
+    left.bytes()
+        .zip(right.bytes())
+        .take_while(|(left, right)| left == right)
+        .count()
 }

@@ -228,10 +228,10 @@ impl Planner<'_> {
         objects: &[&Object],
         horizon: Timestamp,
     ) -> Result<Option<usize>> {
-        let first = objects
+        let mut index = objects
             .iter()
-            .position(|object| self.filed(object) >= horizon);
-        let mut index = first.unwrap_or(objects.len());
+            .position(|object| self.filed(object) >= horizon)
+            .unwrap_or(objects.len());
         let mut step = 1;
         while index + 1 < objects.len() {
             if let Some(sample) = self.sample(objects[index]).await? {
@@ -311,8 +311,10 @@ impl Planner<'_> {
 }
 
 fn first_uploaded_since(objects: &[&Object], time: Timestamp) -> usize {
-    let first = objects.iter().position(|object| stored(object) >= time);
-    first.unwrap_or(objects.len())
+    objects
+        .iter()
+        .position(|object| stored(object) >= time)
+        .unwrap_or(objects.len())
 }
 
 /// Adds a duration. The limits of an open window stay as they are.

@@ -127,8 +127,10 @@ fn zip_reader(file: &Arc<fs::File>) -> io::Result<Box<dyn Read + Send>> {
 
 /// Reads a little-endian number from a record of a zip archive.
 fn number(record: &[u8], from: usize, length: usize) -> u64 {
-    let bytes = record[from..from + length].iter().rev();
-    bytes.fold(0, |number, byte| number << 8 | u64::from(*byte))
+    record[from..from + length]
+        .iter()
+        .rev()
+        .fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
 #[cfg(test)]
@@ -194,11 +196,12 @@ mod tests {
             \x20 for name in sys.argv[1:]:\n\
             \x20   zip.writestr(name, 'one\\ntwo\\n')\n\
             sys.stdout.buffer.write(archive.getvalue())";
-        let output = Command::new("python3")
+        Command::new("python3")
             .args(["-c", script])
             .args(files)
-            .output();
-        output.unwrap().stdout
+            .output()
+            .unwrap()
+            .stdout
     }
 
     #[test]

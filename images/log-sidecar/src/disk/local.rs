@@ -272,12 +272,16 @@ impl Disk for Local {
             .iter()
             .filter(|it| it.path.captures(path).is_some());
         // An excluded file may be included again.
-        let included = entries.clone().find(|logs| logs.path.matches(path));
-        let logs = included.or_else(|| entries.next())?;
+        let logs = entries
+            .clone()
+            .find(|logs| logs.path.matches(path))
+            .or_else(|| entries.next())?;
 
         let is_found = |path: &Path| logs.path.matches(path) && path.exists();
-        let captures = logs.path.captures_before_rotation(path, is_found);
-        let captures = captures.or_else(|| logs.path.captures(path))?;
+        let captures = logs
+            .path
+            .captures_before_rotation(path, is_found)
+            .or_else(|| logs.path.captures(path))?;
         Some(Destination {
             stream: logs.stream(&captures),
             dir: logs.place(&captures),
@@ -291,9 +295,11 @@ impl Disk for Local {
 
     fn neighbours(&self, path: &Path) -> Vec<Neighbour> {
         let target = fs::canonicalize(path).ok();
-        let dirs = [Some(path), target.as_deref()].into_iter().flatten();
-        let dirs = dirs.map(|path| path.parent().unwrap_or(Path::new(".")).to_owned());
-        let mut dirs: VecDeque<PathBuf> = dirs.collect();
+        let mut dirs: VecDeque<PathBuf> = [Some(path), target.as_deref()]
+            .into_iter()
+            .flatten()
+            .map(|path| path.parent().unwrap_or(Path::new(".")).to_owned())
+            .collect();
         let mut visited_dirs = BTreeSet::new();
         let found_count = self.found_count.load(Ordering::Relaxed);
         let neighbours_max = NEIGHBOURS_MAX + NEIGHBOURS_PER_FILE * found_count;
@@ -343,8 +349,9 @@ impl Disk for Local {
             ));
         }
         if !file.metadata()?.is_file() {
-            let link = fs::read_link(path).map(|link| format!("a link to {}", link.display()));
-            let what = link.unwrap_or_else(|_| "not a regular file".to_owned());
+            let what = fs::read_link(path)
+                .map(|link| format!("a link to {}", link.display()))
+                .unwrap_or_else(|_| "not a regular file".to_owned());
             return Err(io::Error::other(format!(
                 "{what}: it has no content that could be saved"
             )));

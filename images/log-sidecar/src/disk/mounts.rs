@@ -12,15 +12,17 @@ pub(crate) fn is_ephemeral(dir: &Path) -> bool {
 /// Whether a directory is on an anonymous volume of Docker or Podman. The directory need not exist yet.
 pub(crate) fn is_anonymous_volume(dir: &Path) -> bool {
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let existing = dir.ancestors().find_map(|dir| dir.canonicalize().ok());
-    existing.is_some_and(|dir| is_on_anonymous_volume(&dir, &mounts))
+    dir.ancestors()
+        .find_map(|dir| dir.canonicalize().ok())
+        .is_some_and(|dir| is_on_anonymous_volume(&dir, &mounts))
 }
 
 /// The files and directories on which something is mounted.
 pub(super) fn mount_points() -> Vec<PathBuf> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let mount_points = parse(&mounts).map(|(_, path)| PathBuf::from(path.replace(r"\040", " ")));
-    mount_points.collect()
+    parse(&mounts)
+        .map(|(_, path)| PathBuf::from(path.replace(r"\040", " ")))
+        .collect()
 }
 
 /// `mounts` has a line for each mount. Its fourth field is the mounted directory, and its fifth one the mount point.
@@ -33,10 +35,10 @@ fn parse(mounts: &str) -> impl Iterator<Item = (&str, &str)> {
 
 /// The mounted directory of the innermost mount that contains `dir`.
 fn source_of<'m>(dir: &Path, mounts: &'m str) -> Option<&'m str> {
-    let innermost = parse(mounts)
+    parse(mounts)
         .filter(|(_, mount_point)| dir.starts_with(mount_point.replace(r"\040", " ")))
-        .max_by_key(|(_, mount_point)| mount_point.len());
-    innermost.map(|(source, _)| source)
+        .max_by_key(|(_, mount_point)| mount_point.len())
+        .map(|(source, _)| source)
 }
 
 fn is_on_empty_dir(dir: &Path, mounts: &str) -> bool {

@@ -70,14 +70,16 @@ impl WriterWatch {
 
     /// The new files that have lost a name since the last call, and that this process has never opened.
     pub(super) fn take_departures(&self) -> Vec<Departure> {
-        let openings = self.openings.as_ref();
-        openings.map_or_else(Vec::new, |it| it.lock().take_departures())
+        self.openings
+            .as_ref()
+            .map_or_else(Vec::new, |it| it.lock().take_departures())
     }
 
     /// See [`tailing::disk::Disk::take_still_open`].
     pub(super) fn take_still_open(&self) -> Vec<PathBuf> {
-        let openings = self.openings.as_ref();
-        openings.map_or_else(Vec::new, |it| it.lock().take_still_open())
+        self.openings
+            .as_ref()
+            .map_or_else(Vec::new, |it| it.lock().take_still_open())
     }
 
     /// Begins to observe a file that this process has just opened at `path`.

@@ -153,19 +153,22 @@ impl Exclude {
             return false;
         }
         let name = path.file_name().unwrap_or_default().as_bytes();
-        let first_name = ROTATED.captures(name).and_then(|found| found.get(1));
-        let first_name =
-            first_name.map(|name| path.with_file_name(OsStr::from_bytes(name.as_bytes())));
-        let mut paths = std::iter::once(path).chain(first_name.as_deref());
-        paths.any(|path| self.has_name(base, path, captures))
+        let first_name = ROTATED
+            .captures(name)
+            .and_then(|found| found.get(1))
+            .map(|name| path.with_file_name(OsStr::from_bytes(name.as_bytes())));
+        std::iter::once(path)
+            .chain(first_name.as_deref())
+            .any(|path| self.has_name(base, path, captures))
     }
 
     fn has_name(&self, base: &Path, path: &Path, captures: &Captures) -> bool {
         let relative_path = path.strip_prefix(base).unwrap_or(path).as_os_str();
         let name = path.file_name().unwrap_or_default().as_bytes();
         let owners = self.owners(path);
-        let known = captures.iter().map(|(kind, value)| (kind.as_str(), value));
-        let known: Vec<(&str, &String)> = known
+        let known: Vec<(&str, &String)> = captures
+            .iter()
+            .map(|(kind, value)| (kind.as_str(), value))
             .chain(owners.iter().map(|(kind, value)| (*kind, value)))
             .collect();
         self.rules.iter().any(|rule| match rule {

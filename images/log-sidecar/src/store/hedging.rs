@@ -74,7 +74,10 @@ impl Hedging {
 
     /// Bytes that were sent to the store or received from it.
     fn moved_bytes(&self) -> u64 {
-        let traffic = self.counters.snapshot().into_iter();
-        traffic.map(|it| it.bytes_in + it.bytes_out).sum()
+        self.counters
+            .snapshot()
+            .into_iter()
+            .map(|it| it.bytes_in + it.bytes_out)
+            .sum()
     }
 }

@@ -166,8 +166,7 @@ impl Remote {
             ));
         }
 
-        let starts = (0..object.len()).step_by(PIECE_BYTES);
-        let pieces = starts.map(|start| {
+        let pieces = (0..object.len()).step_by(PIECE_BYTES).map(|start| {
             let end = object.len().min(start + PIECE_BYTES);
             object.slice(start..end)
         });
@@ -214,8 +213,11 @@ impl Remote {
                 stored_ms: u64::try_from(meta.last_modified.timestamp_millis()).unwrap_or_default(),
             });
             let objects = objects.try_filter(|object| std::future::ready(is_wanted(&object.key)));
-            let objects = objects.take(count).try_collect::<Vec<_>>().await;
-            objects.map_err(|error| failure(&error, self.permissions.list))
+            objects
+                .take(count)
+                .try_collect::<Vec<_>>()
+                .await
+                .map_err(|error| failure(&error, self.permissions.list))
         };
         let mut objects = self.with_retries(list).await?;
         objects.sort();
@@ -263,8 +265,11 @@ impl Reader for Remote {
                 .map_err(|error| failure(&error, self.permissions.list))
         };
         let dirs = self.with_retries(request).await?.common_prefixes;
-        let names = dirs.iter().filter_map(Path::filename);
-        let mut names: Vec<String> = names.map(str::to_owned).collect();
+        let mut names: Vec<String> = dirs
+            .iter()
+            .filter_map(Path::filename)
+            .map(str::to_owned)
+            .collect();
         names.sort();
         Ok(names)
     }

@@ -20,8 +20,9 @@ pub(crate) struct PartitionTimes {
 
 impl Timestamps for PartitionTimes {
     fn clock(&self, first_lines: &[u8], modified_ns: u64) -> LineClock {
-        let written = Timestamp::from_nanosecond(modified_ns.into()).ok();
-        let written = written.filter(|_| (1..u64::MAX).contains(&modified_ns));
+        let written = Timestamp::from_nanosecond(modified_ns.into())
+            .ok()
+            .filter(|_| (1..u64::MAX).contains(&modified_ns));
         let mut times = LineTimes::new(TimeFormat::Auto, self.zone.clone());
         // Reading from memory cannot fail.
         let _ = times.begin_part(first_lines, written.unwrap_or_else(Timestamp::now));

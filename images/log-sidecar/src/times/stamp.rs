@@ -331,8 +331,9 @@ impl Stamp {
         // The latest year that does not put the line into the future.
         let bound = latest(context.latest);
         let last_year = zone.to_datetime(bound).year();
-        let mut years = (last_year - LEAP_YEARS_APART..=last_year).rev();
-        years.find_map(|year| at(year).filter(|time| *time <= bound))
+        (last_year - LEAP_YEARS_APART..=last_year)
+            .rev()
+            .find_map(|year| at(year).filter(|time| *time <= bound))
     }
 }
 

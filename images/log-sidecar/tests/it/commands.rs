@@ -83,11 +83,10 @@ fn a_file_that_grew_after_its_seal_is_restored_as_one_file() {
     rig.write("a.log", &lines(0..10));
     let child = rig.start();
     wait::until("it is sealed", || {
-        let generations = fs::read_dir(rig.path("store/web"))
+        fs::read_dir(rig.path("store/web"))
             .into_iter()
             .flatten()
-            .flatten();
-        generations
+            .flatten()
             .into_iter()
             .any(|it| it.path().join("seal").exists())
     });

@@ -334,8 +334,11 @@ fn read_all(dir: &Path) -> BTreeMap<String, Vec<u8>> {
 /// Compares long texts, and reports the first difference.
 #[track_caller]
 pub(crate) fn assert_same(text: &str, expected: &str, case: &str) {
-    let differ = text.lines().zip(expected.lines()).position(|(a, b)| a != b);
-    let from = differ.unwrap_or_else(|| text.lines().count().min(expected.lines().count()));
+    let from = text
+        .lines()
+        .zip(expected.lines())
+        .position(|(a, b)| a != b)
+        .unwrap_or_else(|| text.lines().count().min(expected.lines().count()));
     let next = |text: &str| {
         text.lines()
             .skip(from)

@@ -53,8 +53,7 @@ fn all_queries_of_the_manual_work_with_a_probe_object_and_broken_lines() {
     fs::create_dir_all(rig.path("store/.probe")).unwrap();
     fs::write(rig.path("store/.probe/1-1"), "").unwrap();
 
-    let blocks = PAGE.split("```sql\n").skip(1);
-    let queries = blocks.map(|block| {
+    let queries = PAGE.split("```sql\n").skip(1).map(|block| {
         block
             .split_once("```")
             .unwrap()

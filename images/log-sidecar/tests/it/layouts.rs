@@ -147,8 +147,10 @@ fn the_configurations_of_the_manifests_are_valid() {
             .match_indices("log-sidecar.yml: |\n")
             .map(|it| text.split_at(it.0))
         {
-            let lines = rest.lines().skip(1);
-            let config = lines.take_while(|line| line.is_empty() || line.starts_with("    "));
+            let config = rest
+                .lines()
+                .skip(1)
+                .take_while(|line| line.is_empty() || line.starts_with("    "));
             fs::write(
                 rig.config(),
                 config.map(|line| format!("{line}\n")).collect::<String>(),

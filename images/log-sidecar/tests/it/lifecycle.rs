@@ -48,10 +48,12 @@ impl Sidecar {
 
     fn metric(&self, name: &str) -> f64 {
         let text = http::get(self.probe, "/metrics").unwrap().text();
-        let mut values = text
-            .lines()
-            .filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        values.next().unwrap().parse().unwrap()
+        text.lines()
+            .filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
+            .next()
+            .unwrap()
+            .parse()
+            .unwrap()
     }
 
     fn wait_for_metric(&self, name: &str, least: usize) {

@@ -167,8 +167,8 @@ fn compressed_files_are_saved_once_after_a_lost_journal() {
 #[test]
 fn a_compressed_file_is_found_in_the_dirs_of_several_old_days() {
     let rig = Rig::new("date-from: lines").with_store_prefix("{year}/{month}/{day}");
-    let days = (1..=3).flat_map(|month| (1..=20).map(move |day| (month, day)));
-    let text: String = days
+    let text: String = (1..=3)
+        .flat_map(|month| (1..=20).map(move |day| (month, day)))
         .map(|(month, day)| format!("2024-{month:02}-{day:02}T12:00:00Z a line\n"))
         .collect();
     rig.write("app.log", &text);

@@ -222,8 +222,8 @@ fn restore_writes_the_lines_of_a_window_and_export_its_objects() {
         let args = [command, dir.to_str().unwrap()];
         assert!(window(&rig, &args, -60).ends_with("=0\n"));
         assert!(window(&rig, &args, 620).ends_with("=1\n"));
-        let files = fs::read_dir(dir.join("web")).unwrap();
-        let texts: Vec<_> = files
+        let texts: Vec<_> = fs::read_dir(dir.join("web"))
+            .unwrap()
             .map(|file| fs::read_to_string(file.unwrap().path()).unwrap())
             .collect();
         assert_eq!(texts, [expected]);

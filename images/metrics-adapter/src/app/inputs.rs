@@ -47,8 +47,10 @@ pub(super) fn describe(app: &AppState, push_addresses: Option<&Value>) -> Value 
         let transport = it.transport.as_str();
         json!({"protocol": protocol, "transport": transport, "address": it.address})
     });
-    let pulled = live.pulled.iter();
-    let pulled = pulled.map(|it| json!({"name": it.name(), "address": it.config().kind.address()}));
+    let pulled = live
+        .pulled
+        .iter()
+        .map(|it| json!({"name": it.name(), "address": it.config().kind.address()}));
     let mut inputs = json!({
         "pushed": pushed.collect::<Vec<_>>(),
         "relays": counters.relays.iter().map(|it| &it.target).collect::<Vec<_>>(),

@@ -57,14 +57,14 @@ impl Reloader {
             );
         }
         let fixed = config.fixed();
-        let names = fixed
+        let changed = fixed
             .keys()
             .chain(self.fixed.keys())
-            .collect::<BTreeSet<_>>();
-        let changed = names
+            .collect::<BTreeSet<_>>()
             .into_iter()
-            .filter(|name| fixed.get(*name) != self.fixed.get(*name));
-        let changed = changed.map(|name| (*name).to_owned()).collect();
+            .filter(|name| fixed.get(*name) != self.fixed.get(*name))
+            .map(|name| (*name).to_owned())
+            .collect();
 
         let previous = app.live();
         let (live, ingest_config) = Live::new(config, app.started, Some(&previous))?;

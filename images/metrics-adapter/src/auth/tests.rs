@@ -47,8 +47,12 @@ async fn every_way_to_hash_admits_the_password_and_no_other() {
 
 fn include_hash(name: &str) -> &'static str {
     let table = include_str!("hashes.txt");
-    let mut lines = table.lines().filter_map(|line| line.split_once(' '));
-    lines.find(|(known, _)| *known == name).unwrap().1
+    table
+        .lines()
+        .filter_map(|line| line.split_once(' '))
+        .find(|(known, _)| *known == name)
+        .unwrap()
+        .1
 }
 
 #[tokio::test]

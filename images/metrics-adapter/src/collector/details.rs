@@ -44,8 +44,10 @@ pub(super) struct DetailsReader {
 impl DetailsReader {
     pub(super) fn read(&mut self, session: &mut Session, deadline: Instant) -> JvmDetails {
         if self.properties.is_none() {
-            let result = session.attribute(RUNTIME, "SystemProperties", deadline);
-            let values = result.inspect_err(log_failure).unwrap_or_default();
+            let values = session
+                .attribute(RUNTIME, "SystemProperties", deadline)
+                .inspect_err(log_failure)
+                .unwrap_or_default();
             self.properties = values.first().map(RuntimeProperties::new);
         }
 
@@ -138,8 +140,10 @@ fn state_of(thread: &[(String, Value)]) -> &'static str {
     let Some((_, Value::Text(state))) = thread.iter().find(|(key, _)| key == "threadState") else {
         return UNKNOWN;
     };
-    let known = THREAD_STATES.into_iter().find(|known| known == state);
-    known.unwrap_or(UNKNOWN)
+    THREAD_STATES
+        .into_iter()
+        .find(|known| known == state)
+        .unwrap_or(UNKNOWN)
 }
 
 /// Parses a line such as `Total: reserved=9, committed=5` or `- Java Heap (reserved=9, committed=5)`. The lines with

@@ -45,8 +45,11 @@ fn respond(beans: &Beans, call: &Call) -> Action {
     if call.hash == methods::GET_MBEAN_INFO.hash {
         return Action::Value(info(attributes));
     }
-    let asked = call.texts.iter().map(String::as_str);
-    let there = asked.filter(|name| attributes.contains(name));
+    let there = call
+        .texts
+        .iter()
+        .map(String::as_str)
+        .filter(|name| attributes.contains(name));
     Action::Value(list(there, |name, sample| {
         if name.starts_with("Odd") {
             sample.object().class("com.example.Odd", 2, &[]).null()

@@ -389,8 +389,9 @@ impl StatsdArgs {
     pub fn defaults() -> Self {
         let command = Self::augment_args(Command::new(STATSD));
         let matches = command.try_get_matches_from([STATSD]);
-        let flags = matches.and_then(|matches| Self::from_arg_matches(&matches));
-        flags.expect("every flag has a default or is optional")
+        matches
+            .and_then(|matches| Self::from_arg_matches(&matches))
+            .expect("every flag has a default or is optional")
     }
 }
 

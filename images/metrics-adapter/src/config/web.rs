@@ -33,8 +33,10 @@ pub(super) fn users(
     env: &dyn Environment,
 ) -> Result<Vec<User>, ConfigError> {
     let items = web.at("users").items().unwrap_or_default();
-    let users = list.into_iter().zip(&items);
-    users.map(|(keys, item)| user(keys, item, env)).collect()
+    list.into_iter()
+        .zip(&items)
+        .map(|(keys, item)| user(keys, item, env))
+        .collect()
 }
 
 fn user(keys: UserKeys, at: &Field<'_>, env: &dyn Environment) -> Result<User, ConfigError> {

@@ -149,8 +149,9 @@ impl Reader {
     }
 
     pub(super) fn counts(&self) -> Vec<Arc<ListenerCounters>> {
-        let datagrams = self.datagrams.iter().map(|socket| &socket.counts);
-        datagrams
+        self.datagrams
+            .iter()
+            .map(|socket| &socket.counts)
             .chain(self.streams.listeners.iter().map(|socket| &socket.counts))
             .cloned()
             .collect()

@@ -128,8 +128,7 @@ fn read_text(input: &mut dyn Read) -> Result<String> {
 
 fn parse_lines(text: &str) -> impl Iterator<Item = Result<SavedSeries>> {
     // The first line of the file is the header, which the management interface has read.
-    let numbered_lines = text.lines().zip(2_u64..);
-    numbered_lines.map(|(line, number)| {
+    text.lines().zip(2_u64..).map(|(line, number)| {
         parse_line(line)
             .with_context(|| format!("line {number} of the saved state is not a valid series"))
     })

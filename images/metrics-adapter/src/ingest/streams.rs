@@ -331,8 +331,11 @@ impl Connection {
 /// Whether a connection begins with an HTTP request. Web pages can send one to any port of this
 /// machine, and the lines of its body would count as metrics.
 fn is_http(bytes: &[u8]) -> bool {
-    let line = bytes.split(|byte| *byte == b'\n').next();
-    let line = line.unwrap_or_default().trim_ascii_end();
+    let line = bytes
+        .split(|byte| *byte == b'\n')
+        .next()
+        .unwrap_or_default()
+        .trim_ascii_end();
     let Some(space) = line.iter().rposition(|byte| *byte == b' ') else {
         return false;
     };

@@ -121,8 +121,9 @@ fn rules_name_and_label_and_drop() {
     let shown = |strict| {
         let families = families(document, "", &mapping, strict).unwrap();
         let one = |family: &Family| {
-            let samples = family.samples.iter();
-            let samples: Vec<String> = samples
+            let samples: Vec<String> = family
+                .samples
+                .iter()
                 .map(|(labels, value)| format!("{{{}}} {value}", labels.as_str()))
                 .collect();
             format!("{} ({}) {}", family.name, family.help, samples.join(" "))

@@ -174,10 +174,9 @@ impl Attached {
     }
 
     fn find(&mut self, end: Instant) -> Result<Collector, Failure> {
-        let found = attach::attach_with_backoff(&self.process, &mut self.backoff, end);
-        let found = found.map_err(|error| Failure(error.to_string()))?;
-        let target = Target::from_url(&found.url);
-        let target = target.map_err(|error| {
+        let found = attach::attach_with_backoff(&self.process, &mut self.backoff, end)
+            .map_err(|error| Failure(error.to_string()))?;
+        let target = Target::from_url(&found.url).map_err(|error| {
             Failure(format!(
                 "the JVM gave an address for its management agent that cannot be used: {error}"
             ))

@@ -84,8 +84,9 @@ async fn metrics(app: &AppState, live: &Live, request: &Parts) -> Response {
     let encoding = render::Encoding::of(&request.headers);
     let names = query(request)
         .into_iter()
-        .filter(|(key, _)| key == "name[]");
-    let names = names.map(|(_, name)| name).collect();
+        .filter(|(key, _)| key == "name[]")
+        .map(|(_, name)| name)
+        .collect();
     let body = render::render(app, live, deadlines, encoding, names).await;
     response(app, request, body, encoding)
 }

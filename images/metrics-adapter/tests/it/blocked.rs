@@ -28,8 +28,8 @@ fn scrape_repeatedly(adapter: &Adapter) {
 
 /// Counts the threads with which the JVM serves JMX clients.
 fn jmx_threads(jvm: &Jvm) -> usize {
-    let tasks = std::fs::read_dir(format!("/proc/{}/task", jvm.pid())).unwrap();
-    tasks
+    std::fs::read_dir(format!("/proc/{}/task", jvm.pid()))
+        .unwrap()
         .filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("comm")).ok())
         .filter(|name| name.starts_with("RMI TCP Conn") || name.starts_with("JMX server conn"))
         .count()

@@ -23,8 +23,12 @@ fn start(dir: &Path) -> Adapter {
 fn created(adapter: &Adapter, name: &str) -> Vec<Duration> {
     let accept = [("Accept", Format::Protobuf.content_type())];
     let body = get(adapter.page, "/metrics", &accept).body;
-    let page = read::page(Format::Protobuf, &body).unwrap();
-    page.into_iter().find(|it| it.name == name).unwrap().created
+    read::page(Format::Protobuf, &body)
+        .unwrap()
+        .into_iter()
+        .find(|it| it.name == name)
+        .unwrap()
+        .created
 }
 
 fn now() -> Duration {

@@ -82,15 +82,15 @@ fn compare(name: &str, ours: &dyn Fn(&str) -> Samples, original: Option<&dyn Fn(
 fn samples(page: &str) -> Samples {
     let lines = page
         .lines()
-        .map(|line| line.strip_prefix("# TYPE ").unwrap_or(line));
-    let lines = lines.filter(|line| !line.starts_with('#'));
-    let lines = lines.filter(|line| !HIDDEN.iter().any(|hidden| line.starts_with(hidden)));
-    let lines = lines.map(|line| {
-        let (series, value) = line.rsplit_once(' ').unwrap();
-        value
-            .parse()
-            .map_or(line.to_owned(), |value: f64| format!("{series} {value:?}"))
-    });
+        .map(|line| line.strip_prefix("# TYPE ").unwrap_or(line))
+        .filter(|line| !line.starts_with('#'))
+        .filter(|line| !HIDDEN.iter().any(|hidden| line.starts_with(hidden)))
+        .map(|line| {
+            let (series, value) = line.rsplit_once(' ').unwrap();
+            value
+                .parse()
+                .map_or(line.to_owned(), |value: f64| format!("{series} {value:?}"))
+        });
     let is_idle = |line: &String| {
         line.starts_with("statsd_exporter_")
             && [" 0.0", " counter", " gauge"]

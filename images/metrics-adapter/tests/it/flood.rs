@@ -31,8 +31,10 @@ struct IngestCounts {
 fn ingest_counts(adapter: &Adapter) -> IngestCounts {
     let page = adapter.metrics();
     let read = |prefix: &str| -> u64 {
-        let rows = page.lines().filter_map(|line| line.strip_prefix(prefix));
-        let values = rows.map(|row| row.rsplit(' ').next().unwrap().parse::<f64>().unwrap());
+        let values = page
+            .lines()
+            .filter_map(|line| line.strip_prefix(prefix))
+            .map(|row| row.rsplit(' ').next().unwrap().parse::<f64>().unwrap());
         values.sum::<f64>() as u64
     };
     IngestCounts {
@@ -53,8 +55,10 @@ impl Flood {
             _ => format!("flood.sampled.{}:0.5|c|@0.5", at % NAMES),
         };
         let datagram = |index| {
-            let lines = (0..PACKED).map(|at| line(index * PACKED + at));
-            lines.collect::<Vec<_>>().join("\n")
+            (0..PACKED)
+                .map(|at| line(index * PACKED + at))
+                .collect::<Vec<_>>()
+                .join("\n")
         };
         Self {
             socket,

@@ -28,8 +28,8 @@ fn page(adapter: &Adapter) -> Vec<ReadFamily> {
 
 /// The values of all series with this name that have these labels.
 fn values(page: &[ReadFamily], name: &str, labels: &[(&str, &str)]) -> Vec<f64> {
-    let samples = page.iter().flat_map(|family| &family.samples);
-    samples
+    page.iter()
+        .flat_map(|family| &family.samples)
         .filter(|sample| sample.name == name)
         .filter(|sample| {
             let has = |&(name, value): &(&str, &str)| {
@@ -44,8 +44,11 @@ fn values(page: &[ReadFamily], name: &str, labels: &[(&str, &str)]) -> Vec<f64> 
 /// Name, type and labels of each JVM metric on a page, in the form of the manual's table.
 fn rows(page: &[ReadFamily]) -> BTreeSet<String> {
     let row = |family: &ReadFamily| {
-        let labels = family.samples[0].labels.iter();
-        let labels: Vec<String> = labels.map(|(name, _)| format!("`{name}`")).collect();
+        let labels: Vec<String> = family.samples[0]
+            .labels
+            .iter()
+            .map(|(name, _)| format!("`{name}`"))
+            .collect();
         let kind = format!("{:?}", family.kind).to_lowercase();
         format!("`{}` | {kind} | {}", family.name, labels.join(", "))
     };
@@ -56,9 +59,11 @@ fn rows(page: &[ReadFamily]) -> BTreeSet<String> {
 }
 
 fn documented_rows() -> BTreeSet<String> {
-    let table = MANUAL.split("\n## ").find(|it| it.starts_with("Metrics\n"));
-    let lines = table.unwrap().lines();
-    lines
+    MANUAL
+        .split("\n## ")
+        .find(|it| it.starts_with("Metrics\n"))
+        .unwrap()
+        .lines()
         .filter_map(|line| line.strip_prefix("| ").filter(|row| row.starts_with('`')))
         .map(|row| row.split(" | ").take(3).collect::<Vec<_>>().join(" | "))
         .collect()

@@ -47,8 +47,10 @@ fn lines(rng: &mut Rng) -> String {
             "|#b:,a:{",
         ],
     ];
-    let lines = (0..LINES).map(|_| PARTS.map(|texts| *rng.pick(texts)).concat());
-    lines.collect::<Vec<_>>().join("\n")
+    (0..LINES)
+        .map(|_| PARTS.map(|texts| *rng.pick(texts)).concat())
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 #[test]

@@ -68,8 +68,9 @@ fn value(json: Json) -> Value {
             None => Number::Double(number.as_f64().unwrap()),
         }),
         Json::Object(mut entries) => {
-            let description = entries.remove("$description");
-            let description = description.map(|text| text.as_str().unwrap().into());
+            let description = entries
+                .remove("$description")
+                .map(|text| text.as_str().unwrap().into());
             match (entries.remove("$index"), entries.remove("$rows")) {
                 (Some(index), Some(Json::Array(rows))) => {
                     let index = serde_json::from_value(index).unwrap();
@@ -101,10 +102,11 @@ fn members(entries: serde_json::Map<String, Json>) -> Vec<(String, Value)> {
 fn scrape(rules: &mut Rules, selection: &Selection, beans: &Beans) -> Vec<Family> {
     let mut scrape = rules.scrape();
     for (name, attributes) in beans.iter().filter(|(name, _)| selection.wants_bean(name)) {
-        let wanted = attributes
+        let pairs: Vec<_> = attributes
             .iter()
-            .filter(|(info, _)| selection.wants_attribute(name, info));
-        let pairs: Vec<_> = wanted.map(|(info, value)| (info, value)).collect();
+            .filter(|(info, _)| selection.wants_attribute(name, info))
+            .map(|(info, value)| (info, value))
+            .collect();
         scrape.bean(name, &pairs);
     }
     scrape.finish()
@@ -237,8 +239,10 @@ fn metrics_of_a_live_jvm_as_the_agent_has_them() {
         let families = collector.scrape(soon()).unwrap();
         collector.close();
         let family = |name: &str| {
-            let found = families.iter().find(|family| family.name == name);
-            found.unwrap_or_else(|| panic!("no {name} in {families:?}"))
+            families
+                .iter()
+                .find(|family| family.name == name)
+                .unwrap_or_else(|| panic!("no {name} in {families:?}"))
         };
         let first = |name| family(name).samples[0].1;
         assert!(first("jvm_memory_used_bytes") > 1e5);

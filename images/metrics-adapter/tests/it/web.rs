@@ -340,8 +340,8 @@ fn a_response_has_the_requested_metrics() {
     adapter.send("hits:1|c\nhits_total:1|c\ntime:1|ms\nother:1|g");
     let names = |query: &str| -> Vec<String> {
         let page = adapter.get(&format!("/metrics?{query}")).text();
-        let types = page.lines().filter_map(|line| line.strip_prefix("# TYPE "));
-        types
+        page.lines()
+            .filter_map(|line| line.strip_prefix("# TYPE "))
             .map(|line| line.split(' ').next().unwrap().to_owned())
             .collect()
     };

@@ -132,8 +132,9 @@ impl Template {
             reserved: self.0.reserved.clone(),
         };
 
-        let uri = target.uri(Protocol::H2c, &target.path, &target.query);
-        uri.map_err(|error| format!("a valid URL; this one has an error: {error}"))?;
+        target
+            .uri(Protocol::H2c, &target.path, &target.query)
+            .map_err(|error| format!("a valid URL; this one has an error: {error}"))?;
         if target.tls && target.server_name().is_err() {
             return Err(
                 "a host name that a TLS certificate can have, such as leaf.example".to_owned(),
@@ -294,8 +295,10 @@ fn escape(text: &str) -> String {
 
 fn escape_char(c: char) -> String {
     let mut bytes = [0; 4];
-    let bytes = c.encode_utf8(&mut bytes).bytes();
-    bytes.map(|byte| format!("%{byte:02X}")).collect()
+    c.encode_utf8(&mut bytes)
+        .bytes()
+        .map(|byte| format!("%{byte:02X}"))
+        .collect()
 }
 
 /// Writes a path in a canonical form, so that different spellings of the same path are equal. Characters are escaped

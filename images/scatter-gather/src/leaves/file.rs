@@ -43,8 +43,8 @@ fn update(
     known_text: &mut Option<Result<String, String>>,
 ) {
     // `read_file` would make each change of the list reload the whole configuration.
-    let text = read_text(path, FILE_BYTES_MAX);
-    let text = text.map_err(|error| format!("{}: reading the file: {error}", path.display()));
+    let text = read_text(path, FILE_BYTES_MAX)
+        .map_err(|error| format!("{}: reading the file: {error}", path.display()));
     // An error is logged once, and not again each time that the unchanged file is polled.
     if known_text.as_ref() == Some(&text) {
         return;

@@ -27,8 +27,11 @@ async fn served(pool: &Arc<MemoryPool>, count: usize, bytes: u64) -> usize {
         sleep(Duration::from_millis(10)).await;
         Some(())
     };
-    let results = join_all((0..count).map(|_| request())).await;
-    results.into_iter().flatten().count()
+    join_all((0..count).map(|_| request()))
+        .await
+        .into_iter()
+        .flatten()
+        .count()
 }
 
 #[tokio::test(start_paused = true)]

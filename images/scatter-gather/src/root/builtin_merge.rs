@@ -64,7 +64,8 @@ impl BuiltinMerge {
             return work(&self.merger, &self.records);
         }
         let merge = Arc::clone(self);
-        let result = tokio::task::spawn_blocking(move || work(&merge.merger, &merge.records)).await;
-        result.unwrap_or_else(|error| Err(error.to_string()))
+        tokio::task::spawn_blocking(move || work(&merge.merger, &merge.records))
+            .await
+            .unwrap_or_else(|error| Err(error.to_string()))
     }
 }

@@ -134,8 +134,10 @@ impl Root {
 
             // While the merge container reads slowly, no responses are read. The timer waits too, because the leaves
             // are not to blame for that delay.
-            let stream = request.stream.as_ref();
-            let may_read = stream.is_none_or(NdjsonStream::has_capacity);
+            let may_read = request
+                .stream
+                .as_ref()
+                .is_none_or(NdjsonStream::has_capacity);
             let may_reduce = !request.reductions.is_empty();
             tokio::select! {
                 Some(finished) = calls.next(), if may_read && !calls.is_empty() => {

@@ -191,8 +191,10 @@ fn is_marked_partial(pointers: &[Pointer], body: &[u8]) -> bool {
     let Ok(document) = serde_json::from_slice::<&RawValue>(body) else {
         return false;
     };
-    let mut values = pointers.iter().filter_map(|pointer| pointer.of(document));
-    values.any(is_truthy)
+    pointers
+        .iter()
+        .filter_map(|pointer| pointer.of(document))
+        .any(is_truthy)
 }
 
 /// The URI to which a leaf redirects a call, if it is on the same server. The root must follow such redirects

@@ -151,8 +151,11 @@ impl Plan<'_> {
     /// query.
     pub(super) fn uri(&self, peer: &Peer) -> Result<Uri, String> {
         let target = &peer.target;
-        let path_below_route = self.served.route.below(&self.request.path);
-        let path_below_route = path_below_route.unwrap_or_default();
+        let path_below_route = self
+            .served
+            .route
+            .below(&self.request.path)
+            .unwrap_or_default();
         let path = match target.path.as_str() {
             "" => Cow::Borrowed(self.request.path.as_str()),
             path if path_below_route.is_empty() => Cow::Borrowed(path),

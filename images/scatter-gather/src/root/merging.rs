@@ -59,8 +59,9 @@ impl Root {
             return self.merge_in_container(plan, container).await;
         }
         let streaming = self.stream_to_container(plan, container);
-        let response = tokio::time::timeout_at(plan.end().into(), streaming).await;
-        response.map_err(|_| ErrorResponse::merge_timeout())?
+        tokio::time::timeout_at(plan.end().into(), streaming)
+            .await
+            .map_err(|_| ErrorResponse::merge_timeout())?
     }
 
     /// Merges with a built-in merger, or returns all responses side by side for `merge: raw`.

@@ -51,9 +51,10 @@ pub(super) async fn check<'a>(
     let (head, body) = request.into_parts();
     let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
 
-    let client_timeout = fields::timeout(header("scatter-timeout-ms"), header("grpc-timeout"));
-    let client_timeout = client_timeout.map_err(ErrorResponse::bad_request)?;
-    let timeout = client_timeout.unwrap_or(Duration::MAX).min(route.timeout);
+    let timeout = fields::timeout(header("scatter-timeout-ms"), header("grpc-timeout"))
+        .map_err(ErrorResponse::bad_request)?
+        .unwrap_or(Duration::MAX)
+        .min(route.timeout);
     if fields::has_path_traversal(head.uri.path()) {
         return Err(ErrorResponse::bad_request(
             "the path of the URL contains `..`, which is not allowed",
@@ -97,8 +98,10 @@ pub(super) async fn check<'a>(
             .map_err(ErrorResponse::bad_request)?,
         None => None,
     };
-    let paged_body = page.as_ref().and_then(|page| page.body.as_ref());
-    let leaf_body = paged_body.unwrap_or(&request.body);
+    let leaf_body = page
+        .as_ref()
+        .and_then(|page| page.body.as_ref())
+        .unwrap_or(&request.body);
     let bodies = match &route.split {
         Some(pointer) => split::bodies(pointer, leaf_body, shards.len(), &mut copies).await?,
         None => vec![leaf_body.clone()],

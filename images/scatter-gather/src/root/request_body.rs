@@ -64,8 +64,10 @@ pub(super) async fn check_parameters(
     if request.body.is_empty() {
         return Ok(());
     }
-    let content_type = request.headers.get(header::CONTENT_TYPE);
-    let content_type = content_type.map(|value| String::from_utf8_lossy(value.as_bytes()));
+    let content_type = request
+        .headers
+        .get(header::CONTENT_TYPE)
+        .map(|value| String::from_utf8_lossy(value.as_bytes()));
     let kind = media::essence(&content_type.unwrap_or_default());
     let shard_names = match kind.as_str() {
         FORM | MULTIPART_FORM => served.leaves.reserved_parameters(),
@@ -100,14 +102,13 @@ pub(super) async fn check_parameters(
 /// The names of the fields of a form. Bodies of other media types have none.
 fn form_fields(kind: &str, body: &[u8]) -> Vec<String> {
     match kind {
-        FORM => {
-            let fields = form_urlencoded::parse(body);
-            fields.map(|(name, _)| name.into_owned()).collect()
-        }
-        MULTIPART_FORM => {
-            let lines = body.split(|byte| *byte == b'\n');
-            lines.filter_map(part_name).collect()
-        }
+        FORM => form_urlencoded::parse(body)
+            .map(|(name, _)| name.into_owned())
+            .collect(),
+        MULTIPART_FORM => body
+            .split(|byte| *byte == b'\n')
+            .filter_map(part_name)
+            .collect(),
         _ => Vec::new(),
     }
 }
@@ -126,8 +127,10 @@ fn part_name(line: &[u8]) -> Option<String> {
 /// `"size": "XL"`, cannot choose a page.
 fn numeric_members(body: &Bytes) -> Vec<String> {
     let body = without_bom(body);
-    let document = serde_json::from_slice::<&RawValue>(&body).ok();
-    let mut members = document.and_then(object).unwrap_or_default();
+    let mut members = serde_json::from_slice::<&RawValue>(&body)
+        .ok()
+        .and_then(object)
+        .unwrap_or_default();
     members.retain(|_, value| Decimal::of_quoted(value).is_some());
     members.into_keys().map(String::from).collect()
 }

@@ -78,8 +78,9 @@ impl Root {
             let headers = [("Scatter-Timeout-Ms", timeout.as_str())];
             let response = http::call(self.at, "GET", path, &headers, "").unwrap();
 
-            let mut counts = response.header("scatter-coverage")?.split(", ");
-            let late: usize = counts
+            let late: usize = response
+                .header("scatter-coverage")?
+                .split(", ")
                 .find_map(|count| count.strip_prefix("timeout="))?
                 .parse()
                 .ok()?;
@@ -155,8 +156,9 @@ pub(crate) fn leaf() -> Server {
     Server::streaming(|request, stream| {
         let query = request.path.split_once('?').map_or("", |(_, query)| query);
         let value = |name: &str| {
-            let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-            pairs
+            query
+                .split('&')
+                .filter_map(|pair| pair.split_once('='))
                 .find(|(key, _)| *key == name)
                 .map_or("", |(_, value)| value)
         };

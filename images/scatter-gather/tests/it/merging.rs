@@ -57,11 +57,14 @@ fn multipart_format_passes_bytes_unchanged() {
             .split_once("boundary=")
             .unwrap()
             .1;
-        let part = request
+        let content = request
             .text()
             .split(&format!("--{boundary}"))
-            .find(|it| it.contains("name=\"shard-0\""));
-        let content = part.unwrap().split_once("\r\n\r\n").unwrap().1;
+            .find(|it| it.contains("name=\"shard-0\""))
+            .unwrap()
+            .split_once("\r\n\r\n")
+            .unwrap()
+            .1;
         (200, content.strip_suffix("\r\n").unwrap().to_owned())
     });
     let route = format!(

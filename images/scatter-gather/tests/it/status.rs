@@ -17,8 +17,10 @@ fn ok_shards(root: &Root) -> usize {
     let status = String::from_utf8(output.stdout).unwrap();
     assert!(status.contains("shards"), "{status}");
 
-    let rows = status.lines().filter_map(|line| line.strip_prefix("ok "));
-    rows.filter(|row| row.trim_start().starts_with(char::is_numeric))
+    status
+        .lines()
+        .filter_map(|line| line.strip_prefix("ok "))
+        .filter(|row| row.trim_start().starts_with(char::is_numeric))
         .count()
 }
 

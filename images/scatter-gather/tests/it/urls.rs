@@ -74,8 +74,10 @@ fn leaves_are_called_as_written() {
     let root = Root::start(&routes);
     let requested = |path: &str| {
         let response = root.get(path);
-        let requested = response.json()[0].as_str().map(str::to_owned);
-        requested.unwrap_or_else(|| response.text())
+        response.json()[0]
+            .as_str()
+            .map(str::to_owned)
+            .unwrap_or_else(|| response.text())
     };
 
     for (nth, (written, called)) in CALLED.iter().enumerate() {

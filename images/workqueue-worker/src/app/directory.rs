@@ -359,8 +359,10 @@ impl Driver {
             return Ok(());
         }
 
-        let with_ids = planned.iter().map(|planned| (&*planned.id, planned));
-        let by_id: BTreeMap<&str, &Planned> = with_ids.collect();
+        let by_id: BTreeMap<&str, &Planned> = planned
+            .iter()
+            .map(|planned| (&*planned.id, planned))
+            .collect();
         let choice = Choice {
             ids: by_id.keys().map(ToString::to_string).collect(),
             ..Choice::default()
@@ -379,10 +381,9 @@ impl Driver {
             }
             needs_rerun
         };
-        let restarted = self
-            .runtime
-            .block_on(rerun::restart(broker, choice, runs_again));
-        restarted.context("retrying the files that an earlier call left without a result failed")
+        self.runtime
+            .block_on(rerun::restart(broker, choice, runs_again))
+            .context("retrying the files that an earlier call left without a result failed")
     }
 
     /// Submits files that another program is still writing, such as a log, and names them to the user.

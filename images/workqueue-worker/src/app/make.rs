@@ -184,8 +184,8 @@ impl Session<'_> {
         thread::scope(|scope| {
             let driver = thread::Builder::new()
                 .name("drive".to_owned())
-                .spawn_scoped(scope, drive);
-            let driver = driver.context("starting a thread failed; raise the process limit")?;
+                .spawn_scoped(scope, drive)
+                .context("starting a thread failed; raise the process limit")?;
             let reason = foreground::run(handle, work, &progress.display, self.loaded.shared.grace);
             if let Some(result) = driver
                 .join()

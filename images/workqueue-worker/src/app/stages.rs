@@ -30,8 +30,12 @@ pub(super) fn refuse_misplaced(loaded: &Loaded<Args>) -> Result<()> {
 
 /// Fails if a worker would never get an item of one of these stages.
 pub(super) fn check(names: &[String], pipeline: &Pipeline) -> Result<()> {
-    let stages = pipeline.stages.iter().filter(|stage| stage.run.is_some());
-    let known: Vec<&str> = stages.map(|stage| stage.name.as_str()).collect();
+    let known: Vec<&str> = pipeline
+        .stages
+        .iter()
+        .filter(|stage| stage.run.is_some())
+        .map(|stage| stage.name.as_str())
+        .collect();
     for name in names {
         ensure!(
             known.contains(&name.as_str()),

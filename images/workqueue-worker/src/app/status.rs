@@ -115,8 +115,11 @@ fn add_queue(status: &Status, list: &WorkerList, is_progressing: bool, facts: &m
     } else {
         facts.note("workers", &known.to_string());
     }
-    let stages = status.stages.iter();
-    let failed: u64 = stages.map(|stage| stage.count(State::Dead)).sum();
+    let failed: u64 = status
+        .stages
+        .iter()
+        .map(|stage| stage.count(State::Dead))
+        .sum();
     let level = Level::Trouble.when(failed > 0);
     let remedy = "read their errors with `logs`, then `requeue` or `cancel` them";
     facts.report(level, "dead-lettered items", &failed.to_string(), remedy);

@@ -75,8 +75,8 @@ impl QueueCommand<'_> {
 
     /// Queries what the queue supports, and warns if it does not use its configuration file as saved.
     pub(super) async fn send_options(&self) -> Result<SendOptions> {
-        let known = unless_refused(self.ask_with_retries(&ask::Known(Vec::new())).await)?;
-        let known: Known = known.unwrap_or_default();
+        let known: Known = unless_refused(self.ask_with_retries(&ask::Known(Vec::new())).await)?
+            .unwrap_or_default();
         if let Some(edit) = &known.unused_edit {
             explain(&edit.message);
         }
@@ -261,8 +261,11 @@ fn explain_known(call: &Call, inputs: &[Input]) {
             .contains(&hash(&inputs[file.index].id))
             || versioning.is_some_and(|it| it.is_stale(file) || (it.joins && file.is_outdated))
     };
-    let files = call.earlier.iter().flat_map(|known| &known.files);
-    let files = files.filter(|file| !is_refreshed(file));
+    let files = call
+        .earlier
+        .iter()
+        .flat_map(|known| &known.files)
+        .filter(|file| !is_refreshed(file));
     let failed = files.clone().filter(|file| file.has_failed).count() as u64;
     let outdated = files.clone().filter(|file| file.is_outdated).count() as u64;
     let finished = files.filter(|file| file.has_ended).count() as u64;

@@ -38,8 +38,10 @@ impl QueueCommand<'_> {
                 if let Some(text) = inline(path, input.size) {
                     return Ok(Content::Text(text));
                 }
-                let uploaded = self.client.remote()?.upload(path, &key).await;
-                uploaded
+                self.client
+                    .remote()?
+                    .upload(path, &key)
+                    .await
                     .with_context(|| format!("uploading {} to the queue failed", path.display()))?;
                 Ok(Content::Blob(key))
             }

@@ -54,8 +54,8 @@ pub(super) fn add_flag_meta(matches: &ArgMatches, inputs: &mut [Input]) -> Resul
 }
 
 fn flag_meta(matches: &ArgMatches) -> Meta {
-    let pairs = matches.get_many::<(String, String)>("meta");
-    pairs
+    matches
+        .get_many::<(String, String)>("meta")
         .unwrap_or_default()
         .map(|(name, value)| (name.clone(), value.as_str().into()))
         .collect()

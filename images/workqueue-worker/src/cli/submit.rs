@@ -173,8 +173,9 @@ impl QueueCommand<'_> {
                 are_known: true,
                 ..options
             };
-            let sent = self.send(receipt.run.clone(), &known_files, second).await;
-            sent.context("submitting the files that the queue knows already failed")?;
+            self.send(receipt.run.clone(), &known_files, second)
+                .await
+                .context("submitting the files that the queue knows already failed")?;
         }
         let unlisted = receipt.known;
         receipt.known += known_count;

@@ -77,8 +77,9 @@ impl ResponseLimits {
         let seconds = length.min(self.bytes_max as u64) / BYTES_PER_SECOND;
         let time_limit = self.wait + Duration::from_secs(seconds);
 
-        let body = timeout(time_limit, http_client::body(response, self.bytes_max)).await;
-        body.map_err(|_| timed_out())?
+        timeout(time_limit, http_client::body(response, self.bytes_max))
+            .await
+            .map_err(|_| timed_out())?
     }
 }
 

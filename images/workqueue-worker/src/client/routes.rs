@@ -104,8 +104,7 @@ impl Routes {
     /// process.
     pub(super) fn after(&self, route: &Arc<Route>) -> Arc<Route> {
         let index = (route.index + 1) % self.urls.len();
-        let next = Route::new(&self.urls, index, &self.traffic);
-        next.map_or_else(|_| Arc::clone(route), Arc::new)
+        Route::new(&self.urls, index, &self.traffic).map_or_else(|_| Arc::clone(route), Arc::new)
     }
 
     /// Sends new requests over another route, unless another request has left the old one already.

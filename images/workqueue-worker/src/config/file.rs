@@ -133,8 +133,11 @@ impl Config {
 
 /// Lets the queue store the results that go to a bucket and to other stages, whose workers may not reach the bucket.
 fn mark_passed_on(stages: &mut [Stage]) {
-    let needs = stages.iter().flat_map(|stage| &stage.needs);
-    let needed: Vec<String> = needs.map(|need| need.stage.clone()).collect();
+    let needed: Vec<String> = stages
+        .iter()
+        .flat_map(|stage| &stage.needs)
+        .map(|need| need.stage.clone())
+        .collect();
     for stage in stages {
         if let Some(bucket) = stage.run.as_mut().and_then(|run| run.bucket.as_mut()) {
             bucket.is_passed_on = needed.contains(&stage.name);

@@ -150,11 +150,11 @@ fn need(text: String) -> Need {
 /// Reads how the command of a stage is run.
 fn run(stage: &Field<'_>, command: Vec<String>, mode: Mode) -> Result<Run, ConfigError> {
     let keys: RunKeys = stage.deserialize()?;
-    let target = keys
+    let (publish, bucket) = keys
         .publish
         .map(|key| publish_target(&key.field(stage)))
-        .transpose()?;
-    let (publish, bucket) = target.unzip();
+        .transpose()?
+        .unzip();
     Ok(Run {
         command,
         mode,

@@ -91,8 +91,11 @@ impl JobLog {
             self.last_number
         });
 
-        let since_epoch = finished.started.duration_since(SystemTime::UNIX_EPOCH);
-        let started = since_epoch.unwrap_or_default().as_secs_f64();
+        let started = finished
+            .started
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_secs_f64();
         let took = finished.took.as_secs_f64();
         let Exit { code, signal } = exit_of(finished);
         let mut line =

@@ -257,9 +257,11 @@ impl Each {
     fn advice_for_names(&self) -> String {
         const WITHOUT_EXTENSION: &str = "{out.}";
         const WORD_ENDS: [char; 8] = [' ', '\'', '"', ';', '|', '&', ')', '\n'];
-        let arguments = self.command.iter();
-        let rests = arguments.filter_map(|word| Some(&word[word.find(WITHOUT_EXTENSION)?..]));
-        let mut outputs = rests.filter_map(|rest| rest.split(WORD_ENDS).next());
+        let mut outputs = self
+            .command
+            .iter()
+            .filter_map(|word| Some(&word[word.find(WITHOUT_EXTENSION)?..]))
+            .filter_map(|rest| rest.split(WORD_ENDS).next());
         match outputs.find(|output| *output != WITHOUT_EXTENSION) {
             Some(output) => {
                 let longer = output.replace(WITHOUT_EXTENSION, "{out}");
@@ -277,8 +279,9 @@ impl Each {
 
     /// The arguments that are paths of outputs.
     fn output_arguments(&self, filled: &[OsString]) -> Vec<PathBuf> {
-        let words = self.command.iter().zip(filled);
-        words
+        self.command
+            .iter()
+            .zip(filled)
             .filter(|(word, path)| word.starts_with("{out") && *path != self.output.as_os_str())
             .map(|(_, path)| path.into())
             .collect()

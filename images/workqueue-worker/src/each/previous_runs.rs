@@ -30,8 +30,12 @@ pub(crate) fn compare_with_known(
     }
     for files in planned.chunks_mut(IDS_MAX) {
         let ids = files.iter().map(|file| file.id.to_string()).collect();
-        let known = broker.ask_blocking(ask::Known(ids))?.submitted.into_iter();
-        let known: BTreeMap<String, String> = known.map(|it| (it.id, it.fingerprint)).collect();
+        let known: BTreeMap<String, String> = broker
+            .ask_blocking(ask::Known(ids))?
+            .submitted
+            .into_iter()
+            .map(|it| (it.id, it.fingerprint))
+            .collect();
         for file in files {
             if let Some(fingerprint) = known.get(&*file.id).and_then(|it| Fingerprint::parse(it)) {
                 each.distinguish(file, fingerprint);
@@ -58,8 +62,11 @@ pub(crate) fn command_since_ms(each: &Each, state: &Path, now_ms: u64) -> Result
 /// The number of items in a state that belong to other inputs or versions. This call may overwrite their outputs.
 pub(crate) fn count_others(planned: &[Planned], broker: &Broker, state: State) -> Result<u64> {
     // A file that is still being written gets another id.
-    let complete = planned.iter().filter(|it| it.at_rest);
-    let wanted: BTreeSet<&str> = complete.map(|it| &*it.id).collect();
+    let wanted: BTreeSet<&str> = planned
+        .iter()
+        .filter(|it| it.at_rest)
+        .map(|it| &*it.id)
+        .collect();
     let mut count = 0;
     for items in pages(broker, state) {
         let is_other = |item: &&Item| !wanted.contains(item.id.as_str());

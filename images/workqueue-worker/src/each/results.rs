@@ -45,8 +45,9 @@ impl NamedOutputs {
             let stem = named.with_extension("");
             others.iter().any(|file| begins_with(file, &stem))
         };
-        let paths = self.paths.iter();
-        let missing: Vec<&Path> = paths
+        let missing: Vec<&Path> = self
+            .paths
+            .iter()
             .filter(|named| !found.contains(named) && !is_other(named))
             .map(PathBuf::as_path)
             .collect();

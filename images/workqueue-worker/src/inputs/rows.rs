@@ -191,9 +191,11 @@ impl RowReader {
         );
 
         let has_spelling = record.meta.remove(SPELLING).is_some();
-        let template = self.name_template.as_ref().filter(|_| has_spelling);
-        let normalized_name =
-            template.and_then(|it| record.name_from(it, self.rows.len() + 1).ok());
+        let normalized_name = self
+            .name_template
+            .as_ref()
+            .filter(|_| has_spelling)
+            .and_then(|it| record.name_from(it, self.rows.len() + 1).ok());
         self.rows.push(Row {
             // The copies have no spare capacity.
             name: name.as_str().to_owned(),
@@ -284,8 +286,10 @@ impl Record {
                 error.column()
             ),
         };
-        let first_column = meta.keys().next();
-        let label = first_column.map(|name| queue::pipeline::text(&meta, name));
+        let label = meta
+            .keys()
+            .next()
+            .map(|name| queue::pipeline::text(&meta, name));
         keep_spelling(&mut meta, line);
         Ok(Self {
             line: number,
@@ -297,8 +301,11 @@ impl Record {
 
     /// The first words of the row, and a checksum of all of it.
     fn default_name(&self) -> String {
-        let words = self.label.split(|c: char| !c.is_alphanumeric());
-        let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+        let words: Vec<&str> = self
+            .label
+            .split(|c: char| !c.is_alphanumeric())
+            .filter(|word| !word.is_empty())
+            .collect();
         let start: String = words.join("-").chars().take(READABLE_CHARS_MAX).collect();
         let start = if start.is_empty() {
             "row"
@@ -348,8 +355,9 @@ pub(crate) fn check_columns<'a>(
     command: &[String],
     rows: impl Iterator<Item = (&'a Row, Meta)>,
 ) -> Result<Vec<String>> {
-    let used = command.iter().flat_map(|word| word.split("{meta.").skip(1));
-    let used: BTreeSet<&str> = used
+    let used: BTreeSet<&str> = command
+        .iter()
+        .flat_map(|word| word.split("{meta.").skip(1))
         .filter_map(|rest| Some(rest.split_once('}')?.0))
         .collect();
     let mut columns = BTreeSet::new();
@@ -384,7 +392,9 @@ pub(crate) fn check_columns<'a>(
 }
 
 fn placeholders<'a>(columns: impl Iterator<Item = &'a String>) -> String {
-    let columns = columns.filter(|column| *column != SPELLING);
-    let placeholders: Vec<String> = columns.map(|column| format!("{{meta.{column}}}")).collect();
+    let placeholders: Vec<String> = columns
+        .filter(|column| *column != SPELLING)
+        .map(|column| format!("{{meta.{column}}}"))
+        .collect();
     placeholders.join(", ")
 }

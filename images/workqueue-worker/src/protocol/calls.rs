@@ -252,7 +252,10 @@ fn outcome(reports: &[Report]) -> &Outcome {
 
 /// Splits a path into its parts. `name` replaces the part in braces, which is always the last one.
 fn path_parts(path: &str, name: Option<String>) -> Vec<String> {
-    let parts = path.split('/').skip(1);
-    let fixed_parts = parts.filter(|part| !part.starts_with('{'));
-    fixed_parts.map(str::to_owned).chain(name).collect()
+    path.split('/')
+        .skip(1)
+        .filter(|part| !part.starts_with('{'))
+        .map(str::to_owned)
+        .chain(name)
+        .collect()
 }

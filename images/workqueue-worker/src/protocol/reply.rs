@@ -68,8 +68,10 @@ impl<A: Ask> Pending<A> {
 
     /// Waits for the reply, in a thread that may block.
     pub(crate) fn blocking_reply(self) -> ReplyTo<A> {
-        let received = self.response.blocking_recv();
-        let response = received.map_err(|_| AskError::Ending)?;
+        let response = self
+            .response
+            .blocking_recv()
+            .map_err(|_| AskError::Ending)?;
         typed::<A>(response?)
     }
 }

@@ -81,10 +81,12 @@ impl Tokens {
         };
         let tokens = file.last_valid();
         let best_scope = tokens.iter().map(|(scope, _)| *scope).max();
-        let best = tokens
+        let mut candidates: Vec<Secret> = tokens
             .iter()
-            .filter(|(scope, _)| Some(*scope) == best_scope);
-        let mut candidates: Vec<Secret> = best.rev().map(|(_, token)| token.clone()).collect();
+            .filter(|(scope, _)| Some(*scope) == best_scope)
+            .rev()
+            .map(|(_, token)| token.clone())
+            .collect();
         if let Some(preferred) = &*self.preferred.lock() {
             candidates.sort_by_key(|token| token.expose() != preferred.expose());
         }

@@ -119,8 +119,8 @@ impl Api {
     ) -> Result<Response, Problem> {
         self.admit(headers, call.scope)?;
         self.ensure_same_queue(headers)?;
-        let request = (call.handler)(received);
-        let mut request = request.map_err(|error| Problem::bad_request(error.to_string()))?;
+        let mut request =
+            (call.handler)(received).map_err(|error| Problem::bad_request(error.to_string()))?;
         refuse_dangerous(&request)?;
         if let Request::Claim(claim) = &mut request {
             buckets::limit(self, claim, headers).await?;
@@ -310,8 +310,11 @@ fn refuse_dangerous(request: &Request) -> Result<(), Problem> {
 }
 
 fn names_a_path(submission: &Submission) -> bool {
-    let mut files = submission.items.iter().flat_map(|item| &item.files);
-    files.any(|file| matches!(file.content, Content::Path(_)))
+    submission
+        .items
+        .iter()
+        .flat_map(|item| &item.files)
+        .any(|file| matches!(file.content, Content::Path(_)))
 }
 
 /// Whether a request comes from the page that this queue serves. Browsers add `Origin` to requests that
@@ -397,8 +400,9 @@ async fn with_common_headers(mut response: Response) -> Response {
 /// Returns what the token of a request allows.
 async fn access(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<Access>, Problem> {
     api.admit(&headers, Scope::Submit)?;
-    let mut scopes = [Scope::Admin, Scope::Work].into_iter();
-    let granted = scopes.find(|scope| api.tokens.admit(&headers, *scope));
+    let granted = [Scope::Admin, Scope::Work]
+        .into_iter()
+        .find(|scope| api.tokens.admit(&headers, *scope));
     Ok(Json(Access {
         rights: granted.unwrap_or(Scope::Submit).as_str().to_owned(),
         ends: api.outcome.is_some(),
@@ -410,8 +414,11 @@ async fn workers(
     headers: HeaderMap,
 ) -> Result<Json<WorkerList>, Problem> {
     api.admit(&headers, Scope::Submit)?;
-    let list = api.broker.workers().await;
-    list.map(Json).map_err(|error| failed(&error))
+    api.broker
+        .workers()
+        .await
+        .map(Json)
+        .map_err(|error| failed(&error))
 }
 
 /// Waits until all files of `run --each` were processed, and sends the result.

@@ -161,8 +161,9 @@ impl Broker {
 
     /// Does the same as [`Broker::ask`] for a client's request of any type.
     pub(crate) async fn relay(&self, request: Request) -> Result<Reply, Unavailable> {
-        let response = self.send(request).await;
-        response.unwrap_or_else(|_| Err(Unavailable::ending()))
+        self.send(request)
+            .await
+            .unwrap_or_else(|_| Err(Unavailable::ending()))
     }
 
     /// Sends a request, and returns a receiver for the response.

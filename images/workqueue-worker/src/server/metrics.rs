@@ -116,8 +116,10 @@ fn by_stage<T>(
     status: &Status,
     value: fn(&StageStatus) -> T,
 ) -> impl Iterator<Item = ([String; 1], T)> {
-    let stages = status.stages.iter();
-    stages.map(move |stage| ([stage.name.clone()], value(stage)))
+    status
+        .stages
+        .iter()
+        .map(move |stage| ([stage.name.clone()], value(stage)))
 }
 
 /// Number of items of a stage that need a worker now.

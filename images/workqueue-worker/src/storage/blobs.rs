@@ -154,8 +154,11 @@ impl Blobs {
         &self,
         key: &str,
     ) -> Result<Option<(u64, impl Stream<Item = object_store::Result<Bytes>> + use<>)>> {
-        let found = self.find(key).await.map_err(explained);
-        let found = found.inspect_err(|error| self.last_failure.note(error))?;
+        let found = self
+            .find(key)
+            .await
+            .map_err(explained)
+            .inspect_err(|error| self.last_failure.note(error))?;
         if found.is_none() {
             self.ensure_same_store()?;
         }
@@ -267,9 +270,11 @@ impl Blobs {
             found_keys.extend(keys_of_objects.get(&found.location).copied());
         }
 
-        let not_found = keys.iter().filter(|key| !found_keys.contains(key)).cloned();
-        let (shared_keys, mut missing): (Vec<_>, Vec<_>) =
-            not_found.partition(|key| self.may_be_shared(key));
+        let (shared_keys, mut missing): (Vec<_>, Vec<_>) = keys
+            .iter()
+            .filter(|key| !found_keys.contains(key))
+            .cloned()
+            .partition(|key| self.may_be_shared(key));
 
         let shared_objects = shared_keys.iter().map(|key| below(&self.shared, key));
         let found = self.heads(shared_objects.collect()).await?;
@@ -343,8 +348,12 @@ impl Blobs {
             if is_of_queue || needed.contains(location) || removable.contains(location) {
                 continue;
             }
-            let parts = location.prefix_match(&self.shared).into_iter().flatten();
-            let parts: Vec<String> = parts.map(|part| part.as_ref().to_owned()).collect();
+            let parts: Vec<String> = location
+                .prefix_match(&self.shared)
+                .into_iter()
+                .flatten()
+                .map(|part| part.as_ref().to_owned())
+                .collect();
             if is_named_by_queue(&parts.join("/")) {
                 leftovers.unclear_blobs += 1;
                 add_to_list(&mut leftovers.unclear, &object);
@@ -355,8 +364,10 @@ impl Blobs {
 
     /// Finds the blobs that are older than `before` and not needed.
     async fn unneeded(&self, needed: &BTreeSet<String>, before: SystemTime) -> Result<Unneeded> {
-        let needed_objects = needed.iter().flat_map(|key| self.own_objects(key));
-        let needed_objects: BTreeSet<Key> = needed_objects.collect();
+        let needed_objects: BTreeSet<Key> = needed
+            .iter()
+            .flat_map(|key| self.own_objects(key))
+            .collect();
         let mut unneeded = Unneeded::default();
         let mut own_objects = BTreeSet::new();
         let mut listed = self.store.list(Some(&self.own()));
@@ -380,8 +391,11 @@ impl Blobs {
         };
         unneeded.still_named = needed.iter().filter(is_of_earlier).cloned().collect();
         let previously_named = earlier.named.lock().clone().unwrap_or_default();
-        let dropped = previously_named.difference(needed).filter(is_of_earlier);
-        let dropped: Vec<Key> = dropped.map(|key| below(&self.shared, key)).collect();
+        let dropped: Vec<Key> = previously_named
+            .difference(needed)
+            .filter(is_of_earlier)
+            .map(|key| below(&self.shared, key))
+            .collect();
 
         // Another queue in the same place may have given the same name to a blob.
         if earlier.is_same_store && !dropped.is_empty() && self.other_queues().await?.is_empty() {
@@ -441,8 +455,9 @@ fn add_to_list(list: &mut Vec<Leftover>, object: &ObjectMeta) {
 /// The object with this name below a directory. Characters that stores do not accept are escaped, but a long name is
 /// not shortened.
 fn below(dir: &Key, key: &str) -> Key {
-    let parts = key.split('/').filter(|part| !part.is_empty());
-    parts.fold(dir.clone(), |path, part| path.join(part))
+    key.split('/')
+        .filter(|part| !part.is_empty())
+        .fold(dir.clone(), |path, part| path.join(part))
 }
 
 /// Reads a file in chunks.

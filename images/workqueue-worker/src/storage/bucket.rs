@@ -105,8 +105,12 @@ impl Bucket {
             if object.size == 0 && self.is_dir(&object.location, &objects).await? {
                 continue;
             }
-            let name = object.location.as_ref().strip_prefix(self.prefix.as_ref());
-            let name = name.unwrap_or_default().trim_start_matches('/');
+            let name = object
+                .location
+                .as_ref()
+                .strip_prefix(self.prefix.as_ref())
+                .unwrap_or_default()
+                .trim_start_matches('/');
             files.push((name.to_owned(), object.clone()));
         }
         Ok(files)
@@ -127,8 +131,11 @@ impl Bucket {
             let url = format!("{}/{}", self.root, key.escape_debug());
             (name.trim_start_matches('/').to_owned(), url)
         };
-        let keys = self.counters.take_unusable_keys();
-        keys.into_iter().map(describe).collect()
+        self.counters
+            .take_unusable_keys()
+            .into_iter()
+            .map(describe)
+            .collect()
     }
 
     /// Web consoles create a directory as an empty object whose name ends with `/`. Lists have the name without it.
@@ -191,8 +198,11 @@ pub(crate) async fn with_retries<T>(request: impl AsyncFn() -> Result<T>) -> Res
             Ok(value) => return Ok(value),
             Err(error) => error,
         };
-        let of_store = error.chain().find_map(|cause| cause.downcast_ref());
-        let Some(problem) = of_store.map(Problem::new) else {
+        let Some(problem) = error
+            .chain()
+            .find_map(|cause| cause.downcast_ref())
+            .map(Problem::new)
+        else {
             return Err(error);
         };
         if problem.kind != ProblemKind::Unavailable || attempt == crate::storage::blobs::TRIES {

@@ -144,8 +144,10 @@ impl Attempt<'_> {
 
         let result = self.run_command(stop, &mut process, &mut record);
         // A command that keeps running may have sent its result as text.
-        let response = process.as_mut().and_then(|process| process.text.take());
-        let response = response.filter(|_| self.run.stdout);
+        let response = process
+            .as_mut()
+            .and_then(|process| process.text.take())
+            .filter(|_| self.run.stdout);
         after_command(process);
         let log_key = if self.run.keep_log {
             keep_log(self.item, self.dir.path(), self.source)
@@ -229,8 +231,9 @@ impl Attempt<'_> {
                         process.insert(started.with_context(|| place.run_failure())?)
                     }
                 };
-                let ended = process.run_item(&item, task.timeout, stop, &mut record.log);
-                ended.with_context(|| place.run_failure())
+                process
+                    .run_item(&item, task.timeout, stop, &mut record.log)
+                    .with_context(|| place.run_failure())
             }
         }
     }

@@ -305,8 +305,9 @@ impl Task {
         let mut has_ended = false;
 
         while !pipes.is_empty() {
-            let readers = pipes.iter().map(|pipe| &pipe.reader);
-            let mut watched: Vec<PollFd<'_>> = readers
+            let mut watched: Vec<PollFd<'_>> = pipes
+                .iter()
+                .map(|pipe| &pipe.reader)
                 .map(|reader| PollFd::new(reader, PollFlags::IN))
                 .collect();
             if !has_ended {
@@ -362,8 +363,9 @@ pub(crate) fn is_not_offered(error: Errno) -> bool {
 /// Names of the variables that configure this binary.
 fn own_variables() -> impl Iterator<Item = OsString> {
     let prefix = crate::IMAGE.variable("");
-    let names = std::env::vars_os().map(|(name, _)| name);
-    names.filter(move |name| name.as_encoded_bytes().starts_with(prefix.as_bytes()))
+    std::env::vars_os()
+        .map(|(name, _)| name)
+        .filter(move |name| name.as_encoded_bytes().starts_with(prefix.as_bytes()))
 }
 
 /// Sends a control message to a supervisor, which may have just exited.

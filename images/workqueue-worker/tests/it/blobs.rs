@@ -120,9 +120,12 @@ fn wait_for<T>(future: impl Future<Output = T>) -> T {
 /// Moves the times in a listing to the year 2001, which changes no length.
 fn age(response: &mut [u8]) {
     const TAG: &[u8] = b"<LastModified>";
-    let found = response.windows(TAG.len()).enumerate();
-    let found = found.filter(|(_, window)| *window == TAG);
-    let ends: Vec<usize> = found.map(|(at, _)| at + TAG.len()).collect();
+    let ends: Vec<usize> = response
+        .windows(TAG.len())
+        .enumerate()
+        .filter(|(_, window)| *window == TAG)
+        .map(|(at, _)| at + TAG.len())
+        .collect();
     for end in ends {
         response[end..end + 4].copy_from_slice(b"2001");
     }

@@ -242,9 +242,12 @@ fn a_call_that_is_killed_or_ended_loses_nothing() {
     let attempts = dir.path("out/.workqueue/attempts");
     // The leases under way, by what is written of them.
     let under_way = || {
-        let attempts = fs::read_dir(&attempts).into_iter().flatten().flatten();
-        let items = attempts.filter_map(|it| fs::read_to_string(it.path().join("item.json")).ok());
-        items.collect::<BTreeSet<_>>()
+        fs::read_dir(&attempts)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(|it| fs::read_to_string(it.path().join("item.json")).ok())
+            .collect::<BTreeSet<_>>()
     };
 
     let mut child = Child::start(dir.each(&["-j", "2"], &command));
@@ -743,8 +746,8 @@ fn the_job_log_continues_and_has_the_numbers_of_parallel() {
     assert_eq!(numbers.len(), 6, "a command keeps its number");
     let busy = second
         .iter()
-        .find(|line| line.len() == 12 && line[8].ends_with("in/6"));
-    let busy = busy.unwrap();
+        .find(|line| line.len() == 12 && line[8].ends_with("in/6"))
+        .unwrap();
     assert!(busy[10].parse::<f64>().unwrap() > 0.0, "CPU time: {busy:?}");
     assert!(
         busy[11].parse::<u64>().unwrap() > 100_000,

@@ -159,8 +159,10 @@ fn persistent_commands_and_commands_of_a_shim_know_their_slots() {
 
         let items = served.items();
         for stage in ["once", "stays"] {
-            let items = items.values().filter(|item| item["stage"] == stage);
-            let slots = items.map(|item| item["outputs"][0]["text"].as_str().unwrap());
+            let slots = items
+                .values()
+                .filter(|item| item["stage"] == stage)
+                .map(|item| item["outputs"][0]["text"].as_str().unwrap());
             assert_eq!(BTreeSet::from_iter(slots), ["0", "1"].into(), "{stage}");
         }
     }

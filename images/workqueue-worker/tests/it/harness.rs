@@ -173,8 +173,10 @@ impl Served {
     /// All items by their ids.
     pub(crate) fn items(&self) -> BTreeMap<String, Value> {
         let found = self.get("items")["items"].clone();
-        let items = found.as_array().unwrap().iter();
-        items
+        found
+            .as_array()
+            .unwrap()
+            .iter()
             .map(|item| (item["id"].as_str().unwrap().to_owned(), item.clone()))
             .collect()
     }

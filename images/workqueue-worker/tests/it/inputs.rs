@@ -141,11 +141,10 @@ fn objects_are_processed_and_each_result_is_in_the_bucket_once() {
     let sizes = |arguments: &[&str]| {
         let output = submit(arguments);
         assert!(output.status.success(), "{output:?}\n{:?}", served.items());
-        let items = served
+        served
             .items()
             .into_values()
-            .filter(|item| item["stage"] == "count");
-        items
+            .filter(|item| item["stage"] == "count")
             .map(|item| item["outputs"][0]["path"].clone())
             .collect::<Vec<Value>>()
     };

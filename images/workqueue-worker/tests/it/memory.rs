@@ -38,8 +38,11 @@ fn family(first: &str) -> Vec<String> {
     let mut family = vec![first.to_owned()];
     let mut at = 0;
     while at < family.len() {
-        let children = parents.iter().filter(|(_, parent)| *parent == family[at]);
-        let children: Vec<String> = children.map(|(child, _)| child.clone()).collect();
+        let children: Vec<String> = parents
+            .iter()
+            .filter(|(_, parent)| *parent == family[at])
+            .map(|(child, _)| child.clone())
+            .collect();
         family.extend(children);
         at += 1;
     }

@@ -21,9 +21,11 @@ fn unknown_member(value: &Value, known: &str) -> Option<String> {
     if let Some(list) = value.as_array() {
         return list.iter().find_map(|it| unknown_member(it, known));
     }
-    let mut names = value.as_object()?.keys();
-    let name = names.find(|name| !known.split(' ').any(|it| it == *name));
-    name.cloned()
+    value
+        .as_object()?
+        .keys()
+        .find(|name| !known.split(' ').any(|it| it == *name))
+        .cloned()
 }
 
 /// The status and the body with which a queue of 2c55cfe refuses a request.
@@ -97,8 +99,9 @@ fn old_workers_and_commands_get_no_member_that_they_refuse() {
     }
 
     assert_eq!(served.get("items/x")["attempts"][0]["usage"], usage);
-    let of_script = http::call(served.at, "GET", "/v1/items", &[("User-Agent", "curl")], "");
-    let listed = of_script.unwrap().json();
+    let listed = http::call(served.at, "GET", "/v1/items", &[("User-Agent", "curl")], "")
+        .unwrap()
+        .json();
     assert_eq!(listed["items"][0]["attempts"][0]["usage"], usage);
     let logs = served.ask(&["logs", "--json", "x"]);
     let item: Value = serde_json::from_slice(&logs.stdout).unwrap();

@@ -37,8 +37,9 @@ fn queue_with_failed(names: &[&str]) -> (Served, Child) {
 fn the_workers_and_the_failed_items_are_in_the_status() {
     let (served, queue) = queue_with_failed(&["a.txt"]);
     let admin = |path: &str| {
-        let response = http::get(queue.address("admin"), &format!("/mgmt/v1/{path}"));
-        response.unwrap().json()
+        http::get(queue.address("admin"), &format!("/mgmt/v1/{path}"))
+            .unwrap()
+            .json()
     };
     wait::until("the worker waits for an item", || {
         served.get("workers")["workers"][0]["free"].as_u64() > Some(0)

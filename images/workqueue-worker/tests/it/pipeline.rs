@@ -162,9 +162,8 @@ fn a_persistent_command_gets_one_item_after_the_other() {
     let outputs = items
         .values()
         .filter_map(|item| item["outputs"][0]["text"].as_str());
-    let outputs =
-        outputs.inspect(|text| assert_eq!(text[..text.len() / 2], text[text.len() / 2..]));
     let processes: BTreeSet<_> = outputs
+        .inspect(|text| assert_eq!(text[..text.len() / 2], text[text.len() / 2..]))
         .map(|text| text.trim_start_matches(char::is_alphabetic))
         .collect();
     assert_eq!(

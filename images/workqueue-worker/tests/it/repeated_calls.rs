@@ -85,8 +85,10 @@ impl Job {
     }
 
     fn outputs(&self) -> Vec<String> {
-        let files = self.served.dir.files("in/out").into_iter();
-        files
+        self.served
+            .dir
+            .files("in/out")
+            .into_iter()
             .map(|(name, text)| format!("{name}={}", text.trim()))
             .collect()
     }

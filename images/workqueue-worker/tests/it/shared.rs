@@ -44,8 +44,9 @@ fn stop(mut process: Child) {
 }
 
 fn metrics(process: &Child) -> String {
-    let response = http::get(process.address("probe"), "/metrics");
-    response.unwrap().text()
+    http::get(process.address("probe"), "/metrics")
+        .unwrap()
+        .text()
 }
 
 /// The status of `/readyz`, and its text with the reasons of all checks that fail.

@@ -100,9 +100,11 @@ fn process(served: &Served, name: &OsStr, line: &str) -> Value {
     let dir = served.dir.path("in");
     let output = served.ask(&["submit", dir.to_str().unwrap(), "--wait"]);
     std::fs::remove_file(path).unwrap();
-    let items = served.items().into_values();
-    let latest = items.max_by_key(|item| item["number"].as_u64());
-    latest.unwrap_or_else(|| panic!("{output:?}"))
+    served
+        .items()
+        .into_values()
+        .max_by_key(|item| item["number"].as_u64())
+        .unwrap_or_else(|| panic!("{output:?}"))
 }
 
 /// Whether the output of an item is its line, repeated up to a size.

@@ -64,8 +64,9 @@ impl Namespace {
     /// Runs a shell script of the workspace that passes its arguments on to kubectl. They name this namespace.
     pub fn run_script(&self, script: &str) -> Result<String> {
         let kubectl = self.node.kubectl();
-        let dir = Path::new(kubectl.get_program()).parent();
-        let dir = dir.context("cannot add kubectl to PATH: its path names no directory")?;
+        let dir = Path::new(kubectl.get_program())
+            .parent()
+            .context("cannot add kubectl to PATH: its path names no directory")?;
         let inherited = std::env::var_os("PATH").unwrap_or_default();
         let path = format!("{}:{}", dir.display(), inherited.display());
 
@@ -207,10 +208,11 @@ impl Namespace {
 
     /// Sends a signal such as `KILL` or `STOP` to the first process of a container.
     pub fn signal(&self, pod: &Pod, container: &str, signal: &str) -> Result<()> {
-        let id = pod.container(container)?["containerID"].as_str();
-        let id = id.with_context(|| {
-            format!("cannot send {signal} to the container {container}: it has not started")
-        })?;
+        let id = pod.container(container)?["containerID"]
+            .as_str()
+            .with_context(|| {
+                format!("cannot send {signal} to the container {container}: it has not started")
+            })?;
         self.node
             .signal(id.trim_start_matches("containerd://"), signal)
     }
@@ -221,8 +223,11 @@ impl Namespace {
         self.signal(pod, container, "KILL")?;
 
         until(&format!("the restart of {container}"), || {
-            let same_pod = self.pods("")?.into_iter().find(|it| it.uid() == pod.uid());
-            let same_pod = same_pod.with_context(|| format!("the pod {} is gone", pod.name))?;
+            let same_pod = self
+                .pods("")?
+                .into_iter()
+                .find(|it| it.uid() == pod.uid())
+                .with_context(|| format!("the pod {} is gone", pod.name))?;
             let status = same_pod.container(container)?;
             let is_new = status["containerID"] != *killed_id && status["ready"] == true;
             ensure!(
@@ -236,8 +241,9 @@ impl Namespace {
     #[expect(clippy::print_stdout, reason = "the output of a test that has failed")]
     pub(super) fn print_events_and_logs(&self) {
         let print = |arguments: &[&str]| {
-            let text = self.kubectl(arguments);
-            let text = text.unwrap_or_else(|error| format!("{error:#}"));
+            let text = self
+                .kubectl(arguments)
+                .unwrap_or_else(|error| format!("{error:#}"));
             println!("\n$ kubectl {}\n{text}", arguments.join(" "));
         };
         print(&["get", "pods", "--output=wide", "--show-labels"]);
@@ -264,8 +270,8 @@ impl Namespace {
 
 /// The images in the output of `kubectl kustomize`.
 fn images_in(manifests: &str) -> BTreeSet<&str> {
-    let lines = manifests.lines();
-    lines
+    manifests
+        .lines()
         .filter_map(|line| line.trim_start_matches([' ', '-']).strip_prefix("image: "))
         .map(|image| image.trim_matches('"'))
         .collect()

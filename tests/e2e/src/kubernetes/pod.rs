@@ -56,8 +56,9 @@ impl Pod {
     /// # Errors
     /// The pod has no address yet.
     pub fn address(&self, port: u16) -> Result<SocketAddr> {
-        let ip = text(&self.object["status"]["podIP"]).parse();
-        let ip = ip.with_context(|| format!("the pod {} has no address", self.name))?;
+        let ip = text(&self.object["status"]["podIP"])
+            .parse()
+            .with_context(|| format!("the pod {} has no address", self.name))?;
         Ok(SocketAddr::new(ip, port))
     }
 
@@ -82,8 +83,9 @@ impl Pod {
     /// # Errors
     /// The kubelet has reported no container of this name.
     pub fn container(&self, name: &str) -> Result<&Value> {
-        let status = self.containers().find(|it| it["name"] == name);
-        status.with_context(|| format!("the pod {} has no container {name}", self.name))
+        self.containers()
+            .find(|it| it["name"] == name)
+            .with_context(|| format!("the pod {} has no container {name}", self.name))
     }
 }
 

@@ -39,10 +39,11 @@ fn install() -> Result<TempDir> {
 /// The lines of the manual that begin with `docker`, without that word.
 fn manual_commands() -> Vec<String> {
     let manual = testing::readme::manual("container-init");
-    let commands = manual
+    manual
         .lines()
-        .filter_map(|line| line.strip_prefix("docker "));
-    commands.map(str::to_owned).collect()
+        .filter_map(|line| line.strip_prefix("docker "))
+        .map(str::to_owned)
+        .collect()
 }
 
 fn words(command: &str) -> Vec<&str> {
@@ -130,8 +131,8 @@ fn the_sidecar_of_the_manual_shows_a_program_of_another_container() -> Result<()
     let commands = manual_commands();
     let command = commands
         .iter()
-        .find(|command| command.contains(" sidecar "));
-    let command = command.context("a sidecar in the manual")?;
+        .find(|command| command.contains(" sidecar "))
+        .context("a sidecar in the manual")?;
     let command = command.replace("APP", &app.id).replace("USER", "1000");
 
     let sidecar = run_detached(&command)?;

@@ -190,19 +190,20 @@ fn two_and_a_witness_lead_on_after_one_is_killed() {
 /// there, so that their logs are printed.
 fn on_a_copy(hold: Hold, test: impl FnOnce(&LeaderElection) -> Result<()>) {
     let recipe = LeaderElection::start(hold).unwrap_or_else(|error| panic!("{error:#}"));
-    let result = recipe
+    recipe
         .settle()
         .and_then(|()| test(&recipe))
-        .and_then(|()| recipe.verdict());
-    result.unwrap_or_else(|error| panic!("{error:#}"));
+        .and_then(|()| recipe.verdict())
+        .unwrap_or_else(|error| panic!("{error:#}"));
 }
 
 /// Runs a test on a group of `count` sidecars without applications, the last `witnesses` of which
 /// are witnesses.
 fn on_a_fleet(count: usize, witnesses: usize, test: impl FnOnce(&Fleet) -> Result<()>) {
     let fleet = Fleet::start(count, witnesses).unwrap_or_else(|error| panic!("{error:#}"));
-    let result = test(&fleet).and_then(|()| fleet.observer.verdict());
-    result.unwrap_or_else(|error| panic!("{error:#}\n{}", fleet.logs()));
+    test(&fleet)
+        .and_then(|()| fleet.observer.verdict())
+        .unwrap_or_else(|error| panic!("{error:#}\n{}", fleet.logs()));
 }
 
 /// Starts an application and its sidecar.

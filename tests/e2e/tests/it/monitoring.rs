@@ -63,8 +63,10 @@ fn the_dashboard_has_a_row_for_each_image() -> Result<()> {
     }
 
     let panels = panels()?;
-    let rows = panels.iter().filter(|panel| panel["type"] == "row");
-    let titles = rows.filter_map(|row| row["title"].as_str().map(str::to_owned));
+    let titles = panels
+        .iter()
+        .filter(|panel| panel["type"] == "row")
+        .filter_map(|row| row["title"].as_str().map(str::to_owned));
     assert_eq!(titles.collect::<BTreeSet<_>>(), images);
     Ok(())
 }

@@ -98,14 +98,16 @@ fn unpack(archive: &str, dir: &Path) -> Result<PathBuf> {
         .arg(dir)
         .status()?;
     ensure!(status.success(), "tar cannot unpack {}", path.display());
-    let mut entries = fs::read_dir(dir)?;
-    Ok(entries.next().context("an empty archive")??.path())
+    Ok(fs::read_dir(dir)?
+        .next()
+        .context("an empty archive")??
+        .path())
 }
 
 /// The names of all images.
 fn images() -> Result<Vec<String>> {
-    let dirs = fs::read_dir(root().join("images"))?;
-    dirs.map(|dir| Ok(dir?.file_name().to_string_lossy().into_owned()))
+    fs::read_dir(root().join("images"))?
+        .map(|dir| Ok(dir?.file_name().to_string_lossy().into_owned()))
         .collect()
 }
 

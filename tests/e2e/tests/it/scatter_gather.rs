@@ -63,8 +63,10 @@ fn send_many_requests(recipe: &ScatterGather) -> Result<()> {
     }
     let mut succeeded = 0;
     for client in clients {
-        let reply = client.join().expect("a client panicked");
-        let reply = reply.context("a client got no response")?;
+        let reply = client
+            .join()
+            .expect("a client panicked")
+            .context("a client got no response")?;
         // The leaves of the recipe are slow, so most requests are refused or run into the timeout.
         let is_expected = [200, 429, 502, 504].contains(&reply.status);
         ensure!(is_expected, "status {}: {}", reply.status, reply.text());

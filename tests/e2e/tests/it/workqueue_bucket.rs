@@ -87,6 +87,10 @@ fn results(filer: SocketAddr) -> Result<Vec<String>> {
         return Ok(Vec::new());
     }
     let list = response.json();
-    let entries = list["Entries"].as_array().into_iter().flatten();
-    Ok(entries.map(|entry| entry["FullPath"].to_string()).collect())
+    Ok(list["Entries"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|entry| entry["FullPath"].to_string())
+        .collect())
 }

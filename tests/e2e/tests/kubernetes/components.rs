@@ -141,8 +141,10 @@ fn check_operations(kind: Kind, sidecars: &[Sidecar]) -> Result<()> {
 /// Replaces the ConfigMaps and Secrets, and checks that the sidecars follow without a restart.
 fn replace_configuration(shop: &mut Shop) -> Result<()> {
     let container_ids = |pods: &[Pod]| -> Vec<String> {
-        let containers = pods.iter().flat_map(Pod::containers);
-        containers.map(|it| it["containerID"].to_string()).collect()
+        pods.iter()
+            .flat_map(Pod::containers)
+            .map(|it| it["containerID"].to_string())
+            .collect()
     };
     let previous_ids = container_ids(&shop.pods()?);
 
@@ -158,8 +160,9 @@ fn replace_configuration(shop: &mut Shop) -> Result<()> {
 }
 
 fn all_work(shop: &Shop, pods: &[Pod]) -> Result<()> {
-    let mut sidecars = shop.sidecars.iter();
-    sidecars.try_for_each(|sidecar| sidecar.works(shop, pods))
+    shop.sidecars
+        .iter()
+        .try_for_each(|sidecar| sidecar.works(shop, pods))
 }
 
 /// Waits until a Job is complete, and returns its pod.

@@ -56,9 +56,11 @@ fn with_handover_another_pod_leads_while_the_deleted_leader_drains() -> Result<(
 
         namespace.kubectl(&["delete", "pod", &leader.name, "--wait=false"])?;
         let successor = until("another pod to get the label", || {
-            let labelled = namespace.pods("container-patterns/leader=true")?;
-            let successor = labelled.into_iter().find(|pod| pod.name != leader.name);
-            successor.context("no other pod has the label")
+            namespace
+                .pods("container-patterns/leader=true")?
+                .into_iter()
+                .find(|pod| pod.name != leader.name)
+                .context("no other pod has the label")
         })?;
         reaches_only(namespace, &successor)?;
         let name = leader.get(PORT, "/cgi-bin/name")?;

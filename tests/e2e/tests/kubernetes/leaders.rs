@@ -105,8 +105,9 @@ pub(crate) fn token_of(pod: &Pod) -> Option<u64> {
     let stream = http::connect(pod.address(PROBE_PORT).ok()?, RESPONSE_WITHIN).ok()?;
     let response = http::exchange(stream, &http::request("GET", "/metrics", &[], "")).ok()?;
     let page = response.text();
-    let mut lines = page.lines();
-    let line = lines.find(|line| line.starts_with("leader_elector_token{"))?;
+    let line = page
+        .lines()
+        .find(|line| line.starts_with("leader_elector_token{"))?;
     let token = line.rsplit(' ').next()?.parse().ok()?;
     (token > 0).then_some(token)
 }

@@ -98,10 +98,9 @@ fn a_typo_in_the_configuration_stops_the_rollout_and_old_pods_still_start() -> R
 fn apply_manual(namespace: &Namespace, edits: &[(&str, &str)]) -> Result<()> {
     let manual = std::fs::read_to_string(e2e::root().join("docs/kubernetes.md"))?;
     let block = |text: &str| {
-        let mut blocks = manual
+        manual
             .split("```")
-            .filter_map(|it| it.strip_prefix("yaml\n"));
-        blocks
+            .filter_map(|it| it.strip_prefix("yaml\n"))
             .find(|it| it.contains(text))
             .context("a block is missing")
     };

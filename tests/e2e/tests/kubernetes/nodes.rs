@@ -121,8 +121,8 @@ impl<'a> Writers<'a> {
                 "{step}: {pair:?}"
             );
         }
-        let pairs = writes[before.len() - 1..].windows(2);
-        let gap = pairs
+        let gap = writes[before.len() - 1..]
+            .windows(2)
             .map(|it| it[1].seconds - it[0].seconds)
             .fold(0.0, f64::max);
         println!(

@@ -113,8 +113,9 @@ impl<'a> Shop<'a> {
     }
 
     fn workload_manifest(&self) -> String {
-        let sidecars = self.sidecars.iter();
-        let labels: Vec<String> = sidecars
+        let labels: Vec<String> = self
+            .sidecars
+            .iter()
             .map(|sidecar| format!("container-patterns/{}: enabled", sidecar.name()))
             .collect();
 

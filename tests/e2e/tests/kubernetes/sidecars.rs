@@ -124,9 +124,11 @@ pub(crate) fn event_is_saved(shop: &Shop, event: &str) -> Result<()> {
 /// The value of a series such as `up{job="web"}` in `/metrics`.
 pub(crate) fn metric(pod: &Pod, port: u16, series: &str) -> Result<f64> {
     let page = pod.get(port, "/metrics")?;
-    let mut lines = page.lines();
-    let value = lines.find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
-    Ok(value.context("the series is missing")?.parse()?)
+    Ok(page
+        .lines()
+        .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '))
+        .context("the series is missing")?
+        .parse()?)
 }
 
 pub(crate) fn wait_for_metric(pod: &Pod, port: u16, series: &str, expected: f64) -> Result<()> {

@@ -36,8 +36,9 @@ impl Modules {
     /// All pairs of a module and a module that it uses.
     pub(super) fn uses(&self) -> impl Iterator<Item = (&Path, Path)> {
         self.0.iter().flat_map(move |(module, references)| {
-            let references = references.iter();
-            references.map(move |reference| (module, self.owner(&reference.path)))
+            references
+                .iter()
+                .map(move |reference| (module, self.owner(&reference.path)))
         })
     }
 
@@ -62,10 +63,9 @@ impl Modules {
 }
 
 fn without_comments_and_tests(text: &str) -> String {
-    let lines = text
+    let lines: Vec<&str> = text
         .lines()
-        .take_while(|line| !line.ends_with("mod tests {"));
-    let lines: Vec<&str> = lines
+        .take_while(|line| !line.ends_with("mod tests {"))
         .filter(|line| !line.trim_start().starts_with("//"))
         .collect();
     lines.join("\n")
@@ -113,10 +113,11 @@ fn read_tree(tokens: &mut &[&str], mut path: Path, is_import: bool, found: &mut 
         }
     }
 
-    let alias = skip(tokens, "as")
+    let name = skip(tokens, "as")
         .then(|| tokens.split_off_first())
-        .flatten();
-    let name = alias.copied().or(path.last().map(String::as_str));
+        .flatten()
+        .copied()
+        .or(path.last().map(String::as_str));
     found.push(Reference {
         name: name.unwrap_or_default().to_owned(),
         path,

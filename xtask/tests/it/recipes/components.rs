@@ -72,8 +72,8 @@ fn bare_pod() -> Value {
 }
 
 fn container(workload: &Value, name: &str) -> Value {
-    let all = containers(&workload["spec"]["template"]["spec"]);
-    all.into_iter()
+    containers(&workload["spec"]["template"]["spec"])
+        .into_iter()
         .find(|it| it["name"] == name)
         .expect("a container")
 }

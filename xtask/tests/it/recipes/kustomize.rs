@@ -24,8 +24,11 @@ pub(super) fn build(dir: &Path) -> Vec<Value> {
 
 /// Like [`build`], but returns the errors and warnings of kustomize.
 pub(super) fn try_build(dir: &Path) -> Result<Vec<Value>, String> {
-    let output = Command::new(kubectl()).arg("kustomize").arg(dir).output();
-    let output = output.expect("kubectl starts");
+    let output = Command::new(kubectl())
+        .arg("kustomize")
+        .arg(dir)
+        .output()
+        .expect("kubectl starts");
     let errors = String::from_utf8_lossy(&output.stderr);
     if !output.status.success() || !errors.is_empty() {
         return Err(errors.into_owned());
@@ -35,10 +38,10 @@ pub(super) fn try_build(dir: &Path) -> Result<Vec<Value>, String> {
 
 /// The object of this kind and name.
 pub(super) fn find<'a>(objects: &'a [Value], kind: &str, name: &str) -> &'a Value {
-    let object = objects
+    objects
         .iter()
-        .find(|it| it["kind"] == kind && it["metadata"]["name"] == name);
-    object.unwrap_or_else(|| panic!("there is no {kind} {name}"))
+        .find(|it| it["kind"] == kind && it["metadata"]["name"] == name)
+        .unwrap_or_else(|| panic!("there is no {kind} {name}"))
 }
 
 /// The items of a list, which may be missing.
@@ -48,8 +51,10 @@ pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
 
 /// The containers of a pod in the order of their start.
 pub(super) fn containers(pod: &Value) -> Vec<Value> {
-    let all = items(&pod["initContainers"]).chain(items(&pod["containers"]));
-    all.cloned().collect()
+    items(&pod["initContainers"])
+        .chain(items(&pod["containers"]))
+        .cloned()
+        .collect()
 }
 
 /// The kubectl that `cargo xtask setup` installs, or else that of the machine.

@@ -31,8 +31,12 @@ fn manifests(recipe: &str) -> Vec<Value> {
 /// The pod templates of a recipe.
 fn pods(recipe: &str) -> Vec<Value> {
     let objects = manifests(recipe);
-    let pods = objects.iter().map(|it| &it["spec"]["template"]["spec"]);
-    pods.filter(|pod| pod.is_object()).cloned().collect()
+    objects
+        .iter()
+        .map(|it| &it["spec"]["template"]["spec"])
+        .filter(|pod| pod.is_object())
+        .cloned()
+        .collect()
 }
 
 /// The value of the variable whose name ends with this text.
@@ -189,18 +193,21 @@ fn metrics_containers_are_started_alike() {
         return;
     }
     let texts = |list: &Value| -> Vec<String> {
-        let list = list.as_array().into_iter().flatten();
-        list.map(|it| it.as_str().expect("text").to_owned())
+        list.as_array()
+            .into_iter()
+            .flatten()
+            .map(|it| it.as_str().expect("text").to_owned())
             .collect()
     };
     let composed = services("metrics");
     let deployed: Vec<Value> = pods("metrics").iter().flat_map(containers).collect();
     let named = |name: &'static str| deployed.iter().filter(move |it| it["name"] == name);
 
-    let adapters = composed
+    let adapters: BTreeSet<_> = composed
         .iter()
-        .filter(|(name, _)| name.starts_with("metrics-adapter-"));
-    let adapters: BTreeSet<_> = adapters.map(|(_, it)| texts(&it["command"])).collect();
+        .filter(|(name, _)| name.starts_with("metrics-adapter-"))
+        .map(|(_, it)| texts(&it["command"]))
+        .collect();
     let sidecars: BTreeSet<_> = named("metrics-adapter")
         .map(|it| texts(&it["args"]))
         .collect();

@@ -69,8 +69,12 @@ pub(super) async fn set_level(
             lifetime: None,
         }
     };
-    let lifetime = change.lifetime.as_deref().map(duration::parse).transpose();
-    let lifetime = lifetime.map_err(|error| Problem::bad_request(format!("for: {error}")))?;
+    let lifetime = change
+        .lifetime
+        .as_deref()
+        .map(duration::parse)
+        .transpose()
+        .map_err(|error| Problem::bad_request(format!("for: {error}")))?;
     readers
         .logging
         .set_level(&change.filter, lifetime)

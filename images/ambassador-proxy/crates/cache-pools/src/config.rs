@@ -368,8 +368,10 @@ impl PoolConfig {
 
     /// The sum of the weights of all servers.
     pub fn total_weight(&self) -> u64 {
-        let weights = self.servers.iter().map(|server| u64::from(server.weight));
-        weights.sum()
+        self.servers
+            .iter()
+            .map(|server| u64::from(server.weight))
+            .sum()
     }
 
     /// Where keys are while no server is ejected.

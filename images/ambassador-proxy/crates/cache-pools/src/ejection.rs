@@ -294,12 +294,11 @@ impl PoolHealth {
 
     /// The lowest version of all servers whose version is known.
     pub fn version(&self) -> Version {
-        let known = self
-            .servers
+        self.servers
             .iter()
             .filter_map(|server| server.version())
-            .min();
-        known.unwrap_or(Version::UNKNOWN)
+            .min()
+            .unwrap_or(Version::UNKNOWN)
     }
 
     /// Whether an ejected server must pass a health check before it gets requests.

@@ -125,10 +125,10 @@ impl Rejections {
     /// The rejections since `start` that this configuration would repeat.
     pub fn since(&self, start: Duration, pool: &PoolConfig) -> Vec<Rejection> {
         let all = self.lock();
-        let current = all
-            .iter()
-            .filter(|it| it.at >= start && !it.remedy.is_applied(pool));
-        current.cloned().collect()
+        all.iter()
+            .filter(|it| it.at >= start && !it.remedy.is_applied(pool))
+            .cloned()
+            .collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Rejection>> {

@@ -61,9 +61,10 @@ impl Description {
 
     /// The description of the subcommand that a request has, or of the command itself.
     pub fn for_request(&self, args: Arguments<'_>) -> &Description {
-        let mut subcommands = self.subcommands.iter();
-        let found = subcommands.find(|(name, _)| args.is(1, name));
-        found.map_or(self, |(_, subcommand)| subcommand)
+        self.subcommands
+            .iter()
+            .find(|(name, _)| args.is(1, name))
+            .map_or(self, |(_, subcommand)| subcommand)
     }
 
     /// Reads the fields name, arity, flags, first key, last key, step, and the ACL categories of Redis 6 and later.

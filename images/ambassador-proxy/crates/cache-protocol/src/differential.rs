@@ -518,10 +518,12 @@ fn obvious_memcache_reply(bytes: &[u8], kind: ReplyKind) -> Found {
             return Found::Frame(at, String::new());
         }
         let line = line.trim_ascii_end();
-        let mut words = line
+        let Some(length) = line
             .split(|&byte| byte == b' ')
-            .filter(|word| !word.is_empty());
-        let Some(length) = words.nth(length_at).and_then(length_of) else {
+            .filter(|word| !word.is_empty())
+            .nth(length_at)
+            .and_then(length_of)
+        else {
             return Found::Error("a value has no valid length");
         };
         at += length + 2;

@@ -76,10 +76,11 @@ impl Layout {
             }
             Layout::Counted(at) => args.counted_keys(usize::from(at), 1).collect(),
             Layout::CountedPairs => args.counted_keys(1, 2).collect(),
-            Layout::DestinationAndCounted => {
-                let destination = args.keys_from(1, 1).take(1);
-                destination.chain(args.counted_keys(2, 1)).collect()
-            }
+            Layout::DestinationAndCounted => args
+                .keys_from(1, 1)
+                .take(1)
+                .chain(args.counted_keys(2, 1))
+                .collect(),
             Layout::Sort => sort_keys(args),
             Layout::Radius(first_option) => radius_keys(args, usize::from(first_option)),
             Layout::Streams => {
@@ -201,8 +202,9 @@ impl<'a> Arguments<'a> {
 
     /// Whether argument `at` is this word, in upper or lower case.
     pub fn is(self, at: usize, word: &[u8]) -> bool {
-        let argument = self.spans.get(at);
-        argument.is_some_and(|span| span.of(self.frame).eq_ignore_ascii_case(word))
+        self.spans
+            .get(at)
+            .is_some_and(|span| span.of(self.frame).eq_ignore_ascii_case(word))
     }
 
     /// Whether argument `at` is one of these words, in upper or lower case.

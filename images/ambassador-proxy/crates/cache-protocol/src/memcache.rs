@@ -423,10 +423,10 @@ fn read_meta(parsed: &mut Line, mut tokens: Tokens<'_>, keys: &mut Vec<Span>, na
         let text = tokens.next().map_or(&b""[..], |text| text.of(line));
         let Some(length) = value_length(text) else {
             // Before version 1.6.10, the length was a flag: `ms key S2`.
-            let old_length = text
+            let length = text
                 .strip_prefix(b"S")
-                .or_else(|| tokens.find_map(|flag| flag.of(line).strip_prefix(b"S")));
-            let length = old_length.filter(|_| number(text).is_none());
+                .or_else(|| tokens.find_map(|flag| flag.of(line).strip_prefix(b"S")))
+                .filter(|_| number(text).is_none());
             parsed.body_bytes = refused_body_bytes(length.unwrap_or(text));
             parsed.verb = Verb::Bad(BAD_FORMAT);
             return;

@@ -539,8 +539,9 @@ fn command_cases() {
 /// other arguments.
 #[test]
 fn every_command_of_redis_is_known_by_its_key() {
-    let table = include_str!("testdata/redis-7.4.txt").split_whitespace();
-    let commands = table.map(|entry| entry.split_once(':').unwrap());
+    let commands = include_str!("testdata/redis-7.4.txt")
+        .split_whitespace()
+        .map(|entry| entry.split_once(':').unwrap());
     // The subcommands of `MEMORY` differ in their keys, so they are looked up on the server.
     for (name, first) in commands.filter(|&(name, _)| name != "memory") {
         let route = commands::lookup(name.as_bytes())

@@ -250,8 +250,10 @@ pub(crate) fn finish(client: &mut Client, upstreams: &mut Upstreams) {
     upstreams.next_deadline_us = upstreams.next_deadline_us.min(up.idle_until_us);
 
     // At the end of the stream, Redis drops all that it has not sent. That is only right if a reply may never come.
-    let state = client.passthrough.as_deref();
-    let may_hang = state.is_some_and(|it| it.may_block || it.is_opaque || it.tail.is_some());
+    let may_hang = client
+        .passthrough
+        .as_deref()
+        .is_some_and(|it| it.may_block || it.is_opaque || it.tail.is_some());
     if up.half_close == HalfClose::No && (client.flow.has_eof() || (may_hang && !up.streams_reply))
     {
         up.half_close = HalfClose::AfterOutput;

@@ -159,10 +159,10 @@ impl Stage {
 
 /// Replaces `#` in all forms by each of these values.
 fn fill(forms: &[&str], with: &[&str]) -> Vec<String> {
-    let all = forms
+    forms
         .iter()
-        .flat_map(|form| with.iter().map(|with| form.replace('#', with)));
-    all.collect()
+        .flat_map(|form| with.iter().map(|with| form.replace('#', with)))
+        .collect()
 }
 
 /// The bytes of a line, or of several.

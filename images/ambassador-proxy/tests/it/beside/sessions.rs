@@ -15,10 +15,11 @@ pub(super) struct Session {
 
 /// All sessions, in the order of the file.
 pub(super) fn all() -> Vec<Session> {
-    let lines = TABLE
+    TABLE
         .lines()
-        .filter(|line| !line.is_empty() && !line.starts_with('#'));
-    lines.map(session).collect()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        .map(session)
+        .collect()
 }
 
 fn session(line: &'static str) -> Session {

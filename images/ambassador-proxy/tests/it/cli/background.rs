@@ -144,8 +144,11 @@ fn the_daemon_detaches_after_its_binary_was_deleted() {
     let script = "exec 3<program; rm program; exec -a nutcracker /proc/self/fd/3 -d -c file.yml -p pid \
                   -s 0 --probe-addr 127.0.0.1:0 --admin-addr 127.0.0.1:0";
     let mut command = Command::new("bash");
-    let output = command.args(["-c", script]).current_dir(&dir).output();
-    let output = output.unwrap();
+    let output = command
+        .args(["-c", script])
+        .current_dir(&dir)
+        .output()
+        .unwrap();
     assert!(output.status.success(), "{output:?}");
     let pid_file = dir.path().join("pid");
     let pid = fs::read_to_string(&pid_file).unwrap();

@@ -118,8 +118,7 @@ impl Proxy {
     pub(crate) fn wait_for_no_connections(&self) {
         wait_until("the proxy has no connections to servers", || {
             let text = http::get(self.probe, "/metrics").unwrap().text();
-            let mut lines = text.lines();
-            lines.all(|line| {
+            text.lines().all(|line| {
                 !line.starts_with("ambassador_proxy_server_connections{") || line.ends_with(" 0")
             })
         });
@@ -128,8 +127,10 @@ impl Proxy {
     /// Why the health check `servers` fails. Empty while it passes.
     pub(crate) fn servers_error(&self) -> String {
         let report = http::get(self.probe, "/readyz").unwrap().json();
-        let error = report["checks"]["servers"]["error"].as_str();
-        error.unwrap_or_default().to_owned()
+        report["checks"]["servers"]["error"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned()
     }
 
     /// Sends a POST request to the admin port.
@@ -144,10 +145,9 @@ impl Proxy {
     /// A value of the probe listener's metrics; `series` is the name with its labels.
     pub(crate) fn metric(&self, series: &str) -> f64 {
         let text = http::get(self.probe, "/metrics").unwrap().text();
-        let line = text
-            .lines()
-            .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
-        line.unwrap_or_else(|| panic!("no {series} in\n{text}"))
+        text.lines()
+            .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '))
+            .unwrap_or_else(|| panic!("no {series} in\n{text}"))
             .parse()
             .unwrap()
     }

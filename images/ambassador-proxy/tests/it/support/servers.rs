@@ -111,12 +111,13 @@ pub(crate) fn keys_of(config: &str, pool: &str, label: &str) -> Vec<String> {
     let parsed = parse_pools(Path::new("nutcracker.yml"), config).unwrap();
     let pool = parsed.pools.get(pool).unwrap();
     let placement = pool.placement();
-    let keys = (0..400).map(|number| format!("key-{}", number * 7919));
-    keys.filter(|key| {
-        let server = placement.locate(key.as_bytes(), || 0).unwrap();
-        pool.servers[server as usize].label == label
-    })
-    .collect()
+    (0..400)
+        .map(|number| format!("key-{}", number * 7919))
+        .filter(|key| {
+            let server = placement.locate(key.as_bytes(), || 0).unwrap();
+            pool.servers[server as usize].label == label
+        })
+        .collect()
 }
 
 /// Starts a server and waits until it accepts connections.
@@ -223,6 +224,9 @@ fn program() -> PathBuf {
         "/usr/local/sbin/nutcracker",
         "/usr/bin/nutcracker",
     ];
-    let found = places.iter().map(PathBuf::from).find(|path| path.exists());
-    found.expect("the real nutcracker is installed (`cargo xtask setup`)")
+    places
+        .iter()
+        .map(PathBuf::from)
+        .find(|path| path.exists())
+        .expect("the real nutcracker is installed (`cargo xtask setup`)")
 }

@@ -245,8 +245,8 @@ impl Play {
             .nutcracker
             .as_ref()
             .map(|nutcracker| nutcracker.stats_port);
-        let address = port.map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-        let address = address
+        let address = port
+            .map(|port| SocketAddr::from(([127, 0, 0, 1], port)))
             .or(self.proxy.as_ref().map(|proxy| proxy.stats))
             .unwrap();
         let line = listen_to(address).unwrap();

@@ -587,8 +587,10 @@ impl Table {
         let Some(election) = self.elections.get(name) else {
             return false;
         };
-        let mut queue = election.queue.iter();
-        queue.any(|waiting| *waiting.acquire.holder == *holder)
+        election
+            .queue
+            .iter()
+            .any(|waiting| *waiting.acquire.holder == *holder)
     }
 
     /// Remembers that a session has ended.
@@ -607,11 +609,11 @@ impl Table {
         if self.elections.len() < ELECTIONS_MAX {
             return true;
         }
-        let free_elections = self
+        let Some((name, oldest)) = self
             .elections
             .iter()
-            .filter(|(_, election)| election.held.is_none());
-        let Some((name, oldest)) = free_elections.min_by_key(|(_, election)| election.version)
+            .filter(|(_, election)| election.held.is_none())
+            .min_by_key(|(_, election)| election.version)
         else {
             return false;
         };

@@ -339,14 +339,15 @@ impl View {
         let Some(member) = self.members.get(&id) else {
             return false;
         };
-        let mut voters = self.voters.iter().filter_map(|id| self.members.get(id));
-        voters.any(|voter| voter.name == member.name)
+        self.voters
+            .iter()
+            .filter_map(|id| self.members.get(id))
+            .any(|voter| voter.name == member.name)
     }
 
     /// Another member of this name that was silent for a while.
     fn silent_namesake(&self, id: u64, name: &str, now: Boottime) -> Option<u64> {
-        let mut members = self.members.iter();
-        let namesake = members.find(|(other_id, member)| {
+        let namesake = self.members.iter().find(|(other_id, member)| {
             **other_id != id && &*member.name == name && !self.is_live(**other_id, now)
         });
         namesake.map(|(&id, _)| id)

@@ -447,14 +447,15 @@ impl Replica {
         let may_expire =
             self.leads() && self.node.raft.apply_to_current_term() && self.barrier.is_none();
         let repeat_after = self.election_timeout();
-        let commands =
-            self.lease_clock
-                .find_expired(&self.state.table, now, may_expire, repeat_after);
-        let proposals = commands.into_iter().map(|command| Proposal {
-            origin: 0,
-            request: 0,
-            command,
-        });
+        let proposals = self
+            .lease_clock
+            .find_expired(&self.state.table, now, may_expire, repeat_after)
+            .into_iter()
+            .map(|command| Proposal {
+                origin: 0,
+                request: 0,
+                command,
+            });
         self.incoming.extend(proposals);
     }
 
@@ -525,8 +526,9 @@ impl Replica {
                 self.incoming.clear();
                 self.snapshots_sent.clear();
                 // A removal that an operator has requested continues after an election.
-                let removals = self.membership_manager.clear(role.leader != 0);
-                let frames = removals
+                let frames = self
+                    .membership_manager
+                    .clear(role.leader != 0)
                     .into_iter()
                     .map(|name| (role.leader, Frame::Remove(name)));
                 self.results.frames.extend(frames);

@@ -180,10 +180,11 @@ impl EtcdClient {
             }
             // The election is free, but another candidate waits. The lease belongs to that candidate.
             (None, Some(first)) if !acquire.wait => {
-                let result = self
+                return self
                     .hand_over(&acquire.election, None, Some(first), state.tokens)
-                    .await;
-                return result.map(|_| EnterResult::Again).map_err(change_failure);
+                    .await
+                    .map(|_| EnterResult::Again)
+                    .map_err(change_failure);
             }
             _ if state.queue.len() >= QUEUE_MAX => {
                 return Err(Failure::Limit(

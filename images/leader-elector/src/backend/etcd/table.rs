@@ -557,9 +557,9 @@ impl ElectionState {
                 .iter()
                 .filter(move |record| record.session != session)
         };
-        let successor_record =
-            others().find(|record| Some(record.value.holder.as_str()) == successor);
-        successor_record.or_else(|| others().next())
+        others()
+            .find(|record| Some(record.value.holder.as_str()) == successor)
+            .or_else(|| others().next())
     }
 }
 

@@ -43,8 +43,9 @@ impl From<kube::Error> for Error {
             }
             kube::Error::Service(error) => {
                 let text = describe(&*error);
-                let client_error = error.downcast_ref::<legacy::Error>();
-                let has_no_connection = client_error.is_some_and(legacy::Error::is_connect);
+                let has_no_connection = error
+                    .downcast_ref::<legacy::Error>()
+                    .is_some_and(legacy::Error::is_connect);
                 return if has_no_connection {
                     Self::NotDone(text)
                 } else {

@@ -101,8 +101,9 @@ impl Object {
         if self.is_foreign() {
             return self.seconds();
         }
-        let millis = self.annotation(TTL_MS).and_then(|text| text.parse().ok());
-        millis.map_or_else(|| self.seconds(), Duration::from_millis)
+        self.annotation(TTL_MS)
+            .and_then(|text| text.parse().ok())
+            .map_or_else(|| self.seconds(), Duration::from_millis)
     }
 
     /// Whether another program holds the Lease. Other programs do not change our annotations.

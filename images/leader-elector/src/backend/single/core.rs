@@ -83,11 +83,9 @@ impl Core {
 
     /// When a lease ends if it is not renewed.
     pub(super) fn ends(&self, lease: &Lease) -> Option<Boottime> {
-        let mut renewals = self
-            .renewals
+        self.renewals
             .iter()
-            .filter(|((_, session), _)| *session == lease.session);
-        renewals
+            .filter(|((_, session), _)| *session == lease.session)
             .find(|(_, renewal)| renewal.token == lease.token)
             .map(|(_, renewal)| renewal.until)
     }
@@ -120,8 +118,9 @@ impl Core {
     }
 
     pub(super) fn views(&self, now: Boottime) -> Vec<(Arc<str>, View)> {
-        let names = self.table.elections().map(|(name, _)| name);
-        names
+        self.table
+            .elections()
+            .map(|(name, _)| name)
             .map(|name| (Arc::clone(name), self.view(name, now)))
             .collect()
     }

@@ -20,8 +20,10 @@ const SIGN: u64 = 1 << 63;
 /// The ids of all leases in etcd.
 fn lease_ids(server: &Server) -> Vec<i64> {
     let response = server.request("/v3/lease/leases", &json!({})).unwrap();
-    let leases = response["leases"].as_array().unwrap().iter();
-    leases
+    response["leases"]
+        .as_array()
+        .unwrap()
+        .iter()
         .map(|lease| lease["ID"].as_str().unwrap().parse().unwrap())
         .collect()
 }

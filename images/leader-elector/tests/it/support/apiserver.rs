@@ -220,8 +220,11 @@ impl Shared {
             let (status, response) = refusal(gone);
             return respond(stream, status, "", response.to_string());
         }
-        let there = state.store.get(name).filter(|_| from.is_none());
-        let there = there.map(|lease| json!({ "type": "ADDED", "object": lease }));
+        let there = state
+            .store
+            .get(name)
+            .filter(|_| from.is_none())
+            .map(|lease| json!({ "type": "ADDED", "object": lease }));
         let mut events = Vec::from_iter(there);
         stream.write_all(b"HTTP/1.1 200 X\r\nTransfer-Encoding: chunked\r\n\r\n")?;
         loop {
@@ -253,8 +256,11 @@ impl Shared {
 
 /// A parameter of the query. Only `=` is decoded.
 fn query(request: &Request, name: &str) -> Option<String> {
-    let pairs = request.path.split_once('?')?.1.split('&');
-    let value = pairs
+    let value = request
+        .path
+        .split_once('?')?
+        .1
+        .split('&')
         .filter_map(|pair| pair.split_once('='))
         .find(|(key, _)| *key == name)?
         .1;

@@ -149,8 +149,9 @@ impl Connection {
                 let block = block.to_owned();
                 self.text = rest.to_owned();
                 let field = |name: &str| {
-                    let mut lines = block.lines().filter_map(|line| line.split_once(": "));
-                    lines
+                    block
+                        .lines()
+                        .filter_map(|line| line.split_once(": "))
                         .find(|(key, _)| *key == name)
                         .map(|(_, value)| value.to_owned())
                 };
@@ -191,8 +192,9 @@ impl Connection {
 
 impl Reply {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        let mut lines = self.head.lines().filter_map(|line| line.split_once(": "));
-        lines
+        self.head
+            .lines()
+            .filter_map(|line| line.split_once(": "))
             .find(|(key, _)| key.eq_ignore_ascii_case(name))
             .map(|(_, value)| value)
     }

@@ -139,8 +139,10 @@ pub(crate) fn add_tokens_below_names(text: &[u8], rule: usize, edits: &mut Vec<E
 /// covers only a number or a word that comes first in it.
 pub(crate) fn is_secret_member(name: &[u8], value: &[u8]) -> bool {
     let is_text = value.starts_with(b"\"") && value.len() > 2;
-    let first = value.iter().find(|byte| **byte != b'[');
-    let is_bare = first.is_some_and(|byte| byte.is_ascii_alphanumeric() || *byte == b'-');
+    let is_bare = value
+        .iter()
+        .find(|byte| **byte != b'[')
+        .is_some_and(|byte| byte.is_ascii_alphanumeric() || *byte == b'-');
     (is_text || is_bare) && PATTERNS.member.is_match(name)
 }
 

@@ -69,14 +69,18 @@ fn is_grouped_like_card(groups: &[Range<usize>]) -> bool {
 
 /// Whether the last digit of a text is a valid Luhn check digit (ISO/IEC 7812-1, annex B).
 pub(crate) fn has_check_digit(text: &[u8]) -> bool {
-    let digits = text.iter().rev().filter(|byte| byte.is_ascii_digit());
-    let weighted = digits.enumerate().map(|(place, digit)| {
-        let digit = u32::from(digit - b'0');
-        match place % 2 {
-            0 => digit,
-            _ => digit * 2 / 10 + digit * 2 % 10,
-        }
-    });
+    let weighted = text
+        .iter()
+        .rev()
+        .filter(|byte| byte.is_ascii_digit())
+        .enumerate()
+        .map(|(place, digit)| {
+            let digit = u32::from(digit - b'0');
+            match place % 2 {
+                0 => digit,
+                _ => digit * 2 / 10 + digit * 2 % 10,
+            }
+        });
     weighted.sum::<u32>().is_multiple_of(10)
 }
 
@@ -93,6 +97,7 @@ fn is_timestamp(line: &[u8], digits: &Range<usize>) -> bool {
 fn timestamps_near(line: &[u8], digits: &Range<usize>) -> impl Iterator<Item = Range<usize>> {
     let start = digits.start.saturating_sub(TIMESTAMP_BYTES_MAX);
     let end = (digits.end + TIMESTAMP_BYTES_MAX).min(line.len());
-    let timestamps = TIMESTAMP.find_iter(&line[start..end]);
-    timestamps.map(move |time| start + time.start()..start + time.end())
+    TIMESTAMP
+        .find_iter(&line[start..end])
+        .map(move |time| start + time.start()..start + time.end())
 }

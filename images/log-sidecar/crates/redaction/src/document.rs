@@ -257,9 +257,9 @@ impl<'l> Walk<'l> {
         let value_text = text_of(&self.line[value.clone()]).unwrap_or_default();
         let is_pair =
             |name: &&[u8]| is_item || fields::may_be_name(name) && !fields::may_be_name(value_text);
-        let name_text =
-            text_of(&self.line[name.clone()]).filter(|name| self.has_token() && is_pair(name));
-        let has_secret = name_text.is_some_and(|name| names::meaning(name) == Meaning::Secret);
+        let has_secret = text_of(&self.line[name.clone()])
+            .filter(|name| self.has_token() && is_pair(name))
+            .is_some_and(|name| names::meaning(name) == Meaning::Secret);
         if has_secret && !value_text.is_empty() {
             self.replace_text(name.start, value.start + 1..value.end - 1);
         }
@@ -318,8 +318,8 @@ impl<'l> Walk<'l> {
         }
 
         let decoded = Encoding::JsonString.decode(string);
-        let found = search(&decoded.text).into_iter();
-        found
+        search(&decoded.text)
+            .into_iter()
             .map(|edit| decoded.encoded(edit).moved(range.start))
             .collect()
     }

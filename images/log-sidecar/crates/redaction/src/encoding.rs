@@ -101,8 +101,11 @@ impl Encoding {
         if !has_sign || !SIGN_PATTERNS.is_match(line) {
             return Vec::new();
         }
-        let found = SIGN_PATTERNS.matches(line).into_iter();
-        found.map(|index| SIGNS[index].0).collect()
+        SIGN_PATTERNS
+            .matches(line)
+            .into_iter()
+            .map(|index| SIGNS[index].0)
+            .collect()
     }
 
     pub(crate) fn decode(self, text: &[u8]) -> Decoded {
@@ -193,8 +196,11 @@ fn byte_of(digits: &[u8], radix: u32) -> Option<u8> {
 
 /// Returns the text after the backslashes with which it begins, and their number.
 fn after_backslashes(text: &[u8]) -> Option<(&[u8], usize)> {
-    let first_bytes = text.iter().take(BACKSLASHES_MAX);
-    let count = first_bytes.take_while(|byte| **byte == b'\\').count();
+    let count = text
+        .iter()
+        .take(BACKSLASHES_MAX)
+        .take_while(|byte| **byte == b'\\')
+        .count();
     (count > 0).then(|| (&text[count..], count))
 }
 
@@ -206,8 +212,10 @@ fn percent(text: &[u8]) -> Option<(u8, usize)> {
 
 fn html(text: &[u8]) -> Option<(u8, usize)> {
     let rest = text.strip_prefix(b"&")?;
-    let mut first_bytes = rest.iter().take(ENTITY_BYTES_MAX);
-    let length = first_bytes.position(|byte| *byte == b';')?;
+    let length = rest
+        .iter()
+        .take(ENTITY_BYTES_MAX)
+        .position(|byte| *byte == b';')?;
     let byte = match &rest[..length] {
         b"quot" => b'"',
         b"apos" => b'\'',

@@ -279,8 +279,9 @@ pub(crate) fn add_value(line: &[u8], start: usize, edits: &mut Vec<Edit>) {
 
 /// Whether an apparent password is really the port and the path of a URL that has an `@` in its path.
 fn is_port(text: &[u8]) -> bool {
-    let host_end = text.iter().position(|byte| *byte == b'/');
-    host_end.is_some_and(|end| text[..end].iter().all(u8::is_ascii_digit))
+    text.iter()
+        .position(|byte| *byte == b'/')
+        .is_some_and(|end| text[..end].iter().all(u8::is_ascii_digit))
 }
 
 /// A name that may be that of a secret.
@@ -457,8 +458,10 @@ impl Field {
     /// the items of forms and dictionaries so.
     fn is_first_of_pair(&self, line: &[u8], value: &Value) -> bool {
         // The name has a quotation mark before it, and perhaps the letter of a kind of string.
-        let mut before = line[..self.name.start].iter().rev();
-        let opening = before.find(|byte| !br#"'"\bu"#.contains(byte));
+        let opening = line[..self.name.start]
+            .iter()
+            .rev()
+            .find(|byte| !br#"'"\bu"#.contains(byte));
         match (opening, line.get(value.whole.end)) {
             (Some(b'('), Some(b')')) => true,
             (Some(b'['), Some(b']')) => !may_be_name(&line[value.inner.clone()]),
@@ -584,10 +587,9 @@ fn prefix_length(text: &[u8]) -> usize {
     if (1..=2).contains(&letters) && matches!(text.get(letters), Some(b'"' | b'\'')) {
         return letters;
     }
-    let after_type = text
+    let quoted = text
         .strip_prefix(b"string(")
-        .and_then(|rest| Some(&rest[memchr(b')', rest)? + 1..]));
-    let quoted = after_type
+        .and_then(|rest| Some(&rest[memchr(b')', rest)? + 1..]))
         .map(<[u8]>::trim_ascii_start)
         .filter(|rest| rest.starts_with(b"\""));
     quoted.map_or(0, |quoted| text.len() - quoted.len())
@@ -691,8 +693,9 @@ fn word_length(line: &[u8], start: usize) -> usize {
 /// Length of a value that may contain spaces: up to the next quote, the next field or the end of the line.
 fn end_of_fields(rest: &[u8]) -> usize {
     let is_between = |at: &usize| b" \t,;&|".contains(&rest[*at]) && begins_field(&rest[at + 1..]);
-    let end = (0..rest.len()).find(|at| matches!(rest[*at], b'"' | b'\'') || is_between(at));
-    let end = end.unwrap_or(rest.len());
+    let end = (0..rest.len())
+        .find(|at| matches!(rest[*at], b'"' | b'\'') || is_between(at))
+        .unwrap_or(rest.len());
     rest[..end].trim_ascii_end().len()
 }
 

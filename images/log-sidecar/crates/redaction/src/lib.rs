@@ -210,8 +210,12 @@ impl Redaction {
                 None => return cut,
                 // The secret begins at offset 0, so the only safe cut is after its end.
                 Some(0) => {
-                    let ends = edits.iter().filter(|edit| edit.found_at == 0);
-                    return ends.map(|edit| edit.end).max().unwrap_or(cut);
+                    return edits
+                        .iter()
+                        .filter(|edit| edit.found_at == 0)
+                        .map(|edit| edit.end)
+                        .max()
+                        .unwrap_or(cut);
                 }
                 Some(found_at) => cut = found_at,
             }

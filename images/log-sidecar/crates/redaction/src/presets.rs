@@ -114,8 +114,8 @@ fn emails(line: &[u8], found: Range<usize>, parts: &mut Vec<Range<usize>>) {
 /// Whether the offset `at` is between the scheme and the path of a URL, as `secret` is in
 /// `https://eve:secret@example.com`.
 pub(crate) fn is_user_of_url(line: &[u8], at: usize) -> bool {
-    let last_sign = line[..at]
+    line[..at]
         .iter()
-        .rposition(|byte| b" \t/\"'<>?&".contains(byte));
-    last_sign.is_some_and(|last| line[..=last].ends_with(b"://"))
+        .rposition(|byte| b" \t/\"'<>?&".contains(byte))
+        .is_some_and(|last| line[..=last].ends_with(b"://"))
 }

@@ -74,9 +74,11 @@ impl Redaction {
         };
 
         let visible_suspicion = self.rescanned(&visible.text, suspicion);
-        let found = self.edits_with_block(&visible.text, visible_suspicion, depth, block);
-        let found = found.into_iter().filter_map(|edit| visible.in_line(edit));
-        let mut edits = found.collect();
+        let mut edits = self
+            .edits_with_block(&visible.text, visible_suspicion, depth, block)
+            .into_iter()
+            .filter_map(|edit| visible.in_line(edit))
+            .collect();
 
         // A code may be all that separates a secret from the next word, and custom patterns may expect codes.
         let suspicion = Suspicion {
@@ -159,8 +161,10 @@ impl Redaction {
         if depth < DEPTH_MAX && !suspicion.is_none() {
             for encoding in Encoding::within(line) {
                 let decoded = encoding.decode(line);
-                let found = self.edits_of_text(&decoded.text, suspicion, depth + 1);
-                let found = found.into_iter().map(|edit| decoded.encoded(edit));
+                let found = self
+                    .edits_of_text(&decoded.text, suspicion, depth + 1)
+                    .into_iter()
+                    .map(|edit| decoded.encoded(edit));
                 add_uncovered(edits, found.collect());
             }
         }

@@ -204,8 +204,10 @@ impl Line {
             && part.encoding.is_none()
         {
             find(&file[part.text.clone()], &mut found);
-            let edits = found.into_iter().map(|edit| edit.moved(part.text.start));
-            return edits.collect();
+            return found
+                .into_iter()
+                .map(|edit| edit.moved(part.text.start))
+                .collect();
         }
 
         let mut line = Vec::new();
@@ -222,10 +224,9 @@ impl Line {
         let mut edits = Vec::new();
         for edit in merged(found) {
             // The part in which a secret is named may be an earlier one.
-            let part_with_name = parts
+            let found_at = parts
                 .iter()
-                .find(|(_, range, _)| range.contains(&edit.found_at));
-            let found_at = part_with_name
+                .find(|(_, range, _)| range.contains(&edit.found_at))
                 .map_or(self.parts[0].line.start, |(part, range, decoded)| {
                     place(part, range, decoded.as_ref(), edit.found_at)
                 });

@@ -99,8 +99,11 @@ pub(crate) fn parse(key: &str) -> Option<(GenerationKey, Option<u64>)> {
 /// The store does not respond.
 pub async fn streams(store: &impl Reader, root: &str) -> Result<BTreeSet<String>, Failure> {
     let objects = store.list(root).await?;
-    let places = objects.iter().filter_map(|listed| parse(&listed.key));
-    Ok(places.map(|((stream, _, _), _)| stream).collect())
+    Ok(objects
+        .iter()
+        .filter_map(|listed| parse(&listed.key))
+        .map(|((stream, _, _), _)| stream)
+        .collect())
 }
 
 /// Lists the generations below a directory of the store, of one stream or of all.
@@ -231,10 +234,10 @@ pub fn by_file(all: &[Saved]) -> Vec<Vec<&Saved>> {
     let mut file_indexes = HashMap::new();
     for saved in all {
         let origin = &saved.seal.origin;
-        let predecessor_index = origin
+        let file_index = origin
             .follows
-            .and_then(|id| file_indexes.get(&(&origin.stream, id)).copied());
-        let file_index = predecessor_index.unwrap_or(files.len());
+            .and_then(|id| file_indexes.get(&(&origin.stream, id)).copied())
+            .unwrap_or(files.len());
         match files.get_mut(file_index) {
             Some(file) => file.push(saved),
             None => files.push(vec![saved]),

@@ -215,13 +215,15 @@ impl<R: Reader> Recovery<'_, R> {
     }
 
     fn may_have_objects(&self, found: &Found) -> bool {
-        let catalog = self.catalogs.get(&found.dir);
-        catalog.is_some_and(|it| !it.is_empty() || it.has_more_than(0))
+        self.catalogs
+            .get(&found.dir)
+            .is_some_and(|it| !it.is_empty() || it.has_more_than(0))
     }
 
     async fn sort(&mut self) -> Result<(), Failure> {
-        let catalogs = self.catalogs.values();
-        let earlier_pods = catalogs
+        let earlier_pods = self
+            .catalogs
+            .values()
             .flat_map(|it| it.pods_with(&self.existing_files))
             .collect();
         for catalog in self.catalogs.values_mut() {

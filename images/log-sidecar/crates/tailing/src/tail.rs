@@ -699,8 +699,8 @@ impl<D: Disk> Tail<D> {
     /// it has ended, so that one must not be forgotten first.
     fn has_predecessor(&self, generation: &Generation) -> bool {
         let key = Key::first_file(generation);
-        let mut others = self.logs_with(&key);
-        others.any(|other| Some(&other.generation.id) == generation.follows.as_deref())
+        self.logs_with(&key)
+            .any(|other| Some(&other.generation.id) == generation.follows.as_deref())
     }
 
     /// Whether a log has lost its file long ago, and that file has not grown since.
@@ -965,8 +965,10 @@ impl<D: Disk> Tail<D> {
     fn next_round(&mut self, new: &Generation, now: Now) -> u32 {
         self.update_lists(now);
         let key = Key::first_file(new);
-        let rounds = self.logs_with(&key).map(|log| log.generation.id.round + 1);
-        rounds.max().unwrap_or(0)
+        self.logs_with(&key)
+            .map(|log| log.generation.id.round + 1)
+            .max()
+            .unwrap_or(0)
     }
 
     /// How long a file must stay unchanged before it counts as complete.

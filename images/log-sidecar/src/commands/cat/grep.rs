@@ -168,8 +168,10 @@ impl Record {
 
 /// Whether a line begins like `java.io.IOException:` or `Caused by:`.
 fn names_exception(text: &[u8]) -> bool {
-    let mut words = text.split(|byte| *byte == b':' || byte.is_ascii_whitespace());
-    let name = words.next().unwrap_or_default();
+    let name = text
+        .split(|byte| *byte == b':' || byte.is_ascii_whitespace())
+        .next()
+        .unwrap_or_default();
     let is_class =
         name.contains(&b'.') && (name.ends_with(b"Exception") || name.ends_with(b"Error"));
     is_class || text.starts_with(b"Caused by:")

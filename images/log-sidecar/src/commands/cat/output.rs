@@ -50,8 +50,9 @@ impl<'a, W: Write> LineOutput<'a, W> {
         let file = String::from_utf8_lossy(&unescaped(escaped_file)).into_owned();
         self.members["file"] = json!(file);
 
-        let kinds = ["host"].iter().chain(&KINDS);
-        let names: Vec<&str> = kinds
+        let names: Vec<&str> = ["host"]
+            .iter()
+            .chain(&KINDS)
             .filter_map(|kind| owner.get(kind))
             .map(String::as_str)
             .collect();

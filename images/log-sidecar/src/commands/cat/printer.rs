@@ -188,8 +188,11 @@ impl<'a, W: Write> Printer<'a, W> {
     /// Takes a line with its line break.
     fn line(&mut self, line: &[u8]) -> io::Result<()> {
         let is_in_time = self.is_in_time(line);
-        let time = self.times.as_ref().and_then(LineTimes::last);
-        let time = time.unwrap_or(self.uploaded);
+        let time = self
+            .times
+            .as_ref()
+            .and_then(LineTimes::last)
+            .unwrap_or(self.uploaded);
         self.findings.has_late_lines |= self.is_uploaded_in_time && !is_in_time;
         let entry = self.request.is_message.then(|| Entry::parse(line));
         let Some(entry) = entry.flatten() else {

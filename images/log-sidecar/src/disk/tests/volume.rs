@@ -237,9 +237,10 @@ impl Volume {
 
     /// The names of all files, sorted.
     pub(super) fn names(&self) -> Vec<String> {
-        let entries = fs::read_dir(self.path("")).unwrap();
-        let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        let sorted: BTreeSet<String> = names.collect();
+        let sorted: BTreeSet<String> = fs::read_dir(self.path(""))
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+            .collect();
         sorted.into_iter().collect()
     }
 }

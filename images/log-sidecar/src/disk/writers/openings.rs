@@ -255,8 +255,9 @@ impl Counts {
 
     /// Whether a new archive beside a file has its name and an extension such as `.gz`.
     fn is_compressed(&self, name: &Name) -> bool {
-        let names = self.created.range(name..).map(|(other, _)| other);
-        names
+        self.created
+            .range(name..)
+            .map(|(other, _)| other)
             .take_while(|other| {
                 other.0 == name.0 && other.1.as_bytes().starts_with(name.1.as_bytes())
             })

@@ -57,8 +57,11 @@ fn an_archive_with_both_layouts_is_verified_and_pruned() {
     seal(&rig, 2);
 
     let objects = rig.objects();
-    let names = objects.keys().filter_map(|key| key.rsplit('/').next());
-    let seals: Vec<&str> = names.filter(|name| name.starts_with("seal")).collect();
+    let seals: Vec<&str> = objects
+        .keys()
+        .filter_map(|key| key.rsplit('/').next())
+        .filter(|name| name.starts_with("seal"))
+        .collect();
     assert_eq!(seals, ["seal", "seal.zst"]);
     assert_eq!(rig.text(), lines(0..20));
     assert_eq!(rig.verify(&["--deep"]).code, 0);

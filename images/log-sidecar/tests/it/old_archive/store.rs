@@ -214,8 +214,11 @@ impl Bucket {
     /// The first key after this one, and the size of its object.
     fn next_key(&self, after: &str) -> Option<(String, usize)> {
         let range = (Bound::Excluded(after), Bound::Unbounded);
-        let real = self.objects.range::<str, _>(range).next();
-        let real = real.map(|(key, object)| (key.clone(), object.len()));
+        let real = self
+            .objects
+            .range::<str, _>(range)
+            .next()
+            .map(|(key, object)| (key.clone(), object.len()));
         let old = self.old_dirs.range::<str, _>(range).next().map(|(_, dir)| {
             let previous = after
                 .strip_prefix(dir)

@@ -82,8 +82,12 @@ fn cases() -> Vec<Case> {
     let mut cases = Vec::new();
     for choice in 0..1 << OPTIONS.len() {
         let is_chosen = |(bit, _): &(usize, &str)| choice >> bit & 1 == 1;
-        let options = OPTIONS.into_iter().enumerate().filter(is_chosen);
-        let options: Vec<&str> = options.map(|(_, option)| option).collect();
+        let options: Vec<&str> = OPTIONS
+            .into_iter()
+            .enumerate()
+            .filter(is_chosen)
+            .map(|(_, option)| option)
+            .collect();
         for method in ["copytruncate", "create"] {
             cases.extend([false, true].map(|is_busy| Case {
                 directives: format!("{method}\n{}", options.join("\n")),

@@ -347,16 +347,21 @@ impl Page {
 fn buckets<'a>(bounds: &'a [f64], counts: &'a [f64]) -> impl Iterator<Item = (f64, f64)> + 'a {
     let mut highest = f64::NEG_INFINITY;
     let mut cumulated = 0.0;
-    let bounds = bounds.iter().copied().map(Some).chain([None]);
-    bounds.zip(counts).filter_map(move |(bound, count)| {
-        cumulated += count;
-        match bound {
-            None => Some((f64::INFINITY, cumulated)),
-            Some(bound) if bound.is_finite() && bound > highest => {
-                highest = bound;
-                Some((bound, cumulated))
+    bounds
+        .iter()
+        .copied()
+        .map(Some)
+        .chain([None])
+        .zip(counts)
+        .filter_map(move |(bound, count)| {
+            cumulated += count;
+            match bound {
+                None => Some((f64::INFINITY, cumulated)),
+                Some(bound) if bound.is_finite() && bound > highest => {
+                    highest = bound;
+                    Some((bound, cumulated))
+                }
+                Some(_) => None,
             }
-            Some(_) => None,
-        }
-    })
+        })
 }

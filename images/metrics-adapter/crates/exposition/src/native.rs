@@ -150,10 +150,12 @@ impl NativeHistogram {
     /// All observations.
     #[must_use]
     pub fn count(&self) -> f64 {
-        let buckets = self.positive.iter().chain(&self.negative);
-        buckets.fold(self.zero_count, |sum, (_, count)| {
-            saturating_add(sum, *count)
-        })
+        self.positive
+            .iter()
+            .chain(&self.negative)
+            .fold(self.zero_count, |sum, (_, count)| {
+                saturating_add(sum, *count)
+            })
     }
 
     /// Bytes on the heap.

@@ -102,8 +102,11 @@ fn check(format: Format, families: &[ReadFamily]) -> Result<(), String> {
     let mut series = HashSet::new();
     for family in families {
         let ReadFamily { name, kind, .. } = family;
-        let own = suffixes(*kind, open_metrics).iter().chain(&[""]);
-        let own: HashSet<String> = own.map(|suffix| format!("{name}{suffix}")).collect();
+        let own: HashSet<String> = suffixes(*kind, open_metrics)
+            .iter()
+            .chain(&[""])
+            .map(|suffix| format!("{name}{suffix}"))
+            .collect();
         for name in own {
             if !names.insert(name.clone()) {
                 return Err(format!("the metric {name} is declared twice"));

@@ -11,8 +11,7 @@ impl Page {
     pub fn summary_part<F: Borrow<Family>>(&mut self, part: &Family, families: &[F]) {
         let (name, suffix) = part.name.rsplit_once('_').unwrap_or_default();
         let find = |suffix: &str| {
-            let mut families = families.iter().map(Borrow::borrow);
-            families.find(|family| {
+            families.iter().map(Borrow::borrow).find(|family| {
                 family.kind == Kind::Summary && family.name.strip_prefix(name) == Some(suffix)
             })
         };

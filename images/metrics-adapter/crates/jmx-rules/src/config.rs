@@ -192,11 +192,15 @@ impl JmxConfig {
     /// Compiles patterns, and checks the templates against them.
     fn compile(&mut self, file: &Path) -> Result<(), ConfigError> {
         for (index, rule) in self.rules.iter().enumerate() {
-            let compiled = rule.pattern.as_deref().map(Pattern::compile).transpose();
-            let pattern = compiled.map_err(|message| {
-                let location = Location::File(file.to_owned(), Some(rule.pattern_line));
-                ConfigError::message(location, format!("rules[{index}].pattern: {message}"))
-            })?;
+            let pattern = rule
+                .pattern
+                .as_deref()
+                .map(Pattern::compile)
+                .transpose()
+                .map_err(|message| {
+                    let location = Location::File(file.to_owned(), Some(rule.pattern_line));
+                    ConfigError::message(location, format!("rules[{index}].pattern: {message}"))
+                })?;
             // jmx_exporter notices a missing group only when the rule matches, so this is a warning.
             if let Err(what) = Templates::new(rule, pattern.as_ref()) {
                 self.warnings

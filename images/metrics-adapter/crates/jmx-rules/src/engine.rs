@@ -100,8 +100,11 @@ impl Engine {
             rules.push(Rule::new(rule, pattern.clone(), &mut variants));
         }
         for (number, variant) in variants.iter_mut().enumerate() {
-            let of_variant = rules.iter().filter(|rule: &&Rule| rule.variant == number);
-            let patterns: Vec<&str> = of_variant.map(Rule::loose).collect();
+            let patterns: Vec<&str> = rules
+                .iter()
+                .filter(|rule: &&Rule| rule.variant == number)
+                .map(Rule::loose)
+                .collect();
             variant.prefilter = Prefilter::new(&patterns);
         }
         Self {

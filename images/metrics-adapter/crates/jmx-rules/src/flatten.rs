@@ -300,8 +300,9 @@ impl<'a> Flattener<'a, '_> {
     /// Adds the index columns of a row as properties. False if there are too many of them.
     fn indexes(&mut self, index: &[String], row: &[(String, Value)]) -> bool {
         index.iter().all(|column| {
-            let found = row.iter().find(|(key, _)| key == column);
-            found.is_none_or(|(_, value)| self.index(column, value))
+            row.iter()
+                .find(|(key, _)| key == column)
+                .is_none_or(|(_, value)| self.index(column, value))
         })
     }
 

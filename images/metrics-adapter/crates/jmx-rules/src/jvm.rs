@@ -77,8 +77,10 @@ impl JvmFamilies {
         let Some(bean) = bean_type(name) else { return };
         let labels = bean_labels(bean, name);
         let value_of = |attribute: &str| {
-            let found = attributes.iter().find(|(info, _)| info.name == attribute);
-            found.map(|(_, value)| *value)
+            attributes
+                .iter()
+                .find(|(info, _)| info.name == attribute)
+                .map(|(_, value)| *value)
         };
 
         for source in SOURCES.iter().filter(|source| source.bean == bean) {

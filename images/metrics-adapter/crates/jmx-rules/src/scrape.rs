@@ -81,10 +81,11 @@ impl<'a> Scrape<'a> {
             if !ruled.wants_bean(name) {
                 return;
             }
-            let seen = attributes
+            let seen: Vec<_> = attributes
                 .iter()
-                .filter(|(info, _)| ruled.wants_attribute(name, info));
-            let seen: Vec<_> = seen.copied().collect();
+                .filter(|(info, _)| ruled.wants_attribute(name, info))
+                .copied()
+                .collect();
             return self.apply_rules(name, &seen);
         }
         self.apply_rules(name, attributes);

@@ -83,8 +83,7 @@ fn reference(chars: &mut std::str::Chars<'_>, pattern: Option<&Pattern>) -> Resu
         });
     }
     let digit = |c: char| c.to_digit(10).map(|digit| digit as usize);
-    let first = rest.chars().next().and_then(digit);
-    let mut number = first.ok_or(
+    let mut number = rest.chars().next().and_then(digit).ok_or(
         "`$` needs the number or name of a group after it; write `\\$` for the character itself",
     )?;
     chars.next();

@@ -71,8 +71,9 @@ fn lines(families: &[Family]) -> Vec<String> {
     };
     let line = |family: &Family| {
         let start = format!("{} {}", kind(family.kind), family.name);
-        let samples = family.samples.iter();
-        samples
+        family
+            .samples
+            .iter()
             .map(|(labels, value)| format!("{start}{labels:?} {value}"))
             .collect::<Vec<_>>()
     };

@@ -20,8 +20,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut session = Session::connect(&Target::from_url(&url)?, deadline)?;
     let names = session.names(pattern.as_ref(), deadline)?;
     for (name, info) in names.iter().zip(session.infos(&names, deadline)?) {
-        let readable = info?.into_iter().filter(|attribute| attribute.readable);
-        let attributes: Vec<String> = readable.map(|attribute| attribute.name).collect();
+        let attributes: Vec<String> = info?
+            .into_iter()
+            .filter(|attribute| attribute.readable)
+            .map(|attribute| attribute.name)
+            .collect();
         let wanted = [BeanRequest {
             name,
             attributes: &attributes,

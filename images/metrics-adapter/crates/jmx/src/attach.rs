@@ -173,7 +173,7 @@ pub fn attach_with_backoff(
         return Ok(Attached { pid, url });
     }
     execute(&command::START)?;
-    let url = command::address(&execute(&command::PROPERTIES)?);
-    let url = url.ok_or(AttachError::NoAddress(pid))?;
+    let url =
+        command::address(&execute(&command::PROPERTIES)?).ok_or(AttachError::NoAddress(pid))?;
     Ok(Attached { pid, url })
 }

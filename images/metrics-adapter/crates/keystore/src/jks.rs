@@ -128,8 +128,10 @@ impl<'a> Reader<'a> {
 
     /// Reads a big-endian number of up to four bytes.
     fn number(&mut self, bytes: usize) -> Result<usize, ParseError> {
-        let digits = self.take(bytes)?.iter();
-        Ok(digits.fold(0, |value, byte| value << 8 | usize::from(*byte)))
+        Ok(self
+            .take(bytes)?
+            .iter()
+            .fold(0, |value, byte| value << 8 | usize::from(*byte)))
     }
 
     /// Reads bytes that are preceded by their number, which takes `length_bytes`.

@@ -250,14 +250,14 @@ fn read(path: &Path) -> Result<Vec<u8>, KeystoreError> {
 /// Reads the system's CA bundle. Unlike [`tls::system_certificates`], this ignores `SSL_CERT_FILE`, watches the file
 /// for changes, and fails if the bundle is missing or invalid.
 fn system_roots() -> Result<Vec<CertificateDer<'static>>, KeystoreError> {
-    let bundle = SYSTEM_BUNDLES
+    let path = SYSTEM_BUNDLES
         .iter()
         .map(Path::new)
-        .find(|path| path.is_file());
-    let path = bundle.ok_or(KeystoreError::NoTrustStore(
-        "none is configured, and the system has no CA certificates; install the package \
+        .find(|path| path.is_file())
+        .ok_or(KeystoreError::NoTrustStore(
+            "none is configured, and the system has no CA certificates; install the package \
          ca-certificates",
-    ))?;
+        ))?;
     Store {
         path: path.to_owned(),
         ..Store::default()

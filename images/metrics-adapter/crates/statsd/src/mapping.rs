@@ -242,8 +242,9 @@ impl Mapping {
         if let Some(rule) = self.globs.find(name, metric_type) {
             return Some(self.rules[rule].expand_glob(name));
         }
-        let rules = self.regexes.iter().map(|&rule| &self.rules[rule]);
-        rules
+        self.regexes
+            .iter()
+            .map(|&rule| &self.rules[rule])
             .filter(|rule| rule.metric_type.is_none_or(|wanted| wanted == metric_type))
             .find_map(|rule| rule.captured(name))
     }
@@ -275,8 +276,10 @@ impl Rule {
     }
 
     fn mapped<'c>(&self, capture: impl Fn(usize) -> Option<&'c str>) -> MappedName<'_> {
-        let labels = self.labels.iter();
-        let labels = labels.map(|(name, template)| (name.as_str(), template.expand(&capture)));
+        let labels = self
+            .labels
+            .iter()
+            .map(|(name, template)| (name.as_str(), template.expand(&capture)));
         MappedName {
             rule: self,
             name: self.name.expand(&capture),

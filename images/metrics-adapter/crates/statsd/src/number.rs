@@ -103,8 +103,7 @@ fn underscores_are_between_digits(text: &[u8], hexadecimal: bool) -> bool {
         at.and_then(|at| text.get(at))
             .is_some_and(|&byte| digit(byte))
     };
-    let mut places = memchr::memchr_iter(b'_', text);
-    places.all(|place| at(place.checked_sub(1)) && at(Some(place + 1)))
+    memchr::memchr_iter(b'_', text).all(|place| at(place.checked_sub(1)) && at(Some(place + 1)))
 }
 
 /// Parses a hexadecimal float without its `0x` prefix, such as `1.8p-3`.

@@ -85,8 +85,7 @@ impl Adapter {
     /// Where a listener is, by its name in `/mgmt/v1/network`.
     pub(crate) fn listener(&self, name: &str) -> SocketAddr {
         let network = get(self.admin, "/mgmt/v1/network", &[]).json();
-        let found = find(&network, name);
-        found
+        find(&network, name)
             .unwrap_or_else(|| panic!("no {name} in {network}"))
             .parse()
             .unwrap()
@@ -108,11 +107,10 @@ impl Adapter {
         let ours = get(self.probe, "/metrics", &[]).text();
         let theirs = get(self.page, "/metrics", &[]).text();
         let name = "statsd_exporter_lines_total ";
-        let line = ours
-            .lines()
+        ours.lines()
             .chain(theirs.lines())
-            .find_map(|line| line.strip_prefix(name));
-        line.map_or(0.0, |value| value.parse().unwrap())
+            .find_map(|line| line.strip_prefix(name))
+            .map_or(0.0, |value| value.parse().unwrap())
     }
 
     pub(crate) fn get(&self, path: &str) -> Response {

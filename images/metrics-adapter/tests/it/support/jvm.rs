@@ -126,11 +126,12 @@ fn homes() -> Vec<PathBuf> {
     let on_path = std::env::split_paths(&path)
         .filter_map(|dir| dir.join("javac").canonicalize().ok())
         .filter_map(|javac| Some(javac.parent()?.parent()?.to_owned()));
-    let installed = std::fs::read_dir("/usr/lib/jvm")
+    let mut installed: Vec<PathBuf> = std::fs::read_dir("/usr/lib/jvm")
         .into_iter()
         .flatten()
-        .flatten();
-    let mut installed: Vec<PathBuf> = installed.map(|entry| entry.path()).collect();
+        .flatten()
+        .map(|entry| entry.path())
+        .collect();
     installed.sort_by_key(|home| {
         (
             Jdk::at(home).is_none_or(|jdk| jdk.major != 17),

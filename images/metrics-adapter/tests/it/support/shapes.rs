@@ -18,9 +18,16 @@ pub(crate) fn name(text: &str) -> ObjectName {
 /// All readable attributes of a bean, but those that are named.
 pub(crate) fn read_but(session: &mut Session, bean: &str, but: &[&str]) -> BTreeMap<String, Value> {
     let names = [name(bean)];
-    let infos = session.infos(&names, soon()).unwrap().remove(0).unwrap();
-    let readable = infos.into_iter().filter(|it| it.readable).map(|it| it.name);
-    let attributes: Vec<String> = readable.filter(|it| !but.contains(&it.as_str())).collect();
+    let attributes: Vec<String> = session
+        .infos(&names, soon())
+        .unwrap()
+        .remove(0)
+        .unwrap()
+        .into_iter()
+        .filter(|it| it.readable)
+        .map(|it| it.name)
+        .filter(|it| !but.contains(&it.as_str()))
+        .collect();
     let wanted = [BeanRequest {
         name: &names[0],
         attributes: &attributes,

@@ -192,8 +192,9 @@ impl Balancer {
     pub(crate) fn has_lighter(&self, shard: usize, endpoint: usize, load_share: f64) -> bool {
         let load = |endpoint: usize| f64::from(self.endpoints[endpoint].in_flight);
         let load_max = load_share * load(endpoint);
-        let mut replicas = self.shards[shard].iter();
-        replicas.any(|&replica| replica != endpoint && load(replica) <= load_max)
+        self.shards[shard]
+            .iter()
+            .any(|&replica| replica != endpoint && load(replica) <= load_max)
     }
 
     /// Whether the last call to each of these leaves has failed. Cancelled calls do not count.
@@ -208,9 +209,10 @@ impl Balancer {
     /// raises the average of a leaf, and a frozen leaf sends no response that lowers it.
     #[must_use]
     pub(crate) fn is_frozen(&self, shard: usize, waited_us: u64) -> bool {
-        let replicas = self.shards[shard].iter();
-        let latencies_us = replicas.map(|&replica| self.endpoints[replica].latency_us);
-        let known_us = latencies_us.filter(|&latency_us| latency_us > 0.0);
+        let known_us = self.shards[shard]
+            .iter()
+            .map(|&replica| self.endpoints[replica].latency_us)
+            .filter(|&latency_us| latency_us > 0.0);
         let usual_us = known_us.reduce(f64::min).unwrap_or(0.0);
         waited_us as f64 > FROZEN_FACTOR * usual_us + FROZEN_US
     }

@@ -86,8 +86,11 @@ impl<'v> Decimal<'v> {
     fn read(text: &'v str, digits: &'v str) -> Self {
         let (mantissa, exponent) = digits.split_once(['e', 'E']).unwrap_or((digits, "0"));
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let zeros = whole.bytes().chain(fraction.bytes());
-        let zeros = zeros.take_while(|digit| *digit == b'0').count();
+        let zeros = whole
+            .bytes()
+            .chain(fraction.bytes())
+            .take_while(|digit| *digit == b'0')
+            .count();
         if zeros == whole.len() + fraction.len() {
             return Self {
                 text,
@@ -143,8 +146,10 @@ impl<'v> Decimal<'v> {
     }
 
     fn digits(&self) -> impl DoubleEndedIterator<Item = u8> + Clone + use<'v> {
-        let digits = self.whole.bytes().chain(self.fraction.bytes());
-        digits.map(|digit| digit - b'0')
+        self.whole
+            .bytes()
+            .chain(self.fraction.bytes())
+            .map(|digit| digit - b'0')
     }
 
     /// The power of ten of the last digit.
@@ -275,8 +280,10 @@ fn carry(columns: &mut [i64]) -> i64 {
 
 /// Writes a number whose last digit has the power of ten `lowest`.
 fn written(is_negative: bool, digits: impl Iterator<Item = u8>, lowest: i64) -> String {
-    let digits = digits.skip_while(|digit| *digit == 0);
-    let mut text: String = digits.map(|digit| char::from(b'0' + digit)).collect();
+    let mut text: String = digits
+        .skip_while(|digit| *digit == 0)
+        .map(|digit| char::from(b'0' + digit))
+        .collect();
     let after_point = usize::try_from(-lowest).unwrap_or(0);
     if text.is_empty() {
         return if after_point > 0 { "0.0" } else { "0" }.to_owned();

@@ -365,9 +365,10 @@ impl Gather {
         let Some(delay_us) = self.hedge_delay_us(balancer) else {
             return end_us;
         };
-        let shards = self.shards.iter();
-        let hedges_due_us = shards.filter_map(|shard| shard.hedge_due_us(delay_us));
-        hedges_due_us.fold(end_us, u64::min)
+        self.shards
+            .iter()
+            .filter_map(|shard| shard.hedge_due_us(delay_us))
+            .fold(end_us, u64::min)
     }
 
     /// How long after a call its hedge is sent. `None` if this request gets no hedges.

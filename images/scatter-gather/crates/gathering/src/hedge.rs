@@ -152,9 +152,12 @@ impl Hedging {
     /// Takes the delay from the faster window. One slow request or a burst would otherwise delay all hedges.
     fn update_delay(&mut self) {
         let samples_min = WINDOW_SAMPLES_MIN.min(self.samples);
-        let windows = self.windows.iter();
-        let filled = windows.filter(|window| window.len() >= samples_min);
-        let p95_us = filled.map(|window| window.value_at_quantile(0.95)).min();
+        let p95_us = self
+            .windows
+            .iter()
+            .filter(|window| window.len() >= samples_min)
+            .map(|window| window.value_at_quantile(0.95))
+            .min();
         self.delay_us = p95_us.map(|p95_us| p95_us.max(self.config.min_delay_us));
     }
 

@@ -39,11 +39,12 @@ impl Pointer {
 
     fn parts(&self) -> impl DoubleEndedIterator<Item = Cow<'_, str>> {
         let path = self.0.strip_prefix('/');
-        let parts = path.into_iter().flat_map(|path| path.split('/'));
-        parts.map(|part| match part.contains('~') {
-            true => Cow::Owned(part.replace("~1", "/").replace("~0", "~")),
-            false => Cow::Borrowed(part),
-        })
+        path.into_iter()
+            .flat_map(|path| path.split('/'))
+            .map(|part| match part.contains('~') {
+                true => Cow::Owned(part.replace("~1", "/").replace("~0", "~")),
+                false => Cow::Borrowed(part),
+            })
     }
 
     /// The place of a member or an entry of the value at this place.
@@ -54,8 +55,9 @@ impl Pointer {
 
     /// The places of all values around this one, from the nearest to the top level.
     pub(crate) fn ancestors(&self) -> impl Iterator<Item = Self> + '_ {
-        let ends = self.0.rmatch_indices('/');
-        ends.map(|(end, _)| Self(self.0[..end].to_owned()))
+        self.0
+            .rmatch_indices('/')
+            .map(|(end, _)| Self(self.0[..end].to_owned()))
     }
 
     /// The value at this pointer within `value`.
@@ -85,8 +87,11 @@ impl Pointer {
         }
 
         let parent = self.ancestors().next()?;
-        let siblings = parent.of(document).filter(|siblings| !is_null(siblings));
-        let opening = siblings.map_or("{}", RawValue::get).strip_suffix('}')?;
+        let opening = parent
+            .of(document)
+            .filter(|siblings| !is_null(siblings))
+            .map_or("{}", RawValue::get)
+            .strip_suffix('}')?;
         let comma = if opening.trim_end() == "{" { "" } else { "," };
         let name = Value::from(self.name()?);
         parent.set(document, &format!("{opening}{comma}{name}:{value}}}"))
@@ -99,8 +104,9 @@ impl Pointer {
 
     /// Whether both places are the same, or one is within the other.
     pub fn overlaps(&self, other: &Self) -> bool {
-        let mut names = self.parts().zip(other.parts());
-        names.all(|(name, other_name)| name == other_name)
+        self.parts()
+            .zip(other.parts())
+            .all(|(name, other_name)| name == other_name)
     }
 
     /// Builds a document that has only `value`, at this pointer.
@@ -193,8 +199,11 @@ pub fn canonical(value: &RawValue) -> Cow<'_, str> {
     match text.as_bytes().first() {
         Some(b'{') => canonical_object(value),
         Some(b'[') => {
-            let entries = list(value).unwrap_or_default();
-            let entries: Vec<Cow<'_, str>> = entries.into_iter().map(canonical).collect();
+            let entries: Vec<Cow<'_, str>> = list(value)
+                .unwrap_or_default()
+                .into_iter()
+                .map(canonical)
+                .collect();
             Some(format!("[{}]", entries.join(",")))
         }
         Some(b'"') if text.contains('\\') => {

@@ -8,8 +8,10 @@ pub fn essence(content_type: &str) -> String {
 
 /// The value of a parameter such as `charset`, without quotes. `Content-Disposition` has the same syntax.
 pub fn parameter<'h>(header: &'h str, name: &str) -> Option<&'h str> {
-    let mut parameters = header.split(';').filter_map(|pair| pair.split_once('='));
-    let (_, value) = parameters.find(|(found, _)| found.trim().eq_ignore_ascii_case(name))?;
+    let (_, value) = header
+        .split(';')
+        .filter_map(|pair| pair.split_once('='))
+        .find(|(found, _)| found.trim().eq_ignore_ascii_case(name))?;
     Some(value.trim().trim_matches('"'))
 }
 

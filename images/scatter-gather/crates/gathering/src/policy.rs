@@ -263,8 +263,10 @@ mod tests {
             ),
         ] {
             let mut coverage = Coverage::new(4);
-            let settled = statuses.iter().filter(|it| **it != Pending);
-            settled.for_each(|status| coverage.settle(*status));
+            statuses
+                .iter()
+                .filter(|it| **it != Pending)
+                .for_each(|status| coverage.settle(*status));
             let policy = Policy { needs, required };
             assert_eq!(
                 policy.judge(&coverage, |at| statuses[at]),

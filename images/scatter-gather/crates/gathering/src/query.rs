@@ -4,8 +4,10 @@ use form_urlencoded::parse;
 
 /// The value of a parameter. If there are several, the last one counts, as for most servers.
 pub fn value(query: &str, name: &str) -> Option<String> {
-    let values = parse(query.as_bytes()).filter(|(found, _)| found == name);
-    values.last().map(|(_, value)| value.into_owned())
+    parse(query.as_bytes())
+        .filter(|(found, _)| found == name)
+        .last()
+        .map(|(_, value)| value.into_owned())
 }
 
 /// A query without the parameters of these names.
@@ -22,15 +24,19 @@ pub fn is_among(parameter: &str, names: &[String]) -> bool {
 
 /// One query of several parts, some of which may be empty.
 pub fn joined<'q>(parts: impl IntoIterator<Item = &'q str>) -> String {
-    let parts = parts.into_iter().filter(|part| !part.is_empty());
-    parts.collect::<Vec<_>>().join("&")
+    parts
+        .into_iter()
+        .filter(|part| !part.is_empty())
+        .collect::<Vec<_>>()
+        .join("&")
 }
 
 /// The name of a parameter, from its text in the query.
 pub fn name(pair: &str) -> String {
-    let mut pairs = parse(pair.as_bytes());
-    let name = pairs.next().map(|(name, _)| name.into_owned());
-    name.unwrap_or_default()
+    parse(pair.as_bytes())
+        .next()
+        .map(|(name, _)| name.into_owned())
+        .unwrap_or_default()
 }
 
 #[cfg(test)]

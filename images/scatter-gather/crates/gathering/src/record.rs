@@ -279,8 +279,8 @@ pub fn envelope(
 
 /// Estimates the bytes that these records take in an [`envelope`] with bodies.
 pub fn envelope_bytes(records: &[Record]) -> usize {
-    let records = records.iter();
     records
+        .iter()
         .map(|record| METADATA_BYTES + record.json_body_bytes())
         .sum()
 }

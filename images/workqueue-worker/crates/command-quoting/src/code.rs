@@ -355,8 +355,11 @@ fn after_options(arguments: &[&str], options: &[&str]) -> Vec<usize> {
                 _ => {}
             }
         } else if let Some(letters) = argument.strip_prefix('-') {
-            let short_options = options.iter().filter(|option| option.len() == 1);
-            let position = short_options.filter_map(|it| letters.find(it)).min();
+            let position = options
+                .iter()
+                .filter(|option| option.len() == 1)
+                .filter_map(|it| letters.find(it))
+                .min();
             let is_last = position.is_some_and(|position| position + 1 == letters.len());
             if options.contains(&letters) || is_last {
                 found.push(at + 1);

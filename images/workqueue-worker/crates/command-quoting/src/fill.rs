@@ -301,8 +301,10 @@ fn advice(placeholder: &Placeholder) -> String {
 impl Variables {
     /// Name of the variable that has the value of a placeholder.
     fn name_for(&mut self, placeholder: &str, value: &[u8]) -> String {
-        let mut variables = self.by_number.iter();
-        let known = variables.position(|variable| variable.placeholder == placeholder);
+        let known = self
+            .by_number
+            .iter()
+            .position(|variable| variable.placeholder == placeholder);
         let index = known.unwrap_or(self.by_number.len());
         if known.is_none() {
             self.by_number.push(Variable {

@@ -197,21 +197,25 @@ fn split_arguments(words: &[&str], position: usize) -> Vec<(usize, Reader)> {
 
 /// Says who reads the standard input of a command as a program, as in `echo 'cat x' | sh`.
 pub(crate) fn reader_of_input(words: &[&str]) -> Option<Reader> {
-    let commands = (0..words.len()).filter(|position| is_command(words, *position));
-    let commands: Vec<usize> = commands.collect();
+    let commands: Vec<usize> = (0..words.len())
+        .filter(|position| is_command(words, *position))
+        .collect();
     if commands.iter().any(|at| starts_reader_of_input(words, *at)) {
         return Some(Reader::Unclear);
     }
-    let mut commands = commands.into_iter();
-    commands.find_map(|position| input_reader_at(words, position))
+    commands
+        .into_iter()
+        .find_map(|position| input_reader_at(words, position))
 }
 
 /// Says who reads the standard input of the program with this position, if it is the program of an interpreter.
 fn input_reader_at(words: &[&str], position: usize) -> Option<Reader> {
     let name = program_name(words[position]);
     let arguments = &words[position + 1..];
-    let operands = arguments.iter().filter(|word| !word.starts_with('-'));
-    let operand_count = operands.count();
+    let operand_count = arguments
+        .iter()
+        .filter(|word| !word.starts_with('-'))
+        .count();
 
     if SHELLS.contains(&name) {
         let reads_input = shell_operand(arguments).is_none_or(|operand| operand.reads_input);
@@ -245,8 +249,10 @@ fn starts_reader_of_input(words: &[&str], position: usize) -> bool {
         return false;
     }
     let separators = [' ', '\n', ';', '|', '&', '(', '\'', '"'];
-    let arguments = words[position + 1..].iter();
-    let inner_words: Vec<&str> = arguments.flat_map(|text| text.split(separators)).collect();
+    let inner_words: Vec<&str> = words[position + 1..]
+        .iter()
+        .flat_map(|text| text.split(separators))
+        .collect();
     starts_interpreter(&inner_words)
 }
 
@@ -266,8 +272,10 @@ fn program_name(word: &str) -> &str {
 }
 
 fn language(name: &str) -> Option<&'static Language> {
-    let mut languages = LANGUAGES.iter().chain([&AWK, &SED]);
-    languages.find(|language| language.programs.contains(&name))
+    LANGUAGES
+        .iter()
+        .chain([&AWK, &SED])
+        .find(|language| language.programs.contains(&name))
 }
 
 /// Whether a word has one or more short options, such as `-euc`.

@@ -68,8 +68,9 @@ pub fn named_outputs(command: &[String], values: Values<'_>) -> Vec<PathBuf> {
 /// Whether one of the arguments is a program itself. Such a program may use outputs only for a while.
 pub fn has_program(command: &[String]) -> bool {
     let words: Vec<&str> = command.iter().map(String::as_str).collect();
-    let mut readers = readers(&words).into_iter();
-    readers.any(|reader| !matches!(reader, Reader::Program))
+    readers(&words)
+        .into_iter()
+        .any(|reader| !matches!(reader, Reader::Program))
 }
 
 fn in_shell_text(text: &str, values: Values<'_>, found: &mut Vec<PathBuf>) -> Option<()> {

@@ -208,8 +208,10 @@ impl Scanner<'_> {
     }
 
     fn starts_with(&self, expected: &[u8]) -> bool {
-        let mut expected = expected.iter().enumerate();
-        expected.all(|(ahead, byte)| self.peek(ahead) == Some(*byte))
+        expected
+            .iter()
+            .enumerate()
+            .all(|(ahead, byte)| self.peek(ahead) == Some(*byte))
     }
 
     /// Whether the next byte is one of these.
@@ -492,8 +494,11 @@ impl Scanner<'_> {
 
     /// Whether the next line ends a here-document.
     fn is_last_line(&self, document: &Document) -> bool {
-        let rest = self.text[self.next..].iter().map(|it| it.byte);
-        let mut line: Vec<u8> = rest.take_while(|byte| *byte != b'\n').collect();
+        let mut line: Vec<u8> = self.text[self.next..]
+            .iter()
+            .map(|it| it.byte)
+            .take_while(|byte| *byte != b'\n')
+            .collect();
         if document.is_indented {
             let tabs = line.iter().take_while(|byte| **byte == b'\t').count();
             line.drain(..tabs);
@@ -651,8 +656,11 @@ impl Scanner<'_> {
             if before.ends_with(is_part_of_name) || after.starts_with(is_part_of_name) {
                 continue;
             }
-            let command = before.rsplit([';', '|', '&', '\n']).next();
-            let mut words_before = command.unwrap_or_default().split_whitespace();
+            let mut words_before = before
+                .rsplit([';', '|', '&', '\n'])
+                .next()
+                .unwrap_or_default()
+                .split_whitespace();
             let is_loop_variable = before.trim_end().ends_with("for");
             if after.starts_with('=') || is_loop_variable || words_before.any(|it| it == "read") {
                 return true;

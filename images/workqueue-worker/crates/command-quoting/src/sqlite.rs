@@ -68,8 +68,10 @@ impl Place {
             let is_dot_command = is_line_start && first == b'.';
             let mut length = 1;
             if let Some(&(start, end)) = literal {
-                let mut windows = code[start.len()..].windows(end.len());
-                let Some(at) = windows.position(|it| it == end) else {
+                let Some(at) = code[start.len()..]
+                    .windows(end.len())
+                    .position(|it| it == end)
+                else {
                     return Place::Literal(end[0]);
                 };
                 length = start.len() + at + end.len();

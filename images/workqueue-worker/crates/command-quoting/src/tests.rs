@@ -47,10 +47,10 @@ fn run(dir: &Path, command: &[OsString]) -> Vec<u8> {
 }
 
 fn is_there(program: &str) -> bool {
-    let found = Command::new("sh")
+    Command::new("sh")
         .args(["-c", "command -v \"$0\"", program])
-        .output();
-    found.is_ok_and(|output| output.status.success())
+        .output()
+        .is_ok_and(|output| output.status.success())
 }
 
 fn words(command: &[&str]) -> Vec<String> {

@@ -353,8 +353,7 @@ impl Records for Writing<'_> {
         if let Some(value) = self.recent.get(key) {
             return Ok(Some(value.clone()));
         }
-        let stored = self.table.get(key)?;
-        Ok(stored.map(|value| value.value().to_vec()))
+        Ok(self.table.get(key)?.map(|value| value.value().to_vec()))
     }
 
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {

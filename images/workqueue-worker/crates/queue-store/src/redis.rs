@@ -135,9 +135,10 @@ struct Transaction {
 impl Transaction {
     /// Size of all keys and values.
     fn bytes(&self) -> usize {
-        let changes = self.changes.iter();
-        let record_bytes =
-            changes.map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len));
+        let record_bytes = self
+            .changes
+            .iter()
+            .map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len));
         let field_bytes = self.fields.iter().map(|(_, value)| value.len());
         record_bytes.chain(field_bytes).sum()
     }

@@ -99,8 +99,10 @@ impl Wal {
             self.end = bytes.len() - rest.len();
         }
         let number = self.generation.to_be_bytes();
-        let windows = bytes.windows(number.len()).enumerate();
-        let places = windows.filter(|(_, window)| *window == number);
+        let places = bytes
+            .windows(number.len())
+            .enumerate()
+            .filter(|(_, window)| *window == number);
         let mut is_known = false;
         for (at, _) in places {
             is_known = true;

@@ -418,8 +418,7 @@ impl Queue {
                 held: transaction.beat(beats)?,
             })),
             Request::Report(reports) => {
-                let results = reports.into_iter().map(|report| transaction.report(report));
-                let held = results.collect::<Result<_>>()?;
+                let held = reports.into_iter().map(|report| transaction.report(report)).collect::<Result<_>>()?;
                 Ok(Reply::Held(Held { held }))
             }
             Request::Requeue(choice) => transaction.requeue(&choice),
@@ -616,8 +615,11 @@ impl StageRecord {
 
     /// Number of done items that an earlier version of the stage has made.
     fn outdated(&self, version: &str) -> u64 {
-        let others = self.made_by.iter().filter(|(other, _)| *other != version);
-        others.map(|(_, count)| count).sum()
+        self.made_by
+            .iter()
+            .filter(|(other, _)| *other != version)
+            .map(|(_, count)| count)
+            .sum()
     }
 }
 

@@ -67,8 +67,10 @@ pub fn numbered(name: &str, number: usize, count: usize) -> String {
         return prefix + &encoded(last);
     }
     // Programs choose the format of a file by its extension.
-    let dot = last.iter().rposition(|byte| *byte == b'.');
-    let extension = dot.unwrap_or(last.len());
+    let extension = last
+        .iter()
+        .rposition(|byte| *byte == b'.')
+        .unwrap_or(last.len());
     let extension = &last[extension.max(last.len() - EXTENSION_BYTES_MAX)..];
     let mut end = bytes_max - extension.len();
     while end > 0 && is_inside_character(last[end]) {

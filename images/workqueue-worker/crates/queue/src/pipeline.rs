@@ -330,8 +330,10 @@ impl Pipeline {
     /// Whether this stage, or one of the stages `gathers` after it, collects files in the order of bytes.
     #[must_use]
     pub fn needs_byte_order(&self, stage: usize, gathers: &[usize]) -> bool {
-        let mut stages = gathers.iter().chain([&stage]);
-        stages.any(|&at| self.stages[at].order == Order::Bytes)
+        gathers
+            .iter()
+            .chain([&stage])
+            .any(|&at| self.stages[at].order == Order::Bytes)
     }
 }
 

@@ -68,8 +68,10 @@ impl Records for MemoryRecords {
         if from >= to {
             return Ok(Vec::new());
         }
-        let found = self.0.range(from.to_vec()..to.to_vec()).take(limit);
-        Ok(found
+        Ok(self
+            .0
+            .range(from.to_vec()..to.to_vec())
+            .take(limit)
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect())
     }

@@ -40,12 +40,15 @@ struct StageProgress {
 
 impl Progress {
     pub(super) fn new(pipeline: &Pipeline) -> Self {
-        let stages = pipeline.stages.iter().filter(|stage| stage.run.is_some());
-        let stages = stages.map(|stage| StageProgress {
-            name: stage.name.clone(),
-            retry: stage.retry,
-            done: AtomicU64::new(0),
-        });
+        let stages = pipeline
+            .stages
+            .iter()
+            .filter(|stage| stage.run.is_some())
+            .map(|stage| StageProgress {
+                name: stage.name.clone(),
+                retry: stage.retry,
+                done: AtomicU64::new(0),
+            });
         Self {
             display: Arc::default(),
             stages: stages.collect(),

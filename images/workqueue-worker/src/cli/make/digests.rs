@@ -74,9 +74,12 @@ fn load(path: &Path) -> HashMap<Stamp, Digest> {
     let Ok(file) = File::open(path) else {
         return HashMap::new();
     };
-    let lines = BufReader::new(file).lines().map_while(Result::ok);
-    let fingerprints = lines.filter_map(|line| Fingerprint::parse(&line));
-    fingerprints.map(|it| (it.stamp, it.digest)).collect()
+    BufReader::new(file)
+        .lines()
+        .map_while(Result::ok)
+        .filter_map(|line| Fingerprint::parse(&line))
+        .map(|it| (it.stamp, it.digest))
+        .collect()
 }
 
 fn save(path: &Path, fingerprints: &[Fingerprint]) -> io::Result<()> {

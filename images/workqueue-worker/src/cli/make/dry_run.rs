@@ -22,8 +22,11 @@ impl Queued<'_> {
     pub(crate) async fn list(&self, pipeline: &Pipeline) -> Result<bool> {
         let files = &self.inputs.files;
         let scope = Scope::new(files, &[]);
-        let known = self.call.earlier.iter().flat_map(|run| &run.files);
-        let known: KnownInputs = known
+        let known: KnownInputs = self
+            .call
+            .earlier
+            .iter()
+            .flat_map(|run| &run.files)
             .map(|file| (hash(&files[file.index].id), file.staleness))
             .collect();
 
@@ -31,8 +34,12 @@ impl Queued<'_> {
         for stage in &pipeline.stages {
             let name = &stage.name;
             // Only a command knows which files it writes, so the items that follow cannot be named.
-            let needs = stage.needs.iter().map(|need| need.stage.as_str());
-            let causes: Vec<&str> = needs.filter(|need| affected.contains(need)).collect();
+            let causes: Vec<&str> = stage
+                .needs
+                .iter()
+                .map(|need| need.stage.as_str())
+                .filter(|need| affected.contains(need))
+                .collect();
 
             for state in State::ALL.into_iter().filter(|state| !state.is_final()) {
                 let choice = Choice {
@@ -79,13 +86,14 @@ impl Queued<'_> {
             Some(staleness) => {
                 staleness.map_or("another stage of this input runs again", Staleness::as_str)
             }
-            None => {
-                let mut runs = self.call.earlier.iter();
-                let staleness = runs.find_map(|run| run.stale_stages.get(&item.stage));
-                staleness.map_or("the set of inputs or the pipeline has changed", |it| {
+            None => self
+                .call
+                .earlier
+                .iter()
+                .find_map(|run| run.stale_stages.get(&item.stage))
+                .map_or("the set of inputs or the pipeline has changed", |it| {
                     it.as_str()
-                })
-            }
+                }),
         }
     }
 }

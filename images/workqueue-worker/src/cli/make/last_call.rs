@@ -51,8 +51,9 @@ impl LastCall {
 
     /// Must be called before the queue is changed.
     pub(super) fn forget(&self) -> Result<()> {
-        let emptied = fs::File::create(&self.path).and_then(|file| file.sync_all());
-        emptied.with_context(|| format!("writing {} failed", self.path.display()))
+        fs::File::create(&self.path)
+            .and_then(|file| file.sync_all())
+            .with_context(|| format!("writing {} failed", self.path.display()))
     }
 
     pub(super) fn remember(

@@ -23,8 +23,12 @@ pub(super) struct InPlace {
 
 impl InPlace {
     pub(super) fn new(local: Local, inputs: Arc<Inputs>) -> Self {
-        let keys = inputs.files.iter().map(|input| hash(&input.key_in_place()));
-        let mut positions: Vec<_> = keys.zip(0..).collect();
+        let mut positions: Vec<_> = inputs
+            .files
+            .iter()
+            .map(|input| hash(&input.key_in_place()))
+            .zip(0..)
+            .collect();
         positions.sort_unstable();
         Self {
             local,
@@ -43,10 +47,11 @@ impl Source for InPlace {
         if !key.starts_with(IN_PLACE) {
             return self.local.fetch(key, to);
         }
-        let found = self
+        let position = self
             .positions
-            .binary_search_by_key(&hash(key), |(key, _)| *key);
-        let position = found.ok().map(|at| self.positions[at].1);
+            .binary_search_by_key(&hash(key), |(key, _)| *key)
+            .ok()
+            .map(|at| self.positions[at].1);
         match position.map(|position| &self.inputs.files[position].origin) {
             Some(Origin::Row(row)) => Ok(fs::write(to, &row.text)?),
             Some(Origin::File(path, Some(content))) => {

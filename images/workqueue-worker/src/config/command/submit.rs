@@ -64,7 +64,9 @@ pub(super) fn from() -> Arg {
 }
 
 fn name_and_value(text: &str) -> Result<(String, String), &'static str> {
-    let pair = text.split_once('=').filter(|(name, _)| !name.is_empty());
-    let (name, value) = pair.ok_or("expected NAME=VALUE, such as size=small")?;
+    let (name, value) = text
+        .split_once('=')
+        .filter(|(name, _)| !name.is_empty())
+        .ok_or("expected NAME=VALUE, such as size=small")?;
     Ok((name.to_owned(), value.to_owned()))
 }

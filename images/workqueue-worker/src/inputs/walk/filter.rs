@@ -82,15 +82,18 @@ impl FileFilter {
     /// The patterns are too large together.
     pub(crate) fn new(matches: &ArgMatches) -> Result<Self> {
         let patterns = |name| -> Vec<&Pattern> {
-            let patterns = matches.get_many::<Pattern>(name);
-            patterns.into_iter().flatten().collect()
+            matches
+                .get_many::<Pattern>(name)
+                .into_iter()
+                .flatten()
+                .collect()
         };
         Self::from_patterns(&patterns("include"), &patterns("exclude"))
     }
 
     fn from_patterns(include: &[&Pattern], exclude: &[&Pattern]) -> Result<Self> {
-        let system_files = SYSTEM_FILES.iter();
-        let system_files: Vec<Pattern> = system_files
+        let system_files: Vec<Pattern> = SYSTEM_FILES
+            .iter()
             .filter_map(|name| Pattern::parse(name).ok())
             .collect();
         let named = include.iter().filter(|pattern| pattern.names_a_file);

@@ -17,14 +17,19 @@ fn write(root: &Path, names: &[&str]) {
 }
 
 fn names(found: &Walk) -> Vec<&str> {
-    let names = found.files.iter().map(|file| file.name.to_str().unwrap());
-    names.collect()
+    found
+        .files
+        .iter()
+        .map(|file| file.name.to_str().unwrap())
+        .collect()
 }
 
 fn skipped(root: &Path, found: &Walk) -> BTreeSet<String> {
     let relative = |entry: &Skipped| entry.path.strip_prefix(root).unwrap().to_owned();
-    let names = found.skipped.iter().map(relative);
-    names
+    found
+        .skipped
+        .iter()
+        .map(relative)
         .map(|name| name.to_str().unwrap().to_owned())
         .collect()
 }

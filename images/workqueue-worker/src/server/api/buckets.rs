@@ -17,8 +17,12 @@ pub(super) async fn limit(
     if is_requested(BUCKETS, headers) {
         return Ok(());
     }
-    let pipeline = api.broker.ask(ask::Pipeline).await;
-    let mut stages = pipeline.map_err(|error| failed(&error))?.stages;
+    let mut stages = api
+        .broker
+        .ask(ask::Pipeline)
+        .await
+        .map_err(|error| failed(&error))?
+        .stages;
     stages.retain(|stage| {
         stage.run.is_some() && (claim.stages.is_empty() || claim.stages.contains(&stage.name))
     });

@@ -38,8 +38,10 @@ pub(super) fn keep_requested(mut reply: Reply, headers: &HeaderMap, is_claim: bo
 }
 
 pub(super) fn is_requested(member: &str, headers: &HeaderMap) -> bool {
-    let values = headers.get_all(INCLUDE_HEADER).iter();
-    let lists = values.filter_map(|value| value.to_str().ok());
-    let mut names = lists.flat_map(|list| list.split(','));
-    names.any(|name| name.trim() == member)
+    headers
+        .get_all(INCLUDE_HEADER)
+        .iter()
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|list| list.split(','))
+        .any(|name| name.trim() == member)
 }

@@ -64,8 +64,9 @@ pub(super) async fn fetch(
              of its stage"
         )));
     };
-    let file = tokio::fs::File::open(&path).await;
-    let file = file.map_err(|error| failed(&format!("opening {}: {error}", path.display())))?;
+    let file = tokio::fs::File::open(&path)
+        .await
+        .map_err(|error| failed(&format!("opening {}: {error}", path.display())))?;
     let length = file.metadata().await.map_err(|error| failed(&error))?.len();
     Ok(file_response(length, Body::from_stream(chunks(file))))
 }

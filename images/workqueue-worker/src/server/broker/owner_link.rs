@@ -142,9 +142,9 @@ impl OwnerLink {
 
     /// Fetches the owner's pipeline. The error is the reason why it has not responded.
     async fn test(&self) -> Result<LinkState, String> {
-        let response =
-            tokio::time::timeout(RESPONSE_TIMEOUT, self.client.call(Request::Pipeline)).await;
-        let response = response.map_err(|_| "it does not respond in time".to_owned())?;
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, self.client.call(Request::Pipeline))
+            .await
+            .map_err(|_| "it does not respond in time".to_owned())?;
         let reply = response.map_err(|error| error.to_string())?;
         match typed::<ask::Pipeline>(reply) {
             Ok(pipeline) if pipeline.name == self.pipeline => Ok(LinkState::Working),

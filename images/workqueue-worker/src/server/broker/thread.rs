@@ -228,9 +228,11 @@ impl QueueThread {
     }
 
     fn list_waiting_workers(&self, response: oneshot::Sender<WaitingWorkers>) {
-        let waiting = self.waiting_workers.iter();
-        let connected = waiting.filter(|worker| !worker.response.is_closed());
-        let workers = connected.map(|worker| (worker.claim.worker.clone(), worker.claim.max));
+        let workers = self
+            .waiting_workers
+            .iter()
+            .filter(|worker| !worker.response.is_closed())
+            .map(|worker| (worker.claim.worker.clone(), worker.claim.max));
         // The caller may have gone.
         let _ = response.send(workers.collect());
     }
@@ -291,11 +293,13 @@ impl QueueThread {
         }
         let possible_causes = self.possible_causes(&batch);
 
-        let mut latest_first = batch.iter().rev();
-        let reloaded = latest_first.find_map(|pending| match &pending.request {
-            Request::Adopt(pipeline) => Some(pipeline.clone()),
-            _ => None,
-        });
+        let reloaded = batch
+            .iter()
+            .rev()
+            .find_map(|pending| match &pending.request {
+                Request::Adopt(pipeline) => Some(pipeline.clone()),
+                _ => None,
+            });
 
         let now_ms = self.clock.now_ms();
         // The workers that have waited longest come first.
@@ -351,8 +355,11 @@ impl QueueThread {
             return Some(now_ms);
         }
 
-        let waits = self.waiting_workers.iter();
-        let waits_end_ms = waits.map(|worker| now_ms + worker.left_ms()).min();
+        let waits_end_ms = self
+            .waiting_workers
+            .iter()
+            .map(|worker| now_ms + worker.left_ms())
+            .min();
         done.due.into_iter().chain(waits_end_ms).min()
     }
 

@@ -168,8 +168,9 @@ async fn post(url: &str, event: &Event) -> Result<()> {
     let response = client.post(url.clone()).json(event).send().await;
     // The path of a webhook often is its secret.
     let host = url.host_str().unwrap_or_default();
-    let response = response.map_err(|error| http_client::Error::from(error.without_url()));
-    let response = response.with_context(|| format!("the webhook at {host} cannot be reached"))?;
+    let response = response
+        .map_err(|error| http_client::Error::from(error.without_url()))
+        .with_context(|| format!("the webhook at {host} cannot be reached"))?;
     let status = response.status();
     if !status.is_success() {
         bail!("the webhook at {host} responded with status {status}");

@@ -80,7 +80,7 @@ fn is_about_name(error: &object_store::Error) -> bool {
 }
 
 fn system_error(error: &object_store::Error) -> Option<io::ErrorKind> {
-    let mut causes = anyhow::Chain::new(error);
-    let of_system = causes.find_map(|cause| cause.downcast_ref::<io::Error>());
-    of_system.map(io::Error::kind)
+    anyhow::Chain::new(error)
+        .find_map(|cause| cause.downcast_ref::<io::Error>())
+        .map(io::Error::kind)
 }

@@ -74,8 +74,9 @@ impl<'a> BucketTarget<'a> {
         let mut uploads = Vec::with_capacity(outputs.len());
         for (from, name) in outputs {
             let key = self.key(name)?;
-            let mode = runtime.block_on(with_retries(async || self.mode(from, &key).await));
-            let mode = mode.map_err(|error| self.explained(error, &key))?;
+            let mode = runtime
+                .block_on(with_retries(async || self.mode(from, &key).await))
+                .map_err(|error| self.explained(error, &key))?;
             uploads.extend(mode.map(|mode| (from, key, mode)));
         }
         for (from, key, mode) in uploads {
@@ -93,8 +94,7 @@ impl<'a> BucketTarget<'a> {
     }
 
     fn key(&self, name: &Path) -> Result<Key> {
-        let key = name.to_str().and_then(|name| self.bucket.key(name));
-        key.with_context(|| {
+        name.to_str().and_then(|name| self.bucket.key(name)).with_context(|| {
             format!(
                 "invalid name {name:?} of an output: buckets need UTF-8 without control characters"
             )
@@ -147,8 +147,9 @@ impl<'a> BucketTarget<'a> {
         let file = File::open(from).await?;
         let length = file.metadata().await?.len();
         let mut attributes = self.origin.clone();
-        let content_type = mime_guess::from_path(from).first_raw();
-        let content_type = content_type.unwrap_or("application/octet-stream");
+        let content_type = mime_guess::from_path(from)
+            .first_raw()
+            .unwrap_or("application/octet-stream");
         attributes.insert(Attribute::ContentType, content_type.into());
         let options = PutOptions {
             mode,

@@ -51,8 +51,12 @@ pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Resu
     paths.sort();
     // An intermediate result of a `reduce` stage is not published.
     let publishes_to_dir = !attempt.item.partial && attempt.run.bucket.is_none();
-    let target = attempt.run.publish.as_deref().map(decoded_path);
-    let target = target.filter(|_| publishes_to_dir && !paths.is_empty());
+    let target = attempt
+        .run
+        .publish
+        .as_deref()
+        .map(decoded_path)
+        .filter(|_| publishes_to_dir && !paths.is_empty());
     let mut member = match attempt.sync_groups {
         Some(groups) if target.is_some() => groups.join(),
         _ => Member::alone(),

@@ -65,8 +65,10 @@ pub(super) fn refuse(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<bo
 fn may_replace(attempt: &Attempt<'_>, to: &Path) -> bool {
     let changed_ms = |it: fs::Metadata| it.ctime() * 1000 + it.ctime_nsec() / 1_000_000;
     let is_new = || {
-        let changed_ms = to.metadata().ok().map(changed_ms);
-        changed_ms.is_some_and(|ms| ms.cast_unsigned() >= attempt.item.created_ms)
+        to.metadata()
+            .ok()
+            .map(changed_ms)
+            .is_some_and(|ms| ms.cast_unsigned() >= attempt.item.created_ms)
     };
     attempt.run.replace || (attempt.item.crashes > 0 && is_new())
 }

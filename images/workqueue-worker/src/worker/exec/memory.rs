@@ -126,8 +126,10 @@ impl MeasuredItem {
             return None;
         }
         let variable = |expected: &str| {
-            let mut variables = spawn.env.iter();
-            variables.find_map(|(name, value)| (name == expected).then_some(value))
+            spawn
+                .env
+                .iter()
+                .find_map(|(name, value)| (name == expected).then_some(value))
         };
         let description = Path::new(variable("WQ_ITEM")?);
         Some(Self {
@@ -166,8 +168,10 @@ impl MemoryNote {
             }
         }
 
-        let largest = pages_by_supervisor.iter().max_by_key(|(_, pages)| **pages);
-        let largest = largest.and_then(|(supervisor, _)| running.get(supervisor));
+        let largest = pages_by_supervisor
+            .iter()
+            .max_by_key(|(_, pages)| **pages)
+            .and_then(|(supervisor, _)| running.get(supervisor));
         let measured = pages_by_supervisor.keys();
         Self {
             largest: largest.map(|item| item.id.clone()).unwrap_or_default(),

@@ -105,8 +105,10 @@ impl SupervisorEvent {
 
     /// Reads all events that a supervisor has sent.
     pub(super) fn read_all(text: &[u8]) -> Vec<Self> {
-        let events = serde_json::Deserializer::from_slice(text).into_iter();
-        events.map_while(Result::ok).collect()
+        serde_json::Deserializer::from_slice(text)
+            .into_iter()
+            .map_while(Result::ok)
+            .collect()
     }
 }
 

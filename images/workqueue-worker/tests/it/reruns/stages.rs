@@ -147,8 +147,11 @@ impl Stages {
             .into_iter()
             .filter(|name| stages.iter().all(|it| it.name != *name))
             .collect();
-        let earlier = stages[..at].iter().map(|it| it.name);
-        let needs = earlier.filter(|_| !rng.one_in(3)).collect();
+        let needs = stages[..at]
+            .iter()
+            .map(|it| it.name)
+            .filter(|_| !rng.one_in(3))
+            .collect();
         match rng.below(9) {
             0 if !unused.is_empty() => stages.insert(
                 at + rng.below(2),
@@ -160,8 +163,9 @@ impl Stages {
             ),
             1 if !unused.is_empty() => {
                 stages[at].name = unused[0];
-                let needs = stages.iter_mut().flat_map(|it| &mut it.needs);
-                needs
+                stages
+                    .iter_mut()
+                    .flat_map(|it| &mut it.needs)
                     .filter(|it| **it == name)
                     .for_each(|it| *it = unused[0]);
             }
@@ -211,12 +215,11 @@ impl Stages {
     }
 
     fn needs(&self, stage: &Stage) -> String {
-        let sources = self
+        let mut needs: Vec<_> = self
             .0
             .iter()
             .rev()
-            .filter(|it| stage.needs.contains(&it.name));
-        let mut needs: Vec<_> = sources
+            .filter(|it| stage.needs.contains(&it.name))
             .map(|it| format!("{}{}", it.name, if it.kind > FILTER { ".0" } else { "" }))
             .collect();
         if ![JOIN, REDUCE].contains(&stage.kind) {
@@ -239,10 +242,9 @@ impl Stage {
     }
 
     fn keys(&self, table: &[(&str, [&'static str; 2])]) -> Vec<String> {
-        let values = table
+        table
             .iter()
-            .map(|(key, values)| (key, self.value(key, values)));
-        values
+            .map(|(key, values)| (key, self.value(key, values)))
             .filter(|(_, value)| !value.is_empty())
             .map(|(key, value)| format!("{key}: {value}"))
             .collect()
@@ -284,8 +286,12 @@ impl Stage {
 
 fn echo(mut stream: &TcpStream) -> io::Result<()> {
     let mut reader = BufReader::new(stream);
-    let lines = reader.by_ref().lines().map_while(Result::ok);
-    let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+    let head: Vec<String> = reader
+        .by_ref()
+        .lines()
+        .map_while(Result::ok)
+        .take_while(|line| !line.is_empty())
+        .collect();
     let length = head
         .iter()
         .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());

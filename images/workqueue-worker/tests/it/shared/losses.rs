@@ -101,9 +101,11 @@ fn a_copy_is_kept_in_a_file_if_another_process_has_gone_on_without_it() {
         !text.contains("workqueue_worker_transactions_lost_total 0"),
         "{text}"
     );
-    let entries = fs::read_dir(served.dir.path("owner")).unwrap();
-    let mut paths = entries.map(|entry| entry.unwrap().path().display().to_string());
-    let file = paths.find(|path| path.contains("kept-queue-")).unwrap();
+    let file = fs::read_dir(served.dir.path("owner"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path().display().to_string())
+        .find(|path| path.contains("kept-queue-"))
+        .unwrap();
     wait::until("the status names the file", || {
         readiness(&owner).1.contains(&file)
     });
@@ -156,8 +158,10 @@ fn a_server_that_begins_to_evict_keys_is_not_used_and_the_copy_outlives_its_proc
     // Another process comes first, and finds that records are missing.
     let (newcomer, address) = add_process(&mut served, "serve", "newcomer", &store);
     wait::until("the log names the loss", || {
-        let mut log = newcomer.log().into_iter();
-        log.any(|line| line.contains("has evicted records"))
+        newcomer
+            .log()
+            .into_iter()
+            .any(|line| line.contains("has evicted records"))
     });
     assert!(!metrics(&newcomer).contains("workqueue_worker_transactions_lost_total 0"));
 

@@ -162,8 +162,9 @@ fn a_request_that_is_meant_for_another_queue_is_refused() {
         &["--store", &redis.url(), "--redis-prefix", "photos"],
     );
     let status = |queue| {
-        let response = http::call(served.at, "GET", "/v1/status", &[("WQ-Queue", queue)], "");
-        response.unwrap().status
+        http::call(served.at, "GET", "/v1/status", &[("WQ-Queue", queue)], "")
+            .unwrap()
+            .status
     };
     assert_eq!([status("photos"), status("invoices")], [200, 421]);
 }

@@ -101,8 +101,10 @@ fn check_job(application: &DocumentSearch) -> Result<()> {
         Ok(log)
     })?;
 
-    let words = log.split_whitespace();
-    let mut turns: Vec<&str> = words.filter(|it| it.starts_with("process=")).collect();
+    let mut turns: Vec<&str> = log
+        .split_whitespace()
+        .filter(|it| it.starts_with("process="))
+        .collect();
     turns.dedup();
     let processes = BTreeSet::from_iter(&turns);
     ensure!(processes.len() > 1, "the job never moved:\n{log}");

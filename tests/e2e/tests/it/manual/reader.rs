@@ -182,8 +182,9 @@ impl Reader {
     }
 
     fn adapted(&self, text: &str) -> String {
-        let replacements = self.replacements.iter();
-        let replacements: Vec<_> = replacements
+        let replacements: Vec<_> = self
+            .replacements
+            .iter()
             .map(|(from, to)| (from.as_str(), to.clone()))
             .collect();
         replace_texts(text, &replacements)

@@ -80,8 +80,8 @@ impl Prometheus {
 
     /// Calls the API, and returns the list in this member of the response's data.
     fn list(&self, path: &str, member: &str) -> Vec<Value> {
-        let response = http::get(self.address, &format!("/api/v1/{path}"));
-        let response = response.expect("Prometheus responds");
+        let response =
+            http::get(self.address, &format!("/api/v1/{path}")).expect("Prometheus responds");
         assert_eq!(response.status, 200, "{}", response.text());
         serde_json::from_value(response.json()["data"][member].take()).expect("a list")
     }

@@ -52,8 +52,8 @@ fn saves_ten_times_the_logs() -> Result<()> {
         let probe = project.compose.address("pod", 9641)?;
         let saved_bytes = wait::until("all logs to be saved", DONE_WITHIN, || {
             let page = http::get(probe, "/metrics")?.text();
-            let saved_bytes = value_of(&page, "log_sidecar_saved_bytes_total");
-            Ok(saved_bytes.filter(|&bytes| bytes >= written_bytes))
+            Ok(value_of(&page, "log_sidecar_saved_bytes_total")
+                .filter(|&bytes| bytes >= written_bytes))
         })?;
         ensure!(saved_bytes == written_bytes, "some lines were saved twice");
 

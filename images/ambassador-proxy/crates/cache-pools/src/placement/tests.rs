@@ -28,10 +28,9 @@ fn never() -> u32 {
 }
 
 fn lines(text: &str) -> impl Iterator<Item = Vec<&str>> {
-    let data = text
-        .lines()
-        .filter(|line| !line.starts_with('#') && !line.trim().is_empty());
-    data.map(|line| line.split_whitespace().collect())
+    text.lines()
+        .filter(|line| !line.starts_with('#') && !line.trim().is_empty())
+        .map(|line| line.split_whitespace().collect())
 }
 
 #[test]
@@ -275,8 +274,8 @@ fn slow_owner(distribution: Distribution, list: &[Member], live: &[bool], hash: 
         }
         return units[hash as usize % units.len()];
     }
-    let above = ring.points().find(|(point, _)| *point >= hash);
-    above
+    ring.points()
+        .find(|(point, _)| *point >= hash)
         .or_else(|| ring.points().next())
         .map(|(_, owner)| owner)
         .unwrap()

@@ -120,8 +120,11 @@ impl Upstreams {
     pub(crate) fn server_of(&mut self, upstream: u32) -> Option<usize> {
         let up = &self.connections[upstream as usize];
         let pool = self.pools[up.pool].as_ref()?;
-        let mut servers = pool.plan.health.servers.iter();
-        servers.position(|server| Arc::ptr_eq(server, &up.server))
+        pool.plan
+            .health
+            .servers
+            .iter()
+            .position(|server| Arc::ptr_eq(server, &up.server))
     }
 
     /// Notes that the client has sent the command which ends its use of a connection.

@@ -294,8 +294,10 @@ impl Upstreams {
             .set_connection(server, sender.resp3, client, upstream);
 
         // These buffers fill and drain in every turn. To free them each time would cost a page fault per 4 KiB.
-        let pools = self.pools.iter().flatten();
-        let shared: usize = pools
+        let shared: usize = self
+            .pools
+            .iter()
+            .flatten()
             .map(|pool| pool.connections.len() * pool.plan.connections_per_server)
             .sum();
         let spare_bytes = self.budget.spare_bytes_for(2 * shared);

@@ -120,7 +120,11 @@ fn pass_message(client: &mut Client, upstream: u32, piece: &[u8], is_last: bool)
 
 /// Where a subscriber notes the large message that arrives on this connection.
 fn message_seq(client: &mut Client, upstream: u32) -> Option<&mut Option<u64>> {
-    let mut links = client.session.subscriber_mut()?.links.iter_mut();
-    let link = links.find(|link| link.upstream == upstream)?;
+    let link = client
+        .session
+        .subscriber_mut()?
+        .links
+        .iter_mut()
+        .find(|link| link.upstream == upstream)?;
     Some(&mut link.message_seq)
 }

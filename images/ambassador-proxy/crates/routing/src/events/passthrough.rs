@@ -125,8 +125,11 @@ fn is_confirmation(push: &[u8]) -> bool {
 
 /// Lets a client continue if `replies` end with the reply to its `RESET`.
 fn continue_after_reset(client: &mut Client, upstreams: &mut Upstreams, replies: &[u8]) {
-    let mut lines = replies.trim_ascii_end().rsplit(|&byte| byte == b'\n');
-    let last_line = lines.next().unwrap_or_default();
+    let last_line = replies
+        .trim_ascii_end()
+        .rsplit(|&byte| byte == b'\n')
+        .next()
+        .unwrap_or_default();
     if last_line.starts_with(b"-") && passthrough::is_idle(client, upstreams) {
         // Redis before 6.2 lacks the command.
         return client.flow.release();

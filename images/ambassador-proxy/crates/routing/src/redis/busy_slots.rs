@@ -37,8 +37,11 @@ pub(super) fn delays_keys(client: &mut Client, frame: &[u8], keys: &[Key]) -> bo
 }
 
 fn sorted_by_slot<'a>(frame: &'a [u8], keys: &[Key]) -> Vec<(u16, &'a [u8])> {
-    let names = keys.iter().map(|key| key.span.of(frame));
-    let mut keys: Vec<(u16, &[u8])> = names.map(|name| (slot_of(name), name)).collect();
+    let mut keys: Vec<(u16, &[u8])> = keys
+        .iter()
+        .map(|key| key.span.of(frame))
+        .map(|name| (slot_of(name), name))
+        .collect();
     keys.sort_unstable();
     keys.dedup();
     keys

@@ -29,8 +29,8 @@ pub(super) fn is_unbroken(client: &Client, pool: &Pool) -> bool {
 pub(super) fn note_key_scan(client: &mut Client, pool: &Pool, server: usize, key: &[u8]) -> bool {
     let key = fingerprint(key);
     let generation = &pool.connections[server].generation;
-    let previous = (client.continuity.key_scan).replace((key, generation.clone()));
-    previous
+    (client.continuity.key_scan)
+        .replace((key, generation.clone()))
         .is_some_and(|(old_key, old_generation)| old_key == key && old_generation != *generation)
 }
 

@@ -292,8 +292,10 @@ fn send_whole_fragments(
     step: usize,
 ) {
     let frame = args.frame;
-    let slots = (plan.order.iter()).map(|&fragment| plan.fragments[usize::from(fragment)].group);
-    let mut keys: Vec<(usize, &[Span])> = slots.zip(args.spans[1..].chunks(step)).collect();
+    let mut keys: Vec<(usize, &[Span])> = (plan.order.iter())
+        .map(|&fragment| plan.fragments[usize::from(fragment)].group)
+        .zip(args.spans[1..].chunks(step))
+        .collect();
     keys.sort_by_key(|&(slot, _)| slot);
 
     let write = |out: &mut Vec<u8>, target: &Target| {

@@ -22,8 +22,9 @@ use crate::state::fragments::{Merge, MergedReply};
 pub(super) fn scan(client: &mut Client, upstreams: &mut Upstreams, args: Arguments<'_>) -> Handled {
     let pool = upstreams.pool(client.pool);
     let servers = pool.server_count() as u64;
-    let number = decimal(args.spans[1].of(args.frame));
-    let Some(cursor) = number.and_then(|it| pool.plan.health.cursors.decode(it, servers)) else {
+    let Some(cursor) = decimal(args.spans[1].of(args.frame))
+        .and_then(|it| pool.plan.health.cursors.decode(it, servers))
+    else {
         client.replies.reply_locally(b"-ERR invalid cursor\r\n");
         // Some clients do not read this error, and take it for the reply to their next request.
         close_after_error(client, upstreams);

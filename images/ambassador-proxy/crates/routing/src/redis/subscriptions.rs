@@ -60,8 +60,11 @@ impl Subscriber {
     /// Whether one of the names has a subscription on other connections, because its server has changed since.
     fn has_any_elsewhere(&self, kind: Channels, names: &[LinkedName]) -> bool {
         names.iter().any(|(name, connections)| {
-            let mut previous = self.names[kind as usize].get(name).into_iter().flatten();
-            previous.any(|upstream| !connections.contains(upstream))
+            self.names[kind as usize]
+                .get(name)
+                .into_iter()
+                .flatten()
+                .any(|upstream| !connections.contains(upstream))
         })
     }
 
@@ -134,8 +137,11 @@ pub(super) fn subscribe(
 
 /// Sends `SSUBSCRIBE` again, which a node of a cluster has refused. It takes effect when the proxy knows the new node.
 pub(super) fn subscribe_again(client: &mut Client, upstreams: &mut Upstreams, refused: &Refused) {
-    let commands = refused.request.commands();
-    let names: Vec<&[u8]> = commands.flat_map(|args| args.words(1)).collect();
+    let names: Vec<&[u8]> = refused
+        .request
+        .commands()
+        .flat_map(|args| args.words(1))
+        .collect();
     let seq = refused.expected.seq;
     send_subscriptions(client, upstreams, Channels::Sharded, &names, seq);
 }
@@ -239,12 +245,13 @@ fn send(upstreams: &mut Upstreams, sender: Sender, connections: &[u32], command:
 
 /// All dedicated connections of a subscriber.
 fn connections(client: &Client) -> Vec<u32> {
-    let links = client
+    client
         .session
         .subscriber()
         .into_iter()
-        .flat_map(|own| &own.links);
-    links.map(|link| link.upstream).collect()
+        .flat_map(|own| &own.links)
+        .map(|link| link.upstream)
+        .collect()
 }
 
 /// Holds the further requests of a client until its servers have replied.

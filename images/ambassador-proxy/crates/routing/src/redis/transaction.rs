@@ -312,8 +312,8 @@ fn execute_watched(
     if claim.is_asking && transaction.key_names().all(is_watched) {
         redirects::send_asking(client, upstreams, claim.upstream);
     }
-    let unread = std::iter::repeat_n(ReplyTarget::Unread, transaction.command_count() + 1);
-    let targets = unread.chain([dedicated::expect_reply(client)]);
+    let targets = std::iter::repeat_n(ReplyTarget::Unread, transaction.command_count() + 1)
+        .chain([dedicated::expect_reply(client)]);
     upstreams.send_dedicated(claim.upstream, sender, targets, |out| {
         push_transaction(out, transaction.bytes());
     });

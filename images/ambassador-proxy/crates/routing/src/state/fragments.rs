@@ -343,11 +343,12 @@ impl MergedReply {
     }
 
     fn merge_transaction(&self, out: &mut Vec<u8>) -> Option<()> {
-        let arrays = self
+        let mut arrays: Vec<_> = self
             .fragments
             .iter()
-            .map(|fragment| elements(&fragment.bytes));
-        let mut arrays: Vec<_> = arrays.map(|array| array.map(Vec::into_iter)).collect();
+            .map(|fragment| elements(&fragment.bytes))
+            .map(|array| array.map(Vec::into_iter))
+            .collect();
         let mut next_reply = |fragment: u16| match &mut arrays[usize::from(fragment)] {
             Some(replies) => replies.next(),
             // The transaction of this server has failed, and its error is the reply to each of its commands.

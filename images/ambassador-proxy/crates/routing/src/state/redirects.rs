@@ -118,11 +118,17 @@ impl Refused {
     /// Where the redirect leads. `None` if it names no node, or one that is not among the servers yet.
     pub(crate) fn redirected_attempt(&self, pool: &Pool) -> Option<Attempt> {
         let destination = self.redirect.destination()?;
-        let mut servers = pool.plan.conf.primaries().iter();
-        let server = servers.position(|server| match &server.address {
-            Address::Tcp { host, port } => *host == destination.host && *port == destination.port,
-            Address::Unix(_) => false,
-        })?;
+        let server =
+            pool.plan
+                .conf
+                .primaries()
+                .iter()
+                .position(|server| match &server.address {
+                    Address::Tcp { host, port } => {
+                        *host == destination.host && *port == destination.port
+                    }
+                    Address::Unix(_) => false,
+                })?;
         let is_asking = matches!(self.redirect, Redirect::Ask(_));
         Some(Attempt { server, is_asking })
     }

@@ -102,10 +102,11 @@ impl ReplayRequest {
     pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
         self.commands().flat_map(|args| -> Vec<&[u8]> {
             match args.words(0).next().and_then(lookup) {
-                Some(command) => {
-                    let keys = command.keys(args).into_iter();
-                    keys.map(|key| key.span.of(args.frame)).collect()
-                }
+                Some(command) => command
+                    .keys(args)
+                    .into_iter()
+                    .map(|key| key.span.of(args.frame))
+                    .collect(),
                 None => args.words(1).take(1).collect(),
             }
         })

@@ -75,11 +75,14 @@ impl Transaction {
 
     /// Each command with its keys, which are parts of [`Transaction::bytes`].
     pub(crate) fn commands(&self) -> impl Iterator<Item = (&[u8], &[Key])> {
-        let starts = [(0, 0)].into_iter().chain(self.ends.iter().copied());
-        starts.zip(&self.ends).map(|(start, end)| {
-            let frame = &self.commands[start.0 as usize..end.0 as usize];
-            (frame, &self.keys[start.1 as usize..end.1 as usize])
-        })
+        [(0, 0)]
+            .into_iter()
+            .chain(self.ends.iter().copied())
+            .zip(&self.ends)
+            .map(|(start, end)| {
+                let frame = &self.commands[start.0 as usize..end.0 as usize];
+                (frame, &self.keys[start.1 as usize..end.1 as usize])
+            })
     }
 
     pub(crate) fn refuse(&mut self, reason: &'static str) {

@@ -74,8 +74,11 @@ impl Bootstrap {
 
 /// The group of this member and all listed ones, or the reason why they cannot bootstrap it.
 fn new_group(own: &Hello, known: &KnownPeers) -> Result<Group, &'static str> {
-    let listed = known.others(own).filter(|it| known.listed.contains(&it.id));
-    let founders: Vec<&Hello> = listed.chain([own]).collect();
+    let founders: Vec<&Hello> = known
+        .others(own)
+        .filter(|it| known.listed.contains(&it.id))
+        .chain([own])
+        .collect();
     let names: BTreeSet<_> = founders.iter().map(|hello| &hello.name).collect();
 
     if own.expected == 0 {

@@ -90,6 +90,7 @@ fn sees_higher_rank(own: &Hello, known: &KnownPeers) -> bool {
     let Some(own_rank) = ranks.max() else {
         return false;
     };
-    let mut rivals = known.rivals(own);
-    rivals.any(|rival| (rival.rank(), rival.group_id()) > (Some(own_rank), own.group_id()))
+    known
+        .rivals(own)
+        .any(|rival| (rival.rank(), rival.group_id()) > (Some(own_rank), own.group_id()))
 }

@@ -30,8 +30,7 @@ impl KnownPeers {
 
     /// The connected members of the group of `own`, including `own`.
     pub fn group_members<'a>(&'a self, own: &'a Hello) -> impl Iterator<Item = &'a Hello> {
-        let others = self.others(own);
-        others
+        self.others(own)
             .filter(|hello| hello.group_id() == own.group_id())
             .chain([own])
     }

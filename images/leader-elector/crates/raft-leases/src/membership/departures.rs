@@ -82,8 +82,10 @@ impl View {
     }
 
     fn silent_voters(&self, now: Boottime) -> impl Iterator<Item = u64> {
-        let voters = self.voters.iter().copied();
-        voters.filter(move |id| !self.is_live(*id, now))
+        self.voters
+            .iter()
+            .copied()
+            .filter(move |id| !self.is_live(*id, now))
     }
 
     /// The voters that have announced their stop, without the leader. The highest number in a name comes first, because

@@ -153,8 +153,11 @@ impl History {
                 .iter()
                 .filter(|it| it.session == session && !it.dropped)
         };
-        let acquisitions = own_attempts().filter(|it| matches!(it.command, Command::Acquire(_)));
-        let Some(first) = acquisitions.map(|attempt| attempt.sent).min() else {
+        let Some(first) = own_attempts()
+            .filter(|it| matches!(it.command, Command::Acquire(_)))
+            .map(|attempt| attempt.sent)
+            .min()
+        else {
             return Err(format!(
                 "a lease for {session:?}, which no client has requested: {granted_lease:?}"
             ));
@@ -191,28 +194,28 @@ impl History {
         let reads = self
             .reads
             .iter()
-            .filter(move |read| read.election == election);
-        let reads = reads.filter_map(|read| {
-            let (at, seen) = read.done?;
-            Some((read.sent, at, Observation::Lease(seen)))
-        });
+            .filter(move |read| read.election == election)
+            .filter_map(|read| {
+                let (at, seen) = read.done?;
+                Some((read.sent, at, Observation::Lease(seen)))
+            });
         let attempts = self
             .attempts
             .iter()
-            .filter(move |it| it.election == election);
-        let attempts = attempts.filter_map(|attempt| {
-            let (at, outcome) = attempt.done.as_ref()?;
-            let holder = |lease: &crate::election::Lease| (lease.session, lease.token);
-            let observation = match outcome {
-                Outcome::Holds(lease) | Outcome::Held(lease) | Outcome::Duplicate(lease) => {
-                    Observation::Lease(Some(holder(lease)))
-                }
-                Outcome::Gone(lease) => Observation::Lease(lease.as_ref().map(holder)),
-                Outcome::Queued(session) => Observation::Busy(*session),
-                Outcome::Done | Outcome::Full => return None,
-            };
-            Some((attempt.sent, *at, observation))
-        });
+            .filter(move |it| it.election == election)
+            .filter_map(|attempt| {
+                let (at, outcome) = attempt.done.as_ref()?;
+                let holder = |lease: &crate::election::Lease| (lease.session, lease.token);
+                let observation = match outcome {
+                    Outcome::Holds(lease) | Outcome::Held(lease) | Outcome::Duplicate(lease) => {
+                        Observation::Lease(Some(holder(lease)))
+                    }
+                    Outcome::Gone(lease) => Observation::Lease(lease.as_ref().map(holder)),
+                    Outcome::Queued(session) => Observation::Busy(*session),
+                    Outcome::Done | Outcome::Full => return None,
+                };
+                Some((attempt.sent, *at, observation))
+            });
         reads.chain(attempts)
     }
 }

@@ -258,8 +258,11 @@ impl World {
     /// Checks that the group is never without a leader for longer than a lease.
     fn check_gap(&mut self) {
         let has_leader = self.nodes.iter().enumerate().any(|(node, machine)| {
-            let status = machine.replica.as_ref().map(|replica| replica.status());
-            status.is_some_and(|it| it.leads && self.pods_seen_by(node).has_majority(&it))
+            machine
+                .replica
+                .as_ref()
+                .map(|replica| replica.status())
+                .is_some_and(|it| it.leads && self.pods_seen_by(node).has_majority(&it))
         });
         if has_leader {
             self.controller.last_leader = Some(self.now);

@@ -28,8 +28,10 @@ impl World {
 
     /// Names a part of the simulated group that has not recovered from the faults yet. `None` if all have.
     fn missing_recovery(&self) -> Option<String> {
-        let nodes = self.nodes.iter().enumerate();
-        let nodes: Vec<_> = nodes
+        let nodes: Vec<_> = self
+            .nodes
+            .iter()
+            .enumerate()
             .filter(|(_, machine)| machine.pod == Pod::Running)
             .collect();
         let (_, first) = nodes.first()?;

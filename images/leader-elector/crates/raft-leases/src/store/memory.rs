@@ -34,12 +34,11 @@ impl MemoryStore {
     }
 
     fn term(&self, index: u64) -> Option<u64> {
-        let unsynced_term = self
-            .unsynced
+        self.unsynced
             .iter()
             .rev()
-            .find_map(|write| term_in(&write.entries, index));
-        unsynced_term.or_else(|| term_in(&self.synced.entries, index))
+            .find_map(|write| term_in(&write.entries, index))
+            .or_else(|| term_in(&self.synced.entries, index))
     }
 }
 

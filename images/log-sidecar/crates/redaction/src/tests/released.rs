@@ -98,8 +98,10 @@ fn draw_card(rng: &mut Rng) -> String {
     let start = *rng.pick(&["0", "12", "135", "22", "3", "4", "50", "6", "7", "8", "9"]);
     let length = 12 + rng.below(7) - start.len();
     let digits = start.to_owned() + &draw_text(rng, "0123456789", length);
-    let mut numbers = (0..10).map(|check_digit| format!("{digits}{check_digit}"));
-    let mut card = numbers.find(|number| is_luhn(number.as_bytes())).unwrap();
+    let mut card = (0..10)
+        .map(|check_digit| format!("{digits}{check_digit}"))
+        .find(|number| is_luhn(number.as_bytes()))
+        .unwrap();
 
     let group_length = *rng.pick(&[2, 3, 4, 4, 6, 20, 20]);
     let separator = *rng.pick(&[' ', '-']);
@@ -110,11 +112,17 @@ fn draw_card(rng: &mut Rng) -> String {
 }
 
 fn is_luhn(text: &[u8]) -> bool {
-    let digits = text.iter().rev().filter(|byte| byte.is_ascii_digit());
-    let values = digits.map(|digit| usize::from(digit - b'0')).enumerate();
+    let values = text
+        .iter()
+        .rev()
+        .filter(|byte| byte.is_ascii_digit())
+        .map(|digit| usize::from(digit - b'0'))
+        .enumerate();
     let doubled = [0, 2, 4, 6, 8, 1, 3, 5, 7, 9];
-    let weighted = values.map(|(place, value)| [value, doubled[value]][place % 2]);
-    weighted.sum::<usize>().is_multiple_of(10)
+    values
+        .map(|(place, value)| [value, doubled[value]][place % 2])
+        .sum::<usize>()
+        .is_multiple_of(10)
 }
 
 fn draw_secret(rng: &mut Rng, preset: &str) -> String {

@@ -173,17 +173,18 @@ impl Catalog {
                 String::new(),
             )
         };
-        let keys = self
-            .generations
+        self.generations
             .range(bound(0)..bound(u32::MAX))
-            .map(|(key, _)| key);
-        keys.filter(|key| !self.claimed.contains(key))
+            .map(|(key, _)| key)
+            .filter(|key| !self.claimed.contains(key))
     }
 
     /// Whether the file of a generation has had another one since.
     pub(super) fn has_later_round(&self, key: &GenerationKey) -> bool {
-        let next = self.generations.range(key.clone()..).nth(1);
-        next.is_some_and(|((_, id, _), _)| (id.file, id.born_ns) == (key.1.file, key.1.born_ns))
+        self.generations
+            .range(key.clone()..)
+            .nth(1)
+            .is_some_and(|((_, id, _), _)| (id.file, id.born_ns) == (key.1.file, key.1.born_ns))
     }
 
     /// The time that the directory of a generation names.
@@ -213,8 +214,14 @@ impl Catalog {
     ) -> Result<(), Failure> {
         let is_timeless =
             |key: &&GenerationKey| key.1.born_ns == 0 && self.hour(key) == Hour::UNKNOWN;
-        let timeless = self.generations.keys().rev().filter(is_timeless);
-        let timeless: Vec<_> = timeless.take(TIMELESS_MAX).cloned().collect();
+        let timeless: Vec<_> = self
+            .generations
+            .keys()
+            .rev()
+            .filter(is_timeless)
+            .take(TIMELESS_MAX)
+            .cloned()
+            .collect();
         self.take_samples(store, &timeless).await?;
 
         let mut files: BTreeSet<FileId> = self
@@ -251,20 +258,26 @@ impl Catalog {
 
     /// The unclaimed generations whose first files existed at a time, beginning with the youngest.
     pub(super) fn born_before(&self, ns: u64) -> impl Iterator<Item = &GenerationKey> {
-        let entries = self.by_birth.range(..(ns.saturating_add(1), lowest_key()));
-        entries.rev().map(|(_, key)| key)
+        self.by_birth
+            .range(..(ns.saturating_add(1), lowest_key()))
+            .rev()
+            .map(|(_, key)| key)
     }
 
     /// The unclaimed generations in the directories up to this hour, beginning with the latest.
     pub(super) fn saved_before(&self, hour: Hour) -> impl Iterator<Item = &GenerationKey> {
-        let entries = self.by_hour.range(..(hour, u64::MAX, lowest_key()));
-        entries.rev().map(|(_, _, key)| key)
+        self.by_hour
+            .range(..(hour, u64::MAX, lowest_key()))
+            .rev()
+            .map(|(_, _, key)| key)
     }
 
     /// The unclaimed generations whose files exist with other content, beginning with the last round of each file.
     pub(super) fn emptied(&self) -> impl Iterator<Item = &GenerationKey> {
-        let keys = self.emptied.iter().map(|(_, key)| key);
-        keys.filter(|key| !self.claimed.contains(key))
+        self.emptied
+            .iter()
+            .map(|(_, key)| key)
+            .filter(|key| !self.claimed.contains(key))
     }
 
     /// Whether the store may have unclaimed generations beside this many.

@@ -168,8 +168,12 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
             return Ok(None);
         };
         let keys = loop {
-            let keys = self.catalog.of_file((id.file, id.born_ns));
-            let keys: Vec<_> = keys.filter(|key| key.1 == id).cloned().collect();
+            let keys: Vec<_> = self
+                .catalog
+                .of_file((id.file, id.born_ns))
+                .filter(|key| key.1 == id)
+                .cloned()
+                .collect();
             if !keys.is_empty() || !self.catalog.list_next(self.store, since).await? {
                 break keys;
             }
@@ -251,6 +255,9 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
 }
 
 fn starts_before(objects: &[Object], end: u64) -> Vec<u64> {
-    let starts = objects.iter().map(|object| object.start);
-    starts.filter(|start| *start < end).collect()
+    objects
+        .iter()
+        .map(|object| object.start)
+        .filter(|start| *start < end)
+        .collect()
 }

@@ -230,8 +230,12 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
         &mut self,
         first: &GenerationKey,
     ) -> Result<Vec<GenerationKey>, Failure> {
-        let rounds = self.catalog.of_file((first.1.file, first.1.born_ns));
-        let later: Vec<_> = rounds.filter(|key| key.1 > first.1).cloned().collect();
+        let later: Vec<_> = self
+            .catalog
+            .of_file((first.1.file, first.1.born_ns))
+            .filter(|key| key.1 > first.1)
+            .cloned()
+            .collect();
         let mut log = vec![first.clone()];
         let mut rounds_between = 0;
         for key in later {
@@ -295,8 +299,8 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
     /// The earliest directory in which lines of the file are expected, if its log began in a file born at `born_ns`.
     fn earliest_hour(&self, born_ns: u64) -> Hour {
         let written_ns = self.found.stat.modified_ns;
-        let known_birth = Some(born_ns).filter(|ns| *ns > 0);
-        let earliest_ns = known_birth
+        let earliest_ns = Some(born_ns)
+            .filter(|ns| *ns > 0)
             .into_iter()
             .chain(self.earliest_line_ns())
             .fold(written_ns, u64::min);
@@ -309,7 +313,9 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
         let length = self.file.read_at(&mut text, 0).ok()?;
         text.truncate(length);
         let clock = timestamps.clock(&text, self.found.stat.modified_ns);
-        let lines = text.split_inclusive(|byte| *byte == b'\n');
-        lines.filter_map(clock).min()?.checked_mul(1_000_000)
+        text.split_inclusive(|byte| *byte == b'\n')
+            .filter_map(clock)
+            .min()?
+            .checked_mul(1_000_000)
     }
 }

@@ -85,10 +85,11 @@ pub(super) fn names_pod(segment: &str) -> bool {
 /// The template of a stream's directories for all pods. `prefix` is that of `store.url`, from which `place` was made.
 pub(super) fn of_all_pods(place: &str, prefix: &str) -> String {
     let mut unfilled = prefix.split('/');
-    let segments = place
+    place
         .split('/')
-        .map(|filled| unfilled.next().filter(|it| names_pod(it)).unwrap_or(filled));
-    segments.collect::<Vec<_>>().join("/")
+        .map(|filled| unfilled.next().filter(|it| names_pod(it)).unwrap_or(filled))
+        .collect::<Vec<_>>()
+        .join("/")
 }
 
 #[cfg(test)]

@@ -187,6 +187,9 @@ fn places_of(logs: &Logs, line: &str) -> Vec<String> {
 }
 
 fn first_few(lines: &[&String]) -> Vec<String> {
-    let few = lines.iter().take(5);
-    few.map(|line| line.replace('x', "")).collect()
+    lines
+        .iter()
+        .take(5)
+        .map(|line| line.replace('x', ""))
+        .collect()
 }

@@ -212,8 +212,7 @@ impl<D: Disk> Tail<D> {
                 return true;
             }
 
-            let first_log = self.logs.first(List::Open);
-            let (log_rank, slot) = first_log.unwrap_or((NEVER, 0));
+            let (log_rank, slot) = self.logs.first(List::Open).unwrap_or((NEVER, 0));
             match self.unidentified_files.first(List::Open) {
                 Some((rank, inode)) if rank < log_rank => self.close_unidentified(inode, rank, now),
                 _ if log_rank < NEVER => self.close_log(slot, log_rank, now),
@@ -361,9 +360,11 @@ impl<D: Disk> Tail<D> {
     /// look or a search.
     pub(super) fn path_beside(&mut self, path: &Path, inode: Inode) -> Option<PathBuf> {
         let paths = self.paths_beside.entry(dir_of(path)).or_insert_with(|| {
-            let neighbours = self.disk.neighbours(path).into_iter();
-            let paths = neighbours.map(|neighbour| (neighbour.number, neighbour.path));
-            paths.collect::<BTreeMap<_, _>>()
+            self.disk
+                .neighbours(path)
+                .into_iter()
+                .map(|neighbour| (neighbour.number, neighbour.path))
+                .collect::<BTreeMap<_, _>>()
         });
         let new_path = paths.get(&inode.number)?.clone();
         self.is_at(&new_path, inode).then_some(new_path)

@@ -118,8 +118,7 @@ impl<F: File> Log<F> {
             intent,
             ..
         } = &self.generation;
-        let seen = self.content_at(size.min(self.end()));
-        let seen = seen.map(|content| Known {
+        let seen = self.content_at(size.min(self.end())).map(|content| Known {
             content,
             tail: None,
         });
@@ -135,9 +134,11 @@ impl<F: File> Log<F> {
                 .filter(|tail| tail.end == content.end),
             content,
         });
-        let candidates = [seen, saved, sent].into_iter().flatten();
-        let fitting = candidates.filter(|known| (1..=size).contains(&known.content.end));
-        fitting.max_by_key(|known| known.content.end)
+        [seen, saved, sent]
+            .into_iter()
+            .flatten()
+            .filter(|known| (1..=size).contains(&known.content.end))
+            .max_by_key(|known| known.content.end)
     }
 
     /// Decides by the windows at both ends when no digest is available. Earlier versions recorded no digest,

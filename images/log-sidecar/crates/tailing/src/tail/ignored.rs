@@ -41,8 +41,12 @@ impl<D: Disk> Tail<D> {
         if old_files.is_empty() {
             return;
         }
-        let searched_logs = self.logs.values().filter(|log| log.state.is_searched());
-        let first_birth_ns = searched_logs.map(|log| log.generation.id.born_ns).min();
+        let first_birth_ns = self
+            .logs
+            .values()
+            .filter(|log| log.state.is_searched())
+            .map(|log| log.generation.id.born_ns)
+            .min();
 
         for found in old_files {
             let inode = found.stat.inode;

@@ -114,8 +114,10 @@ impl<K: Copy + Default + Ord, V> Indexed<K, V> {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        let items = self.items.iter().inspect(|_| count_visit());
-        items.map(|(key, item)| (key, &item.value))
+        self.items
+            .iter()
+            .inspect(|_| count_visit())
+            .map(|(key, item)| (key, &item.value))
     }
 
     pub(super) fn values(&self) -> impl Iterator<Item = &V> {
@@ -124,14 +126,17 @@ impl<K: Copy + Default + Ord, V> Indexed<K, V> {
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&K, &mut V)> {
         self.outdate_all();
-        let items = self.items.iter_mut();
-        items.map(|(key, item)| (key, &mut item.value))
+        self.items
+            .iter_mut()
+            .map(|(key, item)| (key, &mut item.value))
     }
 
     /// The keys of the items for which a condition holds.
     pub(super) fn select(&self, condition: impl Fn(&K, &V) -> bool) -> Vec<K> {
-        let selected = self.iter().filter(|(key, value)| condition(key, value));
-        selected.map(|(key, _)| *key).collect()
+        self.iter()
+            .filter(|(key, value)| condition(key, value))
+            .map(|(key, _)| *key)
+            .collect()
     }
 
     /// Notes that a setting has changed on which the entries of all items depend.
@@ -195,9 +200,12 @@ impl<K: Copy + Default + Ord, V> Indexed<K, V> {
 
     /// The items whose number in a list is at most `limit`, in the order of their keys.
     pub(super) fn up_to(&self, list: List, limit: u64) -> Vec<K> {
-        let entries = self.list(list).iter();
-        let entries = entries.take_while(|(number, _)| *number <= limit);
-        let mut keys: Vec<K> = entries.map(|(_, key)| *key).collect();
+        let mut keys: Vec<K> = self
+            .list(list)
+            .iter()
+            .take_while(|(number, _)| *number <= limit)
+            .map(|(_, key)| *key)
+            .collect();
         keys.sort_unstable();
         keys
     }
@@ -209,8 +217,10 @@ impl<K: Copy + Default + Ord, V> Indexed<K, V> {
 
     /// The items that have this hash in [`List::Keys`], in the order of their keys.
     pub(super) fn with_hash(&self, hash: u64) -> impl Iterator<Item = K> {
-        let entries = self.list(List::Keys).range((hash, K::default())..);
-        let entries = entries.take_while(move |(number, _)| *number == hash);
+        let entries = self
+            .list(List::Keys)
+            .range((hash, K::default())..)
+            .take_while(move |(number, _)| *number == hash);
         entries.inspect(|_| count_visit()).map(|(_, key)| *key)
     }
 

@@ -312,8 +312,9 @@ impl<F> Log<F> {
 
     /// The stream of further lines, in which the copies of the log's file are found too.
     pub(super) fn stream(&self) -> &Arc<str> {
-        let destination = self.new_destination.as_ref();
-        destination.map_or(&self.generation.stream, |it| &it.stream)
+        self.new_destination
+            .as_ref()
+            .map_or(&self.generation.stream, |it| &it.stream)
     }
 
     pub(super) fn apply(&mut self, event: Event<F>, now_ms: u64, scans: u64) {
@@ -424,8 +425,10 @@ impl<F> Log<F> {
         let saved = self.generation.saved;
         let buffered_bytes = self.buffered_end().saturating_sub(saved);
         let mut bytes = vec![0; buffered_bytes.min(COMPARED_BYTES) as usize];
-        let recent = self.recent.as_ref();
-        let length = recent.map_or(0, |it| it.bytes.read_at(&mut bytes, saved));
+        let length = self
+            .recent
+            .as_ref()
+            .map_or(0, |it| it.bytes.read_at(&mut bytes, saved));
         bytes.truncate(length);
         bytes
     }

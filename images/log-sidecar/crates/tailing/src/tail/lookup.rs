@@ -113,8 +113,10 @@ impl<D: Disk> Tail<D> {
         if has_few_logs && files.with_hashes(&names).nth(FEW_LOGS).is_none() {
             return names;
         }
-        let dirs = copy.path.ancestors().skip(1);
-        dirs.flat_map(|dir| self.original_names(&dir.to_string_lossy(), name))
+        copy.path
+            .ancestors()
+            .skip(1)
+            .flat_map(|dir| self.original_names(&dir.to_string_lossy(), name))
             .collect()
     }
 
@@ -137,8 +139,9 @@ impl<D: Disk> Tail<D> {
 
     /// The logs that have a key, and rarely others.
     pub(super) fn logs_with(&self, key: &Key<'_>) -> impl Iterator<Item = &Log<D::File>> {
-        let slots = self.logs.with_hash(key.hashed());
-        slots.filter_map(|slot| self.logs.get(&slot))
+        self.logs
+            .with_hash(key.hashed())
+            .filter_map(|slot| self.logs.get(&slot))
     }
 
     /// The unidentified files that have a key, and rarely others.
@@ -146,8 +149,9 @@ impl<D: Disk> Tail<D> {
         &self,
         key: &Key<'_>,
     ) -> impl Iterator<Item = &UnidentifiedFile<D::File>> {
-        let inodes = self.unidentified_files.with_hash(key.hashed());
-        inodes.filter_map(|inode| self.unidentified_files.get(&inode))
+        self.unidentified_files
+            .with_hash(key.hashed())
+            .filter_map(|inode| self.unidentified_files.get(&inode))
     }
 }
 

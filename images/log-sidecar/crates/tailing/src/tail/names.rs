@@ -75,8 +75,9 @@ pub(super) fn is_rotated_name(original: &[u8], name: &[u8]) -> bool {
 
 /// Returns `app.log` for `app.log.gz`, and `None` for a name without such an ending.
 fn without_compressed_extension(name: &[u8]) -> Option<&[u8]> {
-    let ending_start = memrchr(b'.', name).filter(|_| has_compressed_extension(name));
-    ending_start.map(|start| &name[..start])
+    memrchr(b'.', name)
+        .filter(|_| has_compressed_extension(name))
+        .map(|start| &name[..start])
 }
 
 /// The names from which rotation may have made this one by appending a number or a date, an ending such as `.gz`, or
@@ -86,8 +87,9 @@ pub(super) fn numbered_original(name: &[u8]) -> impl Iterator<Item = &[u8]> {
     let plain = decompressed.unwrap_or(name);
 
     let is_separator = |byte: &u8| b".-_".contains(byte);
-    let from_end = plain.iter().rev();
-    let number_length = from_end
+    let number_length = plain
+        .iter()
+        .rev()
         .take_while(|byte| byte.is_ascii_digit() || is_separator(byte))
         .count();
     let ends_with_digit = plain.last().is_some_and(u8::is_ascii_digit);
@@ -121,8 +123,10 @@ pub(super) fn is_copy_name(original: &[u8], copy: &[u8], is_compressed: bool) ->
 
 /// A name without its digits.
 pub(super) fn letters(name: &[u8]) -> Vec<u8> {
-    let letters = name.iter().filter(|byte| !byte.is_ascii_digit());
-    letters.copied().collect()
+    name.iter()
+        .filter(|byte| !byte.is_ascii_digit())
+        .copied()
+        .collect()
 }
 
 #[cfg(test)]

@@ -133,8 +133,11 @@ impl<F: File> Log<F> {
     /// Whether this log begins with all lines of a shorter file.
     fn begins_with(&self, file: &F, size: u64) -> bool {
         let log_content = self.content_at(size).filter(|_| size > 0);
-        let file_content = file.beginning(size).ok().flatten();
-        let file_content = file_content.and_then(|beginning| beginning.prefix);
+        let file_content = file
+            .beginning(size)
+            .ok()
+            .flatten()
+            .and_then(|beginning| beginning.prefix);
         log_content
             .zip(file_content)
             .is_some_and(|(log_content, file_content)| log_content.is_same(&file_content))
@@ -201,8 +204,10 @@ impl<F: File> Log<F> {
         self.check_known(followed, file)?;
         let Generation { content, tail, .. } = &self.generation;
         let content = content.as_ref().ok_or(Observation::Replaced)?;
-        let beginning = file.beginning(content.end).or(Err(Observation::Unclear))?;
-        let beginning = beginning.ok_or(Observation::Comparing)?;
+        let beginning = file
+            .beginning(content.end)
+            .or(Err(Observation::Unclear))?
+            .ok_or(Observation::Comparing)?;
         // After a restart, the last bytes of the content are known by the window alone.
         let has_tail = tail.end != content.end || tail.is_in(file).or(Err(Observation::Unclear))?;
         match beginning.prefix {

@@ -54,8 +54,9 @@ impl<D: Disk> Tail<D> {
                 && may_be_later
                 && is_copy_name(file_name(&generation.path), file_name(&copy.path), false)
         };
-        let slots = self.logs.with_hashes(names);
-        let slot = slots
+        let slot = self
+            .logs
+            .with_hashes(names)
             .filter(|slot| self.logs.get(slot).is_some_and(is_original))
             .min()?;
 
@@ -84,8 +85,8 @@ impl<D: Disk> Tail<D> {
                 && stat().is_ok_and(|stat| has_later_lines(&stat, copy))
         };
         let files = &self.unidentified_files;
-        let inodes = files.with_hashes(names);
-        let inode = inodes
+        let inode = files
+            .with_hashes(names)
             .filter(|inode| files.get(inode).is_some_and(is_original))
             .min()?;
 

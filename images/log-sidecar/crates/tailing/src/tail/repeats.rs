@@ -77,12 +77,14 @@ impl Repeats {
         }
         let mut bytes = vec![0; SEARCHED_BYTES as usize];
         let length = file.read_at(&mut bytes, offset).unwrap_or_default();
-        let line_ends = memchr_iter(b'\n', &bytes[..length]).map(|position| position + 1);
-        let window_ends = line_ends.filter(|end| *end as u64 >= WINDOW_BYTES);
-        window_ends.take(LINES_PER_SCAN).any(|end| {
-            self.tried_lines += 1;
-            self.has(Window::over(offset + end as u64, &bytes[..end]))
-        })
+        memchr_iter(b'\n', &bytes[..length])
+            .map(|position| position + 1)
+            .filter(|end| *end as u64 >= WINDOW_BYTES)
+            .take(LINES_PER_SCAN)
+            .any(|end| {
+                self.tried_lines += 1;
+                self.has(Window::over(offset + end as u64, &bytes[..end]))
+            })
     }
 
     fn has(&self, window: Window) -> bool {

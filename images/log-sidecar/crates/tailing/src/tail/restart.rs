@@ -111,13 +111,19 @@ impl<D: Disk> Tail<D> {
         self.number_after(&found);
         self.reconsider_ignored();
 
-        let begun_logs = self.logs.values().filter(|log| log.generation.is_begun());
-        let begun_ids: BTreeSet<_> = begun_logs.map(|log| key(&log.generation)).collect();
+        let begun_ids: BTreeSet<_> = self
+            .logs
+            .values()
+            .filter(|log| log.generation.is_begun())
+            .map(|log| key(&log.generation))
+            .collect();
         let mut adopted = Vec::new();
         for generation in found.generations.into_values() {
-            let owner = self.owners.get(&generation.inode);
-            let owner = owner.and_then(|slot| self.logs.get(slot));
-            let has_begun_owner = owner.is_some_and(|log| log.generation.is_begun());
+            let has_begun_owner = self
+                .owners
+                .get(&generation.inode)
+                .and_then(|slot| self.logs.get(slot))
+                .is_some_and(|log| log.generation.is_begun());
             if !has_begun_owner && !begun_ids.contains(&key(&generation)) {
                 let file = self.take_file(generation.inode);
                 adopted.push((generation, file));
@@ -188,8 +194,10 @@ impl<D: Disk> Tail<D> {
         }
         let slot = *self.owners.get(&inode)?;
         let log = self.logs.get(&slot)?;
-        let followed = log.state.followed();
-        let file = followed.map(|it| (log.generation.path.clone(), it.file().cloned()));
+        let file = log
+            .state
+            .followed()
+            .map(|it| (log.generation.path.clone(), it.file().cloned()));
         self.forget(slot);
         file
     }

@@ -248,11 +248,11 @@ impl<'t> Successors<'t> {
         let path = &log.generation.path;
         // Rotation may have moved the file into a directory below that of its successor.
         let has_later_lines_in = |name: &[u8]| {
-            let dirs = path.ancestors().skip(1);
-            let mut others = dirs
+            path.ancestors()
+                .skip(1)
                 .filter_map(|dir| self.files.get(&(dir, name)))
-                .flatten();
-            others.any(|(written_ns, other)| *other != slot && *written_ns >= stat.modified_ns)
+                .flatten()
+                .any(|(written_ns, other)| *other != slot && *written_ns >= stat.modified_ns)
         };
 
         let name = file_name(path);

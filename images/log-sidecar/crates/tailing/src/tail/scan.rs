@@ -419,8 +419,10 @@ impl<D: Disk> Tail<D> {
         };
         let generation = &mut log.generation;
         // A copy may lack lines that were saved.
-        let content_end = generation.content.as_ref().map(|content| content.end);
-        let known_end = content_end
+        let known_end = generation
+            .content
+            .as_ref()
+            .map(|content| content.end)
             .unwrap_or(generation.saved)
             .min(generation.saved);
         let is_renamed = generation.path != path;
@@ -447,11 +449,16 @@ impl<D: Disk> Tail<D> {
         };
         let known_end = stat.size.min(log.generation.saved);
         let content = log.content_at(known_end).or_else(|| {
-            let beginning = file.beginning(known_end).ok().flatten();
-            beginning.and_then(|it| it.prefix)
+            file.beginning(known_end)
+                .ok()
+                .flatten()
+                .and_then(|it| it.prefix)
         });
-        let edge = file.window(known_end).ok().flatten();
-        let edge = edge.unwrap_or_else(Window::nothing);
+        let edge = file
+            .window(known_end)
+            .ok()
+            .flatten()
+            .unwrap_or_else(Window::nothing);
         let generation = &mut log.generation;
         if known_end < generation.saved {
             generation.content = content;

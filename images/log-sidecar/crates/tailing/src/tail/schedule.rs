@@ -156,9 +156,12 @@ impl<D: Disk> Tail<D> {
             log.grown_ms + self.policy.idle_ms,
             log.rotated_ms.unwrap_or(log.grown_ms) + self.quiet_timeout_ms(),
         ];
-        let line_deadlines = line_deadlines.into_iter().filter(|_| log.unsaved() > 0);
-        let deadlines = line_deadlines.chain([log.upload.retry_ms]);
-        deadlines.filter(|deadline_ms| *deadline_ms > now.ms).min()
+        line_deadlines
+            .into_iter()
+            .filter(|_| log.unsaved() > 0)
+            .chain([log.upload.retry_ms])
+            .filter(|deadline_ms| *deadline_ms > now.ms)
+            .min()
     }
 
     /// Whether all unsaved bytes of a log are a line without an end, for which an upload waits.

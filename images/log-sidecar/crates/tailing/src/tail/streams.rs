@@ -15,8 +15,9 @@ impl<D: Disk> Tail<D> {
     /// Where the configuration saves the further lines of a log. The first name decides, because rotation does not
     /// move a log to another stream.
     pub(super) fn destination(&self, generation: &Generation) -> Option<Destination> {
-        let by_first_name = self.disk.destination(&first_path(generation));
-        by_first_name.or_else(|| self.disk.destination(&generation.path))
+        self.disk
+            .destination(&first_path(generation))
+            .or_else(|| self.disk.destination(&generation.path))
     }
 
     /// Saves the further lines of a log to this destination.

@@ -132,8 +132,10 @@ impl Disk for Files {
 
     fn neighbours(&self, _: &Path) -> Vec<Neighbour> {
         let state = self.0.lock();
-        let there = state.texts.iter();
-        let there = there.filter(|(path, _)| !state.unlinked.contains(path));
+        let there = state
+            .texts
+            .iter()
+            .filter(|(path, _)| !state.unlinked.contains(path));
         let neighbour = |(path, file): (&PathBuf, &(String, u64))| Neighbour {
             path: path.clone(),
             number: stat(path, file).inode.number,
@@ -144,8 +146,10 @@ impl Disk for Files {
     fn stat(&self, path: &Path) -> io::Result<Stat> {
         let mut state = self.0.lock();
         state.stat_calls += 1;
-        let file = state.texts.get(path);
-        let file = file.filter(|_| !state.unlinked.iter().any(|it| it == path));
+        let file = state
+            .texts
+            .get(path)
+            .filter(|_| !state.unlinked.iter().any(|it| it == path));
         Ok(stat(path, file.ok_or(io::ErrorKind::NotFound)?))
     }
 
@@ -155,8 +159,9 @@ impl Disk for Files {
 
     fn open(&self, path: &Path) -> io::Result<Open> {
         let exists = self.0.lock().texts.contains_key(path);
-        let file = exists.then(|| Open(self.clone(), path.to_owned()));
-        file.ok_or(io::ErrorKind::NotFound.into())
+        exists
+            .then(|| Open(self.clone(), path.to_owned()))
+            .ok_or(io::ErrorKind::NotFound.into())
     }
 
     fn remove(&self, path: &Path, _: Inode) -> io::Result<bool> {

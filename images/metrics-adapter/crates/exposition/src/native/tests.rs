@@ -78,8 +78,12 @@ fn counts_saturate_at_the_largest_float() {
         for value in [0.0, 0.0, 1.0, 1.0, 1.5, -1.0, -1.0] {
             native.observe(value, 1e308);
         }
-        let buckets = native.positive().iter().chain(native.negative());
-        let counts: Vec<f64> = buckets.map(|(_, count)| *count).collect();
+        let counts: Vec<f64> = native
+            .positive()
+            .iter()
+            .chain(native.negative())
+            .map(|(_, count)| *count)
+            .collect();
         assert!(
             counts
                 .iter()

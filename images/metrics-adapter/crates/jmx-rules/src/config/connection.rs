@@ -114,10 +114,10 @@ fn property_store(name: &str, env: &dyn Environment) -> Option<StoreFile> {
     let options = env.get("JAVA_TOOL_OPTIONS")?;
     let property = |suffix: &str| {
         let start = format!("-Djavax.net.ssl.{name}{suffix}=");
-        let mut words = options
+        options
             .split_whitespace()
-            .map(|word| word.trim_matches(['"', '\'']));
-        words.find_map(|word| word.strip_prefix(&start).map(str::to_owned))
+            .map(|word| word.trim_matches(['"', '\'']))
+            .find_map(|word| word.strip_prefix(&start).map(str::to_owned))
     };
     let path = property("")?.into();
     let password = property("Password").map(Secret::from);
@@ -130,12 +130,11 @@ fn property_store(name: &str, env: &dyn Environment) -> Option<StoreFile> {
 
 /// The words of a list, or of a text with commas.
 pub(super) fn words(texts: &Texts) -> Vec<String> {
-    let words = texts
+    texts
         .0
         .iter()
         .flat_map(|text| text.split(','))
-        .map(str::trim);
-    words
+        .map(str::trim)
         .filter(|word| !word.is_empty())
         .map(str::to_owned)
         .collect()

@@ -187,6 +187,6 @@ fn pbkdf2_iterations(at: &Field<'_>, hash_bytes: usize) -> Result<Option<u32>, C
 
 /// Returns the text of the key `name`, which must not be missing or blank.
 fn required(text: Option<String>, at: &Field<'_>, name: &str) -> Result<String, ConfigError> {
-    let text = text.filter(|text| !text.trim().is_empty());
-    text.ok_or_else(|| at.error(format!("{name} is missing")))
+    text.filter(|text| !text.trim().is_empty())
+        .ok_or_else(|| at.error(format!("{name} is missing")))
 }

@@ -183,8 +183,9 @@ fn read(pid: i32, name: &str, bytes_max: u64) -> Result<Vec<u8>, AttachError> {
 /// All processes but ours.
 fn pids() -> impl Iterator<Item = i32> {
     let own = getpid();
-    let others = processes::pids().filter(move |pid| *pid != own);
-    others.map(Pid::as_raw_pid)
+    processes::pids()
+        .filter(move |pid| *pid != own)
+        .map(Pid::as_raw_pid)
 }
 
 fn command_line(pid: i32) -> Option<String> {

@@ -31,11 +31,12 @@ pub(super) fn value_within(graph: &Graph, id: NodeId, name: usize, budget: &mut 
         budget,
         types: HashMap::new(),
     };
-    let value = conversion.value(id, DEPTH_MAX, name);
-    value.unwrap_or_else(|BudgetExceeded| {
-        let class = graph.object(id).map_or("", |object| object.class_name());
-        Value::Other(class.to_owned())
-    })
+    conversion
+        .value(id, DEPTH_MAX, name)
+        .unwrap_or_else(|BudgetExceeded| {
+            let class = graph.object(id).map_or("", |object| object.class_name());
+            Value::Other(class.to_owned())
+        })
 }
 
 /// An `AttributeList` of a bean whose name has so many bytes.

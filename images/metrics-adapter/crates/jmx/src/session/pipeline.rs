@@ -81,8 +81,11 @@ impl Pipeline {
             .flush()
             .map_err(|error| self.failed(error))?;
 
-        let reply = self.connection.reply(&mut self.graph, false);
-        let result = reply.map_err(|error| self.failed(error))?.result;
+        let result = self
+            .connection
+            .reply(&mut self.graph, false)
+            .map_err(|error| self.failed(error))?
+            .result;
         result.map_err(|thrown| SessionError::remote(self.graph.throwable(thrown)))
     }
 
@@ -128,8 +131,11 @@ impl Pipeline {
                 }
             }
             bytes -= in_flight.pop_front().unwrap_or(0);
-            let reply = self.connection.reply(&mut self.graph, false);
-            let result = reply.map_err(|error| self.stopped(error))?.result;
+            let result = self
+                .connection
+                .reply(&mut self.graph, false)
+                .map_err(|error| self.stopped(error))?
+                .result;
             if let Err(thrown) = result {
                 let error = SessionError::remote(self.graph.throwable(thrown));
                 if error.is_connection() {

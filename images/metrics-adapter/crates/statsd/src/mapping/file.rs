@@ -146,8 +146,11 @@ fn rule_settings(
     defaults: &Defaults,
     warnings: &mut Vec<Warning>,
 ) -> Result<Settings, ConfigError> {
-    let observer = keys.observer_type.or(keys.timer_type);
-    let observer = observer.map(|word| word.0).or(defaults.observer);
+    let observer = keys
+        .observer_type
+        .or(keys.timer_type)
+        .map(|word| word.0)
+        .or(defaults.observer);
     let options = Options {
         quantiles: keys.quantiles,
         buckets: keys.buckets,

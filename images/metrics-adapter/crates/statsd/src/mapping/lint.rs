@@ -26,8 +26,8 @@ pub(super) fn warnings(mapping: &Mapping) -> Vec<Warning> {
                 let known = [None, rule.metric_type];
                 let known = known
                     .iter()
-                    .find_map(|it| expressions.get(&(&rule.pattern, *it)));
-                let known = known.copied();
+                    .find_map(|it| expressions.get(&(&rule.pattern, *it)))
+                    .copied();
                 expressions
                     .entry((&rule.pattern, rule.metric_type))
                     .or_insert(at);

@@ -122,8 +122,11 @@ impl Families {
     /// Returns the families in the order of their names, beginning with the first one that is not below `name`.
     pub(super) fn from(&self, name: &str) -> impl Iterator<Item = &Family> {
         let (Ok((block, position)) | Err((block, position))) = self.search(name);
-        let indexes = self.blocks[block..].iter().flatten();
-        indexes.skip(position).map(|&index| self.get(index))
+        self.blocks[block..]
+            .iter()
+            .flatten()
+            .skip(position)
+            .map(|&index| self.get(index))
     }
 
     /// Returns the block of a name and the position in it; as an error, if no family has the name.

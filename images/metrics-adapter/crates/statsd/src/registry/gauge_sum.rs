@@ -74,8 +74,8 @@ impl GaugeSum {
     }
 
     pub(super) fn value(&self, now: Seconds) -> f64 {
-        let parts = self.live_parts(now);
-        parts.fold(0.0, |sum, (_, part)| sum + part.value)
+        self.live_parts(now)
+            .fold(0.0, |sum, (_, part)| sum + part.value)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -101,8 +101,10 @@ impl GaugeSum {
     }
 
     fn live_parts(&self, now: Seconds) -> impl Iterator<Item = (&str, &Part)> {
-        let parts = self.parts.iter().map(|(name, part)| (&**name, part));
-        parts.filter(move |(_, part)| now < part.expires_at)
+        self.parts
+            .iter()
+            .map(|(name, part)| (&**name, part))
+            .filter(move |(_, part)| now < part.expires_at)
     }
 
     pub(super) fn change(&mut self, name: &str, change: GaugeChange, expires_at: Seconds) {

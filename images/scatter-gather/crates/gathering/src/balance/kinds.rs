@@ -104,8 +104,11 @@ impl Kinds {
         if peer.responses == 0 {
             return 0.0;
         }
-        let pairs = self.shares.iter().zip(&peer.shares);
-        let excesses = pairs.map(|(share, peer_share)| share - peer_share);
+        let excesses = self
+            .shares
+            .iter()
+            .zip(&peer.shares)
+            .map(|(share, peer_share)| share - peer_share);
 
         // The first few requests may have had no matches, so they do not show that the peer is just as empty.
         let doubt = self.shares[Kind::EMPTY.0] / f64::from(peer.responses);

@@ -146,8 +146,9 @@ fn run(seed: u64) {
 
         // The next timer expires.
         let due_us = |request: &Request| request.gather.due_us(&balancer);
-        let next = (0..open.len()).min_by_key(|&at| due_us(&open[at]));
-        let next = next.unwrap_or_default();
+        let next = (0..open.len())
+            .min_by_key(|&at| due_us(&open[at]))
+            .unwrap_or_default();
         let next_due_us = due_us(&open[next]).max(now_us);
         if rng.one_in(3) {
             now_us = next_due_us;

@@ -28,8 +28,10 @@ pub(crate) fn raw_members(object: &RawValue) -> impl Iterator<Item = (&RawValue,
 
 /// The member of an object with this name. If the name is repeated, the last member counts.
 pub(crate) fn member<'v>(object: &'v RawValue, name: &str) -> Option<&'v RawValue> {
-    let named = members(object).filter(|(found, _)| found == name);
-    named.last().map(|(_, value)| value)
+    members(object)
+        .filter(|(found, _)| found == name)
+        .last()
+        .map(|(_, value)| value)
 }
 
 /// The content of a string. `None` for other values.

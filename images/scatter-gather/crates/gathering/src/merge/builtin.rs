@@ -147,9 +147,11 @@ impl Builtin {
     pub fn merge(&self, records: &[Record]) -> Result<Merged, String> {
         let is_ok = |record: &&Record| record.status == Status::Ok;
         if *self == Self::First {
-            let responses = records.iter().filter(is_ok);
-            let first = responses.min_by_key(|record| (record.body.is_empty(), record.took_us));
-            let first = first.ok_or("no shard has responded")?;
+            let first = records
+                .iter()
+                .filter(is_ok)
+                .min_by_key(|record| (record.body.is_empty(), record.took_us))
+                .ok_or("no shard has responded")?;
             // An empty body with the type of JSON would be invalid for the client.
             let kind = match first.body.is_empty() {
                 true => String::new(),
@@ -230,11 +232,12 @@ fn check_concat(body: &[u8], is_json: bool) -> Result<(), String> {
 
 fn check_histogram(document: &RawValue, at: &Pointer) -> Result<(), String> {
     let found = at.of(document);
-    let counts = found.filter(|value| value.get().starts_with('{') || is_null(value));
-    let counts = counts.ok_or_else(|| {
-        let found = describe(found);
-        format!("the leaf's response has no object of numbers at {at}: found {found}")
-    })?;
+    let counts = found
+        .filter(|value| value.get().starts_with('{') || is_null(value))
+        .ok_or_else(|| {
+            let found = describe(found);
+            format!("the leaf's response has no object of numbers at {at}: found {found}")
+        })?;
     for (name, count) in members(counts) {
         if !is_null(count) && !Decimal::of(count).is_some_and(|count| count.can_be_added()) {
             return Err(format!(
@@ -250,8 +253,9 @@ fn check_histogram(document: &RawValue, at: &Pointer) -> Result<(), String> {
 /// Finds a shard whose response indicates, with a flag or a link, that further entries follow its list.
 fn truncated_list(documents: &[Document<'_>], at: &Pointer) -> Option<MergeWarning> {
     let has_more = |document| Total::Usual.has_more_without_usual_numbers(document, at, 0);
-    let mut documents = documents.iter();
-    let &(shard, _) = documents.find(|(_, document)| has_more(document) == Some(true))?;
+    let &(shard, _) = documents
+        .iter()
+        .find(|(_, document)| has_more(document) == Some(true))?;
     let at = at.clone();
     Some(MergeWarning::TruncatedList { shard, at })
 }
@@ -266,10 +270,10 @@ fn union(documents: &[Document<'_>], at: &Pointer) -> Result<String, String> {
 
 /// The numbers of all shards at a place.
 fn numbers<'v>(documents: &[Document<'v>], at: &Pointer) -> Vec<Decimal<'v>> {
-    let numbers = documents
+    documents
         .iter()
-        .filter_map(|(_, document)| Decimal::of(at.of(document)?));
-    numbers.collect()
+        .filter_map(|(_, document)| Decimal::of(at.of(document)?))
+        .collect()
 }
 
 /// A number as its leaf has written it, or `null` if no shard has sent one.
@@ -307,8 +311,11 @@ fn vote(documents: &[Document<'_>], at: &Pointer) -> String {
         }
     }
     // If several values have the most votes, the first of them wins.
-    let best = votes.iter().rev().max_by_key(|(.., count)| *count);
-    let (value, count) = best.map_or(("null", 0), |(_, value, count)| (*value, *count));
+    let (value, count) = votes
+        .iter()
+        .rev()
+        .max_by_key(|(.., count)| *count)
+        .map_or(("null", 0), |(_, value, count)| (*value, *count));
     let agreement = count as f64 / documents.len().max(1) as f64;
     format!("{{\"value\":{value},\"votes\":{count},\"agreement\":{agreement}}}")
 }

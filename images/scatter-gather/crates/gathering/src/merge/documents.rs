@@ -109,8 +109,9 @@ pub(super) fn lists<'v>(
     documents: &[Document<'v>],
     at: &Pointer,
 ) -> impl Iterator<Item = &'v RawValue> {
-    let documents = documents.iter();
-    documents.map(|(_, document)| at.of(document).unwrap_or(RawValue::NULL))
+    documents
+        .iter()
+        .map(|(_, document)| at.of(document).unwrap_or(RawValue::NULL))
 }
 
 /// The entries of the lists of all shards at a place.

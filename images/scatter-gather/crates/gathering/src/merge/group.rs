@@ -145,10 +145,14 @@ impl Group {
     /// The text that all entries of a group have in common: the parts of the key, with commas between them. A missing
     /// part is empty, so it differs from every value of JSON.
     fn key<'v>(&self, entry: &'v RawValue) -> Cow<'v, str> {
-        let parts = self.keys.iter().map(|key| key.of(entry).map(canonical));
-        let parts = parts.map(Option::unwrap_or_default);
-        let key = parts.reduce(|key, part| format!("{key},{part}").into());
-        key.unwrap_or_default()
+        let parts = self
+            .keys
+            .iter()
+            .map(|key| key.of(entry).map(canonical))
+            .map(Option::unwrap_or_default);
+        parts
+            .reduce(|key, part| format!("{key},{part}").into())
+            .unwrap_or_default()
     }
 
     /// The first entry of a group, with the merged values of the whole group. `extremes` has the ranking for each of
@@ -246,8 +250,9 @@ impl Average {
 
         let sum = sum.and_then(Decimal::of_quoted);
         let count = self.count.of(row).and_then(Decimal::of_quoted);
-        let both = sum.zip(count);
-        let average = both.and_then(|(sum, count)| average(sum.text(), count.text()));
+        let average = sum
+            .zip(count)
+            .and_then(|(sum, count)| average(sum.text(), count.text()));
         set(row, &self.at, average.as_deref().unwrap_or("null"))
     }
 }

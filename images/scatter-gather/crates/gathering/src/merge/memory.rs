@@ -127,8 +127,12 @@ pub(super) fn sorting_bytes(topk: &TopK, list: &RawValue) -> usize {
 }
 
 fn topk_need(topk: &TopK, documents: &[Document<'_>], at: &Pointer) -> Need {
-    let fields = topk.by.iter().map(|field| &field.at);
-    let pointers: Vec<&Pointer> = fields.chain(&topk.unique).collect();
+    let pointers: Vec<&Pointer> = topk
+        .by
+        .iter()
+        .map(|field| &field.at)
+        .chain(&topk.unique)
+        .collect();
     let lists = Lists::measure(documents, at, &pointers);
     Need {
         working: lists.candidates.of(candidates_max(topk.needed())),
@@ -137,13 +141,20 @@ fn topk_need(topk: &TopK, documents: &[Document<'_>], at: &Pointer) -> Need {
 }
 
 fn group_need(group: &Group, documents: &[Document<'_>]) -> Need {
-    let fields = group.by.iter().chain(&group.extremes);
-    let pointers: Vec<&Pointer> = fields.map(|field| &field.at).collect();
+    let pointers: Vec<&Pointer> = group
+        .by
+        .iter()
+        .chain(&group.extremes)
+        .map(|field| &field.at)
+        .collect();
     let lists = Lists::measure(documents, &group.at, &pointers);
 
     // A row is no longer than the entries of its group together, apart from its averages.
-    let averages = group.averages.iter();
-    let added_bytes: usize = averages.map(|it| it.at.as_str().len() + NUMBER_BYTES).sum();
+    let added_bytes: usize = group
+        .averages
+        .iter()
+        .map(|it| it.at.as_str().len() + NUMBER_BYTES)
+        .sum();
     let entries_per_row = 1 + group.sums.len() + group.extremes.len();
     let row_bytes = |rows: usize| {
         let rows = rows.min(lists.texts.count);
@@ -194,8 +205,11 @@ impl Lists {
     fn measure(documents: &[Document<'_>], at: &Pointer, pointers: &[&Pointer]) -> Self {
         let mut lists = Self::default();
         for entry in all_entries(documents, at) {
-            let values = pointers.iter().map(|pointer| pointer.of(entry));
-            let value_bytes: usize = values.map(|it| it.map_or(VALUE_BYTES, parsed_bytes)).sum();
+            let value_bytes: usize = pointers
+                .iter()
+                .map(|pointer| pointer.of(entry))
+                .map(|it| it.map_or(VALUE_BYTES, parsed_bytes))
+                .sum();
             lists.candidates.add(CANDIDATE_BYTES + value_bytes);
             lists.texts.add(entry.get().len() + 1);
             lists.compared.add(parsed_bytes(entry));

@@ -38,8 +38,9 @@ struct Request<'r> {
 impl Builtin {
     /// Whether clients choose a page in the body of their request. [`Builtin::paged`] then needs it decompressed.
     pub fn has_page_in_body(&self) -> bool {
-        let mut parameters = self.pages().flat_map(Page::parameters);
-        parameters.any(|parameter| matches!(parameter, Parameter::Body(_)))
+        self.pages()
+            .flat_map(Page::parameters)
+            .any(|parameter| matches!(parameter, Parameter::Body(_)))
     }
 
     /// The merger for the page that a request selects. `None` if clients cannot choose.

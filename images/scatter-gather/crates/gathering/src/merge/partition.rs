@@ -67,11 +67,12 @@ impl<'e, 'v> Partition<'e, 'v> {
 
     /// The groups, in the order in which their keys appear.
     pub(super) fn groups(&self) -> impl Iterator<Item = Members<'_, 'v>> {
-        let groups = self.members.chunk_by(|one, other| one.group == other.group);
-        groups.map(|members| Members {
-            entries: self.entries,
-            members,
-        })
+        self.members
+            .chunk_by(|one, other| one.group == other.group)
+            .map(|members| Members {
+                entries: self.entries,
+                members,
+            })
     }
 }
 
@@ -81,8 +82,9 @@ impl<'v> Members<'_, 'v> {
     }
 
     pub(super) fn iter(self) -> impl ExactSizeIterator<Item = &'v RawValue> {
-        let members = self.members.iter();
-        members.map(move |member| self.entries[member.index as usize])
+        self.members
+            .iter()
+            .map(move |member| self.entries[member.index as usize])
     }
 }
 

@@ -268,8 +268,9 @@ impl<'f> Ranking<'f> {
         positions.truncate(count);
 
         let mut candidates: Vec<_> = candidates.into_iter().map(Some).collect();
-        let best = positions.into_iter();
-        best.filter_map(|position| candidates[position].take())
+        positions
+            .into_iter()
+            .filter_map(|position| candidates[position].take())
             .collect()
     }
 
@@ -372,8 +373,11 @@ impl Column {
             Some(Key::Boolean(_)) if self.has_numbers_or_texts() => None,
             Some(Key::Boolean(boolean)) => Some(Scalar::Boolean(*boolean)),
             Some(Key::List(elements)) => {
-                let columns = self.elements.iter().zip(elements);
-                let ranks = columns.map(|(column, element)| column.rank(element.as_ref(), texts));
+                let ranks = self
+                    .elements
+                    .iter()
+                    .zip(elements)
+                    .map(|(column, element)| column.rank(element.as_ref(), texts));
                 return Rank::List(ranks.collect());
             }
         };

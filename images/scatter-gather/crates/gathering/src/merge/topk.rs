@@ -104,8 +104,11 @@ impl TopK {
             warnings.extend(self.missing_entries(documents, &shard_lists, &ranking, end));
         }
 
-        let chosen = best.iter().skip(self.offset);
-        let chosen: Vec<&RawValue> = chosen.map(|candidate| &*candidate.entry).collect();
+        let chosen: Vec<&RawValue> = best
+            .iter()
+            .skip(self.offset)
+            .map(|candidate| &*candidate.entry)
+            .collect();
         Ok(self.at.list_document(&chosen))
     }
 

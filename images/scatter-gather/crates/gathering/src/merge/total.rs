@@ -103,18 +103,19 @@ impl Total {
             Self::Unchecked => Some(false),
             Self::At(pointer) => {
                 // Without the promised number, the list cannot be known to be complete.
-                let claim = pointer
-                    .of(document)
-                    .and_then(|total| Claim::of(total, sent));
-                Some(claim.is_none_or(Claim::has_more))
+                Some(
+                    pointer
+                        .of(document)
+                        .and_then(|total| Claim::of(total, sent))
+                        .is_none_or(Claim::has_more),
+                )
             }
-            Self::Usual => {
-                let outer_values = list_at
-                    .ancestors()
-                    .filter_map(|pointer| pointer.of(document));
-                let claims = outer_values.filter_map(|outer| Claim::of_members(outer, sent));
-                claims.max().map(Claim::has_more)
-            }
+            Self::Usual => list_at
+                .ancestors()
+                .filter_map(|pointer| pointer.of(document))
+                .filter_map(|outer| Claim::of_members(outer, sent))
+                .max()
+                .map(Claim::has_more),
         }
     }
 
@@ -138,8 +139,9 @@ impl Total {
 impl Claim {
     /// The strongest claim among the members of `outer` that have a usual name.
     fn of_members(outer: &RawValue, sent: usize) -> Option<Self> {
-        let claims = members(outer).filter_map(|(name, value)| Self::of_member(&name, value, sent));
-        claims.max()
+        members(outer)
+            .filter_map(|(name, value)| Self::of_member(&name, value, sent))
+            .max()
     }
 
     fn of_member(name: &str, value: &RawValue, sent: usize) -> Option<Self> {

@@ -67,8 +67,11 @@ impl Connection {
             self.response_timeout = response_timeout;
         }
 
-        let sent = self.stream.write_all(command);
-        let Err(error) = sent.and_then(|()| self.stream.flush()) else {
+        let Err(error) = self
+            .stream
+            .write_all(command)
+            .and_then(|()| self.stream.flush())
+        else {
             return Ok(());
         };
         // A server that closes the connection in the middle of a command may have said why.

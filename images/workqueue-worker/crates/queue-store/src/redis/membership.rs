@@ -176,8 +176,10 @@ impl RedisRecords {
 
 /// Marks a pipeline as later than that of the queue, even if the clock of the server was set back.
 fn loaded_now(pipeline: &Pipeline, stored: &Description) -> LoadedPipeline {
-    let queue_settings = stored.settings.as_ref();
-    let queue_loaded_ms = queue_settings.map_or(0, |queue| queue.pipeline.loaded_ms);
+    let queue_loaded_ms = stored
+        .settings
+        .as_ref()
+        .map_or(0, |queue| queue.pipeline.loaded_ms);
     LoadedPipeline::new(pipeline, stored.now_ms.max(queue_loaded_ms + 1))
 }
 

@@ -69,8 +69,11 @@ impl Info {
     }
 
     fn field(&self, name: &str) -> Option<&str> {
-        let mut fields = self.0.lines().filter_map(|line| line.split_once(':'));
-        let (_, value) = fields.find(|(field, _)| *field == name)?;
+        let (_, value) = self
+            .0
+            .lines()
+            .filter_map(|line| line.split_once(':'))
+            .find(|(field, _)| *field == name)?;
         Some(value)
     }
 }

@@ -199,8 +199,9 @@ impl Simulation {
 
 fn open_store(config: &RedisConfig, state: &std::path::Path) -> QueueStore {
     wait::until_some("the queue is open", || {
-        let store = QueueStore::redis(config, state).ok();
-        store.filter(QueueStore::is_open)
+        QueueStore::redis(config, state)
+            .ok()
+            .filter(QueueStore::is_open)
     })
 }
 

@@ -67,10 +67,12 @@ impl Model {
 
     /// Checks that the queue in memory replies to a request as another queue did.
     pub(super) fn expect(&mut self, request: Request, replies: &[Reply]) {
-        let done = self
+        let expected = self
             .queue
-            .transact(&mut self.records, vec![request], [], self.now);
-        let expected = done.unwrap().replies.remove(0);
+            .transact(&mut self.records, vec![request], [], self.now)
+            .unwrap()
+            .replies
+            .remove(0);
         assert_eq!(replies, std::slice::from_ref(&expected));
         if let Reply::Items(Page { items, .. }) = expected {
             self.claimed.extend(items);

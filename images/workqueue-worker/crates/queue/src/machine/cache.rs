@@ -53,8 +53,10 @@ impl ReduceCache {
     }
 
     pub(super) fn take_parts(&mut self, call: &str) -> PartCache {
-        let own = self.parts.take_if(|(name, _)| name == call);
-        own.map(|(_, parts)| parts).unwrap_or_default()
+        self.parts
+            .take_if(|(name, _)| name == call)
+            .map(|(_, parts)| parts)
+            .unwrap_or_default()
     }
 
     pub(super) fn keep_parts(&mut self, call: String, parts: PartCache) {

@@ -21,8 +21,14 @@ impl Transaction<'_> {
     /// Handles leases that have expired, and items whose time to start has come.
     pub(super) fn handle_due_items(&mut self) -> Result<()> {
         for _ in 0..DUE_MAX {
-            let next = self.queue.leases.by_time.first();
-            let Some((_, id)) = next.filter(|(until, _)| *until <= self.now).cloned() else {
+            let Some((_, id)) = self
+                .queue
+                .leases
+                .by_time
+                .first()
+                .filter(|(until, _)| *until <= self.now)
+                .cloned()
+            else {
                 break;
             };
             let Some(lease) = self.queue.leases.remove(&id) else {

@@ -156,8 +156,11 @@ impl Transaction<'_> {
 
     /// Whether the pipeline publishes to this directory, and the queue knows all files that it writes there.
     fn may_prune(&self, directory: &str) -> bool {
-        let stages = self.queue.pipeline.stages.iter();
-        let mut publishers = stages
+        let mut publishers = self
+            .queue
+            .pipeline
+            .stages
+            .iter()
             .filter(|stage| directory_of_stage(stage) == Some(directory))
             .peekable();
         publishers.peek().is_some()

@@ -61,8 +61,11 @@ impl Transaction<'_> {
         }
         let run = self.run(&item.run)?.cloned().unwrap_or_default();
         let name = item.input_name().to_owned();
-        let cause = item.attempts.last().map(|attempt| attempt.cause.clone());
-        let cause = cause.unwrap_or_default();
+        let cause = item
+            .attempts
+            .last()
+            .map(|attempt| attempt.cause.clone())
+            .unwrap_or_default();
         let event = Event {
             event: EventKind::Dead,
             run: item.run.clone(),

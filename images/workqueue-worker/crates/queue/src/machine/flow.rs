@@ -198,11 +198,13 @@ impl Transaction<'_> {
     /// The stages without `needs`, each with the id that the submitted item `root` has there.
     pub(super) fn entry_ids(&self, root: &str) -> Vec<(usize, String)> {
         let pipeline = &self.queue.pipeline;
-        let entries = pipeline.entries().enumerate();
-        let ids = entries.map(|(position, stage)| match position {
-            0 => (stage, root.to_owned()),
-            _ => (stage, below(root, &pipeline.stages[stage].name)),
-        });
+        let ids = pipeline
+            .entries()
+            .enumerate()
+            .map(|(position, stage)| match position {
+                0 => (stage, root.to_owned()),
+                _ => (stage, below(root, &pipeline.stages[stage].name)),
+            });
         ids.collect()
     }
 

@@ -67,14 +67,19 @@ impl Transaction<'_> {
     pub(super) fn groups(&self, stage: Option<usize>, item: &Item) -> Vec<GroupId> {
         let Some(stage) = stage else {
             let stages = &self.queue.pipeline.stages;
-            let reduces = (0..stages.len()).filter(|&at| stages[at].collects_runs());
-            return reduces.flat_map(|at| self.groups_in(at, item)).collect();
+            return (0..stages.len())
+                .filter(|&at| stages[at].collects_runs())
+                .flat_map(|at| self.groups_in(at, item))
+                .collect();
         };
 
         let is_new = item.changed_ms == 0 && item.number == 0;
-        let own = (item.partial || is_new).then_some(&stage);
-        let stages = own.into_iter().chain(&self.queue.gathers[stage]);
-        stages.flat_map(|&at| self.groups_in(at, item)).collect()
+        (item.partial || is_new)
+            .then_some(&stage)
+            .into_iter()
+            .chain(&self.queue.gathers[stage])
+            .flat_map(|&at| self.groups_in(at, item))
+            .collect()
     }
 
     /// Makes the groups wait for an item.

@@ -52,8 +52,10 @@ impl Transaction<'_> {
                 changed += self.forget_scope(&root, &self.family(&root)?)?;
             }
             for (run, ids) in self.reduces_without_inputs(&old_runs)? {
-                let items = ids.iter().map(|id| self.indexed_item(id.as_bytes()));
-                let items = items.collect::<Result<Vec<_>>>()?;
+                let items = ids
+                    .iter()
+                    .map(|id| self.indexed_item(id.as_bytes()))
+                    .collect::<Result<Vec<_>>>()?;
                 changed += self.forget_scope(&run, &items)?;
             }
         }

@@ -40,8 +40,12 @@ struct Rank {
 impl Transaction<'_> {
     /// Records the outputs that a leased item is about to publish, or takes the lease away if it must not.
     pub(super) fn begin_publishing(&mut self, id: &str, outputs: &[PlannedOutput]) -> Result<()> {
-        let lease = self.queue.leases.by_id.get(id);
-        let lease = lease.filter(|_| !outputs.is_empty());
+        let lease = self
+            .queue
+            .leases
+            .by_id
+            .get(id)
+            .filter(|_| !outputs.is_empty());
         let Some(item) = lease.map(|lease| lease.item.clone()) else {
             return Ok(());
         };
@@ -97,13 +101,13 @@ impl Transaction<'_> {
             origin: item.origin.clone(),
             yields_to_any_source: false,
         };
-        let mut reduces = self
+        let has_its_reduce = self
             .queue
             .pipeline
             .stages
             .iter()
-            .filter(|it| it.collects_runs());
-        let has_its_reduce = reduces.any(|stage| item.root == below(&item.run, &stage.name));
+            .filter(|it| it.collects_runs())
+            .any(|stage| item.root == below(&item.run, &stage.name));
         if is_of_reduce(item)
             && let Some(run) = self.run(&item.run)?
             && (run.sequence > 0 || run.overtaken)

@@ -76,11 +76,14 @@ impl Transaction<'_> {
 
     /// Whether an input has items in one of these stages, or may be part of their intermediate steps.
     fn is_forced(&self, family: &[Item], forced: &[usize]) -> bool {
-        let mut stages = forced.iter().map(|&at| &self.queue.pipeline.stages[at]);
-        stages.any(|stage| {
-            matches!(stage.kind, Kind::Gather { fan: Some(_), .. })
-                || (!stage.collects_runs() && family.iter().any(|item| item.stage == stage.name))
-        })
+        forced
+            .iter()
+            .map(|&at| &self.queue.pipeline.stages[at])
+            .any(|stage| {
+                matches!(stage.kind, Kind::Gather { fan: Some(_), .. })
+                    || (!stage.collects_runs()
+                        && family.iter().any(|item| item.stage == stage.name))
+            })
     }
 
     /// Adds an input to the submission `name`. Earlier submissions keep it while their `reduce` can use its results.
@@ -124,8 +127,12 @@ impl Transaction<'_> {
             changed.extend(self.position_of(item).filter(|_| !has_only_passed));
         }
         changed.extend(forced);
-        let gathers = changed.iter().flat_map(|&at| &self.queue.gathers[at]);
-        gathers.chain(&changed).copied().collect()
+        changed
+            .iter()
+            .flat_map(|&at| &self.queue.gathers[at])
+            .chain(&changed)
+            .copied()
+            .collect()
     }
 
     /// Takes the parts of an input out of the `reduce` stages of its submissions, which then wait until the request ends.

@@ -415,8 +415,9 @@ impl Transaction<'_> {
         }
         let stage = &self.queue.pipeline.stages[id.stage];
         let result = self.item(&below(&id.scope, &stage.name))?;
-        let known = result.filter(|result| !result.parts.is_empty() || result.files.is_empty());
-        Ok(known.map(Passed::from))
+        Ok(result
+            .filter(|result| !result.parts.is_empty() || result.files.is_empty())
+            .map(Passed::from))
     }
 
     /// The item that a group was passed on as. Without a command, only the items after it have records.

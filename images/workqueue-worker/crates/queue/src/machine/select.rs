@@ -37,8 +37,9 @@ impl Choice {
 
 /// Whether the last failed attempt has a text in its reason or output.
 fn has_error(item: &Item, text: &str) -> bool {
-    let last = item.attempts.last();
-    last.is_some_and(|failure| failure.cause.contains(text) || failure.log.contains(text))
+    item.attempts
+        .last()
+        .is_some_and(|failure| failure.cause.contains(text) || failure.log.contains(text))
 }
 
 /// Whether the id or the name of a file has a text.

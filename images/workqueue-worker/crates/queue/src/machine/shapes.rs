@@ -56,8 +56,9 @@ impl Shapes {
         name: &str,
         property: impl Fn(&'a StageShape) -> T,
     ) -> bool {
-        let both = self.stage(shape, name).zip(self.stage(self.current, name));
-        both.is_some_and(|(before, now)| property(before) == property(now))
+        self.stage(shape, name)
+            .zip(self.stage(self.current, name))
+            .is_some_and(|(before, now)| property(before) == property(now))
     }
 }
 
@@ -77,8 +78,11 @@ impl Queue {
                 .iter()
                 .rev()
                 .find_map(|it| it.get(&record.name));
-            let names = last.iter().flat_map(|stage| &stage.gathers);
-            let gathers: BTreeSet<_> = names.filter_map(|name| self.pipeline.index(name)).collect();
+            let gathers: BTreeSet<_> = last
+                .iter()
+                .flat_map(|stage| &stage.gathers)
+                .filter_map(|name| self.pipeline.index(name))
+                .collect();
             self.gathers.push(Vec::from_iter(gathers));
             self.numbers.push(number);
             self.versions.push(String::new());
@@ -92,8 +96,11 @@ impl Transaction<'_> {
     /// The stages of the pipeline that would get other files than they got when these items were routed.
     pub(super) fn rewired_stages(&self, items: &[Item]) -> BTreeSet<usize> {
         let shapes = &self.queue.shapes;
-        let used = items.iter().flat_map(|it| [it.created_in, it.routed_in]);
-        let others: BTreeSet<ShapeId> = used.filter(|it| *it != shapes.current).collect();
+        let others: BTreeSet<ShapeId> = items
+            .iter()
+            .flat_map(|it| [it.created_in, it.routed_in])
+            .filter(|it| *it != shapes.current)
+            .collect();
 
         let mut rewired = BTreeSet::new();
         for shape in others {
@@ -143,8 +150,12 @@ impl Transaction<'_> {
     pub(super) fn has_lost_reduces(&self, item: &Item) -> bool {
         let shapes = &self.queue.shapes;
         let has_reduce = |id: ShapeId| {
-            let mut stages = shapes.all.get(id.0 as usize).into_iter().flatten();
-            stages.any(|(_, stage)| stage.scope == Some(Scope::Run))
+            shapes
+                .all
+                .get(id.0 as usize)
+                .into_iter()
+                .flatten()
+                .any(|(_, stage)| stage.scope == Some(Scope::Run))
         };
         has_reduce(item.created_in) && !has_reduce(shapes.current)
     }

@@ -12,8 +12,9 @@ impl Transaction<'_> {
     pub(super) fn status(&self) -> Result<Status> {
         let pipeline = &self.queue.pipeline;
         let is_listed = |&at: &usize| at < pipeline.stages.len() || self.dead_items(at) > 0;
-        let listed = (0..self.queue.numbers.len()).filter(is_listed);
-        let stages = listed.map(|stage| self.stage_status(stage));
+        let stages = (0..self.queue.numbers.len())
+            .filter(is_listed)
+            .map(|stage| self.stage_status(stage));
         Ok(Status {
             pipeline: pipeline.name.clone(),
             stages: stages.collect::<Result<_>>()?,
@@ -63,8 +64,11 @@ impl Transaction<'_> {
     /// the status of all others from being known.
     fn next_ready(&self, stage: usize) -> Result<Option<Item>> {
         let [from, to] = key::items_in_state(self.number(stage), State::Ready, "");
-        let entry = self.records.scan(&from, &to, 1)?.pop();
-        let id = entry.and_then(|(_, id)| String::from_utf8(id).ok());
+        let id = self
+            .records
+            .scan(&from, &to, 1)?
+            .pop()
+            .and_then(|(_, id)| String::from_utf8(id).ok());
         Ok(id.and_then(|id| self.item(&id).ok()?))
     }
 }

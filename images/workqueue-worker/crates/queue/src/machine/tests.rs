@@ -53,10 +53,11 @@ impl Bench {
     }
 
     pub(super) fn ask(&mut self, request: Request) -> Reply {
-        let done = self
-            .queue
-            .transact(&mut self.records, vec![request], [], self.now);
-        done.unwrap().replies.remove(0)
+        self.queue
+            .transact(&mut self.records, vec![request], [], self.now)
+            .unwrap()
+            .replies
+            .remove(0)
     }
 
     pub(super) fn submit(&mut self, ids: &[&str]) {

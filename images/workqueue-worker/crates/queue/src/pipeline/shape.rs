@@ -46,8 +46,11 @@ impl Pipeline {
                 .map(|need| (shape.get(&need.stage).map(|it| it.inflow), &need.port))
                 .collect();
             // The order of the first stages in the file is the order of their collected results.
-            let entries = self.entries().filter(|&entry| gathers[entry].contains(&at));
-            let entries: Vec<_> = entries.map(|entry| &self.stages[entry].name).collect();
+            let entries: Vec<_> = self
+                .entries()
+                .filter(|&entry| gathers[entry].contains(&at))
+                .map(|entry| &self.stages[entry].name)
+                .collect();
             let inflow = json!([stage.name, kind, stage.run.is_some(), sources, entries]);
 
             let later = gathers[at].iter().map(|&it| self.stages[it].name.clone());
@@ -78,10 +81,14 @@ impl Pipeline {
     /// Names of the `join` and `reduce` stages that wait for a dead-lettered item of this stage.
     #[must_use]
     pub fn stages_waiting_for(&self, stage: &str) -> Vec<&str> {
-        let positions = self.index(stage).map(|at| self.stages_from(at));
-        let later = positions.into_iter().flatten().skip(1);
-        let waiting = later.filter(|&at| self.stages[at].waits_for_dead());
-        waiting.map(|at| self.stages[at].name.as_str()).collect()
+        self.index(stage)
+            .map(|at| self.stages_from(at))
+            .into_iter()
+            .flatten()
+            .skip(1)
+            .filter(|&at| self.stages[at].waits_for_dead())
+            .map(|at| self.stages[at].name.as_str())
+            .collect()
     }
 }
 

@@ -15,12 +15,16 @@ impl Pipeline {
         let gathers = self.gathers_after();
         // The last stages come first, because a stage depends on those after it.
         for (at, stage) in self.stages.iter().enumerate().rev() {
-            let takers = self.stages.iter().enumerate().skip(at + 1);
-            let takers = takers.flat_map(|(taker, next)| {
-                let needs = next.needs.iter().filter(|need| need.stage == stage.name);
-                let route = &routes[taker];
-                needs.map(move |need| json!([next.name, need.port, route]))
-            });
+            let takers = self
+                .stages
+                .iter()
+                .enumerate()
+                .skip(at + 1)
+                .flat_map(|(taker, next)| {
+                    let needs = next.needs.iter().filter(|need| need.stage == stage.name);
+                    let route = &routes[taker];
+                    needs.map(move |need| json!([next.name, need.port, route]))
+                });
             let takers: Vec<Value> = takers.collect();
 
             // Items pass a stage without a command at once, so its settings belong to the stage before it.

@@ -68,8 +68,9 @@ impl World {
                 0 => 1 + self.rng.below(peer.wire.len()),
                 _ => peer.wire.len(),
             };
-            let taken = peer.client.take(&peer.wire[..length]);
-            taken.unwrap_or_else(|wrong| panic!("{wrong}"));
+            peer.client
+                .take(&peer.wire[..length])
+                .unwrap_or_else(|wrong| panic!("{wrong}"));
             peer.wire.drain(..length);
             // There is room again, so the proxy can write more.
             self.flush_client(index);
@@ -171,8 +172,9 @@ impl World {
         let mut peer = self.peers.remove(&index).expect("the core had it");
         self.activity += 1;
         if peer.reads {
-            let taken = peer.client.take(&peer.wire);
-            taken.unwrap_or_else(|wrong| panic!("{wrong}"));
+            peer.client
+                .take(&peer.wire)
+                .unwrap_or_else(|wrong| panic!("{wrong}"));
         }
         peer.client.settle();
         self.summary.good += peer.client.tally.replies;

@@ -215,8 +215,9 @@ impl DedicatedClient {
     /// Notes a message that was published while the client has subscriptions that it has not begun to end.
     fn owe(&mut self, channel: &str, token: &str) {
         for name in &self.subscriptions {
-            let mut expected = self.expected.iter();
-            let is_ending = expected
+            let is_ending = self
+                .expected
+                .iter()
                 .any(|reply| matches!(reply, Expected::Unsubscribed(ended) if ended == name));
             if matches(name, channel) && !is_ending {
                 self.owed.insert((name.clone(), token.to_owned()));
@@ -363,8 +364,11 @@ impl World {
         }
 
         // While channels move, a message may be published on the server that they have left.
-        let mut plans = self.plans.iter();
-        let Some(plan) = plans.find(|plan| label.starts_with(&plan.conf.name)) else {
+        let Some(plan) = self
+            .plans
+            .iter()
+            .find(|plan| label.starts_with(&plan.conf.name))
+        else {
             return;
         };
         let has_ejected = plan

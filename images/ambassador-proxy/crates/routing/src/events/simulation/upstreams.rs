@@ -184,11 +184,10 @@ impl World {
                 if let Some((label, server)) = self.servers.iter_mut().nth(at) {
                     server.mode = mode;
                     if mode == Mode::Refuses {
-                        let connections = self
-                            .connections
+                        self.connections
                             .values_mut()
-                            .filter(|connection| connection.label == *label);
-                        connections.for_each(|connection| connection.bytes_until_failure = Some(0));
+                            .filter(|connection| connection.label == *label)
+                            .for_each(|connection| connection.bytes_until_failure = Some(0));
                     }
                 }
             }

@@ -373,8 +373,8 @@ impl Harness {
         let peer = self
             .peers
             .values_mut()
-            .find(|peer| peer.index == index && !peer.closed);
-        let peer = peer.unwrap();
+            .find(|peer| peer.index == index && !peer.closed)
+            .unwrap();
         let output = self.core.client_output(index);
         let length = output.len();
         if peer.breaks && length > 0 {
@@ -405,11 +405,12 @@ impl Harness {
             .servers
             .iter()
             .position(|server| server.label == label);
-        let connected = self
+        let index = self
             .connections
             .iter()
-            .filter(|(_, connection)| connection.label == label);
-        let index = connected.map(|(&index, _)| index).nth(number - 1);
+            .filter(|(_, connection)| connection.label == label)
+            .map(|(&index, _)| index)
+            .nth(number - 1);
         let connection = index.and_then(|index| self.connections.get_mut(&index));
         match (what, index, connection) {
             ("holds", ..) => drop(self.holding.insert(label.to_owned())),

@@ -93,8 +93,12 @@ impl World {
             // A group that has lost most of its voters, but not all its seeds, waits for an operator.
             self.stop_seeds(Duration::ZERO);
             if !self.converges(RECOVERY_TIME_MAX)? {
-                let members = self.pods.iter().filter_map(|pod| pod.member.as_ref());
-                let states: Vec<String> = members.map(Member::describe).collect();
+                let states: Vec<String> = self
+                    .pods
+                    .iter()
+                    .filter_map(|pod| pod.member.as_ref())
+                    .map(Member::describe)
+                    .collect();
                 return Err(format!("no common leader:\n{}", states.join("\n")));
             }
         }
@@ -249,8 +253,9 @@ fn a_split_brain_is_found_without_the_fence_or_the_delay() {
             has_delay,
         };
         let seed = (first_seed..2_000).find(|seed| {
-            let result = World::new(*seed, rules).run();
-            result.is_err_and(|error| error.starts_with("split brain"))
+            World::new(*seed, rules)
+                .run()
+                .is_err_and(|error| error.starts_with("split brain"))
         });
         eprintln!("fence {has_fence}, delay {has_delay}: first split brain at seed {seed:?}");
         assert!(seed.is_some());

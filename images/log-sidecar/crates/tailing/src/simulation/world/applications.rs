@@ -63,14 +63,17 @@ impl State {
 
     /// Returns the inode number for a new file. The number of a deleted and closed file is reused at once.
     fn free_number(&self) -> u64 {
-        let first_free = self.files.iter().find(|file| file.is_free());
-        let number = first_free.map(|file| file.inode.number);
+        let number = self
+            .files
+            .iter()
+            .find(|file| file.is_free())
+            .map(|file| file.inode.number);
         let is_unused = |number: &u64| {
-            let same_number = self
-                .files
+            self.files
                 .iter()
-                .filter(|file| file.inode.number == *number);
-            same_number.into_iter().all(SimInode::is_free)
+                .filter(|file| file.inode.number == *number)
+                .into_iter()
+                .all(SimInode::is_free)
         };
         number.filter(is_unused).unwrap_or_else(|| {
             let numbers = self.files.iter().map(|file| file.inode.number);
@@ -310,8 +313,12 @@ impl State {
     fn compress_again(&mut self) {
         let is_compressed =
             |path: &Path| path.extension().is_some_and(|extension| extension == "gz");
-        let found = self.paths.iter().find(|(path, _)| is_compressed(path));
-        let Some((path, index)) = found.map(|(path, index)| (path.clone(), *index)) else {
+        let Some((path, index)) = self
+            .paths
+            .iter()
+            .find(|(path, _)| is_compressed(path))
+            .map(|(path, index)| (path.clone(), *index))
+        else {
             return;
         };
         if self.matches_rotated || self.files[index].was_seen {
@@ -339,11 +346,12 @@ impl State {
             return;
         }
         let is_old = |path: &Path| path.extension().is_some_and(|extension| extension != "log");
-        let found = self
+        let Some((path, index)) = self
             .paths
             .iter()
-            .find(|(path, index)| is_old(path) && self.files[**index].open > 0);
-        let Some((path, index)) = found.map(|(path, index)| (path.clone(), *index)) else {
+            .find(|(path, index)| is_old(path) && self.files[**index].open > 0)
+            .map(|(path, index)| (path.clone(), *index))
+        else {
             return;
         };
         if self.crashes_left == 0 {

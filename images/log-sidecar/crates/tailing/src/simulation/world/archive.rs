@@ -46,14 +46,15 @@ impl Reader for SimStore {
             return Err(Failure::unavailable("refused"));
         }
         let prefix = format!("{dir}/");
-        let objects = state.objects.iter();
-        let wanted = objects
-            .filter(|(key, _)| (dir.is_empty() || key.starts_with(&prefix)) && is_wanted(key));
-        let listed = wanted.map(|(key, object)| Listed {
-            key: key.clone(),
-            bytes: object.len() as u64,
-            stored_ms: 0,
-        });
+        let listed = state
+            .objects
+            .iter()
+            .filter(|(key, _)| (dir.is_empty() || key.starts_with(&prefix)) && is_wanted(key))
+            .map(|(key, object)| Listed {
+                key: key.clone(),
+                bytes: object.len() as u64,
+                stored_ms: 0,
+            });
         Ok(listed.collect())
     }
 
@@ -63,10 +64,9 @@ impl Reader for SimStore {
 
     async fn list_dirs(&self, dir: &str) -> Result<Vec<String>, Failure> {
         let objects = self.list(dir).await?;
-        let below = objects
+        let mut names: Vec<_> = objects
             .iter()
-            .map(|it| it.key[dir.len()..].trim_start_matches('/'));
-        let mut names: Vec<_> = below
+            .map(|it| it.key[dir.len()..].trim_start_matches('/'))
             .filter_map(|key| Some(key.split_once('/')?.0.to_owned()))
             .collect();
         names.dedup();

@@ -28,8 +28,11 @@ fn run(tail: &mut Tail<Files>, store: &Objects, second: u64) {
 
 fn saved_bytes(store: &Objects) -> u64 {
     let objects = store.0.lock();
-    let labels = objects.iter().filter_map(|object| Label::parse(object));
-    labels.map(|label| label.end - label.start).sum()
+    objects
+        .iter()
+        .filter_map(|object| Label::parse(object))
+        .map(|label| label.end - label.start)
+        .sum()
 }
 
 fn kilobytes(count: usize) -> String {

@@ -10,11 +10,12 @@ fn at(second: u64) -> Now {
 }
 
 fn open_names(tail: &Tail<Files>) -> Vec<&str> {
-    let open_logs = tail
+    let mut names: Vec<&str> = tail
         .logs
         .values()
-        .filter(|log| log.closing_rank().is_some());
-    let mut names: Vec<&str> = open_logs.map(|log| &*log.generation.name).collect();
+        .filter(|log| log.closing_rank().is_some())
+        .map(|log| &*log.generation.name)
+        .collect();
     names.sort_unstable();
     names
 }

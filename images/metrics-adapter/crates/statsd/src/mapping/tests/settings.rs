@@ -12,8 +12,7 @@ const QUANTILES: [(f64, f64); 3] = [(0.5, 0.05), (0.9, 0.01), (0.99, 0.001)];
 /// Settings of the rule `a`, made of keys that follow it.
 fn rule(defaults: &str, keys: &str) -> Settings {
     let text = format!("{defaults}\nmappings:\n- match: a\n  name: x\n{keys}");
-    let mapping = mapping(&text);
-    mapping
+    mapping(&text)
         .find("a", MetricType::Observer)
         .unwrap()
         .rule
@@ -180,8 +179,9 @@ fn durations_are_parsed_as_in_go() {
         ("9e9h", None),
         ("99999999999999999999999h", None),
     ] {
-        let found = Mapping::parse("map.yml".as_ref(), &format!("defaults: {{ttl: '{text}'}}"));
-        let found = found.ok().map(|mapping| mapping.unmapped.ttl.as_nanos());
+        let found = Mapping::parse("map.yml".as_ref(), &format!("defaults: {{ttl: '{text}'}}"))
+            .ok()
+            .map(|mapping| mapping.unmapped.ttl.as_nanos());
         assert_eq!(found, expected, "{text}");
     }
 }

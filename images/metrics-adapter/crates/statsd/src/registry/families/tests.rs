@@ -20,8 +20,10 @@ fn family(name: &str) -> Family {
 }
 
 fn names_from(families: &Families, name: &str) -> Vec<String> {
-    let names = families.from(name).map(|family| family.name.to_string());
-    names.collect()
+    families
+        .from(name)
+        .map(|family| family.name.to_string())
+        .collect()
 }
 
 #[test]

@@ -123,8 +123,12 @@ fn sampled_observations_are_whole_in_every_format() {
                 let families = read::page(format, &page(&registry, format, 1_000, 0)).unwrap();
                 let family = families.iter().find(|family| family.name == name).unwrap();
                 let value = |suffix: &str| {
-                    let found = family.samples.iter().find(|it| it.name.ends_with(suffix));
-                    found.unwrap().value
+                    family
+                        .samples
+                        .iter()
+                        .find(|it| it.name.ends_with(suffix))
+                        .unwrap()
+                        .value
                 };
                 assert_eq!(
                     (value("_count"), value("_sum")),

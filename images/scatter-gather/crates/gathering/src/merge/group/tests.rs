@@ -19,10 +19,11 @@ fn group(sums: &[&str]) -> Group {
 
 /// Checks and merges the responses. Returns the result with its last warning.
 fn merge(group: &Group, responses: &[&str]) -> Result<(String, Option<MergeWarning>), String> {
-    let documents = responses
+    let documents: Vec<Document<'_>> = responses
         .iter()
-        .map(|text| serde_json::from_str(text).unwrap());
-    let documents: Vec<Document<'_>> = documents.enumerate().collect();
+        .map(|text| serde_json::from_str(text).unwrap())
+        .enumerate()
+        .collect();
     for entry in entries_and_lengths(&documents, &group.at).0 {
         group.check(entry)?;
     }

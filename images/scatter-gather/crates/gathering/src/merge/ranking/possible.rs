@@ -17,9 +17,9 @@ impl Ranking<'_> {
     /// one. `None` if there are too many.
     pub(in crate::merge) fn possible(&self) -> Option<Vec<Self>> {
         let rules = self.by.iter().map(|field| field.texts);
-        let all = combinations(&self.columns, rules)?;
         Some(
-            all.into_iter()
+            combinations(&self.columns, rules)?
+                .into_iter()
                 .map(|columns| Self { columns, ..*self })
                 .collect(),
         )

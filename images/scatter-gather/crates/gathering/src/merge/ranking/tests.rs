@@ -41,8 +41,9 @@ fn values_are_sorted_by_meaning_and_not_by_spelling() {
         let falling = sorted(&entries, &top, Order::Descending);
         assert_eq!(crate::json::joined(&falling), expected);
 
-        let rising = sorted(&entries, &top, Order::Ascending);
-        let last = rising.last().map(|value| value.get());
+        let last = sorted(&entries, &top, Order::Ascending)
+            .last()
+            .map(|value| value.get());
         let has_others = values.contains("null") || values.contains("NaN");
         let expected_last = if has_others {
             falling.last()

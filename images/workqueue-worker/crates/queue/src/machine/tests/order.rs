@@ -99,8 +99,11 @@ fn rate_limit_pause_delay_and_ttl_are_respected() {
         delay_ms: 60_000,
         ..submitted("later")
     };
-    let ids = ["1", "2", "3", "4"].iter().map(|id| submitted(id));
-    let items = ids.chain([late, later]).collect();
+    let items = ["1", "2", "3", "4"]
+        .iter()
+        .map(|id| submitted(id))
+        .chain([late, later])
+        .collect();
     bench.ask(Request::Submit(Submission {
         items,
         ..Submission::default()

@@ -19,8 +19,9 @@ fn edit(stages: &mut Vec<Stage>, rng: &mut Rng) {
             if let Some(run) = &mut stages[at].run {
                 run.publish = Some(new.to_owned());
             }
-            let needs = stages.iter_mut().flat_map(|it| &mut it.needs);
-            needs
+            stages
+                .iter_mut()
+                .flat_map(|it| &mut it.needs)
                 .filter(|it| it.stage == name)
                 .for_each(|it| new.clone_into(&mut it.stage));
         }
@@ -31,8 +32,11 @@ fn edit(stages: &mut Vec<Stage>, rng: &mut Rng) {
             }
         }
         (4, _) => {
-            let earlier = stages[..at].iter().map(|it| it.name.as_str());
-            let needs: Vec<_> = earlier.filter(|_| rng.one_in(2)).collect();
+            let needs: Vec<_> = stages[..at]
+                .iter()
+                .map(|it| it.name.as_str())
+                .filter(|_| rng.one_in(2))
+                .collect();
             stages[at].needs = stage("", &needs).needs;
         }
         (5, _) if at > 0 && !stages[at].follows(&stages[at - 1]) => stages.swap(at, at - 1),

@@ -53,8 +53,12 @@ impl Cluster {
             return false;
         };
         let frame: Vec<u8> = connection.inbox.drain(..length).collect();
-        let texts = scanner.args.iter().map(|span| span.of(&frame).to_vec());
-        let mut request: Request = texts.map(|text| String::from_utf8(text).unwrap()).collect();
+        let mut request: Request = scanner
+            .args
+            .iter()
+            .map(|span| span.of(&frame).to_vec())
+            .map(|text| String::from_utf8(text).unwrap())
+            .collect();
         request[0].make_ascii_uppercase();
 
         let reply = self.reply(connection, &request);

@@ -23,8 +23,9 @@ fn fixed_pool() -> PoolConfig {
 pub(super) fn tags_of_shards() -> Vec<String> {
     let placement = fixed_pool().placement();
     let tag_of = |shard| {
-        let mut tags = (0..1000).map(|number| format!("{number}-shard-tag"));
-        tags.find(|tag| placement.locate(tag.as_bytes(), || 0).unwrap() as usize == shard)
+        (0..1000)
+            .map(|number| format!("{number}-shard-tag"))
+            .find(|tag| placement.locate(tag.as_bytes(), || 0).unwrap() as usize == shard)
             .unwrap()
     };
     (0..SHARDS).map(tag_of).collect()

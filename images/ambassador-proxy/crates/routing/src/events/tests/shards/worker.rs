@@ -76,8 +76,11 @@ impl World {
         let client = &self.core.clients[index as usize];
         if client.backlog_bytes() > 0 {
             let upstreams = &self.core.upstreams.connections;
-            let mut blocked = client.flow.blocked_upstreams().iter();
-            let delays_others = blocked.any(|&up| upstreams[up as usize].others_wait(client.id));
+            let delays_others = client
+                .flow
+                .blocked_upstreams()
+                .iter()
+                .any(|&up| upstreams[up as usize].others_wait(client.id));
             self.cases.insert("read-ahead");
             self.note("read-ahead delays another client", delays_others);
             self.note("half-close behind read-ahead", length == 0);

@@ -148,8 +148,9 @@ impl Network {
         list: &[Option<usize>],
     ) {
         let mut member = pods[own].member.take().unwrap();
-        let connections = self.connections.range((own, 0)..(own + 1, 0));
-        let connected: Vec<(usize, u64)> = connections
+        let connected: Vec<(usize, u64)> = self
+            .connections
+            .range((own, 0)..(own + 1, 0))
             .map(|((_, pod), connection)| (*pod, connection.id))
             .chain([(own, member.hello.id)])
             .collect();
