@@ -3,7 +3,7 @@
 use crate::{files, images, read};
 
 /// Cores of the images: they make decisions, and get time and random numbers as arguments.
-const PURE: [&str; 23] = [
+const PURE: [&str; 24] = [
     "images/ambassador-proxy/crates/cache-pools/src",
     "images/ambassador-proxy/crates/cache-protocol/src",
     "images/workqueue-worker/crates/command-quoting/src",
@@ -17,6 +17,7 @@ const PURE: [&str; 23] = [
     "images/leader-elector/crates/raft-leases/src/replica",
     "images/log-sidecar/crates/redaction/src",
     "crates/retry-policy/src",
+    "crates/timestamps/src",
     "images/ambassador-proxy/crates/routing/src",
     "images/metrics-adapter/crates/statsd/src/graphite",
     "images/metrics-adapter/crates/statsd/src/lib",
