@@ -32,11 +32,11 @@ use std::time::{Duration, Instant, SystemTime};
 
 use mio::{Events, Poll, Token};
 use routing::counters::WorkerStats;
-use routing::{Budget, Core};
+use routing::{Budget, ClientIndex, Core, TableIndex, UpstreamIndex};
 
 use accept::PoolListener;
 use coalesce::Coalescer;
-use connection::{Connection, list_if_readable};
+use connection::Connections;
 pub(crate) use control::{Command, Handle};
 use dial::{Dial, LoopWaker};
 use linger::Lingering;
@@ -68,14 +68,14 @@ pub(crate) struct Worker {
     poll: Poll,
     core: Core,
     /// Sockets of clients. Each has the same index as its client in the core.
-    clients: Vec<Option<Connection>>,
+    clients: Connections<ClientIndex>,
     /// Sockets of connections to servers. Each has the same index as its connection in the core.
-    upstreams: Vec<Option<Connection>>,
+    upstreams: Connections<UpstreamIndex>,
     /// The connections to servers that wait for DNS or TCP, by their index.
-    dials: HashMap<u32, Dial>,
+    dials: HashMap<UpstreamIndex, Dial>,
     waker: Waker,
     /// The state of the connections to servers that are not ready for requests yet, by their index.
-    openings: HashMap<u32, Opening>,
+    openings: HashMap<UpstreamIndex, Opening>,
     listeners: Vec<Option<PoolListener>>,
     lingering: Lingering,
     /// Index in the core of each pool, in the order of the configuration.
@@ -83,13 +83,14 @@ pub(crate) struct Worker {
     commands: mpsc::Receiver<Command>,
     read_buffer: Box<[u8]>,
     /// Clients that may have sent more than was read in the last turn.
-    unread_clients: Vec<u32>,
+    unread_clients: Vec<ClientIndex>,
     /// Connections whose servers may have sent more than was read in the last turn.
-    unread_upstreams: Vec<u32>,
+    unread_upstreams: Vec<UpstreamIndex>,
     /// Connections to servers that wait until the password file has changed.
-    waiting_logins: Vec<u32>,
+    waiting_logins: Vec<UpstreamIndex>,
     /// Memory for lists that the core fills. Empty between uses.
-    spare_list: Vec<u32>,
+    spare_clients: Vec<ClientIndex>,
+    spare_upstreams: Vec<UpstreamIndex>,
     clock: Instant,
     /// The time at the start of the turn, in µs since `clock`.
     now_us: u64,
@@ -146,8 +147,8 @@ impl Worker {
         let worker = Worker {
             poll,
             core: Core::new(Vec::new(), budget, seed, Arc::clone(&stats)),
-            clients: Vec::new(),
-            upstreams: Vec::new(),
+            clients: Connections::new(),
+            upstreams: Connections::new(),
             dials: HashMap::new(),
             waker,
             openings: HashMap::new(),
@@ -159,7 +160,8 @@ impl Worker {
             unread_clients: Vec::new(),
             unread_upstreams: Vec::new(),
             waiting_logins: Vec::new(),
-            spare_list: Vec::new(),
+            spare_clients: Vec::new(),
+            spare_upstreams: Vec::new(),
             clock,
             now_us: 0,
             gauges_due_us: 0,
@@ -259,8 +261,8 @@ impl Worker {
             }
             let index = token.0 >> 2;
             match token.0 & 3 {
-                KIND_CLIENT => self.client_event(index as u32, event),
-                KIND_UPSTREAM => self.upstream_event(index as u32, event),
+                KIND_CLIENT => self.client_event(ClientIndex::new(index), event),
+                KIND_UPSTREAM => self.upstream_event(UpstreamIndex::new(index), event),
                 KIND_LINGERING => {
                     self.lingering
                         .drain(index, &mut self.read_buffer, self.poll.registry());
@@ -308,8 +310,8 @@ impl Worker {
 
     // === Reading ===
 
-    fn client_event(&mut self, index: u32, event: &mio::event::Event) {
-        let Some(Some(connection)) = self.clients.get_mut(index as usize) else {
+    fn client_event(&mut self, index: ClientIndex, event: &mio::event::Event) {
+        let Some(connection) = self.clients.get_mut(index) else {
             return;
         };
         connection.handle_event(event);
@@ -319,16 +321,16 @@ impl Worker {
         self.read_client(index);
     }
 
-    fn read_listed_client(&mut self, index: u32) {
-        if let Some(Some(connection)) = self.clients.get_mut(index as usize) {
+    fn read_listed_client(&mut self, index: ClientIndex) {
+        if let Some(connection) = self.clients.get_mut(index) {
             connection.is_listed = false;
             self.read_client(index);
         }
     }
 
-    fn read_client(&mut self, index: u32) {
+    fn read_client(&mut self, index: ClientIndex) {
         for _ in 0..READS_PER_TURN {
-            let Some(Some(connection)) = self.clients.get_mut(index as usize) else {
+            let Some(connection) = self.clients.get_mut(index) else {
                 return;
             };
             if !connection.readable || !self.core.client_wants_read(index) {
@@ -341,7 +343,8 @@ impl Worker {
                 Err(_) => return self.core.client_failed(index),
             }
         }
-        list_if_readable(&mut self.clients, &mut self.unread_clients, index);
+        self.clients
+            .list_if_readable(&mut self.unread_clients, index);
     }
 
     // === Writing ===
@@ -349,36 +352,38 @@ impl Worker {
     /// Writes the output of all connections. Then reads from the clients and servers that had to wait until
     /// there was room, which may cause more output.
     fn flush(&mut self) {
+        let mut clients = std::mem::take(&mut self.spare_clients);
+        let mut upstreams = std::mem::take(&mut self.spare_upstreams);
         loop {
-            let mut list = std::mem::take(&mut self.spare_list);
-            self.core.take_upstreams_to_flush(&mut list);
-            let upstream_count = list.len();
-            for index in list.drain(..) {
+            self.core.take_upstreams_to_flush(&mut upstreams);
+            let upstream_count = upstreams.len();
+            for index in upstreams.drain(..) {
                 self.flush_upstream(index);
             }
-            self.core.take_clients_to_flush(&mut list);
-            let client_count = list.len();
-            for index in list.drain(..) {
+            self.core.take_clients_to_flush(&mut clients);
+            let client_count = clients.len();
+            for index in clients.drain(..) {
                 self.flush_client(index);
             }
 
-            let resumed_clients = self.resume_clients(&mut list);
-            self.core.take_upstreams_to_resume(&mut list);
-            let resumed = resumed_clients + list.len();
-            for index in list.drain(..) {
+            let resumed_clients = self.resume_clients(&mut clients);
+            self.core.take_upstreams_to_resume(&mut upstreams);
+            let resumed = resumed_clients + upstreams.len();
+            for index in upstreams.drain(..) {
                 self.read_upstream(index);
             }
-            self.spare_list = list;
             if upstream_count == 0 && client_count == 0 && resumed == 0 {
-                return;
+                break;
             }
         }
+        self.spare_clients = clients;
+        self.spare_upstreams = upstreams;
     }
 
     /// Reads from the clients that had to wait and may send requests again. `list` is empty before and afterwards.
     /// Returns their number.
     #[inline]
-    fn resume_clients(&mut self, list: &mut Vec<u32>) -> usize {
+    fn resume_clients(&mut self, list: &mut Vec<ClientIndex>) -> usize {
         self.core.take_clients_to_resume(list);
         let count = list.len();
         for index in list.drain(..) {
@@ -391,11 +396,11 @@ impl Worker {
     }
 
     /// Writes the output of a client, and closes the connection if the core has finished with the client.
-    fn flush_client(&mut self, index: u32) {
+    fn flush_client(&mut self, index: ClientIndex) {
         if !self.core.has_client(index) {
             return;
         }
-        let Some(Some(connection)) = self.clients.get_mut(index as usize) else {
+        let Some(connection) = self.clients.get_mut(index) else {
             return;
         };
         if self.core.client_ends_with_output(index) {
@@ -414,7 +419,7 @@ impl Worker {
         }
         if self.core.client_is_finished(index) {
             // The socket is closed when `connection` is dropped. This also removes it from epoll.
-            let connection = self.clients[index as usize].take();
+            let connection = self.clients.remove(index);
             if let Some(connection) = connection
                 && self.core.client_lingers(index)
             {

@@ -3,8 +3,9 @@
 use std::io::{ErrorKind, Write};
 
 use mio::{Interest, Token};
+use routing::TableIndex;
 
-use super::connection::{Connection, insert};
+use super::connection::Connection;
 use super::listener::Listener;
 use super::socket::Socket;
 use super::{KIND_CLIENT, Worker};
@@ -95,7 +96,7 @@ impl Worker {
                     .take(socket, self.poll.registry(), self.now_us);
             }
         };
-        let token = Token((id.index as usize) << 2 | KIND_CLIENT);
+        let token = Token(id.index.position() << 2 | KIND_CLIENT);
         let interest = Interest::READABLE | Interest::WRITABLE;
         let registry = self.poll.registry();
         if let Err(error) = registry.register(socket.source(), token, interest) {
@@ -103,6 +104,6 @@ impl Worker {
             self.core.remove_client(id.index);
             return;
         }
-        insert(&mut self.clients, id.index, Connection::new(socket, true));
+        self.clients.insert(id.index, Connection::new(socket, true));
     }
 }

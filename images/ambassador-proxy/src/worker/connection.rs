@@ -4,9 +4,10 @@
 //! taken everything, and that it is writable until a write was incomplete.
 
 use std::io::{self, ErrorKind, Write};
+use std::marker::PhantomData;
 use std::net::SocketAddr;
 
-use routing::Failure;
+use routing::{Failure, TableIndex};
 
 use super::socket::Socket;
 use super::tls::Tls;
@@ -161,26 +162,50 @@ fn uninterrupted(mut call: impl FnMut() -> io::Result<usize>) -> io::Result<usiz
     }
 }
 
-/// Puts a connection at an index of the table, which grows if necessary.
-pub(super) fn insert(table: &mut Vec<Option<Connection>>, index: u32, connection: Connection) {
-    let index = index as usize;
-    if table.len() <= index {
-        table.resize_with(index + 1, || None);
-    }
-    table[index] = Some(connection);
-}
+/// The sockets of clients or of servers. Each has the index that the core has given it.
+pub(super) struct Connections<I>(Vec<Option<Connection>>, PhantomData<I>);
 
-/// Adds a connection to the list `unread` for the next turn, if there may be more to read.
-pub(super) fn list_if_readable(
-    table: &mut [Option<Connection>],
-    unread: &mut Vec<u32>,
-    index: u32,
-) {
-    if let Some(Some(connection)) = table.get_mut(index as usize)
-        && connection.readable
-        && !connection.is_listed
-    {
-        connection.is_listed = true;
-        unread.push(index);
+impl<I: TableIndex> Connections<I> {
+    pub(super) fn new() -> Self {
+        Self(Vec::new(), PhantomData)
+    }
+
+    #[inline]
+    pub(super) fn get_mut(&mut self, index: I) -> Option<&mut Connection> {
+        self.0.get_mut(index.position())?.as_mut()
+    }
+
+    pub(super) fn insert(&mut self, index: I, connection: Connection) {
+        let position = index.position();
+        if self.0.len() <= position {
+            self.0.resize_with(position + 1, || None);
+        }
+        self.0[position] = Some(connection);
+    }
+
+    pub(super) fn remove(&mut self, index: I) -> Option<Connection> {
+        self.0.get_mut(index.position())?.take()
+    }
+
+    /// All indices up to the highest that has had a socket.
+    pub(super) fn indices(&self) -> impl Iterator<Item = I> + use<I> {
+        (0..self.0.len()).map(I::new)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (I, &Connection)> {
+        self.indices()
+            .zip(&self.0)
+            .filter_map(|(index, slot)| Some((index, slot.as_ref()?)))
+    }
+
+    /// Adds a connection to the list `unread` for the next turn, if there may be more to read.
+    pub(super) fn list_if_readable(&mut self, unread: &mut Vec<I>, index: I) {
+        if let Some(connection) = self.get_mut(index)
+            && connection.readable
+            && !connection.is_listed
+        {
+            connection.is_listed = true;
+            unread.push(index);
+        }
     }
 }

@@ -9,10 +9,10 @@ use std::task::{Context, Poll, Wake};
 
 use mio::{Interest, Token};
 use routing::config::Address;
-use routing::{ConnectionState, Failure};
+use routing::{ConnectionState, Failure, TableIndex, UpstreamIndex};
 use tokio::time::{Sleep, sleep};
 
-use super::connection::{Connection, insert};
+use super::connection::Connection;
 use super::opening::Opening;
 use super::socket::Socket;
 use super::tls::Tls;
@@ -51,7 +51,7 @@ impl Wake for LoopWaker {
 
 impl Worker {
     /// Begins to connect to a server.
-    pub(super) fn dial(&mut self, index: u32) {
+    pub(super) fn dial(&mut self, index: UpstreamIndex) {
         self.core.upstream_connecting(index);
         match self.first_step(index) {
             Ok(step) => {
@@ -72,7 +72,7 @@ impl Worker {
     }
 
     /// Takes all steps that need no waiting. Returns whether the socket is connected to the right server.
-    pub(super) fn advance_dial(&mut self, index: u32) -> Result<bool, ServerError> {
+    pub(super) fn advance_dial(&mut self, index: UpstreamIndex) -> Result<bool, ServerError> {
         while let Some(step) = self.dials.get_mut(&index) {
             let mut context = Context::from_waker(&self.waker);
             let next = match step {
@@ -118,7 +118,7 @@ impl Worker {
         Ok(true)
     }
 
-    fn first_step(&mut self, index: u32) -> Result<Dial, ServerError> {
+    fn first_step(&mut self, index: UpstreamIndex) -> Result<Dial, ServerError> {
         let server = self.core.server(index);
         if let Address::Unix(path) = &server.address {
             self.add_socket(index, Socket::connect_unix(path)?)?;
@@ -144,7 +144,7 @@ impl Worker {
     /// Confirms an address that has accepted the connection, or else goes on with the next one.
     fn after_attempt(
         &mut self,
-        index: u32,
+        index: UpstreamIndex,
         address: SocketAddr,
         untried: &[SocketAddr],
         result: Result<(), ServerError>,
@@ -163,7 +163,7 @@ impl Worker {
     /// Begins to connect to the first of these addresses. Returns `last_error` if there is none.
     fn connect_tcp(
         &mut self,
-        index: u32,
+        index: UpstreamIndex,
         addresses: &[SocketAddr],
         last_error: ServerError,
     ) -> Result<Dial, ServerError> {
@@ -180,12 +180,12 @@ impl Worker {
         }))
     }
 
-    fn add_socket(&mut self, index: u32, mut socket: Socket) -> Result<(), ServerError> {
+    fn add_socket(&mut self, index: UpstreamIndex, mut socket: Socket) -> Result<(), ServerError> {
         if !socket.is_spare() {
             let detail = "the proxy has too many open files";
             return Err(ServerError::new(Failure::Refused, detail));
         }
-        let token = Token((index as usize) << 2 | KIND_UPSTREAM);
+        let token = Token(index.position() << 2 | KIND_UPSTREAM);
         let interest = Interest::READABLE | Interest::WRITABLE;
         self.poll
             .registry()
@@ -200,13 +200,11 @@ impl Worker {
             connection.tls = Some(Box::new(tls));
         }
         self.openings.insert(index, Opening::new(access));
-        insert(&mut self.upstreams, index, connection);
+        self.upstreams.insert(index, connection);
         Ok(())
     }
 
-    fn connection(&mut self, index: u32) -> Result<&mut Connection, Failure> {
-        self.upstreams[index as usize]
-            .as_mut()
-            .ok_or(Failure::Closed)
+    fn connection(&mut self, index: UpstreamIndex) -> Result<&mut Connection, Failure> {
+        self.upstreams.get_mut(index).ok_or(Failure::Closed)
     }
 }

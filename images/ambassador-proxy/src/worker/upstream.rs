@@ -5,17 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use routing::ejection::Server;
-use routing::{ConnectionState, Failure};
+use routing::{ConnectionState, Failure, UpstreamIndex};
 
-use super::connection::list_if_readable;
 use super::opening::Progress;
 use super::{READS_PER_TURN, Worker};
 use crate::access::ServerError;
 use crate::server_link::ServerLink;
 
 impl Worker {
-    pub(super) fn upstream_event(&mut self, index: u32, event: &mio::event::Event) {
-        let Some(Some(connection)) = self.upstreams.get_mut(index as usize) else {
+    pub(super) fn upstream_event(&mut self, index: UpstreamIndex, event: &mio::event::Event) {
+        let Some(connection) = self.upstreams.get_mut(index) else {
             return;
         };
         connection.handle_event(event);
@@ -30,16 +29,16 @@ impl Worker {
         self.read_upstream(index);
     }
 
-    pub(super) fn read_listed_upstream(&mut self, index: u32) {
-        if let Some(Some(connection)) = self.upstreams.get_mut(index as usize) {
+    pub(super) fn read_listed_upstream(&mut self, index: UpstreamIndex) {
+        if let Some(connection) = self.upstreams.get_mut(index) {
             connection.is_listed = false;
             self.read_upstream(index);
         }
     }
 
-    pub(super) fn read_upstream(&mut self, index: u32) {
+    pub(super) fn read_upstream(&mut self, index: UpstreamIndex) {
         for _ in 0..READS_PER_TURN {
-            let Some(Some(connection)) = self.upstreams.get_mut(index as usize) else {
+            let Some(connection) = self.upstreams.get_mut(index) else {
                 return;
             };
             if !connection.readable
@@ -54,18 +53,18 @@ impl Worker {
                 return self.fail_upstream(index, &error);
             }
         }
-        list_if_readable(&mut self.upstreams, &mut self.unread_upstreams, index);
+        self.upstreams
+            .list_if_readable(&mut self.unread_upstreams, index);
     }
 
     /// Writes the requests for a server. Opens or closes the connection first if the core requires that.
-    pub(super) fn flush_upstream(&mut self, index: u32) {
+    pub(super) fn flush_upstream(&mut self, index: UpstreamIndex) {
         if !self.core.has_upstream(index) {
             return;
         }
         match self.core.upstream_state(index) {
             None => {
-                let slot = self.upstreams.get_mut(index as usize);
-                if let Some(connection) = slot.and_then(Option::take) {
+                if let Some(connection) = self.upstreams.remove(index) {
                     connection.close();
                 }
                 self.openings.remove(&index);
@@ -76,7 +75,7 @@ impl Worker {
             Some(ConnectionState::Connecting) => return,
             Some(ConnectionState::Up) => {}
         }
-        let Some(Some(connection)) = self.upstreams.get_mut(index as usize) else {
+        let Some(connection) = self.upstreams.get_mut(index) else {
             return;
         };
         while connection.writable && !self.core.upstream_output(index).is_empty() {
@@ -93,7 +92,7 @@ impl Worker {
 
     /// Closes all connections to a server that has stopped being a primary. Requests without a reply fail.
     pub(super) fn disconnect(&mut self, server: &Arc<Server>) {
-        for index in 0..self.upstreams.len() as u32 {
+        for index in self.upstreams.indices() {
             if self.core.has_upstream(index) && Arc::ptr_eq(self.core.server(index), server) {
                 self.core.upstream_failed(index, Failure::Replaced);
             }
@@ -118,8 +117,8 @@ impl Worker {
             return;
         };
         let mut outdated = HashSet::new();
-        for (index, connection) in (0..).zip(&self.upstreams) {
-            if let Some(address) = connection.as_ref().and_then(|it| it.address.as_deref())
+        for (index, connection) in self.upstreams.iter() {
+            if let Some(address) = connection.address.as_deref()
                 && let Some(absence) = name.absent_for(*address)
                 && (absence >= grace || !self.core.is_passthrough(index))
             {
@@ -131,13 +130,13 @@ impl Worker {
     }
 
     /// Goes on with a new connection, and gives it to the core when it is ready for requests.
-    pub(super) fn continue_opening(&mut self, index: u32) {
+    pub(super) fn continue_opening(&mut self, index: UpstreamIndex) {
         match self.advance_dial(index) {
             Ok(true) => {}
             Ok(false) => return,
             Err(error) => return self.fail_upstream(index, &error),
         }
-        let Some(Some(connection)) = self.upstreams.get_mut(index as usize) else {
+        let Some(connection) = self.upstreams.get_mut(index) else {
             return;
         };
         let server = self.core.server(index);
@@ -168,7 +167,7 @@ impl Worker {
     }
 
     #[cold]
-    pub(super) fn fail_upstream(&mut self, index: u32, error: &ServerError) {
+    pub(super) fn fail_upstream(&mut self, index: UpstreamIndex, error: &ServerError) {
         let link = ServerLink::of(self.core.server(index));
         if error.detail.is_some() {
             link.note_error(error);

@@ -22,6 +22,7 @@ use crate::state::redirects::{BusySlots, Redirects};
 use crate::state::replica_reads::ReplicaReads;
 use crate::state::request::ClientId;
 use crate::state::scanner::{Scanner, StreamedRequest};
+use crate::table::UpstreamIndex;
 
 /// Capacity that each buffer may keep if the worker has too many clients for [`crate::limits::SPARE_BYTES_MAX`], in
 /// bytes.
@@ -117,13 +118,13 @@ impl Client {
 
     /// The connection that gets all bytes of the client unchanged.
     #[inline]
-    pub(crate) fn passthrough_upstream(&self) -> Option<u32> {
+    pub(crate) fn passthrough_upstream(&self) -> Option<UpstreamIndex> {
         self.passthrough.as_ref()?.upstream
     }
 
     /// The connection that gets the client's bytes while they arrive.
     #[inline]
-    pub(crate) fn streaming_upstream(&self) -> Option<u32> {
+    pub(crate) fn streaming_upstream(&self) -> Option<UpstreamIndex> {
         match &self.streaming {
             Some(streaming) => streaming.upstream,
             None => self.passthrough_upstream(),

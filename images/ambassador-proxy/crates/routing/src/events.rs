@@ -31,8 +31,6 @@ mod tests;
 
 use std::sync::Arc;
 
-use slab::Slab;
-
 use self::clients::unblock_upstreams;
 use crate::client::Client;
 use crate::client::replies::CloseState;
@@ -41,16 +39,17 @@ use crate::counters::WorkerStats;
 use crate::limits::{BLOCK_US_MAX, NEVER};
 use crate::memory::budget::Budget;
 use crate::pool::{Pool, PoolPlan};
+use crate::table::{ClientIndex, Table, TableIndex};
 
 /// The clients of a worker, and its connections to servers.
 #[derive(Debug)]
 pub struct Core {
-    clients: Slab<Client>,
+    clients: Table<ClientIndex, Client>,
     upstreams: Upstreams,
     /// Clients that the worker has to write to or disconnect. Each is listed once.
-    clients_to_flush: Vec<u32>,
+    clients_to_flush: Vec<ClientIndex>,
     /// Clients that were paused and may send requests again. Each is listed once.
-    clients_to_resume: Vec<u32>,
+    clients_to_resume: Vec<ClientIndex>,
     /// The generation of the client that has connected last, see [`ClientId`].
     generation: u32,
     /// The present millisecond of the worker's clock.
@@ -82,10 +81,10 @@ impl Core {
             .map(|plan| Some(Pool::new(plan, seed)))
             .collect();
         Core {
-            clients: Slab::new(),
+            clients: Table::new(),
             upstreams: Upstreams {
                 pools,
-                connections: Slab::new(),
+                connections: Table::new(),
                 to_flush: Vec::new(),
                 to_resume: Vec::new(),
                 now_us: 0,
@@ -183,7 +182,7 @@ impl Core {
     /// Disconnects clients that delay other clients for too long by not reading their replies.
     fn disconnect_slow_clients(&mut self, now_us: u64) {
         self.slow_client_check_us = NEVER;
-        for (index, client) in &mut self.clients {
+        for (index, client) in self.clients.iter_mut() {
             if client.flow.blocked_upstreams().is_empty()
                 || client.replies.ending() == CloseState::Now
             {
@@ -193,7 +192,7 @@ impl Core {
             let mut first_limit_us = NEVER;
             let mut delays_others = false;
             for &upstream in client.flow.blocked_upstreams() {
-                let up = &self.upstreams.connections[upstream as usize];
+                let up = &self.upstreams.connections[upstream];
                 let limit_us = client.flow.blocking_since_us() + up.block_timeout_us();
                 first_limit_us = first_limit_us.min(limit_us);
                 delays_others |= now_us >= limit_us && up.others_wait(client.id);
@@ -211,7 +210,7 @@ impl Core {
                 list_for_flush(client, &mut self.clients_to_flush);
                 tracing::warn!(
                     target: "ambassador_proxy::routing",
-                    client = index,
+                    client = index.position(),
                     "closed a client that did not read its replies and so delayed other clients"
                 );
                 continue;
@@ -228,7 +227,7 @@ impl Core {
 
 /// Adds a client to the list of those that the worker has to write to or disconnect.
 #[inline]
-fn list_for_flush(client: &mut Client, clients_to_flush: &mut Vec<u32>) {
+fn list_for_flush(client: &mut Client, clients_to_flush: &mut Vec<ClientIndex>) {
     if client.flow.schedule_flush() {
         clients_to_flush.push(client.id.index);
     }
@@ -236,7 +235,7 @@ fn list_for_flush(client: &mut Client, clients_to_flush: &mut Vec<u32>) {
 
 /// Adds a client to the list of those that may send requests again, if it was paused.
 #[inline]
-fn list_for_resume(client: &mut Client, clients_to_resume: &mut Vec<u32>) {
+fn list_for_resume(client: &mut Client, clients_to_resume: &mut Vec<ClientIndex>) {
     if client.flow.schedule_resume() {
         clients_to_resume.push(client.id.index);
     }

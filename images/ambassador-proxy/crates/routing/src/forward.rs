@@ -193,7 +193,7 @@ pub(crate) fn send_fragments(
                 upstreams.append(upstream, sender, Some(expected), |out| begin(out, target));
                 target.queued = Some(QueuedFragment {
                     upstream,
-                    out_bytes: upstreams.connections[upstream as usize].out.len(),
+                    out_bytes: upstreams.connections[upstream].out.len(),
                 });
             }
             Err(failure) => fail_fragment(client, upstreams, expected, failure),

@@ -14,7 +14,7 @@
 //!
 //! | modules | job |
 //! | --- | --- |
-//! | `limits`, `failure`, `refusal`, `latency`, `memory` | constants, errors and buffers |
+//! | `limits`, `failure`, `refusal`, `latency`, `memory`, `table` | constants, errors, buffers and indices |
 //! | `pool` | the way from a key to a server |
 //! | `state` | transactions, subscriptions, redirects and split requests that are in progress |
 //! | `client` | one client: its reply queue, flow control and Redis session |
@@ -41,6 +41,7 @@ mod refusal;
 mod requests;
 mod state;
 mod streaming;
+mod table;
 
 pub use cache_pools::{config, counters, ejection, placement, slots};
 pub use connection::upstream::ConnectionState;
@@ -51,3 +52,4 @@ pub use failure::Failure;
 pub use memory::budget::Budget;
 pub use pool::PoolPlan;
 pub use state::request::ClientId;
+pub use table::{ClientIndex, TableIndex, UpstreamIndex};

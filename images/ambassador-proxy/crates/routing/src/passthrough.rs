@@ -101,7 +101,7 @@ pub(crate) fn pass_requests(client: &mut Client, upstreams: &mut Upstreams, byte
     state.is_opaque |= framed.is_err();
     let (used, last_command) = framed.unwrap_or((bytes.len(), None));
 
-    let up = &mut upstreams.connections[upstream as usize];
+    let up = &mut upstreams.connections[upstream];
     up.out.extend(&bytes[..used]);
     up.stats.requests.add(state.owed_replies - previously_owed);
     up.stats.request_bytes.add(used as u64);
@@ -111,7 +111,7 @@ pub(crate) fn pass_requests(client: &mut Client, upstreams: &mut Upstreams, byte
     match last_command {
         Some(LastCommand::Quit) => {
             // The server disconnects by itself after its last reply, which is not a failure.
-            upstreams.connections[upstream as usize].expects_close = true;
+            upstreams.connections[upstream].expects_close = true;
             return bytes.len();
         }
         Some(LastCommand::Reset) => {
@@ -232,7 +232,7 @@ pub(crate) fn is_idle(client: &Client, upstreams: &Upstreams) -> bool {
     let (Some(upstream), Some(state)) = (client.passthrough_upstream(), &client.passthrough) else {
         return true;
     };
-    let up = &upstreams.connections[upstream as usize];
+    let up = &upstreams.connections[upstream];
     let has_output = up.out.len() > up.handshake_bytes;
     state.owed_replies == 0 && !state.is_opaque && !has_output && !up.streams_reply
 }
@@ -245,7 +245,7 @@ pub(crate) fn finish(client: &mut Client, upstreams: &mut Upstreams) {
     };
     client.replies.end(CloseState::AfterReplies);
 
-    let up = &mut upstreams.connections[upstream as usize];
+    let up = &mut upstreams.connections[upstream];
     up.idle_until_us = up.idle_until_us.min(upstreams.now_us + CLOSING_US_MAX);
     upstreams.next_deadline_us = upstreams.next_deadline_us.min(up.idle_until_us);
 

@@ -16,6 +16,7 @@ use crate::failure::{Failure, is_cluster_down};
 use crate::latency::Sampler;
 use crate::placement::{Distribution, Placement};
 use crate::slots::{SlotTable, slot_of};
+use crate::table::{ClientIndex, TableIndex, UpstreamIndex};
 
 /// Pauses after failed attempts to connect to a server.
 const RECONNECT: RetryPolicy = RetryPolicy {
@@ -49,11 +50,11 @@ pub struct PoolPlan {
 pub(crate) struct ServerConnections {
     /// Connections that clients share. The first list is for RESP2 and memcached, the second one
     /// for RESP3. The place in a list decides which clients use the connection.
-    shared: [Vec<Option<u32>>; 2],
+    shared: [Vec<Option<UpstreamIndex>>; 2],
     /// Idle connections that are kept for large requests.
-    spare: Vec<u32>,
+    spare: Vec<UpstreamIndex>,
     /// Idle connections that are kept for clients that need a dedicated one, for RESP2 and for RESP3.
-    idle: [Vec<u32>; 2],
+    idle: [Vec<UpstreamIndex>; 2],
     pub(crate) generation: Generation,
     /// `READONLY` replaces no connection before this time, in µs.
     pub(crate) reconnect_at_us: u64,
@@ -339,9 +340,14 @@ impl Pool {
     ///
     /// A client always uses the same connection to a server, so that it reads what it has written.
     #[inline]
-    pub(crate) fn connection(&self, server: usize, resp3: bool, client: u32) -> Option<u32> {
+    pub(crate) fn connection(
+        &self,
+        server: usize,
+        resp3: bool,
+        client: ClientIndex,
+    ) -> Option<UpstreamIndex> {
         let shared = &self.connections[server].shared[usize::from(resp3)];
-        *shared.get(client as usize % self.plan.connections_per_server)?
+        *shared.get(client.position() % self.plan.connections_per_server)?
     }
 
     /// Sets the connection to a server that a client uses, together with some of the other clients.
@@ -349,17 +355,17 @@ impl Pool {
         &mut self,
         server: usize,
         resp3: bool,
-        client: u32,
-        upstream: u32,
+        client: ClientIndex,
+        upstream: UpstreamIndex,
     ) {
         let count = self.plan.connections_per_server;
         let shared = &mut self.connections[server].shared[usize::from(resp3)];
         shared.resize(count, None);
-        shared[client as usize % count] = Some(upstream);
+        shared[client.position() % count] = Some(upstream);
     }
 
     /// Removes a connection that is closed, or that will be.
-    pub(crate) fn forget_connection(&mut self, server: usize, upstream: u32) {
+    pub(crate) fn forget_connection(&mut self, server: usize, upstream: UpstreamIndex) {
         let connections = &mut self.connections[server];
         for slot in connections.shared.iter_mut().flatten() {
             if *slot == Some(upstream) {
@@ -378,12 +384,12 @@ impl Pool {
     }
 
     /// Takes an idle connection for a large request, if there is one.
-    pub(crate) fn take_spare(&mut self, server: usize) -> Option<u32> {
+    pub(crate) fn take_spare(&mut self, server: usize) -> Option<UpstreamIndex> {
         self.connections[server].spare.pop()
     }
 
     /// Keeps an idle connection for the next large request. Returns `false` if there are enough.
-    pub(crate) fn keep_spare(&mut self, server: usize, upstream: u32) -> bool {
+    pub(crate) fn keep_spare(&mut self, server: usize, upstream: UpstreamIndex) -> bool {
         let spare = &mut self.connections[server].spare;
         if spare.len() >= SPARE_MAX {
             return false;
@@ -393,12 +399,17 @@ impl Pool {
     }
 
     /// Takes an idle connection for a client that needs a dedicated one, if there is one.
-    pub(crate) fn take_idle(&mut self, server: usize, resp3: bool) -> Option<u32> {
+    pub(crate) fn take_idle(&mut self, server: usize, resp3: bool) -> Option<UpstreamIndex> {
         self.connections[server].idle[usize::from(resp3)].pop()
     }
 
     /// Keeps an idle connection for the next client that needs a dedicated one. Returns `false` if there are enough.
-    pub(crate) fn keep_idle(&mut self, server: usize, resp3: bool, upstream: u32) -> bool {
+    pub(crate) fn keep_idle(
+        &mut self,
+        server: usize,
+        resp3: bool,
+        upstream: UpstreamIndex,
+    ) -> bool {
         let idle = &mut self.connections[server].idle[usize::from(resp3)];
         if idle.len() >= IDLE_MAX.min(self.plan.conf.own_connections as usize) {
             return false;
@@ -459,7 +470,7 @@ impl Pool {
 impl ServerConnections {
     /// Notes the end of a connection that was in use. Only shared connections that stay open prove that the server
     /// is still the same.
-    pub(crate) fn note_end_of(&mut self, upstream: u32) {
+    pub(crate) fn note_end_of(&mut self, upstream: UpstreamIndex) {
         let mut shared = self.shared.iter().flatten().flatten().peekable();
         if shared.peek().is_none() || shared.any(|&shared| shared == upstream) {
             self.generation = Generation::default();
@@ -467,7 +478,7 @@ impl ServerConnections {
     }
 
     /// All connections, shared, spare and idle ones.
-    pub(crate) fn all(&self) -> impl Iterator<Item = u32> + '_ {
+    pub(crate) fn all(&self) -> impl Iterator<Item = UpstreamIndex> + '_ {
         let shared = self.shared.iter().flatten().flatten();
         let idle = self.idle.iter().flatten();
         shared.chain(&self.spare).chain(idle).copied()

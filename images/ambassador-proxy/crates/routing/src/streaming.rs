@@ -26,6 +26,7 @@ use crate::redis::multi_key::{Server, locate_command};
 use crate::refusal::REQUEST_TOO_LARGE;
 use crate::state::request::ExpectedReply;
 use crate::state::scanner::{Scanner, StreamedRequest, Tail};
+use crate::table::UpstreamIndex;
 
 /// The part of a large request that has arrived.
 struct RequestStart {
@@ -87,7 +88,7 @@ pub(crate) fn begin(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8]
             let seq = client.replies.expect_reply();
             match open(client, upstreams, server, seq, kind) {
                 Ok(upstream) => {
-                    let up = &mut upstreams.connections[upstream as usize];
+                    let up = &mut upstreams.connections[upstream];
                     up.out.extend(&bytes[..start.length]);
                     streaming.upstream = Some(upstream);
                 }
@@ -187,7 +188,7 @@ fn open(
     server: Server,
     seq: u64,
     kind: ReplyKind,
-) -> Result<u32, Failure> {
+) -> Result<UpstreamIndex, Failure> {
     upstreams.check_memory_budget()?;
     upstreams.check_memory_to_queue(STREAMING_BYTES)?;
     let server = server?;
@@ -195,7 +196,7 @@ fn open(
         upstreams.pool(client.pool).check_meta(server, true)?;
     }
     let upstream = upstreams.open_for_streaming(sender(client, STREAMING_BYTES), server)?;
-    let up = &mut upstreams.connections[upstream as usize];
+    let up = &mut upstreams.connections[upstream];
     up.pending_replies.push_back(PendingReply {
         target: ReplyTarget::client(client.id, ExpectedReply::whole(seq, kind)),
         kind,
@@ -223,7 +224,7 @@ pub(crate) fn pass(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8])
         }
     };
     if let Some(upstream) = streaming.upstream {
-        let up = &mut upstreams.connections[upstream as usize];
+        let up = &mut upstreams.connections[upstream];
         up.out.extend(&bytes[..taken]);
         up.stats.request_bytes.add(taken as u64);
         upstreams.list_for_flush(upstream);
@@ -262,7 +263,7 @@ fn complete(client: &mut Client, upstreams: &mut Upstreams) {
         return;
     };
 
-    let up = &mut upstreams.connections[upstream as usize];
+    let up = &mut upstreams.connections[upstream];
     let deadline_us = up.request_deadline_us(upstreams.now_us);
     match up.pending_replies.back_mut() {
         // The request has timed out before. It must not get another deadline.

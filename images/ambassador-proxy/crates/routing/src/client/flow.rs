@@ -1,6 +1,7 @@
 //! Flow control: decides when a client's next request is handled, and which servers wait for the client to read.
 
 use crate::limits::IN_FLIGHT_MAX;
+use crate::table::UpstreamIndex;
 
 /// Everything that can hold a client back.
 #[derive(Debug, Default)]
@@ -28,7 +29,7 @@ pub(crate) struct FlowControl {
     stores_replies: bool,
     /// Connections to servers that are not read, because this client does not read its replies fast
     /// enough.
-    blocked_upstreams: Vec<u32>,
+    blocked_upstreams: Vec<UpstreamIndex>,
     /// Since when `blocked_upstreams` has an entry, in µs.
     blocking_since_us: u64,
     /// When the client last sent something, in µs.
@@ -178,7 +179,7 @@ impl FlowControl {
 
 impl FlowControl {
     #[inline]
-    pub(crate) fn blocked_upstreams(&self) -> &[u32] {
+    pub(crate) fn blocked_upstreams(&self) -> &[UpstreamIndex] {
         &self.blocked_upstreams
     }
 
@@ -189,7 +190,7 @@ impl FlowControl {
 
     /// Notes that a connection is not read because of this client. Returns false if that is known, or if
     /// the connection need not wait.
-    pub(crate) fn block_upstream(&mut self, upstream: u32, now_us: u64) -> bool {
+    pub(crate) fn block_upstream(&mut self, upstream: UpstreamIndex, now_us: u64) -> bool {
         if self.stores_replies || self.blocked_upstreams.contains(&upstream) {
             return false;
         }
@@ -220,12 +221,12 @@ impl FlowControl {
     }
 
     /// Forgets a connection that was closed.
-    pub(crate) fn forget_upstream(&mut self, upstream: u32) {
+    pub(crate) fn forget_upstream(&mut self, upstream: UpstreamIndex) {
         self.blocked_upstreams
             .retain(|&blocked| blocked != upstream);
     }
 
-    pub(crate) fn unblock_upstreams(&mut self) -> impl Iterator<Item = u32> {
+    pub(crate) fn unblock_upstreams(&mut self) -> impl Iterator<Item = UpstreamIndex> {
         self.blocked_upstreams.drain(..)
     }
 }

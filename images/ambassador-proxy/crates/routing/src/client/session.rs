@@ -8,6 +8,7 @@ use crate::failure::Failure;
 use crate::state::ownership::PinnedConnection;
 use crate::state::subscriber::Subscriber;
 use crate::state::transaction::Transaction;
+use crate::table::UpstreamIndex;
 
 /// Longest name of a client, in bytes. The rest of a longer one is cut off.
 const NAME_BYTES_MAX: usize = 256;
@@ -139,7 +140,7 @@ impl Session {
     }
 
     /// The claim of the present `WATCH`, or else a new one on this connection.
-    pub(crate) fn begin_watch(&mut self, upstream: u32) -> &mut PinnedConnection {
+    pub(crate) fn begin_watch(&mut self, upstream: UpstreamIndex) -> &mut PinnedConnection {
         self.watch
             .get_or_insert_with(|| PinnedConnection::new(upstream))
     }

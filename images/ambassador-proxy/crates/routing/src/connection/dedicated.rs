@@ -19,6 +19,7 @@ use crate::failure::Failure;
 use crate::limits::NEVER;
 use crate::state::ownership::{Owner, Permit, PinnedConnection, Purpose};
 use crate::state::request::{ExpectedReply, Sender};
+use crate::table::UpstreamIndex;
 
 /// How long a connection is kept for the next client that needs a dedicated one, in µs.
 const IDLE_US_MAX: u64 = 5_000_000;
@@ -30,7 +31,7 @@ impl PinnedConnection {
             return false;
         };
         let now_us = upstreams.now_us;
-        let pool = upstreams.pool(upstreams.connections[self.upstream as usize].pool);
+        let pool = upstreams.pool(upstreams.connections[self.upstream].pool);
         // A cluster node sends a redirect when it loses a slot.
         pool.ignores_keys()
             || pool.is_cluster()
@@ -53,7 +54,7 @@ impl Upstreams {
         sender: Sender,
         server: usize,
         purpose: Purpose,
-    ) -> Result<u32, Failure> {
+    ) -> Result<UpstreamIndex, Failure> {
         self.check_memory_budget()?;
         let now_us = self.now_us;
         let pool = self.pool(sender.pool);
@@ -63,7 +64,7 @@ impl Upstreams {
             None => self.open(sender, server)?,
         };
 
-        let up = &mut self.connections[upstream as usize];
+        let up = &mut self.connections[upstream];
         up.idle_until_us = NEVER;
         up.owner = Some(Owner {
             client: sender.id,
@@ -76,7 +77,7 @@ impl Upstreams {
     /// Sends commands on a particular connection. `write` appends the bytes, and `targets` get the replies.
     pub(crate) fn send_dedicated(
         &mut self,
-        upstream: u32,
+        upstream: UpstreamIndex,
         sender: Sender,
         targets: impl IntoIterator<Item = ReplyTarget>,
         write: impl FnOnce(&mut Vec<u8>),
@@ -86,7 +87,12 @@ impl Upstreams {
     }
 
     /// Sends a command of the proxy on a particular connection. No client gets its reply.
-    pub(crate) fn send_unread(&mut self, upstream: u32, sender: Sender, command: &[&[u8]]) {
+    pub(crate) fn send_unread(
+        &mut self,
+        upstream: UpstreamIndex,
+        sender: Sender,
+        command: &[&[u8]],
+    ) {
         self.append(upstream, sender, None, |out| push_request(out, command));
         self.expect_replies(upstream, [ReplyTarget::Unread]);
     }
@@ -94,10 +100,10 @@ impl Upstreams {
     /// Notes that the server owes a reply for each of the `targets`, within the timeout of the pool.
     pub(crate) fn expect_replies(
         &mut self,
-        upstream: u32,
+        upstream: UpstreamIndex,
         targets: impl IntoIterator<Item = ReplyTarget>,
     ) {
-        let up = &mut self.connections[upstream as usize];
+        let up = &mut self.connections[upstream];
         let deadline_us = up.request_deadline_us(self.now_us);
         for target in targets {
             up.pending_replies.push_back(PendingReply {
@@ -117,8 +123,8 @@ impl Upstreams {
     /// The present index of the server to which a connection leads. `None` if the server has left its pool.
     ///
     /// `Upstream::server_index` is also `None` after a change of the password, which a dedicated connection outlives.
-    pub(crate) fn server_of(&mut self, upstream: u32) -> Option<usize> {
-        let up = &self.connections[upstream as usize];
+    pub(crate) fn server_of(&mut self, upstream: UpstreamIndex) -> Option<usize> {
+        let up = &self.connections[upstream];
         let pool = self.pools[up.pool].as_ref()?;
         pool.plan
             .health
@@ -128,16 +134,16 @@ impl Upstreams {
     }
 
     /// Notes that the client has sent the command which ends its use of a connection.
-    pub(crate) fn finish_dedicated(&mut self, upstream: u32) {
-        if let Some(owner) = &mut self.connections[upstream as usize].owner {
+    pub(crate) fn finish_dedicated(&mut self, upstream: UpstreamIndex) {
+        if let Some(owner) = &mut self.connections[upstream].owner {
             owner.purpose = Purpose::Finishing;
             owner.permit = None;
         }
     }
 
     /// Keeps a connection on which no state of its client is left for the next client, or closes it.
-    pub(crate) fn release_dedicated(&mut self, upstream: u32) {
-        let up = &mut self.connections[upstream as usize];
+    pub(crate) fn release_dedicated(&mut self, upstream: UpstreamIndex) {
+        let up = &mut self.connections[upstream];
         up.owner = None;
 
         let is_reusable = up.is_idle() && up.blocking_clients == 0 && up.unread_error.is_none();
@@ -148,13 +154,13 @@ impl Upstreams {
             return self.close_dedicated(upstream);
         }
         let idle_until_us = self.now_us + IDLE_US_MAX;
-        self.connections[upstream as usize].idle_until_us = idle_until_us;
+        self.connections[upstream].idle_until_us = idle_until_us;
         self.next_deadline_us = self.next_deadline_us.min(idle_until_us);
     }
 
     /// Closes a dedicated connection. Commands that were not written are discarded, and no client gets an error.
-    pub(crate) fn close_dedicated(&mut self, upstream: u32) {
-        let up = &mut self.connections[upstream as usize];
+    pub(crate) fn close_dedicated(&mut self, upstream: UpstreamIndex) {
+        let up = &mut self.connections[upstream];
         up.owner = None;
         up.pending_replies.clear();
         up.out.clear(0);
@@ -182,7 +188,7 @@ pub(crate) fn disconnect(client: &mut Client, upstreams: &mut Upstreams) {
     let mut first_lost = client.replies.next_seq();
     let claims = [client.session.blocked(), client.session.watch()];
     for claim in claims.into_iter().flatten() {
-        for pending in &upstreams.connections[claim.upstream as usize].pending_replies {
+        for pending in &upstreams.connections[claim.upstream].pending_replies {
             if let ReplyTarget::Client { seq, .. } = pending.target {
                 first_lost = first_lost.min(seq);
             }

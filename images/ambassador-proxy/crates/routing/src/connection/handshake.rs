@@ -6,6 +6,7 @@ use cache_protocol::resp;
 use super::upstream::{PendingReply, ReplyTarget, ServerKind, Upstream};
 use super::upstreams::Upstreams;
 use crate::config::PoolConfig;
+use crate::table::UpstreamIndex;
 
 impl Upstream {
     /// Adds the commands with which a connection to a Redis server begins: password, then protocol,
@@ -53,8 +54,8 @@ impl Upstream {
 
 impl Upstreams {
     /// Sends `ROLE` on a connection that owes no reply. Later requests wait for the result, as in a handshake.
-    pub(crate) fn repeat_role_check(&mut self, upstream: u32) {
-        let up = &mut self.connections[upstream as usize];
+    pub(crate) fn repeat_role_check(&mut self, upstream: UpstreamIndex) {
+        let up = &mut self.connections[upstream];
         up.queue_for(ReplyTarget::Role, &[b"ROLE"], self.now_us);
         up.handshake_bytes = up.out.len();
         self.next_deadline_us = self.next_deadline_us.min(up.next_deadline_us());

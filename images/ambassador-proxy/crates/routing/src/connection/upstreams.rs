@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use slab::Slab;
-
 use super::upstream::{PendingReply, ReplyTarget, Upstream};
 use crate::client::Client;
 use crate::client::replies::CloseState;
@@ -16,6 +14,7 @@ use crate::state::replay_buffer::ReplayBuffer;
 use crate::state::request::{ClientId, ExpectedReply, Sender};
 use crate::state::split::SplitPlan;
 use crate::state::transaction::push_transaction;
+use crate::table::{ClientIndex, Table, TableIndex, UpstreamIndex};
 
 /// A connection that holds at most this many bytes gets requests even if other queues have used up their memory.
 const SHORT_QUEUE_BYTES: usize = 64 * 1024;
@@ -26,11 +25,11 @@ const LONG_QUEUE_BYTES: usize = UPSTREAM_BYTES_MAX / 4;
 pub(crate) struct Upstreams {
     /// All pools. `None` is a free place, which a pool had that was removed.
     pub(crate) pools: Vec<Option<Pool>>,
-    pub(crate) connections: Slab<Upstream>,
+    pub(crate) connections: Table<UpstreamIndex, Upstream>,
     /// Connections that the worker has to open, write to or close. Each is listed once.
-    pub(crate) to_flush: Vec<u32>,
+    pub(crate) to_flush: Vec<UpstreamIndex>,
     /// Connections that the worker may read again. Each is listed once.
-    pub(crate) to_resume: Vec<u32>,
+    pub(crate) to_resume: Vec<UpstreamIndex>,
     /// The time of the worker's clock, in µs.
     pub(crate) now_us: u64,
     /// The difference between the Unix time and `now_us`, in µs.
@@ -84,8 +83,12 @@ impl Upstreams {
 
     /// Checks that a connection has room for another request.
     #[inline]
-    fn check_queue(&mut self, upstream: u32, request_bytes: usize) -> Result<(), Failure> {
-        let up = &self.connections[upstream as usize];
+    fn check_queue(
+        &mut self,
+        upstream: UpstreamIndex,
+        request_bytes: usize,
+    ) -> Result<(), Failure> {
+        let up = &self.connections[upstream];
         if up.accounted_bytes <= SHORT_QUEUE_BYTES {
             return Ok(());
         }
@@ -120,8 +123,8 @@ impl Upstreams {
 
     /// Adds a connection to the list of those that the worker has to open, write to or close.
     #[inline]
-    pub(crate) fn list_for_flush(&mut self, upstream: u32) {
-        let up = &mut self.connections[upstream as usize];
+    pub(crate) fn list_for_flush(&mut self, upstream: UpstreamIndex) {
+        let up = &mut self.connections[upstream];
         if !up.needs_flush {
             up.needs_flush = true;
             self.to_flush.push(upstream);
@@ -139,7 +142,7 @@ impl Upstreams {
         server: usize,
         expected: Option<ExpectedReply>,
         write: impl FnOnce(&mut Vec<u8>),
-    ) -> Result<u32, Failure> {
+    ) -> Result<UpstreamIndex, Failure> {
         let upstream = self.shared_connection(sender, server)?;
         self.check_queue(upstream, sender.request_bytes)?;
         self.append(upstream, sender, expected, write);
@@ -152,7 +155,7 @@ impl Upstreams {
         &mut self,
         sender: Sender,
         server: usize,
-    ) -> Result<u32, Failure> {
+    ) -> Result<UpstreamIndex, Failure> {
         let pool = self.pool(sender.pool);
         match pool.connection(server, sender.resp3, sender.id.index) {
             Some(upstream) => Ok(upstream),
@@ -164,13 +167,13 @@ impl Upstreams {
     #[inline]
     pub(crate) fn append(
         &mut self,
-        upstream: u32,
+        upstream: UpstreamIndex,
         sender: Sender,
         expected: Option<ExpectedReply>,
         write: impl FnOnce(&mut Vec<u8>),
     ) {
         let now_us = self.now_us;
-        let up = &mut self.connections[upstream as usize];
+        let up = &mut self.connections[upstream];
         let previous_bytes = up.out.len();
         write(up.out.tail());
         let request_bytes = (up.out.len() - previous_bytes) as u64;
@@ -250,13 +253,13 @@ impl Upstreams {
         fragment: u16,
     ) -> Option<&mut Vec<u8>> {
         let queued = plan.fragments[usize::from(fragment)].queued?;
-        Some(self.connections[queued.upstream as usize].out.tail())
+        Some(self.connections[queued.upstream].out.tail())
     }
 
     /// Counts the fragments of a request when all keys were appended, and takes the plan back.
     pub(crate) fn finish_fragments(&mut self, pool: usize, plan: SplitPlan) {
         for queued in plan.fragments.iter().filter_map(|target| target.queued) {
-            let up = &self.connections[queued.upstream as usize];
+            let up = &self.connections[queued.upstream];
             let appended_bytes = up.out.len() - queued.out_bytes;
             up.stats.request_bytes.add(appended_bytes as u64);
             self.account_upstream(queued.upstream);
@@ -269,7 +272,7 @@ impl Upstreams {
     // === Opening and closing ===
 
     /// Adds a new connection to a server, for which the worker will open a socket.
-    pub(crate) fn open(&mut self, sender: Sender, server: usize) -> Result<u32, Failure> {
+    pub(crate) fn open(&mut self, sender: Sender, server: usize) -> Result<UpstreamIndex, Failure> {
         let now_us = self.now_us;
         let pool = self.pool(sender.pool);
         if let Err(failure) = pool.may_connect(server, now_us) {
@@ -281,13 +284,13 @@ impl Upstreams {
 
         let up = Upstream::new(pool, sender.pool, server, sender.resp3, now_us);
         self.next_deadline_us = self.next_deadline_us.min(up.connect_deadline_us);
-        let upstream = self.connections.insert(up) as u32;
+        let upstream = self.connections.insert(up);
         self.list_for_flush(upstream);
         Ok(upstream)
     }
 
     /// Opens a connection that the client of a request shares with other clients.
-    fn open_shared(&mut self, sender: Sender, server: usize) -> Result<u32, Failure> {
+    fn open_shared(&mut self, sender: Sender, server: usize) -> Result<UpstreamIndex, Failure> {
         let upstream = self.open(sender, server)?;
         let client = sender.id.index;
         self.pool(sender.pool)
@@ -301,7 +304,7 @@ impl Upstreams {
             .map(|pool| pool.connections.len() * pool.plan.connections_per_server)
             .sum();
         let spare_bytes = self.budget.spare_bytes_for(2 * shared);
-        let up = &mut self.connections[upstream as usize];
+        let up = &mut self.connections[upstream];
         up.out.keep_capacity(spare_bytes);
         up.replay.keep_capacity(spare_bytes);
         Ok(upstream)
@@ -312,7 +315,7 @@ impl Upstreams {
         &mut self,
         sender: Sender,
         server: usize,
-    ) -> Result<u32, Failure> {
+    ) -> Result<UpstreamIndex, Failure> {
         // Spare connections speak RESP2.
         let spare = if sender.resp3 {
             None
@@ -323,7 +326,7 @@ impl Upstreams {
             Some(upstream) => upstream,
             None => self.open(sender, server)?,
         };
-        self.connections[upstream as usize].streaming_client = Some(sender.id);
+        self.connections[upstream].streaming_client = Some(sender.id);
         Ok(upstream)
     }
 
@@ -332,7 +335,7 @@ impl Upstreams {
         // The connections are those that the client with the index 0 will use.
         let sender = Sender {
             id: ClientId {
-                index: 0,
+                index: ClientIndex::new(0),
                 generation: 0,
             },
             pool,
@@ -346,8 +349,8 @@ impl Upstreams {
     }
 
     /// Ends the use of a connection by a single large request, which has got its reply.
-    pub(crate) fn release(&mut self, upstream: u32) {
-        let up = &mut self.connections[upstream as usize];
+    pub(crate) fn release(&mut self, upstream: UpstreamIndex) {
+        let up = &mut self.connections[upstream];
         up.streaming_client = None;
         up.release_when_sent = false;
 
@@ -361,8 +364,8 @@ impl Upstreams {
     }
 
     /// Removes a connection from its pool. The worker will close the socket.
-    pub(crate) fn close_upstream(&mut self, upstream: u32) {
-        let up = &mut self.connections[upstream as usize];
+    pub(crate) fn close_upstream(&mut self, upstream: UpstreamIndex) {
+        let up = &mut self.connections[upstream];
         if up.is_closed {
             return;
         }
@@ -383,8 +386,8 @@ impl Upstreams {
     // === Large requests ===
 
     /// Whether so much of a large request waits for the server that its client is not read.
-    pub(crate) fn streaming_is_full(&self, upstream: u32) -> bool {
-        let waiting_bytes = self.connections[upstream as usize].out.len();
+    pub(crate) fn streaming_is_full(&self, upstream: UpstreamIndex) -> bool {
+        let waiting_bytes = self.connections[upstream].out.len();
         waiting_bytes > STREAMING_BYTES_HIGH || (waiting_bytes > 0 && self.budget.is_congested())
     }
 
@@ -392,9 +395,9 @@ impl Upstreams {
     ///
     /// The timeout runs while bytes wait for the server, and begins again when the server takes
     /// some of them (`progress`). There is no deadline while the proxy waits for the client.
-    pub(crate) fn update_streaming_deadline(&mut self, upstream: u32, progress: bool) {
+    pub(crate) fn update_streaming_deadline(&mut self, upstream: UpstreamIndex, progress: bool) {
         let now_us = self.now_us;
-        let up = &mut self.connections[upstream as usize];
+        let up = &mut self.connections[upstream];
         let Some(timeout) = up.timeout_us else {
             return;
         };
@@ -448,8 +451,8 @@ impl Upstreams {
 
     /// Updates the number of bytes that a connection holds in memory.
     #[inline]
-    pub(crate) fn account_upstream(&mut self, upstream: u32) {
-        account(&mut self.connections[upstream as usize], &mut self.budget);
+    pub(crate) fn account_upstream(&mut self, upstream: UpstreamIndex) {
+        account(&mut self.connections[upstream], &mut self.budget);
     }
 }
 

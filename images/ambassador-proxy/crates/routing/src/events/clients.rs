@@ -17,6 +17,7 @@ use crate::redis::local;
 use crate::refusal::TOO_MANY_CLIENTS;
 use crate::requests::{handle_remainder, handle_requests};
 use crate::state::request::ClientId;
+use crate::table::ClientIndex;
 
 impl Core {
     /// Adds a client that has connected to the pool with the index `pool`.
@@ -40,9 +41,8 @@ impl Core {
         }
 
         self.generation = self.generation.wrapping_add(1);
-        let entry = self.clients.vacant_entry();
         let id = ClientId {
-            index: entry.key() as u32,
+            index: self.clients.next_index(),
             generation: self.generation,
         };
         let mut client = Client::new(id, pool, served.protocol, now_us);
@@ -52,7 +52,7 @@ impl Core {
         client.flow.set_proxy_paused(self.holds_requests);
         let is_passthrough = served.plan.conf.passthrough;
         client.passthrough = is_passthrough.then(Box::default);
-        entry.insert(client);
+        self.clients.insert(client);
         served.clients += 1;
         served.plan.counters.pool.client_connections.add(1);
         self.stats.accepted.add(1);
@@ -65,16 +65,16 @@ impl Core {
     /// Whether the worker may read from this client now. If not, the core lists the client in
     /// [`Core::take_clients_to_resume`] when the worker may read again.
     #[inline]
-    pub fn client_wants_read(&mut self, index: u32) -> bool {
-        let client = &mut self.clients[index as usize];
+    pub fn client_wants_read(&mut self, index: ClientIndex) -> bool {
+        let client = &mut self.clients[index];
         client.flow.set_unread_input(false);
         (client.backlog.is_none() && self.takes_input(index)) || self.reads_ahead(index)
     }
 
     /// Whether more input of a client can be handled now. Pauses the client otherwise.
     #[inline]
-    pub(super) fn takes_input(&mut self, index: u32) -> bool {
-        let client = &mut self.clients[index as usize];
+    pub(super) fn takes_input(&mut self, index: ClientIndex) -> bool {
+        let client = &mut self.clients[index];
         let is_full = |upstream| self.upstreams.streaming_is_full(upstream);
         let has_room = (client.streaming.is_some() || client.takes_requests())
             && !client.streaming_upstream().is_some_and(is_full);
@@ -87,16 +87,16 @@ impl Core {
 
     /// Handles bytes that a client has sent.
     #[inline]
-    pub fn client_input(&mut self, index: u32, bytes: &[u8]) {
-        if self.clients[index as usize].backlog.is_some() {
+    pub fn client_input(&mut self, index: ClientIndex, bytes: &[u8]) {
+        if self.clients[index].backlog.is_some() {
             return self.store_input(index, bytes);
         }
         self.handle_input(index, bytes);
     }
 
     #[inline]
-    pub(super) fn handle_input(&mut self, index: u32, bytes: &[u8]) {
-        let client = &mut self.clients[index as usize];
+    pub(super) fn handle_input(&mut self, index: ClientIndex, bytes: &[u8]) {
+        let client = &mut self.clients[index];
         if client.flow.last_input_us() / 1_000 != self.current_ms {
             self.active_clients_now += 1;
         }
@@ -115,13 +115,13 @@ impl Core {
     }
 
     /// Handles the kept requests of a client that was paused.
-    pub fn client_resume(&mut self, index: u32) {
-        let client = &mut self.clients[index as usize];
+    pub fn client_resume(&mut self, index: ClientIndex) {
+        let client = &mut self.clients[index];
         client.flow.resume();
         let first_new_seq = client.replies.next_seq();
         handle_remainder(client, &mut self.upstreams);
         self.after_client_input(index, first_new_seq);
-        if self.clients[index as usize].backlog.is_some() {
+        if self.clients[index].backlog.is_some() {
             self.handle_backlog(index);
         }
     }
@@ -129,8 +129,8 @@ impl Core {
     /// Counts the memory of a client after its requests were handled, keeps the limits for memory, and lists the
     /// client if it has output. Also starts to time a sample of the new requests.
     #[inline]
-    fn after_client_input(&mut self, index: u32, first_new_seq: u64) {
-        let client = &mut self.clients[index as usize];
+    fn after_client_input(&mut self, index: ClientIndex, first_new_seq: u64) {
+        let client = &mut self.clients[index];
         if first_new_seq == 0 {
             local::note_default_database(client, &self.upstreams.pool(client.pool).plan);
         }
@@ -162,8 +162,8 @@ impl Core {
     }
 
     /// Handles the end of the stream: the client will send nothing more, but may still read replies.
-    pub fn client_eof(&mut self, index: u32) {
-        let client = &mut self.clients[index as usize];
+    pub fn client_eof(&mut self, index: ClientIndex) {
+        let client = &mut self.clients[index];
         if let Some(backlog) = &mut client.backlog {
             backlog.has_eof = true;
             return;
@@ -189,8 +189,8 @@ impl Core {
     }
 
     /// Handles a failure of the connection of a client.
-    pub fn client_failed(&mut self, index: u32) {
-        let client = &mut self.clients[index as usize];
+    pub fn client_failed(&mut self, index: ClientIndex) {
+        let client = &mut self.clients[index];
         if client.replies.ending() != CloseState::Now {
             self.upstreams.pool_stats(client.pool).client_err.add(1);
         }
@@ -200,15 +200,15 @@ impl Core {
 
     /// The bytes to write to a client.
     #[inline]
-    pub fn client_output(&self, index: u32) -> &[u8] {
-        self.clients[index as usize].replies.output().pending()
+    pub fn client_output(&self, index: ClientIndex) -> &[u8] {
+        self.clients[index].replies.output().pending()
     }
 
     /// Removes the first `bytes` bytes of a client's output, which were written.
     #[inline]
-    pub fn client_sent(&mut self, index: u32, bytes: usize) {
+    pub fn client_sent(&mut self, index: ClientIndex, bytes: usize) {
         let is_crowded = self.upstreams.budget.is_crowded(self.clients.len());
-        let client = &mut self.clients[index as usize];
+        let client = &mut self.clients[index];
         client.replies.consume(bytes);
         if is_crowded {
             client.free_spare_room();
@@ -229,38 +229,38 @@ impl Core {
 
     /// Moves the clients that the worker has to write to or disconnect into the empty `list`.
     #[inline]
-    pub fn take_clients_to_flush(&mut self, list: &mut Vec<u32>) {
+    pub fn take_clients_to_flush(&mut self, list: &mut Vec<ClientIndex>) {
         debug_assert!(list.is_empty());
         self.upstreams.budget.settle();
         std::mem::swap(list, &mut self.clients_to_flush);
         for &index in list.iter() {
-            self.clients[index as usize].flow.unschedule_flush();
+            self.clients[index].flow.unschedule_flush();
         }
     }
 
     /// Moves the clients that were paused, and may send requests again, into `list`. The worker calls
     /// [`Core::client_resume`] for each, and reads from it again.
-    pub fn take_clients_to_resume(&mut self, list: &mut Vec<u32>) {
+    pub fn take_clients_to_resume(&mut self, list: &mut Vec<ClientIndex>) {
         list.append(&mut self.clients_to_resume);
     }
 
     /// Whether the worker has to close the connection of a client now.
     #[inline]
-    pub fn client_is_finished(&self, index: u32) -> bool {
-        self.clients[index as usize].is_finished()
+    pub fn client_is_finished(&self, index: ClientIndex) -> bool {
+        self.clients[index].is_finished()
     }
 
     /// Whether the connection of a client is closed as soon as its present output was written.
     #[inline]
-    pub fn client_ends_with_output(&self, index: u32) -> bool {
-        let client = &self.clients[index as usize];
+    pub fn client_ends_with_output(&self, index: ClientIndex) -> bool {
+        let client = &self.clients[index];
         client.replies.ends_with_output() && client.passthrough_upstream().is_none()
     }
 
     /// Whether a client that is to be disconnected may still send requests, because it does not know
     /// that the proxy closes the connection.
-    pub fn client_lingers(&self, index: u32) -> bool {
-        let client = &self.clients[index as usize];
+    pub fn client_lingers(&self, index: ClientIndex) -> bool {
+        let client = &self.clients[index];
         client.replies.ending() == CloseState::AfterReplies && !client.flow.has_eof()
     }
 
@@ -272,13 +272,13 @@ impl Core {
     }
 
     /// Whether there is a client with this index.
-    pub fn has_client(&self, index: u32) -> bool {
-        self.clients.contains(index as usize)
+    pub fn has_client(&self, index: ClientIndex) -> bool {
+        self.clients.contains(index)
     }
 
     /// Removes a client whose connection the worker has closed. Later replies to it are discarded.
-    pub fn remove_client(&mut self, index: u32) {
-        let mut client = self.clients.remove(index as usize);
+    pub fn remove_client(&mut self, index: ClientIndex) {
+        let mut client = self.clients.remove(index);
         // Requests that their client abandoned are the slowest ones, and must not vanish from the histogram.
         record_latency(&mut client, u64::MAX, &mut self.upstreams);
         unblock_upstreams(&mut client, &mut self.upstreams);
@@ -317,7 +317,7 @@ fn record_latency(client: &mut Client, end_seq: u64, upstreams: &mut Upstreams) 
 /// Lets the worker read again from the servers that had to wait for this client.
 pub(super) fn unblock_upstreams(client: &mut Client, upstreams: &mut Upstreams) {
     for upstream in client.flow.unblock_upstreams() {
-        let Some(up) = upstreams.connections.get_mut(upstream as usize) else {
+        let Some(up) = upstreams.connections.get_mut(upstream) else {
             continue;
         };
         up.blocking_clients = up.blocking_clients.saturating_sub(1);

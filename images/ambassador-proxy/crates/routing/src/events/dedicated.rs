@@ -9,6 +9,7 @@ use crate::pool::Pool;
 use crate::redis::subscriptions;
 use crate::state::ownership::{Owner, Purpose};
 use crate::state::request::ClientId;
+use crate::table::UpstreamIndex;
 
 // === impl Core ===
 
@@ -19,7 +20,7 @@ impl Core {
         id: ClientId,
         change: impl FnOnce(&mut Client, &mut Upstreams),
     ) {
-        let client = self.clients.get_mut(id.index as usize);
+        let client = self.clients.get_mut(id.index);
         let Some(client) = client.filter(|client| client.id == id) else {
             return;
         };
@@ -33,8 +34,8 @@ impl Core {
     }
 
     /// Continues after a complete reply on a connection for a blocking command or for `WATCH`.
-    pub(super) fn after_dedicated_reply(&mut self, upstream: u32, is_error: bool) {
-        let up = &self.upstreams.connections[upstream as usize];
+    pub(super) fn after_dedicated_reply(&mut self, upstream: UpstreamIndex, is_error: bool) {
+        let up = &self.upstreams.connections[upstream];
         let Some(owner) = up.owner.as_ref().filter(|_| up.pending_replies.is_empty()) else {
             return;
         };
@@ -62,7 +63,7 @@ impl Core {
     /// Handles the failure of a client's dedicated connection. `error` is `None` if the server is lost.
     pub(super) fn dedicated_connection_failed(
         &mut self,
-        upstream: u32,
+        upstream: UpstreamIndex,
         owner: &Owner,
         error: Option<&[u8]>,
     ) {
@@ -96,7 +97,7 @@ impl Core {
         is_affected: impl Fn(&Client) -> bool,
     ) {
         let mut affected = Vec::new();
-        for (_, client) in &self.clients {
+        for (_, client) in self.clients.iter() {
             if client.pool == pool && is_affected(client) {
                 affected.push(client.id);
             }
@@ -107,8 +108,8 @@ impl Core {
     }
 
     /// Disconnects the client of a dedicated connection, unless that only waits for its last reply.
-    pub(super) fn end_dedicated_connection(&mut self, upstream: u32) {
-        let owner = self.upstreams.connections[upstream as usize].owner.as_ref();
+    pub(super) fn end_dedicated_connection(&mut self, upstream: UpstreamIndex) {
+        let owner = self.upstreams.connections[upstream].owner.as_ref();
         if let Some(owner) = owner.filter(|owner| owner.purpose != Purpose::Finishing) {
             self.update_client(owner.client, disconnect_gracefully);
         }
@@ -128,7 +129,7 @@ impl Core {
     /// wait for elements and messages that never come, or watch keys that no other client writes.
     pub(super) fn check_dedicated_connections(&mut self, pool: usize) {
         let mut obsolete = Vec::new();
-        for (_, client) in &self.clients {
+        for (_, client) in self.clients.iter() {
             if client.pool != pool {
                 continue;
             }

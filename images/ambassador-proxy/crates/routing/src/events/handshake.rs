@@ -7,18 +7,19 @@ use super::Core;
 use crate::connection::upstream::ServerKind;
 use crate::failure::Failure;
 use crate::state::passthrough::RoleCheck;
+use crate::table::UpstreamIndex;
 
 impl Core {
     /// Handles an error with which a server has rejected a new connection. The clients that wait get this error.
-    pub fn upstream_rejected(&mut self, upstream: u32, error: &[u8]) {
-        self.upstreams.connections[upstream as usize].unread_error = Some(error.to_vec());
+    pub fn upstream_rejected(&mut self, upstream: UpstreamIndex, error: &[u8]) {
+        self.upstreams.connections[upstream].unread_error = Some(error.to_vec());
         self.upstream_failed(upstream, Failure::Rejected);
     }
 
     /// Takes the reply of a server to `AUTH`, `HELLO` or `SELECT`.
     pub(super) fn take_handshake_reply(
         &mut self,
-        upstream: u32,
+        upstream: UpstreamIndex,
         reply: &[u8],
     ) -> Result<(), Failure> {
         if !reply.starts_with(b"-") {
@@ -26,7 +27,7 @@ impl Core {
             return Ok(());
         }
 
-        let up = &mut self.upstreams.connections[upstream as usize];
+        let up = &mut self.upstreams.connections[upstream];
         up.unread_error = Some(reply.to_vec());
         let failure = Failure::of_handshake(reply);
         let server = &up.server.label;
@@ -40,11 +41,15 @@ impl Core {
 
     /// Takes the reply to `ROLE`, or that of a replica to `INFO`. If the user may not send `ROLE`, the proxy trusts the
     /// Sentinels.
-    pub(super) fn take_role(&mut self, upstream: u32, reply: &[u8]) -> Result<(), Failure> {
+    pub(super) fn take_role(
+        &mut self,
+        upstream: UpstreamIndex,
+        reply: &[u8],
+    ) -> Result<(), Failure> {
         if reply.starts_with(b"-ERR max number of clients") || reply.starts_with(b"-DENIED") {
             return self.take_handshake_reply(upstream, reply);
         }
-        if self.upstreams.connections[upstream as usize].kind == ServerKind::Replica
+        if self.upstreams.connections[upstream].kind == ServerKind::Replica
             && !is_usable_replica(&String::from_utf8_lossy(reply))
         {
             return Err(Failure::NotInSync);
@@ -53,7 +58,7 @@ impl Core {
         if (fields.first()).is_some_and(|role| !role.ends_with(b"master\r\n")) {
             return Err(Failure::NotPrimary);
         }
-        if let Some(id) = self.upstreams.connections[upstream as usize].passthrough_client()
+        if let Some(id) = self.upstreams.connections[upstream].passthrough_client()
             && !reply.starts_with(b"-NOAUTH")
         {
             self.update_client(id, |client, _| {
@@ -71,8 +76,8 @@ impl Core {
     }
 
     /// Counts a reply. After the last one, requests are sent.
-    fn advance_handshake(&mut self, upstream: u32) {
-        let up = &mut self.upstreams.connections[upstream as usize];
+    fn advance_handshake(&mut self, upstream: UpstreamIndex) {
+        let up = &mut self.upstreams.connections[upstream];
         up.handshake_replies -= 1;
         if up.handshake_replies == 0 {
             up.server.login_accepted();

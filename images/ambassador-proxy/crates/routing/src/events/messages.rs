@@ -14,6 +14,7 @@ use crate::failure::Failure;
 use crate::limits::REPLY_PIECE_BYTES;
 use crate::redis::subscriptions;
 use crate::state::request::ClientId;
+use crate::table::UpstreamIndex;
 
 /// How messages begin in RESP2.
 const MESSAGE_PREFIXES: [&[u8]; 3] = [
@@ -27,12 +28,12 @@ impl Core {
     /// how many bytes were used, which is 0 if more have to arrive first.
     pub(super) fn take_subscriber_input(
         &mut self,
-        upstream: u32,
+        upstream: UpstreamIndex,
         id: ClientId,
         bytes: &[u8],
     ) -> Result<usize, Failure> {
         let now_us = self.upstreams.now_us;
-        let up = &mut self.upstreams.connections[upstream as usize];
+        let up = &mut self.upstreams.connections[upstream];
         let is_message =
             up.streams_reply || (MESSAGE_PREFIXES.iter()).any(|prefix| bytes.starts_with(prefix));
         let scanned = up.scanner.scan(bytes, ReplyKind::Line);
@@ -60,12 +61,7 @@ impl Core {
             if let Some(pending) = up.pending_replies.front_mut() {
                 pending.deadline_us = deadline_us;
             }
-            pass_message(
-                &mut self.clients[id.index as usize],
-                upstream,
-                piece,
-                is_last,
-            );
+            pass_message(&mut self.clients[id.index], upstream, piece, is_last);
             self.after_reply(upstream, id.index);
             return Ok(length);
         }
@@ -88,7 +84,7 @@ impl Core {
 }
 
 /// Gives a subscriber a message, or the next piece of a large one.
-fn pass_message(client: &mut Client, upstream: u32, piece: &[u8], is_last: bool) {
+fn pass_message(client: &mut Client, upstream: UpstreamIndex, piece: &[u8], is_last: bool) {
     let Some(started_seq) = message_seq(client, upstream).map(|seq| *seq) else {
         return;
     };
@@ -119,7 +115,7 @@ fn pass_message(client: &mut Client, upstream: u32, piece: &[u8], is_last: bool)
 }
 
 /// Where a subscriber notes the large message that arrives on this connection.
-fn message_seq(client: &mut Client, upstream: u32) -> Option<&mut Option<u64>> {
+fn message_seq(client: &mut Client, upstream: UpstreamIndex) -> Option<&mut Option<u64>> {
     let link = client
         .session
         .subscriber_mut()?

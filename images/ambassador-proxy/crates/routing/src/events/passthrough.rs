@@ -14,19 +14,20 @@ use crate::failure::{Failure, is_demotion};
 use crate::passthrough::{self, CLOSING_US_MAX};
 use crate::state::passthrough::{Passthrough, RoleCheck};
 use crate::state::request::ClientId;
+use crate::table::UpstreamIndex;
 
 impl Core {
     /// Whether the bytes of one client pass through this connection.
-    pub fn is_passthrough(&self, upstream: u32) -> bool {
-        self.upstreams.connections[upstream as usize]
+    pub fn is_passthrough(&self, upstream: UpstreamIndex) -> bool {
+        self.upstreams.connections[upstream]
             .passthrough_client()
             .is_some()
     }
 
     /// Whether the worker has to close the sending side of a connection now. Returns `true` at most once.
     #[inline]
-    pub fn take_half_close(&mut self, upstream: u32) -> bool {
-        let up = &mut self.upstreams.connections[upstream as usize];
+    pub fn take_half_close(&mut self, upstream: UpstreamIndex) -> bool {
+        let up = &mut self.upstreams.connections[upstream];
         let is_due = up.half_close == HalfClose::AfterOutput && up.out.is_empty();
         if is_due {
             up.half_close = HalfClose::Done;
@@ -37,11 +38,11 @@ impl Core {
     /// Sends `bytes` to the client `id`. Returns how many were used; the others are an incomplete line.
     pub(super) fn pass_replies(
         &mut self,
-        upstream: u32,
+        upstream: UpstreamIndex,
         id: ClientId,
         bytes: &[u8],
     ) -> Result<usize, Failure> {
-        let client = &mut self.clients[id.index as usize];
+        let client = &mut self.clients[id.index];
         let state = client.passthrough.as_mut().ok_or(Failure::Invalid)?;
         let needs_primary = self
             .upstreams
@@ -50,7 +51,7 @@ impl Core {
             .conf
             .sentinel
             .is_some();
-        let up = &mut self.upstreams.connections[upstream as usize];
+        let up = &mut self.upstreams.connections[upstream];
         let previously_owed = state.owed_replies;
         let (used, result) = frame_replies(state, up, bytes, needs_primary);
         let has_progress =

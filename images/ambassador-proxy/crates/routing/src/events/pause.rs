@@ -11,7 +11,7 @@ impl Core {
     /// Handles no further request until [`Core::release_requests`]. Replies are still delivered.
     pub fn hold_requests(&mut self) {
         self.holds_requests = true;
-        for (_, client) in &mut self.clients {
+        for (_, client) in self.clients.iter_mut() {
             client.flow.set_proxy_paused(true);
         }
     }
@@ -22,7 +22,7 @@ impl Core {
             return;
         }
         self.holds_requests = false;
-        for (_, client) in &mut self.clients {
+        for (_, client) in self.clients.iter_mut() {
             client.flow.set_proxy_paused(false);
             list_for_resume(client, &mut self.clients_to_resume);
         }

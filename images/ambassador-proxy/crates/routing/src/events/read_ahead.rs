@@ -9,6 +9,7 @@ use super::{Core, list_for_flush, list_for_resume};
 use crate::client::Client;
 use crate::limits::{CLIENT_BYTES_MAX, NEVER, OUT_BYTES_HIGH};
 use crate::memory::budget::Budget;
+use crate::table::ClientIndex;
 
 /// How often clients with unread input are checked. The input that may be stored doubles in this time.
 const STEP: Duration = Duration::from_millis(100);
@@ -22,14 +23,14 @@ const REPLY_RESERVE_BYTES: usize = 16 * OUT_BYTES_HIGH;
 impl Core {
     /// Whether the worker should try to write to a client although its socket was full. The kernel reports free space
     /// only when there is much of it, which would make a slow reader look stalled.
-    pub fn client_needs_write_probe(&self, index: u32) -> bool {
-        let client = &self.clients[index as usize];
+    pub fn client_needs_write_probe(&self, index: ClientIndex) -> bool {
+        let client = &self.clients[index];
         client.flow.has_unread_input() && client.stalled_for(self.upstreams.now_us) >= STEP
     }
 
     /// Whether the worker may read from a client whose input cannot be handled now.
-    pub(super) fn reads_ahead(&mut self, index: u32) -> bool {
-        let client = &mut self.clients[index as usize];
+    pub(super) fn reads_ahead(&mut self, index: ClientIndex) -> bool {
+        let client = &mut self.clients[index];
         if client.flow.has_eof() || client.backlog.as_ref().is_some_and(|it| it.has_eof) {
             return false;
         }
@@ -47,8 +48,8 @@ impl Core {
 
     /// Stores input that was read ahead. A client that is being disconnected only has to get rid of it.
     #[cold]
-    pub(super) fn store_input(&mut self, index: u32, bytes: &[u8]) {
-        let client = &mut self.clients[index as usize];
+    pub(super) fn store_input(&mut self, index: ClientIndex, bytes: &[u8]) {
+        let client = &mut self.clients[index];
         client.flow.note_read_ahead();
         if client.accepts_input() {
             client.flow.note_input(self.upstreams.now_us);
@@ -59,9 +60,9 @@ impl Core {
 
     /// Handles stored input for as long as the worker could read it from the socket.
     #[cold]
-    pub(super) fn handle_backlog(&mut self, index: u32) {
+    pub(super) fn handle_backlog(&mut self, index: ClientIndex) {
         while self.takes_input(index) {
-            let client = &mut self.clients[index as usize];
+            let client = &mut self.clients[index];
             let Some(piece) = client.backlog.as_mut().and_then(|it| it.pop()) else {
                 if client.backlog.take().is_some_and(|it| it.has_eof) {
                     self.client_eof(index);
@@ -76,7 +77,7 @@ impl Core {
     pub(super) fn check_writers(&mut self) {
         self.writer_check_us = NEVER;
         let mut has_writers = false;
-        for (_, client) in &mut self.clients {
+        for (_, client) in self.clients.iter_mut() {
             if !client.flow.has_unread_input() {
                 continue;
             }

@@ -16,6 +16,7 @@ use crate::state::ownership::Purpose;
 use crate::state::redirects::Refused;
 use crate::state::replay_buffer::ReplayRequest;
 use crate::state::request::{ClientId, ExpectedReply};
+use crate::table::UpstreamIndex;
 
 // === impl Core ===
 
@@ -25,13 +26,13 @@ impl Core {
     #[inline]
     pub(super) fn take_redirect(
         &mut self,
-        upstream: u32,
+        upstream: UpstreamIndex,
         pending: PendingReply,
         reply: &[u8],
     ) -> bool {
         let is_error = reply.first() == Some(&b'-');
         if !is_error && self.upstreams.redirected_clients.is_empty() {
-            let up = &mut self.upstreams.connections[upstream as usize];
+            let up = &mut self.upstreams.connections[upstream];
             up.replay.discard(pending.replay_bytes);
             return false;
         }
@@ -41,11 +42,11 @@ impl Core {
     #[cold]
     fn take_possible_redirect(
         &mut self,
-        upstream: u32,
+        upstream: UpstreamIndex,
         pending: PendingReply,
         reply: &[u8],
     ) -> bool {
-        let up = &mut self.upstreams.connections[upstream as usize];
+        let up = &mut self.upstreams.connections[upstream];
         let request = up.replay.take(pending.replay_bytes);
         let ReplyTarget::Client { id, seq, fragment } = pending.target else {
             return false;
@@ -72,7 +73,7 @@ impl Core {
             return false;
         };
 
-        let up = &mut self.upstreams.connections[upstream as usize];
+        let up = &mut self.upstreams.connections[upstream];
         up.unread_error = None;
         up.server.note_reply();
         if purpose.is_some() {
@@ -99,8 +100,8 @@ impl Core {
     }
 
     /// Disconnects the client whose request `seq` has met a cluster that is down.
-    fn take_cluster_down(&mut self, upstream: u32, id: ClientId, seq: u64) {
-        let up = &mut self.upstreams.connections[upstream as usize];
+    fn take_cluster_down(&mut self, upstream: UpstreamIndex, id: ClientId, seq: u64) {
+        let up = &mut self.upstreams.connections[upstream];
         up.unread_error = None;
         up.server.hooks.request_discovery();
         if up.owner.is_some() {
@@ -142,7 +143,7 @@ impl Core {
     pub(super) fn follow_redirects(&mut self) {
         self.next_retry_us = NEVER;
         for id in std::mem::take(&mut self.upstreams.redirected_clients) {
-            let client = self.clients.get_mut(id.index as usize);
+            let client = self.clients.get_mut(id.index);
             let Some(client) = client.filter(|client| client.id == id) else {
                 continue;
             };

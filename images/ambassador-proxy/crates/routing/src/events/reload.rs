@@ -11,6 +11,7 @@ use crate::connection::upstream::ConnectionState;
 use crate::counters::ServerStats;
 use crate::ejection::Server;
 use crate::pool::{Generation, Pool, PoolPlan};
+use crate::table::UpstreamIndex;
 
 impl Core {
     /// Serves the pools in `plans`, and no others. Returns the index that each pool has in the core, in
@@ -86,7 +87,7 @@ impl Core {
                 continue;
             };
             for upstream in connections.all() {
-                let up = &mut self.upstreams.connections[upstream as usize];
+                let up = &mut self.upstreams.connections[upstream];
                 up.server_index = Some(new_index);
                 up.timeout_us = timeout_us;
                 let stats = Arc::clone(&pool.plan.counters.servers[new_index]);
@@ -113,7 +114,7 @@ impl Core {
 
     /// Moves the requests for a server whose address has changed to new connections. `is_old` is true if a connection
     /// leads to the old address. Those finish the requests that were sent, and close.
-    pub fn leave_address(&mut self, server: &Arc<Server>, is_old: impl Fn(u32) -> bool) {
+    pub fn leave_address(&mut self, server: &Arc<Server>, is_old: impl Fn(UpstreamIndex) -> bool) {
         for pool in self.upstreams.pools.iter_mut().flatten() {
             if let Some(index) = position_of(&pool.plan.health.servers, server) {
                 // The new address is tried without a pause.
@@ -130,19 +131,19 @@ impl Core {
     pub(super) fn retire_connections(
         &mut self,
         server: &Arc<Server>,
-        is_chosen: impl Fn(u32) -> bool,
-    ) -> Vec<u32> {
+        is_chosen: impl Fn(UpstreamIndex) -> bool,
+    ) -> Vec<UpstreamIndex> {
         let mut retired = Vec::new();
-        for (upstream, up) in &self.upstreams.connections {
-            if Arc::ptr_eq(&up.server, server) && !up.is_closed && is_chosen(upstream as u32) {
-                retired.push(upstream as u32);
+        for (upstream, up) in self.upstreams.connections.iter() {
+            if Arc::ptr_eq(&up.server, server) && !up.is_closed && is_chosen(upstream) {
+                retired.push(upstream);
             }
         }
         let Some(&first) = retired.first() else {
             return retired;
         };
 
-        let index = self.upstreams.connections[first as usize].pool;
+        let index = self.upstreams.connections[first].pool;
         let pool = self.upstreams.pool(index);
         if let Some(server) = position_of(&pool.plan.health.servers, server) {
             pool.connections[server].generation = Generation::default();
@@ -158,7 +159,7 @@ impl Core {
     /// Lets each client of a pool wait for the replies to its earlier requests before the next request is
     /// sent. The next request may take another connection and would overtake them.
     fn wait_for_earlier_replies(&mut self, pool: usize) {
-        for (_, client) in &mut self.clients {
+        for (_, client) in self.clients.iter_mut() {
             if client.pool == pool {
                 client.flow.await_replies();
             }
@@ -167,22 +168,26 @@ impl Core {
 
     /// Takes connections away from the servers of a pool: those in `abandoned`, those whose server is no
     /// longer in the pool, and all of them without `keeps_others`. They close when they are idle.
-    fn abandon_connections(&mut self, pool_index: usize, abandoned: &[u32], keeps_others: bool) {
+    fn abandon_connections(
+        &mut self,
+        pool_index: usize,
+        abandoned: &[UpstreamIndex],
+        keeps_others: bool,
+    ) {
         let pool = self.upstreams.pools[pool_index].as_ref();
         let servers = pool.map_or(&[][..], |pool| &pool.plan.health.servers[..]);
         let mut idle = Vec::new();
-        for (upstream, up) in &mut self.upstreams.connections {
+        for (upstream, up) in self.upstreams.connections.iter_mut() {
             if up.pool != pool_index || up.is_closed {
                 continue;
             }
-            let is_kept = keeps_others
-                && up.server_index.is_some()
-                && !abandoned.contains(&(upstream as u32));
+            let is_kept =
+                keeps_others && up.server_index.is_some() && !abandoned.contains(&(upstream));
             // The index may have changed. `replace_pool` has not updated the connections that large
             // requests use alone, because the pool has no list of them.
             up.server_index = position_of(servers, &up.server).filter(|_| is_kept);
             if up.server_index.is_none() && up.is_idle() {
-                idle.push(upstream as u32);
+                idle.push(upstream);
             }
         }
         for upstream in idle {
@@ -210,10 +215,12 @@ impl Core {
         if !pool.is_some_and(|pool| pool.is_removed) {
             return;
         }
-        let mut connections = self.upstreams.connections.iter();
-        let mut clients = self.clients.iter();
-        let is_used = connections.any(|(_, up)| up.pool == index)
-            || clients.any(|(_, client)| client.pool == index);
+        let is_used = self
+            .upstreams
+            .connections
+            .iter()
+            .any(|(_, up)| up.pool == index)
+            || self.clients.iter().any(|(_, client)| client.pool == index);
         if !is_used {
             self.upstreams.pools[index] = None;
         }

@@ -8,11 +8,12 @@ use crate::forward::fail_by_closing;
 use crate::redis::redirects::keep;
 use crate::state::redirects::Refused;
 use crate::state::request::ExpectedReply;
+use crate::table::UpstreamIndex;
 
 impl Core {
     /// Takes the requests off a failed connection to a replica. A client that has got a part of a reply is disconnected.
-    pub(super) fn fall_back_to_primary(&mut self, upstream: u32) {
-        let up = &mut self.upstreams.connections[upstream as usize];
+    pub(super) fn fall_back_to_primary(&mut self, upstream: UpstreamIndex) {
+        let up = &mut self.upstreams.connections[upstream];
         // Servers may close idle connections.
         if !up.pending_replies.is_empty() {
             up.server.set_bypassed(true);

@@ -8,6 +8,7 @@ use crate::forward::{fail_by_closing, fail_fragment, fail_with};
 use crate::limits::NEVER;
 use crate::redis::{command_discovery, continuity};
 use crate::state::request::{ClientId, ExpectedReply};
+use crate::table::{ClientIndex, TableIndex, UpstreamIndex};
 
 impl Core {
     /// Counts a failure of a server, unless a reload has removed it from the pool.
@@ -19,8 +20,8 @@ impl Core {
     }
 
     /// Handles a connection that has failed or was closed by the server.
-    pub fn upstream_failed(&mut self, upstream: u32, failure: Failure) {
-        let up = &self.upstreams.connections[upstream as usize];
+    pub fn upstream_failed(&mut self, upstream: UpstreamIndex, failure: Failure) {
+        let up = &self.upstreams.connections[upstream];
         if up.is_closed {
             return;
         }
@@ -31,13 +32,13 @@ impl Core {
 
         let error = self.error_for_clients(upstream, failure);
         self.record_failure(upstream, failure);
-        if self.upstreams.connections[upstream as usize].kind == ServerKind::Replica {
+        if self.upstreams.connections[upstream].kind == ServerKind::Replica {
             self.fall_back_to_primary(upstream);
         } else if error.is_none() {
             self.disconnect_sharing_clients(upstream);
         }
 
-        let up = &mut self.upstreams.connections[upstream as usize];
+        let up = &mut self.upstreams.connections[upstream];
         let owner = up.owner.take();
         self.close_and_fail(upstream, failure, error.as_deref());
         if let Some(owner) = owner {
@@ -46,8 +47,8 @@ impl Core {
     }
 
     /// The error reply for the clients of a connection. `None` if they are disconnected instead.
-    fn error_for_clients(&mut self, upstream: u32, failure: Failure) -> Option<Vec<u8>> {
-        let up = &self.upstreams.connections[upstream as usize];
+    fn error_for_clients(&mut self, upstream: UpstreamIndex, failure: Failure) -> Option<Vec<u8>> {
+        let up = &self.upstreams.connections[upstream];
         if failure == Failure::Rejected {
             return up.unread_error.clone();
         }
@@ -61,8 +62,8 @@ impl Core {
     }
 
     /// Updates the statistics and the health of a server whose connection has failed.
-    fn record_failure(&mut self, upstream: u32, failure: Failure) {
-        let up = &self.upstreams.connections[upstream as usize];
+    fn record_failure(&mut self, upstream: UpstreamIndex, failure: Failure) {
+        let up = &self.upstreams.connections[upstream];
         match failure {
             Failure::Closed => up.stats.server_eof.add(1),
             Failure::TimedOut => up.stats.server_timedout.add(1),
@@ -99,8 +100,8 @@ impl Core {
 
     /// Disconnects the clients that share a connection to a lost primary. Blocked clients and subscribers stay as long
     /// as their dedicated connections do, because the server may only have closed an idle one.
-    fn disconnect_sharing_clients(&mut self, upstream: u32) {
-        let up = &self.upstreams.connections[upstream as usize];
+    fn disconnect_sharing_clients(&mut self, upstream: UpstreamIndex) {
+        let up = &self.upstreams.connections[upstream];
         let is_shared = up.is_ready() && up.owner.is_none();
         let Some(server) = up.server_index.filter(|_| is_shared) else {
             return;
@@ -112,26 +113,27 @@ impl Core {
             // These clients may use only other shards.
             return;
         }
-        let count = pool.plan.connections_per_server as u32;
-        let place = (0..count).find(|&it| pool.connection(server, resp3, it) == Some(upstream));
+        let count = pool.plan.connections_per_server;
+        let place = (0..count)
+            .find(|&it| pool.connection(server, resp3, ClientIndex::new(it)) == Some(upstream));
 
         self.disconnect_clients(pool_index, |client| {
-            let is_sharing =
-                client.session.resp3() == resp3 && Some(client.id.index % count) == place;
+            let is_sharing = client.session.resp3() == resp3
+                && Some(client.id.index.position() % count) == place;
             is_sharing && !client.has_dedicated_connection()
         });
     }
 
     /// Closes a connection on which the server has received half a request, because the rest will not follow. The
     /// client gets `failure` if it is still connected. This is not a failure of the server.
-    pub(super) fn fail_half_request(&mut self, upstream: u32, failure: Failure) {
+    pub(super) fn fail_half_request(&mut self, upstream: UpstreamIndex, failure: Failure) {
         let error = self.error_for_clients(upstream, failure);
         self.close_and_fail(upstream, failure, error.as_deref());
     }
 
     /// Closes a connection, and fails the requests that have no reply.
-    fn close_and_fail(&mut self, upstream: u32, failure: Failure, error: Option<&[u8]>) {
-        let up = &mut self.upstreams.connections[upstream as usize];
+    fn close_and_fail(&mut self, upstream: UpstreamIndex, failure: Failure, error: Option<&[u8]>) {
+        let up = &mut self.upstreams.connections[upstream];
         let streaming_client = up.streaming_client.take();
         let pending_replies = std::mem::take(&mut up.pending_replies);
         up.timed_out_replies = 0;
@@ -149,8 +151,8 @@ impl Core {
     }
 
     /// Lets a client send the rest of a large request whose server has failed. The rest is discarded.
-    fn stop_streaming_request(&mut self, id: ClientId, upstream: u32) {
-        let client = self.clients.get_mut(id.index as usize);
+    fn stop_streaming_request(&mut self, id: ClientId, upstream: UpstreamIndex) {
+        let client = self.clients.get_mut(id.index);
         let Some(client) = client.filter(|client| client.id == id) else {
             return;
         };
@@ -191,14 +193,14 @@ impl Core {
     }
 
     /// Removes a connection that the worker has closed.
-    pub fn remove_upstream(&mut self, upstream: u32) {
-        let up = self.upstreams.connections.remove(upstream as usize);
+    pub fn remove_upstream(&mut self, upstream: UpstreamIndex) {
+        let up = self.upstreams.connections.remove(upstream);
         self.upstreams.budget.update_server(up.accounted_bytes, 0);
         if up.state == ConnectionState::Up {
             up.stats.server_connections.sub(1);
         }
         if up.blocking_clients > 0 {
-            for (_, client) in &mut self.clients {
+            for (_, client) in self.clients.iter_mut() {
                 client.flow.forget_upstream(upstream);
             }
         }
@@ -215,9 +217,9 @@ impl Core {
     pub(super) fn expire_requests(&mut self) {
         let now_us = self.upstreams.now_us;
         let mut due = Vec::new();
-        for (index, up) in &self.upstreams.connections {
+        for (index, up) in self.upstreams.connections.iter() {
             if !up.is_closed && up.next_deadline_us() <= now_us {
-                due.push(index as u32);
+                due.push(index);
             }
         }
         for upstream in due {
@@ -227,8 +229,8 @@ impl Core {
     }
 
     /// Closes a connection that has timed out, or only fails its late requests.
-    fn expire_upstream(&mut self, upstream: u32, now_us: u64) {
-        let up = &mut self.upstreams.connections[upstream as usize];
+    fn expire_upstream(&mut self, upstream: UpstreamIndex, now_us: u64) {
+        let up = &mut self.upstreams.connections[upstream];
         if up.is_closed {
             // The timeout of another connection has ended all subscriptions of the client.
             return;
@@ -266,7 +268,7 @@ impl Core {
 
         // Only the late requests fail. If their replies still arrive, they are discarded.
         let mut late = Vec::new();
-        let up = &mut self.upstreams.connections[upstream as usize];
+        let up = &mut self.upstreams.connections[upstream];
         while let Some(pending) = up.pending_replies.get_mut(up.timed_out_replies) {
             if pending.deadline_us > now_us {
                 break;

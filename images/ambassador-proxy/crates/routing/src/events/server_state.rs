@@ -9,6 +9,7 @@ use crate::connection::dedicated::disconnect;
 use crate::failure::{Failure, is_cluster_down, is_demotion, is_forced_unblock, is_overload_error};
 use crate::state::continuity::RunId;
 use crate::state::request::ClientId;
+use crate::table::UpstreamIndex;
 
 /// Minimum time between two reconnections after `READONLY`, in µs. The address may lead to a replica for a long time.
 const RECONNECT_INTERVAL_US: u64 = 100_000;
@@ -21,21 +22,19 @@ impl Core {
     #[inline]
     pub(super) fn check_server_health(
         &mut self,
-        upstream: u32,
+        upstream: UpstreamIndex,
         reply: &[u8],
     ) -> Result<(), Failure> {
         if reply.first() == Some(&b'-') {
             return self.check_error(upstream, reply);
         }
-        self.upstreams.connections[upstream as usize]
-            .server
-            .note_reply();
+        self.upstreams.connections[upstream].server.note_reply();
         Ok(())
     }
 
     #[cold]
-    fn check_error(&mut self, upstream: u32, error: &[u8]) -> Result<(), Failure> {
-        let up = &self.upstreams.connections[upstream as usize];
+    fn check_error(&mut self, upstream: UpstreamIndex, error: &[u8]) -> Result<(), Failure> {
+        let up = &self.upstreams.connections[upstream];
         if is_overload_error(error) {
             let pool = up.pool;
             let server = up.server_index;
@@ -70,9 +69,9 @@ impl Core {
     }
 
     /// Stops using a server that has become a replica. A new connection to its address may reach the new primary.
-    fn leave_replica(&mut self, upstream: u32, error: &[u8]) -> Result<(), Failure> {
+    fn leave_replica(&mut self, upstream: UpstreamIndex, error: &[u8]) -> Result<(), Failure> {
         let now_us = self.upstreams.now_us;
-        let up = &self.upstreams.connections[upstream as usize];
+        let up = &self.upstreams.connections[upstream];
         let server = Arc::clone(&up.server);
         let server_index = up.server_index;
         let is_unblocked = up.owner.is_some() && is_forced_unblock(error);
@@ -96,15 +95,15 @@ impl Core {
     }
 
     /// Takes the run ID that the client `id` needs for `SCAN` or `WAIT`.
-    pub(super) fn take_run_id(&mut self, upstream: u32, id: ClientId, run_id: RunId) {
-        let up = &mut self.upstreams.connections[upstream as usize];
+    pub(super) fn take_run_id(&mut self, upstream: UpstreamIndex, id: ClientId, run_id: RunId) {
+        let up = &mut self.upstreams.connections[upstream];
         up.run_id = Some(run_id);
         if up.owner.is_none() {
             return self.update_client(id, |client, _| client.flow.release());
         }
 
         // This is the connection of `WAIT`.
-        if self.clients[id.index as usize].continuity.written_to != Some(run_id) {
+        if self.clients[id.index].continuity.written_to != Some(run_id) {
             let server = Arc::clone(&up.server);
             self.update_client(id, disconnect);
             self.retire_connections(&server, |_| true);

@@ -15,6 +15,7 @@ use crate::redis::command_discovery;
 use crate::state::continuity::RunId;
 use crate::state::ownership::Purpose;
 use crate::state::request::{ClientId, WHOLE};
+use crate::table::{ClientIndex, UpstreamIndex};
 
 /// Reply to the command `mn`, which the proxy adds to each quiet meta command. The client has not sent
 /// `mn`, so it does not get this reply.
@@ -37,23 +38,23 @@ struct Piece<'a> {
 impl Core {
     /// Moves the connections that the worker has to open, write to or close into the empty `list`.
     #[inline]
-    pub fn take_upstreams_to_flush(&mut self, list: &mut Vec<u32>) {
+    pub fn take_upstreams_to_flush(&mut self, list: &mut Vec<UpstreamIndex>) {
         debug_assert!(list.is_empty());
         if !self.upstreams.redirected_clients.is_empty() {
             self.follow_redirects();
         }
         std::mem::swap(list, &mut self.upstreams.to_flush);
         for &upstream in list.iter() {
-            self.upstreams.connections[upstream as usize].needs_flush = false;
+            self.upstreams.connections[upstream].needs_flush = false;
             // Output that cannot be written yet takes memory too.
             self.upstreams.account_upstream(upstream);
         }
     }
 
     /// Moves the connections that the worker may read again into `list`.
-    pub fn take_upstreams_to_resume(&mut self, list: &mut Vec<u32>) {
+    pub fn take_upstreams_to_resume(&mut self, list: &mut Vec<UpstreamIndex>) {
         for &upstream in &self.upstreams.to_resume {
-            if let Some(up) = self.upstreams.connections.get_mut(upstream as usize) {
+            if let Some(up) = self.upstreams.connections.get_mut(upstream) {
                 up.needs_resume = false;
             }
         }
@@ -62,32 +63,32 @@ impl Core {
 
     /// The state of a connection. `None` if the worker has to close it.
     #[inline]
-    pub fn upstream_state(&self, upstream: u32) -> Option<ConnectionState> {
-        let up = &self.upstreams.connections[upstream as usize];
+    pub fn upstream_state(&self, upstream: UpstreamIndex) -> Option<ConnectionState> {
+        let up = &self.upstreams.connections[upstream];
         (!up.is_closed).then_some(up.state)
     }
 
     /// Whether there is a connection with this index.
-    pub fn has_upstream(&self, upstream: u32) -> bool {
-        self.upstreams.connections.contains(upstream as usize)
+    pub fn has_upstream(&self, upstream: UpstreamIndex) -> bool {
+        self.upstreams.connections.contains(upstream)
     }
 
     /// The server to which a connection leads.
-    pub fn server(&self, upstream: u32) -> &Arc<Server> {
-        &self.upstreams.connections[upstream as usize].server
+    pub fn server(&self, upstream: UpstreamIndex) -> &Arc<Server> {
+        &self.upstreams.connections[upstream].server
     }
 
     /// The bytes that can be written to a server now.
     #[inline]
-    pub fn upstream_output(&self, upstream: u32) -> &[u8] {
-        self.upstreams.connections[upstream as usize].sendable()
+    pub fn upstream_output(&self, upstream: UpstreamIndex) -> &[u8] {
+        self.upstreams.connections[upstream].sendable()
     }
 
     /// Whether the worker may read from this connection now. If not, the core lists the connection in
     /// [`Core::take_upstreams_to_resume`] when the worker may read again.
     #[inline]
-    pub fn upstream_wants_read(&self, upstream: u32) -> bool {
-        let up = &self.upstreams.connections[upstream as usize];
+    pub fn upstream_wants_read(&self, upstream: UpstreamIndex) -> bool {
+        let up = &self.upstreams.connections[upstream];
         up.blocking_clients == 0 && !up.is_closed
     }
 
@@ -101,7 +102,7 @@ impl Core {
                 stats.out_queue_bytes.set(0);
             }
         }
-        for (_, up) in &self.upstreams.connections {
+        for (_, up) in self.upstreams.connections.iter() {
             let pending_replies = up.pending_replies.len() as u64;
             up.stats.in_queue.add(up.unsent_requests);
             up.stats.in_queue_bytes.add(up.out.len() as u64);
@@ -119,8 +120,8 @@ impl Core {
 
 impl Core {
     /// Notes that the worker has begun to connect.
-    pub fn upstream_connecting(&mut self, upstream: u32) {
-        let up = &mut self.upstreams.connections[upstream as usize];
+    pub fn upstream_connecting(&mut self, upstream: UpstreamIndex) {
+        let up = &mut self.upstreams.connections[upstream];
         up.state = ConnectionState::Connecting;
         self.upstreams.next_deadline_us =
             self.upstreams.next_deadline_us.min(up.connect_deadline_us);
@@ -128,13 +129,13 @@ impl Core {
 
     /// Sets the error that clients get if connecting times out. The worker knows at which step it waits, such as the
     /// TLS handshake.
-    pub fn set_connect_failure(&mut self, upstream: u32, failure: Failure) {
-        self.upstreams.connections[upstream as usize].connect_failure = failure;
+    pub fn set_connect_failure(&mut self, upstream: UpstreamIndex, failure: Failure) {
+        self.upstreams.connections[upstream].connect_failure = failure;
     }
 
     /// Notes that the server has accepted the connection.
-    pub fn upstream_up(&mut self, upstream: u32) {
-        let up = &mut self.upstreams.connections[upstream as usize];
+    pub fn upstream_up(&mut self, upstream: UpstreamIndex) {
+        let up = &mut self.upstreams.connections[upstream];
         up.state = ConnectionState::Up;
         up.stats.server_connections.add(1);
         let pool = up.pool;
@@ -146,8 +147,8 @@ impl Core {
 
     /// Removes the first `bytes` bytes of a connection's output, which were written.
     #[inline]
-    pub fn upstream_sent(&mut self, upstream: u32, bytes: usize) {
-        let up = &mut self.upstreams.connections[upstream as usize];
+    pub fn upstream_sent(&mut self, upstream: UpstreamIndex, bytes: usize) {
+        let up = &mut self.upstreams.connections[upstream];
         up.sent(bytes);
         let streaming_client = up.streaming_client.or(up.passthrough_client());
         let can_release = up.release_when_sent && up.out.is_empty();
@@ -162,8 +163,8 @@ impl Core {
     }
 
     /// Reads more of a large request, after the server has taken some of its bytes.
-    fn continue_streaming(&mut self, upstream: u32, id: ClientId) {
-        let client = self.clients.get_mut(id.index as usize);
+    fn continue_streaming(&mut self, upstream: UpstreamIndex, id: ClientId) {
+        let client = self.clients.get_mut(id.index);
         let Some(client) = client.filter(|client| client.id == id) else {
             return;
         };
@@ -176,8 +177,8 @@ impl Core {
     }
 
     /// Closes an idle connection if a reload has removed its server from the pool.
-    fn close_if_server_removed(&mut self, upstream: u32) {
-        let up = &self.upstreams.connections[upstream as usize];
+    fn close_if_server_removed(&mut self, upstream: UpstreamIndex) {
+        let up = &self.upstreams.connections[upstream];
         if up.server_index.is_none() && up.is_idle() && !up.is_closed {
             self.upstreams.close_upstream(upstream);
         }
@@ -189,12 +190,12 @@ impl Core {
 impl Core {
     /// Handles bytes that a server has sent.
     #[inline]
-    pub fn upstream_input(&mut self, upstream: u32, bytes: &[u8]) {
-        let up = &mut self.upstreams.connections[upstream as usize];
+    pub fn upstream_input(&mut self, upstream: UpstreamIndex, bytes: &[u8]) {
+        let up = &mut self.upstreams.connections[upstream];
         if up.remainder.is_empty() {
             match self.take_replies(upstream, bytes) {
                 Ok(used) => {
-                    let up = &mut self.upstreams.connections[upstream as usize];
+                    let up = &mut self.upstreams.connections[upstream];
                     up.remainder.extend_from_slice(&bytes[used..]);
                 }
                 Err(failure) => return self.upstream_failed(upstream, failure),
@@ -206,12 +207,12 @@ impl Core {
                 Ok(used) if used == remainder.len() => {}
                 Ok(used) => {
                     remainder.drain(..used);
-                    self.upstreams.connections[upstream as usize].remainder = remainder;
+                    self.upstreams.connections[upstream].remainder = remainder;
                 }
                 Err(failure) => return self.upstream_failed(upstream, failure),
             }
         }
-        self.upstreams.connections[upstream as usize].free_spare_room();
+        self.upstreams.connections[upstream].free_spare_room();
         self.upstreams.account_upstream(upstream);
         self.close_if_server_removed(upstream);
         self.keep_memory_limit();
@@ -220,10 +221,10 @@ impl Core {
     /// Delivers the replies in `bytes`. Returns how many bytes were used; the others are the beginning
     /// of an incomplete reply.
     #[inline]
-    fn take_replies(&mut self, upstream: u32, bytes: &[u8]) -> Result<usize, Failure> {
+    fn take_replies(&mut self, upstream: UpstreamIndex, bytes: &[u8]) -> Result<usize, Failure> {
         let mut used = 0;
         while used < bytes.len() {
-            let up = &mut self.upstreams.connections[upstream as usize];
+            let up = &mut self.upstreams.connections[upstream];
             if up.is_closed {
                 return Ok(bytes.len());
             }
@@ -276,7 +277,7 @@ impl Core {
                     if let Err(failure) = self.deliver(upstream, pending, piece) {
                         // The client did not get the reply, so its request has to fail with the others
                         // on this connection.
-                        self.upstreams.connections[upstream as usize]
+                        self.upstreams.connections[upstream]
                             .pending_replies
                             .push_front(PendingReply {
                                 replay_bytes: 0,
@@ -308,8 +309,8 @@ impl Core {
     /// Skips a push message of RESP3, which no client of the connection has requested and which is not a reply. Returns
     /// its length, or 0 if it is not complete.
     #[cold]
-    fn skip_push(&mut self, upstream: u32, bytes: &[u8]) -> Result<usize, Failure> {
-        let scanner = &mut self.upstreams.connections[upstream as usize].scanner;
+    fn skip_push(&mut self, upstream: UpstreamIndex, bytes: &[u8]) -> Result<usize, Failure> {
+        let scanner = &mut self.upstreams.connections[upstream].scanner;
         match scanner.scan(bytes, ReplyKind::Line) {
             Ok(Scan::Done(length)) => {
                 scanner.reset();
@@ -323,12 +324,12 @@ impl Core {
     /// Passes on the part of a large reply that has arrived. Returns how many bytes were used.
     fn deliver_incomplete_reply(
         &mut self,
-        upstream: u32,
+        upstream: UpstreamIndex,
         pending: PendingReply,
         bytes: &[u8],
     ) -> Result<usize, Failure> {
         let now_us = self.upstreams.now_us;
-        let up = &mut self.upstreams.connections[upstream as usize];
+        let up = &mut self.upstreams.connections[upstream];
         let length = up.scanner.passable(bytes.len());
         if length == 0 {
             return Ok(0);
@@ -352,7 +353,7 @@ impl Core {
         };
         self.deliver(upstream, pending, piece)?;
 
-        let up = &mut self.upstreams.connections[upstream as usize];
+        let up = &mut self.upstreams.connections[upstream];
         if pending.kind == ReplyKind::MetaQuiet && up.scanner.passable(1) == 0 {
             // The client has its complete value. Only the end mark is missing, which is not for the
             // client.
@@ -373,14 +374,14 @@ impl Core {
     #[inline]
     fn deliver(
         &mut self,
-        upstream: u32,
+        upstream: UpstreamIndex,
         pending: PendingReply,
         piece: Piece<'_>,
     ) -> Result<(), Failure> {
         if piece.first {
             self.check_server_health(upstream, piece.bytes)?;
         }
-        let up = &mut self.upstreams.connections[upstream as usize];
+        let up = &mut self.upstreams.connections[upstream];
         if up.unread_error.is_some() && pending.target != ReplyTarget::Unread {
             return self.deliver_after_unread_error(upstream, pending, piece);
         }
@@ -416,7 +417,7 @@ impl Core {
             }
         };
 
-        if let Some(client) = self.clients.get_mut(id.index as usize)
+        if let Some(client) = self.clients.get_mut(id.index)
             && client.id == id
         {
             let mut bytes = piece.bytes;
@@ -442,11 +443,11 @@ impl Core {
     #[cold]
     fn deliver_after_unread_error(
         &mut self,
-        upstream: u32,
+        upstream: UpstreamIndex,
         pending: PendingReply,
         piece: Piece<'_>,
     ) -> Result<(), Failure> {
-        let up = &mut self.upstreams.connections[upstream as usize];
+        let up = &mut self.upstreams.connections[upstream];
         let error = up.unread_error.take().unwrap_or_default();
         let reply = match piece.bytes {
             // Redis has the same words if it refuses `EXEC` itself.
@@ -474,8 +475,8 @@ impl Core {
     /// Counts the memory of a client after a reply, disconnects the client if that is too much, and
     /// stops reading from the server if the client does not keep up.
     #[inline]
-    pub(super) fn after_reply(&mut self, upstream: u32, index: u32) {
-        let client = &mut self.clients[index as usize];
+    pub(super) fn after_reply(&mut self, upstream: UpstreamIndex, index: ClientIndex) {
+        let client = &mut self.clients[index];
         client.account(&mut self.upstreams.budget);
         if client.is_over_limit() {
             self.upstreams.close_for_memory(client);
@@ -486,7 +487,7 @@ impl Core {
             && (output_bytes > OUT_BYTES_HIGH || client.passthrough.is_some())
             && client.flow.block_upstream(upstream, self.upstreams.now_us)
         {
-            let up = &mut self.upstreams.connections[upstream as usize];
+            let up = &mut self.upstreams.connections[upstream];
             up.blocking_clients += 1;
             let limit_us = client.flow.blocking_since_us() + up.block_timeout_us();
             self.slow_client_check_us = self.slow_client_check_us.min(limit_us);
@@ -500,12 +501,12 @@ impl Core {
     }
 
     /// Frees the connection of a large request that has got its complete reply.
-    fn finish_streaming(&mut self, upstream: u32) {
-        let up = &mut self.upstreams.connections[upstream as usize];
+    fn finish_streaming(&mut self, upstream: UpstreamIndex) {
+        let up = &mut self.upstreams.connections[upstream];
         let Some(id) = up.streaming_client else {
             return;
         };
-        let client = self.clients.get(id.index as usize);
+        let client = self.clients.get(id.index);
         let streaming = client
             .filter(|client| client.id == id)
             .and_then(|client| client.streaming.as_ref());

@@ -26,6 +26,7 @@ use crate::forward::close_after_error;
 use crate::redis::admission::leaves_error_unread;
 use crate::requests::handle_remainder;
 use crate::state::scanner::{Scanner, StreamedRequest, Tail};
+use crate::table::ClientIndex;
 
 /// A client always keeps this many bytes, which is less than its connection needs.
 const KEPT_BYTES: usize = 512;
@@ -72,7 +73,7 @@ impl Core {
     fn shed(&mut self) {
         let now_us = self.upstreams.now_us;
         let mut order = Vec::new();
-        for (index, client) in &self.clients {
+        for (index, client) in self.clients.iter() {
             if let Some(rank) = rank(client, holding(client, &self.upstreams), now_us) {
                 order.push((rank, index));
             }
@@ -99,7 +100,7 @@ impl Core {
     }
 
     /// Frees the requests of a client, or everything if its replies need more memory than its requests.
-    fn take_memory(&mut self, index: usize) {
+    fn take_memory(&mut self, index: ClientIndex) {
         let client = &mut self.clients[index];
         let holding = holding(client, &self.upstreams);
         let streaming = client.streaming.as_ref();
@@ -134,7 +135,7 @@ impl Core {
 
 fn holding(client: &Client, upstreams: &Upstreams) -> ReclaimableBytes {
     let streamed_bytes = client.streaming_upstream().map_or(0, |upstream| {
-        upstreams.connections[upstream as usize].out.held_bytes()
+        upstreams.connections[upstream].out.held_bytes()
     });
     ReclaimableBytes {
         requests: client.request_bytes + streamed_bytes,

@@ -19,7 +19,7 @@ impl Core {
     /// many clients are left. Called while the proxy shuts down.
     pub fn close_idle(&mut self, idle_us: u64) -> usize {
         let now_us = self.upstreams.now_us;
-        for (_, client) in &mut self.clients {
+        for (_, client) in self.clients.iter_mut() {
             let wait_us = idle_us.max(blocking::SHUTDOWN_WAIT_US_MIN);
             if client.session.blocked().is_some() && now_us >= client.flow.last_input_us() + wait_us
             {
@@ -83,7 +83,7 @@ impl Core {
                     && (is_overdue || is_between_requests(client))
             });
         }
-        for (_, client) in &mut self.clients {
+        for (_, client) in self.clients.iter_mut() {
             let silence =
                 Duration::from_micros(now_us.saturating_sub(client.flow.last_progress_us()));
             if client.session.blocked().is_some() {

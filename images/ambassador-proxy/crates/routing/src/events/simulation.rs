@@ -24,6 +24,7 @@ use crate::counters::{PoolCounters, WorkerStats};
 use crate::ejection::{PoolHealth, ServerHooks};
 use crate::limits::NEVER;
 use crate::placement::{Distribution, Rules};
+use crate::table::{ClientIndex, UpstreamIndex};
 use crate::{Budget, ConnectionState, Core, Failure, PoolPlan};
 use cache_protocol::Protocol;
 use dedicated_clients::DedicatedClients;
@@ -156,10 +157,10 @@ struct World {
     plans: Vec<PoolPlan>,
     /// Index in the core of each pool.
     places: Vec<usize>,
-    peers: BTreeMap<u32, Peer>,
-    transaction_clients: BTreeMap<u32, TransactionClient>,
+    peers: BTreeMap<ClientIndex, Peer>,
+    transaction_clients: BTreeMap<ClientIndex, TransactionClient>,
     dedicated: DedicatedClients,
-    connections: BTreeMap<u32, ServerConnection>,
+    connections: BTreeMap<UpstreamIndex, ServerConnection>,
     servers: BTreeMap<String, Server>,
     /// Number of clients since the start. Each client gets its number as its name.
     names: u32,
@@ -436,7 +437,7 @@ impl World {
     }
 
     /// Calls `act` for any client.
-    fn with_peer(&mut self, act: fn(&mut World, u32)) {
+    fn with_peer(&mut self, act: fn(&mut World, ClientIndex)) {
         let at = self.rng.below(self.peers.len());
         if let Some(&index) = self.peers.keys().nth(at) {
             act(self, index);
@@ -444,7 +445,7 @@ impl World {
     }
 
     /// Calls `act` for any connection to a server.
-    fn with_connection(&mut self, act: fn(&mut World, u32)) {
+    fn with_connection(&mut self, act: fn(&mut World, UpstreamIndex)) {
         let at = self.rng.below(self.connections.len());
         if let Some(&index) = self.connections.keys().nth(at) {
             act(self, index);
@@ -478,11 +479,11 @@ impl World {
             "{clients} bytes for clients and {ups} for servers exceed the limit of {}",
             self.bytes_max
         );
-        for (index, up) in &core.upstreams.connections {
+        for (index, up) in core.upstreams.connections.iter() {
             let blocked = core
                 .clients
                 .iter()
-                .filter(|(_, client)| client.flow.blocked_upstreams().contains(&(index as u32)));
+                .filter(|(_, client)| client.flow.blocked_upstreams().contains(&index));
             assert_eq!(
                 up.blocking_clients as usize,
                 blocked.count(),
@@ -493,7 +494,7 @@ impl World {
                 "more expired than expected"
             );
         }
-        for (index, client) in &core.clients {
+        for (index, client) in core.clients.iter() {
             assert_eq!(
                 client.request_bytes,
                 client.count_request_bytes(),
@@ -543,7 +544,7 @@ impl World {
             .iter()
             .find(|(_, client)| client.replies.in_flight() > 0);
         assert!(waiting.is_none(), "requests without a reply");
-        for (index, up) in &self.core.upstreams.connections {
+        for (index, up) in self.core.upstreams.connections.iter() {
             assert!(
                 up.pending_replies.is_empty() && up.out.is_empty(),
                 "requests on connection {index} have no reply"
@@ -563,7 +564,7 @@ impl World {
         self.settle();
         assert!(self.peers.is_empty(), "clients that should be gone");
         assert!(self.core.clients.is_empty());
-        let ups: Vec<u32> = self.connections.keys().copied().collect();
+        let ups: Vec<UpstreamIndex> = self.connections.keys().copied().collect();
         for index in ups {
             self.core.upstream_failed(index, Failure::Closed);
         }
@@ -603,7 +604,7 @@ impl World {
             self.now_us,
             self.core.next_deadline_us()
         );
-        for (index, client) in &self.core.clients {
+        for (index, client) in self.core.clients.iter() {
             text += &format!(
                 "client {index}: {:?}, in flight {}, out {}, remainder {}, {:?}, streaming {}\n",
                 client.replies.ending(),
@@ -614,8 +615,8 @@ impl World {
                 client.streaming.is_some(),
             );
         }
-        for (index, up) in &self.core.upstreams.connections {
-            let connection = self.connections.get(&(index as u32));
+        for (index, up) in self.core.upstreams.connections.iter() {
+            let connection = self.connections.get(&index);
             text += &format!(
                 "connection {index}: {:?}, dead {}, server {:?}, out {}, pending_replies {:?}, expired {}, \
                  remainder {}, blocked by {}, owner {:?}, handshake {}, {:?}, waits {:?}\n",
@@ -673,7 +674,7 @@ impl World {
     }
 }
 
-fn assert_unique(list: &[u32]) {
+fn assert_unique<I: Copy + Ord + std::fmt::Debug>(list: &[I]) {
     let mut sorted = list.to_vec();
     sorted.sort_unstable();
     sorted.dedup();

@@ -99,7 +99,7 @@ fn send_after(
     };
 
     if let Some(marker) = marker {
-        if upstreams.connections[upstream as usize].run_id != client.continuity.written_to {
+        if upstreams.connections[upstream].run_id != client.continuity.written_to {
             continuity::request_run_id(client, upstreams, upstream);
         }
         upstreams.send_unread(upstream, sender, marker);
@@ -133,7 +133,7 @@ pub(super) fn send_again(
 
 /// Lets a client wait for the last reply on its dedicated connection, without a time limit.
 fn block(client: &mut Client, upstreams: &mut Upstreams, claim: Box<PinnedConnection>) {
-    let up = &mut upstreams.connections[claim.upstream as usize];
+    let up = &mut upstreams.connections[claim.upstream];
     if let Some(pending) = up.pending_replies.back_mut() {
         pending.deadline_us = NEVER;
     }

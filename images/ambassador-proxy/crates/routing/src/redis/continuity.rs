@@ -13,6 +13,7 @@ use crate::failure::Failure;
 use crate::forward::sender;
 use crate::pool::Pool;
 use crate::state::continuity::RunId;
+use crate::table::UpstreamIndex;
 
 /// Notes the server before the first request of a client.
 pub(crate) fn begin(client: &mut Client, pool: &Pool) {
@@ -44,7 +45,7 @@ pub(super) fn run_id(
         return Err(failure);
     }
     let upstream = upstreams.shared_connection(sender(client, 0), server)?;
-    let run_id = upstreams.connections[upstream as usize].run_id;
+    let run_id = upstreams.connections[upstream].run_id;
     if run_id.is_none() {
         request_run_id(client, upstreams, upstream);
         client.flow.hold();
@@ -52,7 +53,7 @@ pub(super) fn run_id(
     Ok(run_id)
 }
 
-pub(super) fn request_run_id(client: &Client, upstreams: &mut Upstreams, upstream: u32) {
+pub(super) fn request_run_id(client: &Client, upstreams: &mut Upstreams, upstream: UpstreamIndex) {
     let target = ReplyTarget::RunId(client.id);
     upstreams.send_dedicated(upstream, sender(client, 0), [target], |out| {
         push_request(out, &[b"INFO", b"server"]);

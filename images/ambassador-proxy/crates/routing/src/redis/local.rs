@@ -56,7 +56,7 @@ fn lacks_primary(client: &Client, upstreams: &Upstreams) -> bool {
     else {
         return false;
     };
-    let is_ready = |upstream| upstreams.connections[upstream as usize].is_ready();
+    let is_ready = |upstream| upstreams.connections[upstream].is_ready();
     client.continuity.failure.is_some() || !pool.connections[0].all().any(is_ready)
 }
 

@@ -14,6 +14,7 @@ use crate::connection::upstream::ReplyTarget;
 use crate::connection::upstreams::Upstreams;
 use crate::forward::sender;
 use crate::state::redirects::{Attempt, Refused};
+use crate::table::UpstreamIndex;
 
 impl Refused {
     /// Adds the request to the output of a connection.
@@ -21,7 +22,7 @@ impl Refused {
         &self,
         client: &Client,
         upstreams: &mut Upstreams,
-        upstream: u32,
+        upstream: UpstreamIndex,
         attempt: Attempt,
     ) {
         if attempt.is_asking {
@@ -37,13 +38,17 @@ impl Refused {
 }
 
 /// Sends `ASKING`, after which a node serves the next request although the slot is still moving to it.
-pub(super) fn send_asking(client: &Client, upstreams: &mut Upstreams, upstream: u32) {
+pub(super) fn send_asking(client: &Client, upstreams: &mut Upstreams, upstream: UpstreamIndex) {
     upstreams.send_unread(upstream, sender(client, 0), &[b"ASKING"]);
 }
 
 /// Reads a reply on a connection as a redirect. `None` if it is not one.
-pub(crate) fn read(upstreams: &Upstreams, upstream: u32, reply: &[u8]) -> Option<Redirect> {
-    let server = &upstreams.connections[upstream as usize].server;
+pub(crate) fn read(
+    upstreams: &Upstreams,
+    upstream: UpstreamIndex,
+    reply: &[u8],
+) -> Option<Redirect> {
+    let server = &upstreams.connections[upstream].server;
     let mut redirect = Redirect::read(reply)?;
     if let Redirect::Moved(destination) | Redirect::Ask(destination) = &mut redirect
         && destination.host.is_empty()

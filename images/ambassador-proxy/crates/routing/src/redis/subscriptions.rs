@@ -27,6 +27,7 @@ use crate::state::request::{ExpectedReply, Sender};
 use crate::state::subscriber::{
     Change, Link, LinkedName, NewSubscriptions, SUBSCRIPTION_BYTES, Subscriber,
 };
+use crate::table::UpstreamIndex;
 
 /// Each server publishes the events of its own keys on channels that begin like this.
 const NOTIFICATION_PREFIXES: [&[u8]; 2] = [b"__keyspace@", b"__keyevent@"];
@@ -38,7 +39,7 @@ impl Subscriber {
         upstreams: &mut Upstreams,
         sender: Sender,
         server: usize,
-    ) -> Result<u32, Failure> {
+    ) -> Result<UpstreamIndex, Failure> {
         for link in &self.links {
             if upstreams.server_of(link.upstream) == Some(server) {
                 return Ok(link.upstream);
@@ -237,14 +238,19 @@ pub(super) fn ping(client: &mut Client, upstreams: &mut Upstreams, text: Option<
 }
 
 /// Sends a command with a single reply on each of the connections.
-fn send(upstreams: &mut Upstreams, sender: Sender, connections: &[u32], command: &[&[u8]]) {
+fn send(
+    upstreams: &mut Upstreams,
+    sender: Sender,
+    connections: &[UpstreamIndex],
+    command: &[&[u8]],
+) {
     for &upstream in connections {
         upstreams.send_unread(upstream, sender, command);
     }
 }
 
 /// All dedicated connections of a subscriber.
-fn connections(client: &Client) -> Vec<u32> {
+fn connections(client: &Client) -> Vec<UpstreamIndex> {
     client
         .session
         .subscriber()
@@ -293,7 +299,7 @@ fn finish_change(client: &mut Client, upstreams: &mut Upstreams) {
         return;
     };
     let waits = subscriber.links.iter().any(|link| {
-        let pending_replies = &upstreams.connections[link.upstream as usize].pending_replies;
+        let pending_replies = &upstreams.connections[link.upstream].pending_replies;
         let last_target = pending_replies.back().map(|pending| pending.target);
         last_target == Some(ReplyTarget::Unread)
     });
@@ -427,7 +433,7 @@ fn push_confirmation(
 pub(crate) fn connection_failed(
     client: &mut Client,
     upstreams: &mut Upstreams,
-    upstream: u32,
+    upstream: UpstreamIndex,
     error: &[u8],
 ) {
     let Some(subscriber) = client.session.subscriber_mut() else {
@@ -450,12 +456,15 @@ pub(crate) fn connection_failed(
 }
 
 /// The connections of a subscriber if one of its channels has moved to another server, and otherwise none.
-pub(crate) fn obsolete_connections(client: &Client, upstreams: &mut Upstreams) -> Vec<u32> {
+pub(crate) fn obsolete_connections(
+    client: &Client,
+    upstreams: &mut Upstreams,
+) -> Vec<UpstreamIndex> {
     let Some(subscriber) = client.session.subscriber() else {
         return Vec::new();
     };
     let now_us = upstreams.now_us;
-    let mut has_moved = |kind: Channels, name: &[u8], connections: &[u32]| {
+    let mut has_moved = |kind: Channels, name: &[u8], connections: &[UpstreamIndex]| {
         if is_on_every_node(upstreams.pool(client.pool), kind, name) {
             return (connections.iter()).any(|&up| upstreams.server_of(up).is_none());
         }

@@ -300,7 +300,7 @@ fn execute_watched(
     };
 
     let sender = sender(client, transaction.bytes().len());
-    let up = &mut upstreams.connections[claim.upstream as usize];
+    let up = &mut upstreams.connections[claim.upstream];
     if up.resp3 != sender.resp3 {
         // The client has changed its protocol since `WATCH`.
         up.resp3 = sender.resp3;

@@ -10,6 +10,7 @@ use cache_protocol::keys::Key;
 use super::request::ClientId;
 use crate::failure::Failure;
 use crate::pool::Pool;
+use crate::table::UpstreamIndex;
 
 /// The client that has a dedicated connection.
 #[derive(Debug)]
@@ -38,7 +39,7 @@ pub(crate) struct Permit(Arc<AtomicU32>);
 /// A dedicated connection, and the keys for which its server was chosen.
 #[derive(Debug)]
 pub(crate) struct PinnedConnection {
-    pub(crate) upstream: u32,
+    pub(crate) upstream: UpstreamIndex,
     pub(crate) keys: Vec<Vec<u8>>,
     /// Whether the server serves the keys only after `ASKING`, because their slot is still moving to it.
     pub(crate) is_asking: bool,
@@ -73,7 +74,7 @@ impl Drop for Permit {
 // === impl PinnedConnection ===
 
 impl PinnedConnection {
-    pub(crate) fn new(upstream: u32) -> Box<PinnedConnection> {
+    pub(crate) fn new(upstream: UpstreamIndex) -> Box<PinnedConnection> {
         Box::new(PinnedConnection {
             upstream,
             keys: Vec::new(),

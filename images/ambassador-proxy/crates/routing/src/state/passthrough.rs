@@ -2,11 +2,13 @@
 
 use cache_protocol::resp::RequestTail;
 
+use crate::table::UpstreamIndex;
+
 /// The state of a client in a pool with `passthrough: true`.
 #[derive(Debug, Default)]
 pub(crate) struct Passthrough {
     /// `None` until the client has sent the password of `redis_auth`, and after the connection has closed.
-    pub(crate) upstream: Option<u32>,
+    pub(crate) upstream: Option<UpstreamIndex>,
     /// The rest of a request whose beginning was passed on.
     pub(crate) tail: Option<RequestTail>,
     /// An estimate of the number of requests without a reply. Subscriptions and `CLIENT REPLY` make it inexact.

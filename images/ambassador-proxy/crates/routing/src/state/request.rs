@@ -2,6 +2,8 @@
 
 use cache_protocol::memcache::ReplyKind;
 
+use crate::table::ClientIndex;
+
 /// Fragment number of a request that was not split, so that its reply needs no merging.
 pub(crate) const WHOLE: u16 = u16::MAX;
 
@@ -12,7 +14,7 @@ pub(crate) const WHOLE: u16 = u16::MAX;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientId {
     /// Index in `Core::clients`.
-    pub index: u32,
+    pub index: ClientIndex,
     /// Number of the client, counted over all clients of the worker.
     pub generation: u32,
 }

@@ -2,6 +2,8 @@
 
 use cache_protocol::{ProtocolError, Scan, memcache, resp};
 
+use crate::table::UpstreamIndex;
+
 /// Finds the end of each request, in the protocol of the client.
 #[derive(Debug)]
 pub(crate) enum Scanner {
@@ -70,7 +72,7 @@ impl Tail {
 pub(crate) struct StreamedRequest {
     /// The connection to the server. `None` if the request has failed or was refused: the rest of
     /// the request is then read and discarded.
-    pub(crate) upstream: Option<u32>,
+    pub(crate) upstream: Option<UpstreamIndex>,
     pub(crate) tail: Tail,
     /// How many more bytes the request may have until it exceeds `request_max`.
     pub(crate) bytes_left: u64,

@@ -3,6 +3,7 @@
 
 use crate::failure::Failure;
 use crate::pool::Pool;
+use crate::table::UpstreamIndex;
 
 /// Value of [`SplitPlan::fragment_of_group`] for groups that have no key of the request.
 const NO_FRAGMENT: u16 = u16::MAX;
@@ -34,7 +35,7 @@ pub(crate) struct Target {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QueuedFragment {
     /// Index of the connection in `Upstreams::connections`.
-    pub(crate) upstream: u32,
+    pub(crate) upstream: UpstreamIndex,
     /// Length of the output before the keys are appended, in bytes.
     pub(crate) out_bytes: usize,
 }

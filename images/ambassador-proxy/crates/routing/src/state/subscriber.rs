@@ -5,14 +5,16 @@ use std::collections::BTreeMap;
 use cache_protocol::commands::Channels;
 use cache_protocol::redirect::Redirect;
 
+use crate::table::UpstreamIndex;
+
 /// Memory for a subscription without its name, in bytes.
 pub(crate) const SUBSCRIPTION_BYTES: usize = 128;
 
 /// For each name of a channel or pattern, the connections on which the client has subscribed to it.
-type Names = BTreeMap<Vec<u8>, Vec<u32>>;
+type Names = BTreeMap<Vec<u8>, Vec<UpstreamIndex>>;
 
 /// The name of a channel or pattern, and the connections on which the client subscribes to it.
-pub(crate) type LinkedName = (Vec<u8>, Vec<u32>);
+pub(crate) type LinkedName = (Vec<u8>, Vec<UpstreamIndex>);
 
 /// A client with subscriptions.
 #[derive(Debug, Default)]
@@ -30,7 +32,7 @@ pub(crate) struct Subscriber {
 /// A dedicated connection of a subscriber.
 #[derive(Debug)]
 pub(crate) struct Link {
-    pub(crate) upstream: u32,
+    pub(crate) upstream: UpstreamIndex,
     /// How many entries of `Subscriber::names` use the connection.
     pub(crate) subscriptions: usize,
     /// The number of the client's reply that a large message takes while it arrives.
@@ -86,7 +88,12 @@ impl Subscriber {
         self.names.iter().all(Names::is_empty)
     }
 
-    pub(crate) fn insert(&mut self, kind: Channels, name: Vec<u8>, connections: Vec<u32>) {
+    pub(crate) fn insert(
+        &mut self,
+        kind: Channels,
+        name: Vec<u8>,
+        connections: Vec<UpstreamIndex>,
+    ) {
         self.remove(kind, &name);
         self.bytes += SUBSCRIPTION_BYTES + name.len();
         for link in &mut self.links {

@@ -3,12 +3,12 @@
 use super::*;
 
 impl World {
-    pub(super) fn peer(&mut self, index: u32) -> &mut Peer {
+    pub(super) fn peer(&mut self, index: ClientIndex) -> &mut Peer {
         self.peers.get_mut(&index).expect("the peer is there")
     }
 
     /// Lets a client write some requests.
-    pub(super) fn send_next_request(&mut self, index: u32) {
+    pub(super) fn send_next_request(&mut self, index: ClientIndex) {
         if self.is_ending {
             return;
         }
@@ -25,7 +25,7 @@ impl World {
     }
 
     /// Gives the core bytes that a client has sent, unless the core does not want to read.
-    pub(super) fn read_client(&mut self, index: u32) {
+    pub(super) fn read_client(&mut self, index: ClientIndex) {
         let Some(peer) = self.peers.get_mut(&index) else {
             return;
         };
@@ -58,7 +58,7 @@ impl World {
     }
 
     /// Lets a client read and check its replies.
-    pub(super) fn client_reads(&mut self, index: u32) {
+    pub(super) fn client_reads(&mut self, index: ClientIndex) {
         let Some(peer) = self.peers.get_mut(&index) else {
             return;
         };
@@ -118,7 +118,7 @@ impl World {
     }
 
     /// Notes that the connection of a client has failed. The client expects no more replies.
-    fn drop_client(&mut self, index: u32) {
+    fn drop_client(&mut self, index: ClientIndex) {
         let peer = self.peer(index);
         peer.client.wants.clear();
         peer.reads = false;
@@ -129,7 +129,7 @@ impl World {
     }
 
     /// Writes the output of a client, and closes the connection if the core has finished with the client.
-    pub(super) fn flush_client(&mut self, index: u32) {
+    pub(super) fn flush_client(&mut self, index: ClientIndex) {
         if !self.core.has_client(index) {
             return;
         }
@@ -168,7 +168,7 @@ impl World {
     }
 
     /// Checks that the proxy had a reason to disconnect a client.
-    fn closed(&mut self, index: u32, state: &str) {
+    fn closed(&mut self, index: ClientIndex, state: &str) {
         let mut peer = self.peers.remove(&index).expect("the core had it");
         self.activity += 1;
         if peer.reads {

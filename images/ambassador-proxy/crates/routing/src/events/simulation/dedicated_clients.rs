@@ -23,7 +23,7 @@ const CHANNELS: [&str; 4] = ["{t0}c", "{t1}c", "{t2}c", "{t3}c"];
 /// The clients of this module, and what the judge knows.
 #[derive(Debug, Default)]
 pub(super) struct DedicatedClients {
-    pub(super) clients: BTreeMap<u32, DedicatedClient>,
+    pub(super) clients: BTreeMap<ClientIndex, DedicatedClient>,
     /// The tokens of all commands that were executed.
     executed: BTreeSet<String>,
     /// For each server and client, the number of the last command that was executed.
@@ -310,7 +310,7 @@ impl World {
     }
 
     /// Writes the output of an [`DedicatedClient`], and closes its connection if the core has finished with it.
-    pub(super) fn flush_dedicated_client(&mut self, index: u32) {
+    pub(super) fn flush_dedicated_client(&mut self, index: ClientIndex) {
         let client = self.dedicated.clients.get_mut(&index).expect("listed");
         let output = self.core.client_output(index);
         let length = output.len();

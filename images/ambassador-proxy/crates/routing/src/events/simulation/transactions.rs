@@ -219,7 +219,7 @@ impl World {
     }
 
     /// Writes the output of a [`TransactionClient`], and closes its connection if the core has finished with it.
-    pub(super) fn flush_transaction_client(&mut self, index: u32) {
+    pub(super) fn flush_transaction_client(&mut self, index: ClientIndex) {
         let client = self.transaction_clients.get_mut(&index).expect("listed");
         let output = self.core.client_output(index);
         let length = output.len();

@@ -6,24 +6,25 @@ impl World {
     /// Writes the output of all connections, as a turn of the worker does.
     pub(super) fn flush(&mut self) {
         loop {
-            let mut list = Vec::new();
+            let mut clients = Vec::new();
+            let mut upstreams = Vec::new();
             let mut done = 0;
-            self.core.take_upstreams_to_flush(&mut list);
-            assert_unique(&list);
-            done += list.len();
-            for index in list.drain(..) {
+            self.core.take_upstreams_to_flush(&mut upstreams);
+            assert_unique(&upstreams);
+            done += upstreams.len();
+            for index in upstreams.drain(..) {
                 self.flush_upstream(index);
             }
-            self.core.take_clients_to_flush(&mut list);
-            assert_unique(&list);
-            done += list.len();
-            for index in list.drain(..) {
+            self.core.take_clients_to_flush(&mut clients);
+            assert_unique(&clients);
+            done += clients.len();
+            for index in clients.drain(..) {
                 self.flush_client(index);
             }
-            self.core.take_clients_to_resume(&mut list);
-            assert_unique(&list);
-            done += list.len();
-            for index in list.drain(..) {
+            self.core.take_clients_to_resume(&mut clients);
+            assert_unique(&clients);
+            done += clients.len();
+            for index in clients.drain(..) {
                 if self.core.has_client(index) {
                     self.core.client_resume(index);
                     if let Some(client) = self.dedicated.clients.get_mut(&index) {
@@ -37,10 +38,10 @@ impl World {
                     self.read_client(index);
                 }
             }
-            self.core.take_upstreams_to_resume(&mut list);
-            assert_unique(&list);
-            done += list.len();
-            for index in list.drain(..) {
+            self.core.take_upstreams_to_resume(&mut upstreams);
+            assert_unique(&upstreams);
+            done += upstreams.len();
+            for index in upstreams.drain(..) {
                 if let Some(connection) = self.connections.get_mut(&index) {
                     connection.is_paused = false;
                     self.read_upstream(index);
@@ -52,7 +53,7 @@ impl World {
         }
     }
 
-    fn flush_upstream(&mut self, index: u32) {
+    fn flush_upstream(&mut self, index: UpstreamIndex) {
         if !self.core.has_upstream(index) {
             return;
         }
@@ -84,7 +85,7 @@ impl World {
         }
     }
 
-    fn connect(&mut self, index: u32) {
+    fn connect(&mut self, index: UpstreamIndex) {
         let label = self.core.server(index).label.clone();
         let mode = self.servers[&label].mode;
         self.activity += 1;
@@ -106,7 +107,7 @@ impl World {
     }
 
     /// Lets a server accept or refuse a connection, or reply to some requests.
-    pub(super) fn server_works(&mut self, index: u32) {
+    pub(super) fn server_works(&mut self, index: UpstreamIndex) {
         let Some(connection) = self.connections.get_mut(&index) else {
             return;
         };
@@ -140,7 +141,7 @@ impl World {
     }
 
     /// Gives the core bytes that a server has sent.
-    pub(super) fn read_upstream(&mut self, index: u32) {
+    pub(super) fn read_upstream(&mut self, index: UpstreamIndex) {
         let Some(connection) = self.connections.get_mut(&index) else {
             return;
         };
@@ -235,12 +236,12 @@ impl World {
     }
 
     /// Sends a reply without a request. Only on an idle connection, because the core could not notice it on others.
-    fn send_stray_reply(&mut self, index: u32) {
+    fn send_stray_reply(&mut self, index: UpstreamIndex) {
         let Some(connection) = self.connections.get_mut(&index) else {
             return;
         };
         let quiet = connection.session.outbox.is_empty() && connection.session.inbox.is_empty();
-        let up = &self.core.upstreams.connections[index as usize];
+        let up = &self.core.upstreams.connections[index];
         if connection.is_up
             && quiet
             && !up.is_closed

@@ -18,6 +18,7 @@ use crate::counters::PoolCounters;
 use crate::ejection::PoolHealth;
 use crate::simulation::no_hooks;
 use crate::slots::slot_of;
+use crate::table::{ClientIndex, TableIndex, UpstreamIndex};
 use crate::{Budget, ConnectionState, Core, PoolPlan};
 use nodes::{Cluster, Connection, Migration, values_of};
 
@@ -55,7 +56,7 @@ struct World {
     /// The nodes that have had each slot. A slot never returns to one of them.
     former_owners: BTreeSet<(u16, usize)>,
     peers: Vec<Peer>,
-    connections: BTreeMap<u32, Connection>,
+    connections: BTreeMap<UpstreamIndex, Connection>,
     /// Grows with each write. The remainder of a division by [`CLIENTS`] is the index of its client.
     last_write: u64,
     confirmed: BTreeMap<String, Vec<u64>>,
@@ -175,7 +176,7 @@ impl World {
         }
         assert_eq!(self.confirmed, BTreeMap::new(), "never executed");
 
-        for client in 0..CLIENTS as u32 {
+        for client in (0..CLIENTS).map(ClientIndex::new) {
             self.core.client_eof(client);
             self.core.remove_client(client);
         }
@@ -269,7 +270,7 @@ impl World {
         self.core.reload(vec![plan], 1);
     }
 
-    fn serve(&mut self, index: u32, requests: usize) {
+    fn serve(&mut self, index: UpstreamIndex, requests: usize) {
         let connection = self.connections.get_mut(&index).unwrap();
         for _ in 0..requests {
             if !self.cluster.serve(connection) {
@@ -371,16 +372,16 @@ impl World {
         if peer.is_paused || peer.outbox.is_empty() {
             return;
         }
-        if !self.core.client_wants_read(client as u32) {
+        if !self.core.client_wants_read(ClientIndex::new(client)) {
             peer.is_paused = true;
             return;
         }
         let length = bytes_max.min(peer.outbox.len());
         let bytes: Vec<u8> = peer.outbox.drain(..length).collect();
-        self.core.client_input(client as u32, &bytes);
+        self.core.client_input(ClientIndex::new(client), &bytes);
     }
 
-    fn read_upstream(&mut self, index: u32, bytes_max: usize) {
+    fn read_upstream(&mut self, index: UpstreamIndex, bytes_max: usize) {
         let outbox = &mut self.connections.get_mut(&index).unwrap().outbox;
         if !outbox.is_empty() && self.core.upstream_wants_read(index) {
             let length = bytes_max.min(outbox.len());
@@ -400,7 +401,7 @@ impl World {
         let mut list = Vec::new();
         self.core.take_clients_to_resume(&mut list);
         for index in list.drain(..) {
-            self.peers[index as usize].is_paused = false;
+            self.peers[index.position()].is_paused = false;
             self.core.client_resume(index);
         }
         self.flush_upstreams();
@@ -409,8 +410,8 @@ impl World {
             assert!(!self.core.client_is_finished(index), "{index} is closed");
             let output = self.core.client_output(index).to_vec();
             self.core.client_sent(index, output.len());
-            self.peers[index as usize].inbox.extend(output);
-            self.take_replies(index as usize);
+            self.peers[index.position()].inbox.extend(output);
+            self.take_replies(index.position());
         }
     }
 

@@ -31,11 +31,12 @@ use super::pools::pool_config;
 use crate::counters::{PoolCounters, WorkerStats};
 use crate::ejection::PoolHealth;
 use crate::simulation::no_hooks;
+use crate::table::{ClientIndex, UpstreamIndex};
 use crate::{Budget, ConnectionState, Core, Failure, PoolPlan};
 
 #[derive(Debug, Default)]
 struct Peer {
-    index: u32,
+    index: ClientIndex,
     to_proxy: Vec<u8>,
     wants_eof: bool,
     is_paused: bool,
@@ -62,7 +63,7 @@ pub(super) struct Harness {
     stats: Arc<WorkerStats>,
     latency: Histogram,
     peers: BTreeMap<String, Peer>,
-    connections: BTreeMap<u32, ServerConnection>,
+    connections: BTreeMap<UpstreamIndex, ServerConnection>,
     holding: BTreeSet<String>,
     refusing: BTreeSet<String>,
     stopped: BTreeSet<String>,
@@ -290,7 +291,7 @@ impl Harness {
                         ..Peer::default()
                     };
                     self.peers.insert(who.to_owned(), peer);
-                    (u32::MAX, true)
+                    (ClientIndex::default(), true)
                 }
             };
             if !closed {
@@ -341,7 +342,7 @@ impl Harness {
         Ok(())
     }
 
-    fn read_client(&mut self, index: u32) {
+    fn read_client(&mut self, index: ClientIndex) {
         loop {
             let peer = self
                 .peers
@@ -366,7 +367,7 @@ impl Harness {
         }
     }
 
-    fn flush_client(&mut self, index: u32) {
+    fn flush_client(&mut self, index: ClientIndex) {
         if !self.core.has_client(index) {
             return;
         }
@@ -458,7 +459,7 @@ impl Harness {
         Ok(())
     }
 
-    fn read_upstream(&mut self, index: u32) {
+    fn read_upstream(&mut self, index: UpstreamIndex) {
         loop {
             let Some(connection) = self.connections.get_mut(&index) else {
                 return;
@@ -476,7 +477,7 @@ impl Harness {
         }
     }
 
-    fn flush_upstream(&mut self, index: u32) {
+    fn flush_upstream(&mut self, index: UpstreamIndex) {
         if !self.core.has_upstream(index) {
             return;
         }
@@ -520,17 +521,20 @@ impl Harness {
     /// Writes the output of all connections, as a worker does, and repeats that until no output is left.
     fn run(&mut self) {
         loop {
-            let mut list = Vec::new();
+            let mut clients = Vec::new();
+            let mut upstreams = Vec::new();
             let mut done = 0;
-            self.core.take_upstreams_to_flush(&mut list);
-            done += list.len();
-            list.drain(..).for_each(|index| self.flush_upstream(index));
-            self.core.take_clients_to_flush(&mut list);
-            done += list.len();
-            list.drain(..).for_each(|index| self.flush_client(index));
-            self.core.take_clients_to_resume(&mut list);
-            done += list.len();
-            for index in list.drain(..) {
+            self.core.take_upstreams_to_flush(&mut upstreams);
+            done += upstreams.len();
+            upstreams
+                .drain(..)
+                .for_each(|index| self.flush_upstream(index));
+            self.core.take_clients_to_flush(&mut clients);
+            done += clients.len();
+            clients.drain(..).for_each(|index| self.flush_client(index));
+            self.core.take_clients_to_resume(&mut clients);
+            done += clients.len();
+            for index in clients.drain(..) {
                 if self.core.has_client(index) {
                     self.core.client_resume(index);
                     let mut peers = self.peers.values_mut();
@@ -540,9 +544,9 @@ impl Harness {
                     self.read_client(index);
                 }
             }
-            self.core.take_upstreams_to_resume(&mut list);
-            done += list.len();
-            for index in list.drain(..) {
+            self.core.take_upstreams_to_resume(&mut upstreams);
+            done += upstreams.len();
+            for index in upstreams.drain(..) {
                 if let Some(connection) = self.connections.get_mut(&index) {
                     connection.is_paused = false;
                 }

@@ -16,6 +16,7 @@ use std::time::Duration;
 use testing::rng::Rng;
 
 use crate::counters::WorkerStats;
+use crate::table::{ClientIndex, UpstreamIndex};
 use crate::{Budget, Core, PoolPlan};
 use clients::Peer;
 use nodes::{Connection, Nodes};
@@ -83,8 +84,8 @@ struct World {
     nodes: Nodes,
     /// For each shard, a hash tag that the first configuration places there.
     tags: Vec<String>,
-    peers: BTreeMap<u32, Peer>,
-    connections: BTreeMap<u32, Connection>,
+    peers: BTreeMap<ClientIndex, Peer>,
+    connections: BTreeMap<UpstreamIndex, Connection>,
     /// The last number that was given to a client or to a key.
     last_number: usize,
     has_lost_primary: bool,

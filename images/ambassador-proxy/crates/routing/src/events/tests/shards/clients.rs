@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use cache_protocol::resp::push_request;
 
 use super::{CLIENTS, FAILING_SHARD, SHARDS, World};
+use crate::table::{ClientIndex, TableIndex};
 
 const SOCKET_BYTES: [usize; 3] = [16_384, 65_536, 200_000];
 
@@ -129,7 +130,7 @@ impl World {
             };
             self.peers.insert(self.core.accept(0).unwrap().index, peer);
         }
-        let index = self.rng.below(CLIENTS) as u32;
+        let index = ClientIndex::new(self.rng.below(CLIENTS));
         let is_idle = |peer: &Peer| peer.expected.is_empty() && !peer.half_closes;
         if !self.peers.get(&index).is_some_and(is_idle) {
             return;

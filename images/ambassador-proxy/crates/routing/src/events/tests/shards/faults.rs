@@ -11,6 +11,7 @@ use crate::ejection::PoolHealth;
 use crate::events::tests::pools::{pool_config, server_config};
 use crate::simulation::no_hooks;
 use crate::slots::slot_of;
+use crate::table::UpstreamIndex;
 
 /// A pool of fixed servers that have the names of the shards.
 fn fixed_pool() -> PoolConfig {
@@ -69,7 +70,7 @@ impl World {
         let replying = self
             .connections
             .iter()
-            .find(|(index, _)| upstreams[**index as usize].streams_reply);
+            .find(|(index, _)| upstreams[**index].streams_reply);
         let index = match replying {
             Some((_, connection)) => connection.node,
             None => self.rng.below(self.nodes.all.len()),
@@ -135,9 +136,9 @@ impl World {
         );
     }
 
-    fn connections_of_healthy_shards(&self) -> Vec<u32> {
-        let is_in_use = |index: &u32| {
-            let up = &self.core.upstreams.connections[*index as usize];
+    fn connections_of_healthy_shards(&self) -> Vec<UpstreamIndex> {
+        let is_in_use = |index: &UpstreamIndex| {
+            let up = &self.core.upstreams.connections[*index];
             let shard = self.nodes.all[self.connections[index].node].shard;
             shard != FAILING_SHARD && !up.is_closed && up.server_index.is_some()
         };

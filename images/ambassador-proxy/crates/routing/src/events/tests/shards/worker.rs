@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::World;
 use super::nodes::{Connection, Mode, Role};
 use crate::config::Address;
+use crate::table::{ClientIndex, UpstreamIndex};
 use crate::{ConnectionState, Failure};
 
 const READ_BYTES: usize = 65_536;
@@ -51,7 +52,7 @@ impl World {
         }
     }
 
-    fn read_client(&mut self, index: u32) {
+    fn read_client(&mut self, index: ClientIndex) {
         let length = self.draw_length();
         let peer = self.peers.get_mut(&index).unwrap();
         let unread = &peer.pipeline[peer.consumed..];
@@ -73,21 +74,21 @@ impl World {
             self.core.client_input(index, &unread[..length]);
         }
 
-        let client = &self.core.clients[index as usize];
+        let client = &self.core.clients[index];
         if client.backlog_bytes() > 0 {
             let upstreams = &self.core.upstreams.connections;
             let delays_others = client
                 .flow
                 .blocked_upstreams()
                 .iter()
-                .any(|&up| upstreams[up as usize].others_wait(client.id));
+                .any(|&up| upstreams[up].others_wait(client.id));
             self.cases.insert("read-ahead");
             self.note("read-ahead delays another client", delays_others);
             self.note("half-close behind read-ahead", length == 0);
         }
     }
 
-    fn client_reads(&mut self, index: u32) {
+    fn client_reads(&mut self, index: ClientIndex) {
         if self.peers[&index].is_writing() || self.peers[&index].wire.is_empty() {
             return;
         }
@@ -98,7 +99,7 @@ impl World {
         self.flush_client(index);
     }
 
-    fn flush_client(&mut self, index: u32) {
+    fn flush_client(&mut self, index: ClientIndex) {
         let Some(peer) = self.peers.get_mut(&index) else {
             return;
         };
@@ -117,12 +118,12 @@ impl World {
         }
     }
 
-    fn run_server(&mut self, index: u32) {
+    fn run_server(&mut self, index: UpstreamIndex) {
         let connection = &self.connections[&index];
         let node = &self.nodes.all[connection.node];
         let mode = node.mode;
         if matches!(mode, Mode::Dead | Mode::Hangs) && node.role == Role::Replica {
-            let up = &self.core.upstreams.connections[index as usize];
+            let up = &self.core.upstreams.connections[index];
             let has_requests = !up.pending_replies.is_empty();
             self.note("replica fails while replying", up.streams_reply);
             self.note("replica dies", has_requests && mode == Mode::Dead);
@@ -156,7 +157,7 @@ impl World {
         self.flush_upstream(index);
     }
 
-    fn flush_upstream(&mut self, index: u32) {
+    fn flush_upstream(&mut self, index: UpstreamIndex) {
         match self.core.upstream_state(index) {
             None => {
                 self.connections.remove(&index);
@@ -176,7 +177,7 @@ impl World {
         }
     }
 
-    fn connect(&mut self, index: u32) {
+    fn connect(&mut self, index: UpstreamIndex) {
         let Address::Tcp { host, .. } = &self.core.server(index).address else {
             panic!("all nodes have host names");
         };
@@ -190,10 +191,10 @@ impl World {
         self.core.upstream_up(index);
     }
 
-    fn resume_client(&mut self, index: u32) {
+    fn resume_client(&mut self, index: ClientIndex) {
         self.peers.get_mut(&index).unwrap().is_paused = false;
         self.core.client_resume(index);
-        let client = &self.core.clients[index as usize];
+        let client = &self.core.clients[index];
         self.note(
             "streaming from read-ahead",
             client.streaming.is_some() && client.backlog.is_some(),
@@ -202,19 +203,24 @@ impl World {
     }
 
     fn flush(&mut self) {
-        let mut list = Vec::new();
+        let mut clients = Vec::new();
+        let mut upstreams = Vec::new();
         for _ in 0..10_000 {
-            self.core.take_upstreams_to_flush(&mut list);
-            let mut listed = list.len();
-            list.drain(..).for_each(|index| self.flush_upstream(index));
-            self.core.take_clients_to_flush(&mut list);
-            listed += list.len();
-            list.drain(..).for_each(|index| self.flush_client(index));
-            self.core.take_clients_to_resume(&mut list);
-            listed += list.len();
-            list.drain(..).for_each(|index| self.resume_client(index));
-            self.core.take_upstreams_to_resume(&mut list);
-            for index in list.drain(..) {
+            self.core.take_upstreams_to_flush(&mut upstreams);
+            let mut listed = upstreams.len();
+            upstreams
+                .drain(..)
+                .for_each(|index| self.flush_upstream(index));
+            self.core.take_clients_to_flush(&mut clients);
+            listed += clients.len();
+            clients.drain(..).for_each(|index| self.flush_client(index));
+            self.core.take_clients_to_resume(&mut clients);
+            listed += clients.len();
+            clients
+                .drain(..)
+                .for_each(|index| self.resume_client(index));
+            self.core.take_upstreams_to_resume(&mut upstreams);
+            for index in upstreams.drain(..) {
                 self.last_progress = self.now;
                 self.connections.get_mut(&index).unwrap().is_paused = false;
             }
