@@ -12,7 +12,6 @@ mod tests;
 mod url;
 
 use std::path::Path;
-use std::time::Duration;
 
 use clap::{Arg, Command};
 use management::settings::values::Deferred;
@@ -138,9 +137,4 @@ fn read(path: &Path, text: &str) -> Result<Config, ConfigError> {
         routes.push(route);
     }
     Ok(Config { routes, warnings })
-}
-
-/// A duration in microseconds, the unit of all times in `gather`, `balance` and `hedge`.
-pub(crate) fn micros(duration: Duration) -> u64 {
-    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use gathering::balance::{Balancer, Endpoint};
+use gathering::balance::{Balancer, Endpoint, EndpointId};
 use gathering::hedge::{HedgeConfig, Hedging};
 use management::NamedMutex;
 use parking_lot::Mutex;
@@ -48,7 +48,7 @@ struct State {
     /// The connections to each endpoint, in the same order as [`Balancer::endpoints`].
     peers: Vec<Arc<Peer>>,
     /// The index of each endpoint in `peers`.
-    indices: HashMap<(Target, SocketAddr), usize>,
+    indices: HashMap<(Target, SocketAddr), EndpointId>,
     /// The configured replicas of each shard.
     targets: Vec<Vec<Target>>,
     /// The addresses of each host name. A name is missing until its first lookup has succeeded.
@@ -100,8 +100,8 @@ impl Leaves {
     }
 
     /// The connections to an endpoint.
-    pub(crate) fn peer(&self, endpoint: usize) -> Arc<Peer> {
-        Arc::clone(&self.state.lock().peers[endpoint])
+    pub(crate) fn peer(&self, endpoint: EndpointId) -> Arc<Peer> {
+        Arc::clone(&self.state.lock().peers[endpoint.0])
     }
 
     /// The connections to all endpoints, also to those that have disappeared.
@@ -113,8 +113,9 @@ impl Leaves {
     pub(crate) fn replicas(&self) -> Vec<Vec<(SocketAddr, Endpoint)>> {
         let state = self.state.lock();
         let endpoints = &state.balancer.endpoints;
-        let replica = |&index: &usize| (state.peers[index].address, endpoints[index].clone());
-        let replicas = |indices: &Vec<usize>| indices.iter().map(replica).collect();
+        let replica =
+            |&index: &EndpointId| (state.peers[index.0].address, endpoints[index].clone());
+        let replicas = |indices: &Vec<EndpointId>| indices.iter().map(replica).collect();
         state.balancer.shards.iter().map(replicas).collect()
     }
 
@@ -131,7 +132,7 @@ impl Leaves {
     }
 
     /// Whether a shard has a replica that is not in `tried`.
-    pub(crate) fn has_other(&self, shard: usize, tried: &[usize]) -> bool {
+    pub(crate) fn has_other(&self, shard: usize, tried: &[EndpointId]) -> bool {
         self.with(|balancer| {
             balancer.shards[shard]
                 .iter()
@@ -140,7 +141,7 @@ impl Leaves {
     }
 
     /// Whether a shard has a replica that is not in `tried`, or a host name whose lookup may bring one.
-    pub(crate) fn may_have_other(&self, shard: usize, tried: &[usize]) -> bool {
+    pub(crate) fn may_have_other(&self, shard: usize, tried: &[EndpointId]) -> bool {
         self.has_other(shard, tried) || self.state.lock().names_of(shard).next().is_some()
     }
 
@@ -149,7 +150,7 @@ impl Leaves {
     pub(crate) async fn look_up_after_failure(
         &self,
         shard: usize,
-        tried: &[usize],
+        tried: &[EndpointId],
         time_left: Duration,
     ) {
         let names: Vec<Arc<Name>> = self.state.lock().names_of(shard).cloned().collect();
@@ -225,7 +226,7 @@ impl Leaves {
             if state.balancer.all_failed(endpoints) {
                 let peers = endpoints
                     .iter()
-                    .map(|&index| Arc::clone(&state.peers[index]));
+                    .map(|&index| Arc::clone(&state.peers[index.0]));
                 failing.push((shard, peers.collect()));
             }
         }
@@ -322,7 +323,12 @@ impl State {
 
     /// The index of an endpoint. A new endpoint gets a free index, or one at the end of the list. `assigned` are the
     /// indices that other endpoints of this update have.
-    fn index(&mut self, target: &Target, address: SocketAddr, assigned: &BTreeSet<usize>) -> usize {
+    fn index(
+        &mut self,
+        target: &Target,
+        address: SocketAddr,
+        assigned: &BTreeSet<EndpointId>,
+    ) -> EndpointId {
         let key = (target.clone(), address);
         if let Some(&index) = self.indices.get(&key) {
             return index;
@@ -332,7 +338,7 @@ impl State {
         let peer = Arc::new(Peer::new(target.clone(), address, self.protocol, tls));
         let index = match self.free_index(assigned) {
             Some(index) => {
-                let disappeared = std::mem::replace(&mut self.peers[index], peer);
+                let disappeared = std::mem::replace(&mut self.peers[index.0], peer);
                 self.indices
                     .remove(&(disappeared.target.clone(), disappeared.address));
                 self.balancer.endpoints[index] = Endpoint::default();
@@ -341,7 +347,7 @@ impl State {
             None => {
                 self.peers.push(peer);
                 self.balancer.endpoints.push(Endpoint::default());
-                self.peers.len() - 1
+                EndpointId(self.peers.len() - 1)
             }
         };
         self.indices.insert(key, index);
@@ -350,17 +356,17 @@ impl State {
 
     /// The index of an endpoint that has disappeared and has no open calls. `None` while the list is short, so that
     /// an endpoint that comes back soon still has its connections and statistics.
-    fn free_index(&self, assigned: &BTreeSet<usize>) -> Option<usize> {
+    fn free_index(&self, assigned: &BTreeSet<EndpointId>) -> Option<EndpointId> {
         let configured: usize = self.targets.iter().map(Vec::len).sum();
         if self.peers.len() < 2 * configured + SPARE_SLOTS {
             return None;
         }
-        let used: BTreeSet<usize> = self.balancer.shards.iter().flatten().copied().collect();
-        let is_free = |index: &usize| {
+        let used: BTreeSet<EndpointId> = self.balancer.shards.iter().flatten().copied().collect();
+        let is_free = |index: &EndpointId| {
             let is_used = used.contains(index) || assigned.contains(index);
             !is_used && self.balancer.endpoints[*index].in_flight == 0
         };
-        (0..self.peers.len()).find(is_free)
+        (0..self.peers.len()).map(EndpointId).find(is_free)
     }
 }
 
@@ -391,7 +397,7 @@ mod tests {
             state.addresses.insert(name, address(1000 + shard));
         }
         state.update_shards();
-        let first = Arc::clone(&state.peers[state.balancer.shards[0][0]]);
+        let first = Arc::clone(&state.peers[state.balancer.shards[0][0].0]);
 
         for port in [2000, 2001, 1000] {
             let name = "leaf-0:80".to_owned();
@@ -399,7 +405,7 @@ mod tests {
             state.update_shards();
         }
 
-        let last = &state.peers[state.balancer.shards[0][0]];
+        let last = &state.peers[state.balancer.shards[0][0].0];
         assert!(Arc::ptr_eq(&first, last));
     }
 
@@ -417,7 +423,7 @@ mod tests {
 
             let called: Vec<SocketAddr> = state.balancer.shards[0]
                 .iter()
-                .map(|&it| state.peers[it].address)
+                .map(|&it| state.peers[it.0].address)
                 .collect();
             assert_eq!(called, addresses, "after {change} changes");
         }

@@ -9,13 +9,14 @@ use axum::body::{Body, Bytes};
 use axum::http::response::Parts;
 use axum::http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use futures_util::stream;
-use gathering::balance::CallResult;
+use gathering::balance::{CallResult, EndpointId};
 use gathering::gather::Outcome;
 use gathering::policy::{Coverage, Status};
 use gathering::record::{ClientRequest, Record, check_json, envelope, envelope_bytes};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
+use timestamps::MonotonicUs;
 use tokio::sync::mpsc;
 
 use crate::client::{CONNECT_TIMEOUT, ConnectLimits, Lease, Peer, may_be_truncated};
@@ -68,20 +69,20 @@ struct ForwardedBody {
 
 /// A call to the merge container. Dropping it ends the call in the statistics of the replica, also after a timeout or
 /// when the client has disconnected.
-struct OpenCall<'a, Clock: Fn() -> u64> {
+struct OpenCall<'a, Clock: Fn() -> MonotonicUs> {
     container: &'a Leaves,
-    endpoint: usize,
-    now_us: &'a Clock,
-    begun_us: u64,
+    endpoint: EndpointId,
+    now: &'a Clock,
+    begun: MonotonicUs,
     result: CallResult,
 }
 
-impl<Clock: Fn() -> u64> Drop for OpenCall<'_, Clock> {
+impl<Clock: Fn() -> MonotonicUs> Drop for OpenCall<'_, Clock> {
     fn drop(&mut self) {
-        let now_us = (self.now_us)();
-        let took_us = now_us - self.begun_us;
+        let now = (self.now)();
+        let took = now.since(self.begun);
         self.container
-            .with(|balancer| balancer.end(self.endpoint, self.result, took_us, now_us));
+            .with(|balancer| balancer.end(self.endpoint, self.result, took, now));
     }
 }
 
@@ -230,7 +231,7 @@ pub(crate) async fn merge(
     container: &Leaves,
     headers: &HeaderMap,
     body: impl Fn() -> Option<Body>,
-    now_us: impl Fn() -> u64,
+    now: impl Fn() -> MonotonicUs,
     end: Instant,
     memory: &Arc<RequestMemory>,
 ) -> Result<Response<Body>, String> {
@@ -241,13 +242,13 @@ pub(crate) async fn merge(
     let mut calls = 0;
     let mut tried = Vec::new();
     let mut last_error = None;
-    while let Some(endpoint) = container.with(|balancer| balancer.choose(0, &tried, now_us())) {
+    while let Some(endpoint) = container.with(|balancer| balancer.choose(0, &tried, now())) {
         tried.push(endpoint);
         let mut call = OpenCall {
             container,
             endpoint,
-            now_us: &now_us,
-            begun_us: now_us(),
+            now: &now,
+            begun: now(),
             result: CallResult::Cancelled,
         };
         let peer = container.peer(endpoint);

@@ -32,6 +32,7 @@ use http_body_util::BodyExt;
 use hyper::body::Frame;
 use management::facts::Level;
 use management::{NamedMutex, Slot};
+use timestamps::MonotonicUs;
 
 use crate::config::Route;
 use crate::last_failure::LastFailure;
@@ -124,9 +125,9 @@ impl Root {
         self.is_paused.store(is_paused, Relaxed);
     }
 
-    /// Microseconds since the process started.
-    pub(crate) fn now_us(&self) -> u64 {
-        crate::config::micros(self.started.elapsed())
+    /// The current time, on a clock that began with the process.
+    pub(crate) fn now(&self) -> MonotonicUs {
+        MonotonicUs::after_origin(self.started.elapsed())
     }
 
     /// Handles a client's request.

@@ -42,11 +42,11 @@ pub(super) const CALLS: &[AdminCall<Arc<Root>>] = &[
 
 /// The response of `/mgmt/v1/shards`.
 fn shards_json(root: &Root) -> Value {
-    let now_us = root.now_us();
+    let now = root.now();
     let served_routes = root.served_routes();
     let routes: Vec<Value> = served_routes
         .iter()
-        .map(|served| served.to_json(now_us))
+        .map(|served| served.to_json(now))
         .collect();
     json!({ "routes": routes })
 }

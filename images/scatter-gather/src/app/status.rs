@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use management::duration;
 use management::facts::{Facts, Level, Table, rough_size};
 use serde_json::{Value, json};
+use timestamps::MonotonicUs;
 
 use crate::config::{MergeConfig, Route, Target};
 use crate::last_failure::LastFailure;
@@ -40,7 +41,7 @@ pub(super) fn describe(root: &Root, facts: &mut Facts) {
     for served in root.served_routes().iter() {
         let failing_before = shards.count(Level::Trouble);
         let warnings_before = shards.count(Level::Warning);
-        add_shards(served, root.now_us(), &mut shards, &mut culprits);
+        add_shards(served, root.now(), &mut shards, &mut culprits);
         let failure_level = failure_level(served);
         let (level, state) = if shards.count(Level::Trouble) > failing_before {
             (Level::Trouble, "has failing shards")
@@ -141,14 +142,19 @@ fn report_failures(served: &ServedRoute, facts: &mut Facts) {
     }
 }
 
-fn add_shards(served: &ServedRoute, now_us: u64, table: &mut Table, culprits: &mut Vec<Culprit>) {
+fn add_shards(
+    served: &ServedRoute,
+    now: MonotonicUs,
+    table: &mut Table,
+    culprits: &mut Vec<Culprit>,
+) {
     let shards = served.leaves.replicas();
     for (number, (replicas, counters)) in shards.iter().zip(&served.counters.shards).enumerate() {
         let mut addresses = Vec::new();
         let mut unavailable = 0;
         for (address, endpoint) in replicas {
             addresses.push(address.to_string());
-            unavailable += usize::from(!endpoint.is_available(now_us));
+            unavailable += usize::from(!endpoint.is_available(now));
         }
 
         let responses = counters.responses.load(Relaxed);

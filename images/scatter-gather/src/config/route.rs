@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 
 use super::leaf::{LEAF, Leaf, LeafKeys};
 use super::merge::{JsonPointer, MERGE, MergeConfig, MergeValue, keeping, merge};
-use super::micros;
 use super::url::canonical;
 
 // Descriptions of valid values, for error messages.
@@ -335,7 +334,7 @@ impl Default for HedgeKeys {
     fn default() -> Self {
         let default = HedgeConfig::default();
         Self {
-            min_delay: Time(Duration::from_micros(default.min_delay_us)),
+            min_delay: Time(default.min_delay),
             min_samples: Number(default.min_samples as usize),
             budget: Fraction(default.budget),
             burst: Number(default.burst as usize),
@@ -352,7 +351,7 @@ fn hedge(value: HedgeValue) -> HedgeConfig {
         },
         HedgeValue::Mapping(keys) => HedgeConfig {
             enabled: true,
-            min_delay_us: micros(keys.min_delay.0),
+            min_delay: keys.min_delay.0,
             min_samples: keys.min_samples.to_u64(),
             budget: keys.budget.0,
             burst: keys.burst.to_u32().into(),

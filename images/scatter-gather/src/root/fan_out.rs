@@ -12,16 +12,18 @@ use futures_util::future::{AbortHandle, Abortable};
 use futures_util::stream::FuturesUnordered;
 use gathering::balance::{Balancer, Kind};
 use gathering::gather::{Gather, Outcome, Step};
+use gathering::latency::micros;
 use gathering::merge::builtin::Builtin;
 use gathering::policy::{Coverage, Status, Verdict};
 use gathering::record::Record;
+use timestamps::MonotonicUs;
 use tokio::sync::Semaphore;
 
 use super::Root;
 use super::leaf_call::Caller;
 use super::leaf_request::{CallId, Plan};
 use super::reductions::Reductions;
-use crate::config::{MergeConfig, micros};
+use crate::config::MergeConfig;
 use crate::leaf::{Limits, PERMIT_BYTES, Reply};
 use crate::merge_container::NdjsonStream;
 
@@ -61,8 +63,8 @@ struct OpenRequest<'a> {
 enum Progress {
     /// The request has ended. The value is true if the responses are enough for the policy.
     Finished(bool),
-    /// [`Gather::wake`] must be called at this time, in microseconds since the start of the process.
-    WaitUntil(u64),
+    /// [`Gather::wake`] must be called at this time.
+    WaitUntil(MonotonicUs),
 }
 
 impl Root {
@@ -75,7 +77,7 @@ impl Root {
         stream: Option<NdjsonStream>,
     ) -> Gathered {
         let time_left = end.saturating_duration_since(Instant::now());
-        let end_us = self.now_us() + micros(time_left);
+        let end = self.now() + time_left;
         let leaves = &plan.served.leaves;
         leaves.first_lookups(&plan.shards, time_left).await;
 
@@ -97,13 +99,13 @@ impl Root {
                 read_permits: is_streamed.then(|| Semaphore::new(read_permits_max as usize)),
                 read_permits_max: read_permits_max as u32,
             },
-            end_us,
+            end,
         };
 
-        let mut request = OpenRequest::new(self, plan, end_us, stream);
+        let mut request = OpenRequest::new(self, plan, end, stream);
         let mut calls = FuturesUnordered::new();
         let mut timer = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
-        let mut timer_us = 0;
+        let mut timer_due = MonotonicUs::ZERO;
         request.begin();
         let enough = loop {
             let progress = request.progress();
@@ -122,14 +124,14 @@ impl Root {
                 }
             }
 
-            let due_us = match progress {
+            let due = match progress {
                 Progress::Finished(enough) => break enough,
-                Progress::WaitUntil(due_us) => due_us,
+                Progress::WaitUntil(due) => due,
             };
-            if due_us != timer_us {
-                let due = self.started + Duration::from_micros(due_us);
-                timer.as_mut().reset(due.into());
-                timer_us = due_us;
+            if due != timer_due {
+                let instant = self.started + due.since(MonotonicUs::ZERO);
+                timer.as_mut().reset(instant.into());
+                timer_due = due;
             }
 
             // While the merge container reads slowly, no responses are read. The timer waits too, because the leaves
@@ -147,7 +149,7 @@ impl Root {
                     }
                 }
                 () = &mut timer, if may_read => {
-                    timer_us = 0;
+                    timer_due = MonotonicUs::ZERO;
                     request.with(Gather::wake);
                 }
                 () = send_next_line(&mut request.stream) => {}
@@ -169,13 +171,18 @@ async fn send_next_line(stream: &mut Option<NdjsonStream>) {
 // === impl OpenRequest ===
 
 impl<'a> OpenRequest<'a> {
-    fn new(root: &'a Root, plan: &'a Plan<'a>, end_us: u64, stream: Option<NdjsonStream>) -> Self {
+    fn new(
+        root: &'a Root,
+        plan: &'a Plan<'a>,
+        end: MonotonicUs,
+        stream: Option<NdjsonStream>,
+    ) -> Self {
         let mut gather = Gather::new(
             plan.shards.iter().copied(),
             plan.policy.clone(),
             plan.is_idempotent(),
             plan.served.needs_canary(&plan.request.method),
-            end_us,
+            end,
         );
         // The merger `first` returns a single response, so an empty one must not end the request.
         let merge = &plan.served.route.merge;
@@ -197,29 +204,27 @@ impl<'a> OpenRequest<'a> {
     }
 
     /// Runs a function of [`Gather`] with the leaves of the route and the current time.
-    fn with<T>(&mut self, work: impl FnOnce(&mut Gather, &mut Balancer, u64) -> T) -> T {
-        let now_us = self.root.now_us();
+    fn with<T>(&mut self, work: impl FnOnce(&mut Gather, &mut Balancer, MonotonicUs) -> T) -> T {
+        let now = self.root.now();
         let leaves = &self.plan.served.leaves;
-        leaves.with(|balancer| work(&mut self.gather, balancer, now_us))
+        leaves.with(|balancer| work(&mut self.gather, balancer, now))
     }
 
     /// Decides on the first calls.
     fn begin(&mut self) {
         let in_flight = self.root.in_flight.load(Relaxed) as f64;
         let load = in_flight / self.root.in_flight_max as f64;
-        self.with(|gather, balancer, now_us| {
-            balancer.hedging.observe_request(load, now_us);
-            gather.begin(balancer, now_us);
+        self.with(|gather, balancer, now| {
+            balancer.hedging.observe_request(load, now);
+            gather.begin(balancer, now);
         });
     }
 
     fn progress(&mut self) -> Progress {
-        self.with(
-            |gather, balancer, now_us| match gather.finish(balancer, now_us) {
-                Some(enough) => Progress::Finished(enough),
-                None => Progress::WaitUntil(gather.due_us(balancer)),
-            },
-        )
+        self.with(|gather, balancer, now| match gather.finish(balancer, now) {
+            Some(enough) => Progress::Finished(enough),
+            None => Progress::WaitUntil(gather.due(balancer)),
+        })
     }
 
     /// Reports the end of a call to [`Gather`], and records the response.
@@ -227,14 +232,14 @@ impl<'a> OpenRequest<'a> {
         let Reply { outcome, record } = reply;
         let was_pending = self.gather.shards()[id.index].status == Status::Pending;
         let is_success = was_pending && matches!(outcome, Outcome::Ok { .. });
-        self.with(|gather, balancer, now_us| {
+        self.with(|gather, balancer, now| {
             // Kinds serve only to compare replicas.
             let shard = &gather.shards()[id.index];
             if is_success && balancer.shards[shard.number].len() > 1 {
                 let kind = Kind::of(&record.kind, &record.body, record.json);
                 balancer.add_kind(shard.calls[id.attempt].endpoint, kind);
             }
-            gather.call_ended(id.index, id.attempt, outcome, balancer, now_us);
+            gather.call_ended(id.index, id.attempt, outcome, balancer, now);
         });
         if !was_pending {
             return;
@@ -245,7 +250,7 @@ impl<'a> OpenRequest<'a> {
             shard: shard.number,
             status: shard.status,
             partial: outcome == Outcome::Ok { partial: true },
-            took_us: self.root.now_us() - shard.calls[0].begun_us,
+            took_us: micros(self.root.now().since(shard.calls[0].begun)),
             attempts: shard.calls.len(),
             hedged: shard.calls[id.attempt].hedged,
             ..record
@@ -308,15 +313,15 @@ impl<'a> OpenRequest<'a> {
 
     /// Completes the records of the shards that were cancelled before they responded.
     fn record_missing_shards(&mut self) {
-        let now_us = self.root.now_us();
+        let now = self.root.now();
         for (record, shard) in self.records.iter_mut().zip(self.gather.shards()) {
             if record.status != Status::Pending {
                 continue;
             }
-            let begun_us = shard.calls.first().map_or(now_us, |call| call.begun_us);
+            let begun = shard.calls.first().map_or(now, |call| call.begun);
             record.status = shard.status;
             record.attempts = shard.calls.len();
-            record.took_us = now_us - begun_us;
+            record.took_us = micros(now.since(begun));
             record.error = match shard.status {
                 Status::Timeout => Some(format!("no response within {} ms", record.took_us / 1000)),
                 Status::Rejected => {
@@ -369,8 +374,8 @@ impl<'a> OpenRequest<'a> {
 
 impl Drop for OpenRequest<'_> {
     fn drop(&mut self) {
-        self.with(|gather, balancer, now_us| {
-            gather.settle_pending(Status::Skipped, balancer, now_us);
+        self.with(|gather, balancer, now| {
+            gather.settle_pending(Status::Skipped, balancer, now);
         });
     }
 }

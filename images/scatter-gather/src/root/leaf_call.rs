@@ -5,17 +5,20 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use axum::http::{HeaderMap, Method, Uri, header};
+use gathering::balance::EndpointId;
 use gathering::gather::{Call, Outcome};
 use gathering::json::{Pointer, is_truthy};
+use gathering::latency::micros;
 use gathering::media::is_json_lines;
 use gathering::merge::builtin::Builtin;
 use reqwest::Url;
 use serde_json::value::RawValue;
+use timestamps::MonotonicUs;
 
 use super::Root;
 use super::leaf_request::{Attempt, CallId, Plan};
 use crate::client::{CONNECT_TIMEOUT, ConnectLimits, Peer};
-use crate::config::{MergeConfig, micros};
+use crate::config::MergeConfig;
 use crate::leaf::{self, Limits, Reply};
 use crate::leaves::short_timeout;
 
@@ -29,8 +32,8 @@ pub(super) struct Caller<'a> {
     /// The headers that are the same in all calls.
     pub(super) shared_headers: HeaderMap,
     pub(super) limits: Limits<'a>,
-    /// No leaf is waited for after this time, in microseconds since the start of the process.
-    pub(super) end_us: u64,
+    /// No leaf is waited for after this time.
+    pub(super) end: MonotonicUs,
 }
 
 /// How long a call waits for a new connection.
@@ -45,7 +48,12 @@ struct ConnectTimeout {
 
 impl Caller<'_> {
     /// Calls a leaf and records the call as a trace span. `tried` are the endpoints of all calls for the shard so far.
-    pub(super) async fn call(&self, id: CallId, call: Call, tried: Vec<usize>) -> (CallId, Reply) {
+    pub(super) async fn call(
+        &self,
+        id: CallId,
+        call: Call,
+        tried: Vec<EndpointId>,
+    ) -> (CallId, Reply) {
         let attempt = Attempt {
             peer: self.plan.served.leaves.peer(call.endpoint),
             id,
@@ -154,7 +162,7 @@ impl Caller<'_> {
     }
 
     fn time_left(&self) -> Duration {
-        Duration::from_micros(self.end_us.saturating_sub(self.root.now_us()))
+        self.end.since(self.root.now())
     }
 
     /// Turns a successful response into a failed one if the merger of the route cannot use it. Also notices responses

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
+use gathering::balance::EndpointId;
 use gathering::gather::Outcome;
 use gathering::merge::builtin::Builtin;
 use gathering::policy::Policy;
@@ -77,7 +78,7 @@ pub(super) struct Attempt {
     pub(super) is_hedge: bool,
     pub(super) span: u64,
     /// The endpoints of this call and of the earlier calls for its shard.
-    pub(super) tried: Vec<usize>,
+    pub(super) tried: Vec<EndpointId>,
 }
 
 // === impl Plan ===

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, header};
 use gathering::json::Pointer;
+use gathering::latency::micros;
 use gathering::merge::differing;
 use gathering::merge::warning::MergeWarning;
 use gathering::policy::{Coverage, Status};
@@ -19,7 +20,7 @@ use super::error_response::{ErrorResponse, add_coverage_headers, mark_degraded, 
 use super::fan_out::Gathered;
 use super::leaf_request::Plan;
 use super::{Root, ServedRoute, typed};
-use crate::config::{Format, MergeConfig, micros};
+use crate::config::{Format, MergeConfig};
 use crate::leaves::Leaves;
 use crate::memory_budget::{RequestMemory, Reservation};
 use crate::merge_container::{self, Document, NdjsonStream};
@@ -107,8 +108,8 @@ impl Root {
         add_coverage_headers(&mut headers, &summary.coverage);
 
         let body = || Some(Body::from(document.body.clone()));
-        let now_us = || self.now_us();
-        let merging = merge_container::merge(container, &headers, body, now_us, plan.end(), memory);
+        let now = || self.now();
+        let merging = merge_container::merge(container, &headers, body, now, plan.end(), memory);
         let response = within(plan.end(), summary.coverage, merging).await?;
         Ok(summary.finish(response, &records))
     }
@@ -124,9 +125,9 @@ impl Root {
         // The body can be sent only once, because it is a stream.
         let body = Mutex::new(Some(body));
         let take_body = || body.lock().take();
-        let now_us = || self.now_us();
+        let now = || self.now();
         let merging =
-            merge_container::merge(container, &headers, take_body, now_us, plan.end(), memory);
+            merge_container::merge(container, &headers, take_body, now, plan.end(), memory);
         let mut merging = std::pin::pin!(merging);
         let gathering = self.gather(plan, end_for_leaves(plan), Some(stream));
         let mut gathering = std::pin::pin!(gathering);

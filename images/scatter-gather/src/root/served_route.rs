@@ -10,9 +10,11 @@ use std::time::Instant;
 use axum::http::Method;
 use gathering::balance::Endpoint;
 use gathering::hedge::HedgeConfig;
+use gathering::latency::micros;
 use gathering::merge::warning::MergeWarning;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use timestamps::MonotonicUs;
 use tracing::warn;
 
 use super::counters::Counters;
@@ -114,18 +116,18 @@ impl ServedRoute {
     }
 
     /// Describes the route with its shards and their replicas, for `/mgmt/v1/shards`.
-    pub(crate) fn to_json(&self, now_us: u64) -> Value {
+    pub(crate) fn to_json(&self, now: MonotonicUs) -> Value {
         let (hedges, latencies) = self.leaves.with(|balancer| {
             let hedging = &balancer.hedging;
-            let latencies = [0.5, 0.95, 0.99].map(|quantile| hedging.rough_latency_us(quantile));
+            let latencies = [0.5, 0.95, 0.99].map(|quantile| hedging.rough_latency(quantile));
             (hedging.counters, latencies)
         });
-        let [p50, p95, p99] = latencies.map(|us| us.map(|us| us as f64 / 1e3));
+        let [p50, p95, p99] = latencies.map(|latency| Some(micros(latency?) as f64 / 1e3));
 
         let shards = self.leaves.replicas();
         let mut shards_json = Vec::with_capacity(shards.len());
         for (number, (replicas, counters)) in shards.iter().zip(&self.counters.shards).enumerate() {
-            let replicas = replicas.iter().map(|replica| replica_json(replica, now_us));
+            let replicas = replicas.iter().map(|replica| replica_json(replica, now));
             shards_json.push(json!({
                 "shard": number,
                 "answers": counters.responses.load(Relaxed),
@@ -153,13 +155,13 @@ impl ServedRoute {
     }
 }
 
-fn replica_json((address, endpoint): &(SocketAddr, Endpoint), now_us: u64) -> Value {
+fn replica_json((address, endpoint): &(SocketAddr, Endpoint), now: MonotonicUs) -> Value {
     json!({
         "address": address.to_string(),
         "in_flight": endpoint.in_flight,
         "ms": endpoint.latency_us / 1e3,
         "answers": endpoint.responses,
         "failures": endpoint.failures,
-        "rests": !endpoint.is_available(now_us),
+        "rests": !endpoint.is_available(now),
     })
 }

@@ -2,8 +2,7 @@
 //! have equally many, the faster one is called.
 //!
 //! This choice reduces the slowest latencies more than retries and hedges can do afterwards. A leaf that fails
-//! several times in a row gets no calls for a while, and is then tested with a single call. All times are in
-//! microseconds of the caller's clock, which never goes backwards.
+//! several times in a row gets no calls for a while, and is then tested with a single call.
 //!
 //! A broken leaf often responds at once, for example with status 404, and so looks idle and fast. Such a status may
 //! also be the client's fault, so it pauses no leaf. Instead, replicas are compared: the one with the larger share of
@@ -14,11 +13,15 @@
 
 mod kinds;
 
+use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
-use crate::hedge::Hedging;
-use kinds::Kinds;
 use retry_policy::RetryPolicy;
+use timestamps::MonotonicUs;
+
+use crate::hedge::Hedging;
+use crate::latency::micros;
+use kinds::Kinds;
 
 pub use kinds::Kind;
 
@@ -51,12 +54,16 @@ const FROZEN_US: f64 = 10_000.0;
 pub struct Balancer {
     /// All leaves. A leaf keeps its index in this list as long as calls to it are open.
     pub endpoints: Vec<Endpoint>,
-    /// For each shard, the indices of its replicas in [`Balancer::endpoints`].
-    pub shards: Vec<Vec<usize>>,
+    /// The replicas of each shard.
+    pub shards: Vec<Vec<EndpointId>>,
     /// Decides when a second replica is called.
     pub hedging: Hedging,
     random: u64,
 }
+
+/// The index of a leaf in [`Balancer::endpoints`].
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub struct EndpointId(pub usize);
 
 /// The load and the latency of one leaf. A leaf may respond for several shards.
 #[derive(Clone, Debug, Default)]
@@ -78,7 +85,7 @@ pub struct Endpoint {
     /// Number of failed calls since the last response.
     failures_in_a_row: u32,
     /// Until this time, the leaf is called only if all replicas of the shard are paused.
-    paused_until_us: u64,
+    paused_until: MonotonicUs,
 }
 
 /// How a call ended, for the statistics of the leaf.
@@ -111,7 +118,12 @@ impl Balancer {
     }
 
     /// Chooses a replica of a shard that is not in `tried`, and counts a call to it as in progress.
-    pub fn choose(&mut self, shard: usize, tried: &[usize], now_us: u64) -> Option<usize> {
+    pub fn choose(
+        &mut self,
+        shard: usize,
+        tried: &[EndpointId],
+        now: MonotonicUs,
+    ) -> Option<EndpointId> {
         let replicas = self.shards.get(shard)?;
         if let ([only], []) = (&replicas[..], tried) {
             self.endpoints[*only].in_flight += 1;
@@ -122,7 +134,7 @@ impl Balancer {
 
         // If all replicas are paused, calling one of them is better than a missing shard.
         let mut available = candidates.clone();
-        available.retain(|&endpoint| self.endpoints[endpoint].is_available(now_us));
+        available.retain(|&endpoint| self.endpoints[endpoint].is_available(now));
         if available.is_empty() {
             available = candidates;
         }
@@ -141,7 +153,7 @@ impl Balancer {
     }
 
     /// The preferred one of two random leaves, unless that leaf passes the call on because more of its calls are bad.
-    fn better(&mut self, first: usize, second: usize) -> usize {
+    fn better(&mut self, first: EndpointId, second: EndpointId) -> EndpointId {
         let (preferred, other) = self.by_preference(first, second);
         let excess = self.endpoints[preferred].bad_share - self.endpoints[other].bad_share;
         let chance = (PASS_ON_FACTOR * excess).min(PASS_ON_CHANCE_MAX);
@@ -154,7 +166,7 @@ impl Balancer {
 
     /// Two random leaves, the less loaded one first. The more their responses differ in kind, the more often the
     /// random order stays.
-    fn by_preference(&mut self, first: usize, second: usize) -> (usize, usize) {
+    fn by_preference(&mut self, first: EndpointId, second: EndpointId) -> (EndpointId, EndpointId) {
         let (lighter, heavier) = self.by_load(first, second);
         let peer_kinds = &self.endpoints[heavier].kinds;
         let excess = self.endpoints[lighter].kinds.excess_over(peer_kinds);
@@ -168,8 +180,8 @@ impl Balancer {
     }
 
     /// Two leaves, the one with fewer calls in progress first. If both have equally many, the faster one is first.
-    fn by_load(&mut self, first: usize, second: usize) -> (usize, usize) {
-        let load = |endpoint: usize| {
+    fn by_load(&mut self, first: EndpointId, second: EndpointId) -> (EndpointId, EndpointId) {
+        let load = |endpoint: EndpointId| {
             let endpoint = &self.endpoints[endpoint];
             (endpoint.in_flight, endpoint.expected_latency_us())
         };
@@ -189,8 +201,8 @@ impl Balancer {
     /// Whether another replica of the shard has at most `load_share` times as many calls in progress as `endpoint`.
     /// Otherwise, a second call would not be faster, and would delay the calls of other requests.
     #[must_use]
-    pub(crate) fn has_lighter(&self, shard: usize, endpoint: usize, load_share: f64) -> bool {
-        let load = |endpoint: usize| f64::from(self.endpoints[endpoint].in_flight);
+    pub(crate) fn has_lighter(&self, shard: usize, endpoint: EndpointId, load_share: f64) -> bool {
+        let load = |endpoint: EndpointId| f64::from(self.endpoints[endpoint].in_flight);
         let load_max = load_share * load(endpoint);
         self.shards[shard]
             .iter()
@@ -199,8 +211,8 @@ impl Balancer {
 
     /// Whether the last call to each of these leaves has failed. Cancelled calls do not count.
     #[must_use]
-    pub fn all_failed(&self, endpoints: &[usize]) -> bool {
-        let has_failed = |&endpoint: &usize| self.endpoints[endpoint].failures_in_a_row > 0;
+    pub fn all_failed(&self, endpoints: &[EndpointId]) -> bool {
+        let has_failed = |&endpoint: &EndpointId| self.endpoints[endpoint].failures_in_a_row > 0;
         !endpoints.is_empty() && endpoints.iter().all(has_failed)
     }
 
@@ -208,41 +220,48 @@ impl Balancer {
     /// of a client does not show that. The fastest replica sets the usual latency, because a single slow response
     /// raises the average of a leaf, and a frozen leaf sends no response that lowers it.
     #[must_use]
-    pub(crate) fn is_frozen(&self, shard: usize, waited_us: u64) -> bool {
+    pub(crate) fn is_frozen(&self, shard: usize, waited: Duration) -> bool {
         let known_us = self.shards[shard]
             .iter()
             .map(|&replica| self.endpoints[replica].latency_us)
             .filter(|&latency_us| latency_us > 0.0);
         let usual_us = known_us.reduce(f64::min).unwrap_or(0.0);
-        waited_us as f64 > FROZEN_FACTOR * usual_us + FROZEN_US
+        micros(waited) as f64 > FROZEN_FACTOR * usual_us + FROZEN_US
     }
 
-    /// Updates the statistics of a leaf after a call that took `took_us`.
-    pub fn end(&mut self, endpoint: usize, result: CallResult, took_us: u64, now_us: u64) {
-        let Some(endpoint) = self.endpoints.get_mut(endpoint) else {
+    /// Updates the statistics of a leaf after a call that took this time.
+    pub fn end(
+        &mut self,
+        endpoint: EndpointId,
+        result: CallResult,
+        took: Duration,
+        now: MonotonicUs,
+    ) {
+        let Some(endpoint) = self.endpoints.get_mut(endpoint.0) else {
             return;
         };
         endpoint.in_flight = endpoint.in_flight.saturating_sub(1);
+        let took_us = micros(took) as f64;
         match result {
-            CallResult::Responded => endpoint.add_response(took_us as f64),
-            CallResult::Incomplete => endpoint.add_deficient_response(took_us as f64),
+            CallResult::Responded => endpoint.add_response(took_us),
+            CallResult::Incomplete => endpoint.add_deficient_response(took_us),
             // The response would have taken at least this time.
-            CallResult::Cancelled => endpoint.latency_us = endpoint.latency_us.max(took_us as f64),
-            CallResult::Failed => endpoint.add_failure(now_us),
+            CallResult::Cancelled => endpoint.latency_us = endpoint.latency_us.max(took_us),
+            CallResult::Failed => endpoint.add_failure(now),
         }
         endpoint.passed_over = 0;
     }
 
     /// Records the kind of a leaf's successful response.
-    pub fn add_kind(&mut self, endpoint: usize, kind: Kind) {
-        if let Some(endpoint) = self.endpoints.get_mut(endpoint) {
+    pub fn add_kind(&mut self, endpoint: EndpointId, kind: Kind) {
+        if let Some(endpoint) = self.endpoints.get_mut(endpoint.0) {
             endpoint.kinds.add(kind);
         }
     }
 
     /// Counts a response as bad afterwards, because it cannot be merged with those of the other shards.
-    pub fn discard_response(&mut self, endpoint: usize) {
-        if let Some(endpoint) = self.endpoints.get_mut(endpoint) {
+    pub fn discard_response(&mut self, endpoint: EndpointId) {
+        if let Some(endpoint) = self.endpoints.get_mut(endpoint.0) {
             endpoint.bad_share = (endpoint.bad_share + NEWEST_CALL_WEIGHT).min(1.0);
         }
     }
@@ -262,13 +281,31 @@ impl Balancer {
     }
 }
 
+// === impl EndpointId ===
+
+impl Index<EndpointId> for Vec<Endpoint> {
+    type Output = Endpoint;
+
+    #[inline]
+    fn index(&self, id: EndpointId) -> &Endpoint {
+        &self[id.0]
+    }
+}
+
+impl IndexMut<EndpointId> for Vec<Endpoint> {
+    #[inline]
+    fn index_mut(&mut self, id: EndpointId) -> &mut Endpoint {
+        &mut self[id.0]
+    }
+}
+
 // === impl Endpoint ===
 
 impl Endpoint {
     /// Whether the leaf gets calls. After a pause, it gets a single call, which tests whether it works again.
     #[must_use]
-    pub fn is_available(&self, now_us: u64) -> bool {
-        let is_test_due = now_us >= self.paused_until_us && self.in_flight == 0;
+    pub fn is_available(&self, now: MonotonicUs) -> bool {
+        let is_test_due = now >= self.paused_until && self.in_flight == 0;
         self.failures_in_a_row < FAILURES_MAX || is_test_due
     }
 
@@ -297,7 +334,7 @@ impl Endpoint {
     fn count_response(&mut self, took_us: f64) {
         self.responses += 1;
         self.failures_in_a_row = 0;
-        self.paused_until_us = 0;
+        self.paused_until = MonotonicUs::ZERO;
         if self.responses == 1 {
             self.latency_us = took_us;
         } else {
@@ -305,16 +342,16 @@ impl Endpoint {
         }
     }
 
-    fn add_failure(&mut self, now_us: u64) {
+    fn add_failure(&mut self, now: MonotonicUs) {
         self.update_bad_share(true);
         self.failures += 1;
         // Calls that fail during a pause are mostly from the burst that caused it, so they do not make it longer.
-        if now_us < self.paused_until_us {
+        if now < self.paused_until {
             return;
         }
         self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
         if let Some(further_failures) = self.failures_in_a_row.checked_sub(FAILURES_MAX) {
-            self.paused_until_us = now_us + PAUSES.pause_us(further_failures);
+            self.paused_until = now + PAUSES.pause(further_failures);
         }
     }
 }
@@ -326,32 +363,43 @@ mod tests {
     use super::*;
     use crate::hedge::HedgeConfig;
 
+    const FIRST: EndpointId = EndpointId(0);
+    const SECOND: EndpointId = EndpointId(1);
+
+    fn at(micros: u64) -> MonotonicUs {
+        MonotonicUs::new(micros)
+    }
+
+    fn us(micros: u64) -> Duration {
+        Duration::from_micros(micros)
+    }
+
     fn balancer(replicas: usize) -> Balancer {
         let mut balancer = Balancer::new(1, Hedging::new(HedgeConfig::default()), 7);
         balancer.endpoints = vec![Endpoint::default(); replicas];
-        balancer.shards = vec![(0..replicas).collect()];
+        balancer.shards = vec![(0..replicas).map(EndpointId).collect()];
         balancer
     }
 
     #[test]
     fn the_replica_with_fewer_calls_is_chosen_and_none_twice() {
         let mut balancer = balancer(2);
-        let first = balancer.choose(0, &[], 0).unwrap();
-        let second = balancer.choose(0, &[], 0).unwrap();
+        let first = balancer.choose(0, &[], at(0)).unwrap();
+        let second = balancer.choose(0, &[], at(0)).unwrap();
         assert_ne!(first, second);
-        assert_eq!(balancer.choose(0, &[first], 0), Some(second));
-        assert_eq!(balancer.choose(0, &[0, 1], 0), None);
+        assert_eq!(balancer.choose(0, &[first], at(0)), Some(second));
+        assert_eq!(balancer.choose(0, &[FIRST, SECOND], at(0)), None);
     }
 
     /// Makes six calls and returns how many of them went to the first leaf.
-    fn calls_to_first(balancer: &mut Balancer, now_us: u64) -> usize {
-        let chosen: Vec<usize> = (0..6)
-            .filter_map(|_| balancer.choose(0, &[], now_us))
+    fn calls_to_first(balancer: &mut Balancer, now: MonotonicUs) -> usize {
+        let chosen: Vec<EndpointId> = (0..6)
+            .filter_map(|_| balancer.choose(0, &[], now))
             .collect();
         for &endpoint in &chosen {
-            balancer.end(endpoint, CallResult::Cancelled, 0, now_us);
+            balancer.end(endpoint, CallResult::Cancelled, us(0), now);
         }
-        chosen.iter().filter(|&&endpoint| endpoint == 0).count()
+        chosen.iter().filter(|&&endpoint| endpoint == FIRST).count()
     }
 
     #[test]
@@ -359,15 +407,15 @@ mod tests {
         let mut balancer = balancer(2);
         for _ in 0..FAILURES_MAX {
             balancer.endpoints[0].in_flight += 1;
-            balancer.end(0, CallResult::Failed, 10, 100);
+            balancer.end(FIRST, CallResult::Failed, us(10), at(100));
         }
-        assert_eq!(calls_to_first(&mut balancer, 200), 0);
-        assert_eq!(calls_to_first(&mut balancer, 100 + PAUSES.pause_us(0)), 1);
+        assert_eq!(calls_to_first(&mut balancer, at(200)), 0);
+        assert_eq!(calls_to_first(&mut balancer, at(100) + PAUSES.pause(0)), 1);
 
         // A paused leaf is called if there is no other replica.
-        assert_eq!(balancer.choose(0, &[1], 200), Some(0));
-        balancer.end(0, CallResult::Responded, 10, 300);
-        assert!(balancer.endpoints[0].is_available(300));
+        assert_eq!(balancer.choose(0, &[SECOND], at(200)), Some(FIRST));
+        balancer.end(FIRST, CallResult::Responded, us(10), at(300));
+        assert!(balancer.endpoints[0].is_available(at(300)));
     }
 
     /// Makes 1,000 calls, of which `clients` are in progress at a time, and returns how many went to each leaf. The
@@ -380,22 +428,27 @@ mod tests {
         let mut calls = vec![0; balancer.endpoints.len()];
         let mut open = VecDeque::new();
         for _ in 0..1000 {
-            match balancer.choose(0, &[], 0).unwrap() {
-                0 => {
-                    balancer.end(0, result(calls[0]), 10, 0);
+            match balancer.choose(0, &[], at(0)).unwrap() {
+                FIRST => {
+                    balancer.end(FIRST, result(calls[0]), us(10), at(0));
                     calls[0] += 1;
                 }
                 slow => {
                     open.push_back(slow);
-                    calls[slow] += 1;
+                    calls[slow.0] += 1;
                 }
             }
             if open.len() == clients {
-                balancer.end(open.pop_front().unwrap(), CallResult::Responded, 30_000, 0);
+                balancer.end(
+                    open.pop_front().unwrap(),
+                    CallResult::Responded,
+                    us(30_000),
+                    at(0),
+                );
             }
         }
         for slow in open {
-            balancer.end(slow, CallResult::Responded, 30_000, 0);
+            balancer.end(slow, CallResult::Responded, us(30_000), at(0));
         }
         calls
     }
@@ -421,11 +474,11 @@ mod tests {
         let mut balancer = balancer(replicas);
         let mut calls = 0;
         for call in 0..1000 {
-            let leaf = balancer.choose(0, &[], 0).unwrap();
-            let took_us = if leaf == 0 { 10 } else { 30_000 };
-            balancer.add_kind(leaf, kind(leaf, call));
-            balancer.end(leaf, CallResult::Responded, took_us, 0);
-            calls += usize::from(leaf == 0);
+            let leaf = balancer.choose(0, &[], at(0)).unwrap();
+            let took_us = if leaf == FIRST { 10 } else { 30_000 };
+            balancer.add_kind(leaf, kind(leaf.0, call));
+            balancer.end(leaf, CallResult::Responded, us(took_us), at(0));
+            calls += usize::from(leaf == FIRST);
         }
         calls
     }
@@ -461,12 +514,17 @@ mod tests {
     #[test]
     fn one_slow_response_does_not_exclude_a_leaf() {
         let mut balancer = balancer(2);
-        balancer.end(0, CallResult::Responded, 1_000_000, 0);
+        balancer.end(FIRST, CallResult::Responded, us(1_000_000), at(0));
         let mut calls = [0; 2];
         for _ in 0..300 {
-            let leaf = balancer.choose(0, &[], 0).unwrap();
-            balancer.end(leaf, CallResult::Responded, [10_000, 20_000][leaf], 0);
-            calls[leaf] += 1;
+            let leaf = balancer.choose(0, &[], at(0)).unwrap();
+            balancer.end(
+                leaf,
+                CallResult::Responded,
+                us([10_000, 20_000][leaf.0]),
+                at(0),
+            );
+            calls[leaf.0] += 1;
         }
         assert!(calls[0] > calls[1], "{calls:?}");
     }
@@ -474,23 +532,23 @@ mod tests {
     #[test]
     fn one_slow_response_does_not_hide_that_a_leaf_is_frozen() {
         let mut balancer = balancer(2);
-        balancer.end(0, CallResult::Responded, 800_000, 0);
-        assert!(!balancer.is_frozen(0, 900_000));
-        balancer.end(1, CallResult::Responded, 5_000, 0);
-        assert!(balancer.is_frozen(0, 900_000));
+        balancer.end(FIRST, CallResult::Responded, us(800_000), at(0));
+        assert!(!balancer.is_frozen(0, us(900_000)));
+        balancer.end(SECOND, CallResult::Responded, us(5_000), at(0));
+        assert!(balancer.is_frozen(0, us(900_000)));
     }
 
     #[test]
     fn a_burst_of_failures_causes_only_the_first_pause() {
         let mut balancer = balancer(2);
         for _ in 0..100 {
-            balancer.end(0, CallResult::Failed, 10, 0);
+            balancer.end(FIRST, CallResult::Failed, us(10), at(0));
         }
-        let test_us = PAUSES.pause_us(0);
-        assert!(balancer.endpoints[0].is_available(test_us));
+        let test = at(0) + PAUSES.pause(0);
+        assert!(balancer.endpoints[0].is_available(test));
 
-        balancer.end(0, CallResult::Failed, 10, test_us);
-        assert!(!balancer.endpoints[0].is_available(2 * test_us));
+        balancer.end(FIRST, CallResult::Failed, us(10), test);
+        assert!(!balancer.endpoints[0].is_available(test + PAUSES.pause(0)));
     }
 
     #[test]
@@ -505,22 +563,25 @@ mod tests {
     fn requests_that_all_leaves_refuse_pause_no_leaf() {
         let mut balancer = balancer(2);
         for _ in 0..100 {
-            balancer.end(0, CallResult::Incomplete, 10, 0);
-            balancer.end(1, CallResult::Incomplete, 10, 0);
+            balancer.end(FIRST, CallResult::Incomplete, us(10), at(0));
+            balancer.end(SECOND, CallResult::Incomplete, us(10), at(0));
         }
-        assert_eq!(calls_to_first(&mut balancer, 0), 3);
+        assert_eq!(calls_to_first(&mut balancer, at(0)), 3);
     }
 
     #[test]
     fn a_shard_has_failed_when_each_of_its_leaves_has() {
         let mut balancer = balancer(2);
-        assert!(!balancer.all_failed(&[0, 1]), "no call has failed yet");
+        assert!(
+            !balancer.all_failed(&[FIRST, SECOND]),
+            "no call has failed yet"
+        );
         assert!(!balancer.all_failed(&[]), "no address is another problem");
-        balancer.end(0, CallResult::Failed, 10, 100);
-        assert!(!balancer.all_failed(&[0, 1]));
-        balancer.end(1, CallResult::Failed, 10, 100);
-        assert!(balancer.all_failed(&[0, 1]));
-        balancer.end(0, CallResult::Responded, 10, 200);
-        assert!(!balancer.all_failed(&[0, 1]));
+        balancer.end(FIRST, CallResult::Failed, us(10), at(100));
+        assert!(!balancer.all_failed(&[FIRST, SECOND]));
+        balancer.end(SECOND, CallResult::Failed, us(10), at(100));
+        assert!(balancer.all_failed(&[FIRST, SECOND]));
+        balancer.end(FIRST, CallResult::Responded, us(10), at(200));
+        assert!(!balancer.all_failed(&[FIRST, SECOND]));
     }
 }

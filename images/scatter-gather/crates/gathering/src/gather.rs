@@ -1,11 +1,15 @@
 //! Decides for one request which leaves are called, when a call is repeated, and when there are enough responses.
 //!
 //! This module opens no connection and reads no clock, so that tests can replay every situation. The caller reports
-//! what has happened and at which time, and carries out the [`Step`]s of [`Gather::take_steps`]. All times
-//! are in microseconds and never go backwards. Each shard has at most one response, even if two of its replicas were
-//! called.
+//! what has happened and at which time, and carries out the [`Step`]s of [`Gather::take_steps`]. Times never
+//! go backwards. Each shard has at most one response, even if two of its replicas were called.
 
-use crate::balance::{Balancer, CallResult};
+use std::time::Duration;
+
+use timestamps::MonotonicUs;
+
+use crate::balance::{Balancer, CallResult, EndpointId};
+use crate::latency::micros;
 use crate::policy::{Coverage, Policy, Quorum, Status, Verdict};
 
 #[cfg(test)]
@@ -28,9 +32,9 @@ pub struct Gather {
     shards: Vec<Shard>,
     coverage: Coverage,
     /// No leaf is waited for after this time.
-    deadline_us: u64,
+    deadline: MonotonicUs,
     /// Set when the responses are enough for the policy. Further responses are waited for until this time.
-    enough_until_us: Option<u64>,
+    enough_until: Option<MonotonicUs>,
     /// Whether the other shards still wait for the response of the first one, which is called alone as a test.
     canary: bool,
     /// See [`Gather::set_lacks_content`].
@@ -48,8 +52,8 @@ pub struct Shard {
     pub status: Status,
     /// The calls for this shard, the first one first.
     pub calls: Vec<Call>,
-    /// Index in [`Balancer::endpoints`] of the leaf whose response counts for this shard.
-    pub responded_by: Option<usize>,
+    /// The leaf whose response counts for this shard.
+    pub responded_by: Option<EndpointId>,
     /// How many calls did not reach their leaf.
     unreached: usize,
     /// The status with which the leaf refuses such a request, such as 404.
@@ -59,17 +63,16 @@ pub struct Shard {
 /// One call to a leaf.
 #[derive(Clone, Copy, Debug)]
 pub struct Call {
-    /// Index of the called leaf in [`Balancer::endpoints`].
-    pub endpoint: usize,
+    /// The called leaf.
+    pub endpoint: EndpointId,
     /// Whether this call is a hedge, which was sent because an earlier call was slow.
     pub hedged: bool,
     /// When the call was made.
-    pub begun_us: u64,
+    pub begun: MonotonicUs,
     /// Whether the call has not ended.
     open: bool,
-    /// How much later than usual a hedge for this call is considered. The time grows whenever no other replica is
-    /// less busy.
-    hedge_postponed_us: u64,
+    /// The delay of a hedge counts from this time, which is postponed whenever no other replica is less busy.
+    hedge_delay_from: MonotonicUs,
 }
 
 /// An instruction for the caller: the index of the shard in the request, and the index of the call in
@@ -115,7 +118,7 @@ impl Gather {
         policy: Policy,
         idempotent: bool,
         canary: bool,
-        deadline_us: u64,
+        deadline: MonotonicUs,
     ) -> Self {
         let shard = |number| Shard {
             number,
@@ -126,8 +129,8 @@ impl Gather {
             policy,
             idempotent,
             coverage: Coverage::new(shards.len()),
-            deadline_us,
-            enough_until_us: None,
+            deadline,
+            enough_until: None,
             canary: canary && shards.len() > 1,
             lacks_content: false,
             steps: Vec::new(),
@@ -165,36 +168,42 @@ impl Gather {
     }
 
     /// Makes the first call for each shard, or for the first shard alone if it is a canary.
-    pub fn begin(&mut self, balancer: &mut Balancer, now_us: u64) {
+    pub fn begin(&mut self, balancer: &mut Balancer, now: MonotonicUs) {
         let count = if self.canary { 1 } else { self.shards.len() };
         for index in 0..count {
-            self.call_first(index, balancer, now_us);
+            self.call_first(index, balancer, now);
         }
     }
 
     /// Makes the first call for a shard.
-    fn call_first(&mut self, index: usize, balancer: &mut Balancer, now_us: u64) {
+    fn call_first(&mut self, index: usize, balancer: &mut Balancer, now: MonotonicUs) {
         balancer.hedging.earn(1);
-        let has_leaf = self.call(index, false, balancer, now_us);
+        let has_leaf = self.call(index, false, balancer, now);
         if !has_leaf {
-            self.settle(index, Status::Rejected, balancer, now_us);
+            self.settle(index, Status::Rejected, balancer, now);
         }
     }
 
     /// Calls a replica that was not called for this shard before. Returns false if all were called.
-    fn call(&mut self, index: usize, hedged: bool, balancer: &mut Balancer, now_us: u64) -> bool {
+    fn call(
+        &mut self,
+        index: usize,
+        hedged: bool,
+        balancer: &mut Balancer,
+        now: MonotonicUs,
+    ) -> bool {
         let shard = &mut self.shards[index];
-        let tried: Vec<usize> = shard.calls.iter().map(|call| call.endpoint).collect();
-        let Some(endpoint) = balancer.choose(shard.number, &tried, now_us) else {
+        let tried: Vec<EndpointId> = shard.calls.iter().map(|call| call.endpoint).collect();
+        let Some(endpoint) = balancer.choose(shard.number, &tried, now) else {
             return false;
         };
         self.steps.push(Step::Call(index, shard.calls.len()));
         shard.calls.push(Call {
             endpoint,
             hedged,
-            begun_us: now_us,
+            begun: now,
             open: true,
-            hedge_postponed_us: 0,
+            hedge_delay_from: now,
         });
         true
     }
@@ -206,7 +215,7 @@ impl Gather {
         attempt: usize,
         outcome: Outcome,
         balancer: &mut Balancer,
-        now_us: u64,
+        now: MonotonicUs,
     ) {
         let shard = &mut self.shards[index];
         let Some(call) = shard.calls.get_mut(attempt).filter(|call| call.open) else {
@@ -214,7 +223,7 @@ impl Gather {
         };
         call.open = false;
         let call = *call;
-        let took_us = now_us - call.begun_us;
+        let took = now.since(call.begun);
 
         let result = match outcome {
             Outcome::Ok { partial: false } => CallResult::Responded,
@@ -224,9 +233,9 @@ impl Gather {
             Outcome::Busy | Outcome::NotSent | Outcome::Failed => CallResult::Failed,
             Outcome::Overloaded => CallResult::Cancelled,
         };
-        balancer.end(call.endpoint, result, took_us, now_us);
+        balancer.end(call.endpoint, result, took, now);
         if matches!(result, CallResult::Responded | CallResult::Incomplete) && !call.hedged {
-            balancer.hedging.record(took_us, now_us);
+            balancer.hedging.record(took, now);
         }
 
         let status = match outcome {
@@ -248,20 +257,20 @@ impl Gather {
             Outcome::TooLarge => Status::TooLarge,
             Outcome::Overloaded => Status::Rejected,
             Outcome::Busy | Outcome::NotSent | Outcome::Failed => {
-                match self.retry(index, outcome, balancer, now_us) {
+                match self.retry(index, outcome, balancer, now) {
                     Some(status) => status,
                     None => return,
                 }
             }
         };
-        self.settle(index, status, balancer, now_us);
+        self.settle(index, status, balancer, now);
 
         // The canary protects the other leaves from requests that crash a leaf. A leaf that responds, even with a
         // refusal, shows that the request is harmless.
         if self.canary && !matches!(outcome, Outcome::Failed | Outcome::NotSent) {
             self.canary = false;
             for index in 1..self.shards.len() {
-                self.call_first(index, balancer, now_us);
+                self.call_first(index, balancer, now);
             }
         }
     }
@@ -273,7 +282,7 @@ impl Gather {
         index: usize,
         outcome: Outcome,
         balancer: &mut Balancer,
-        now_us: u64,
+        now: MonotonicUs,
     ) -> Option<Status> {
         let shard = &mut self.shards[index];
         shard.unreached += usize::from(outcome == Outcome::NotSent);
@@ -287,10 +296,10 @@ impl Gather {
         let is_free = outcome == Outcome::NotSent;
         let may_retry = is_safe
             && shard.calls.len() - shard.unreached < CALLS_MAX
-            && now_us < self.deadline_us
+            && now < self.deadline
             && shard.has_uncalled_replica(balancer)
             && (is_free || balancer.hedging.spend());
-        if may_retry && self.call(index, false, balancer, now_us) {
+        if may_retry && self.call(index, false, balancer, now) {
             balancer.hedging.counters.retries += 1;
             return None;
         }
@@ -301,7 +310,7 @@ impl Gather {
     }
 
     /// Sets the final status of a shard, and cancels its open calls.
-    fn settle(&mut self, index: usize, status: Status, balancer: &mut Balancer, now_us: u64) {
+    fn settle(&mut self, index: usize, status: Status, balancer: &mut Balancer, now: MonotonicUs) {
         let shard = &mut self.shards[index];
         shard.status = status;
         self.coverage.settle(status);
@@ -310,81 +319,81 @@ impl Gather {
                 continue;
             }
             call.open = false;
-            let took_us = now_us - call.begun_us;
-            let is_frozen = status == Status::Timeout && balancer.is_frozen(shard.number, took_us);
+            let took = now.since(call.begun);
+            let is_frozen = status == Status::Timeout && balancer.is_frozen(shard.number, took);
             let result = match is_frozen {
                 true => CallResult::Failed,
                 false => CallResult::Cancelled,
             };
-            balancer.end(call.endpoint, result, took_us, now_us);
+            balancer.end(call.endpoint, result, took, now);
 
             // The latency of a frozen leaf is the timeout. If it counted, hedges would be sent only after the
             // timeout.
             if !call.hedged && !is_frozen {
-                balancer.hedging.record(took_us, now_us);
+                balancer.hedging.record(took, now);
             }
             self.steps.push(Step::Cancel(index, attempt));
         }
     }
 
     /// Sends the hedges that are due. At the deadline, abandons all shards that have not responded.
-    pub fn wake(&mut self, balancer: &mut Balancer, now_us: u64) {
-        if now_us >= self.deadline_us {
-            self.settle_pending(Status::Timeout, balancer, now_us);
+    pub fn wake(&mut self, balancer: &mut Balancer, now: MonotonicUs) {
+        if now >= self.deadline {
+            self.settle_pending(Status::Timeout, balancer, now);
             return;
         }
-        let Some(delay_us) = self.hedge_delay_us(balancer) else {
+        let Some(delay) = self.hedge_delay(balancer) else {
             return;
         };
         for index in 0..self.shards.len() {
             let shard = &mut self.shards[index];
-            let due_us = shard.hedge_due_us(delay_us);
-            if due_us.is_none_or(|due_us| now_us < due_us) {
+            let due = shard.hedge_due(delay);
+            if due.is_none_or(|due| now < due) {
                 continue;
             }
             let call = &mut shard.calls[0];
-            call.hedge_postponed_us += delay_us / 16;
+            call.hedge_delay_from += delay / 16;
 
             // A hedge helps only at a replica that is less busy. Replicas that process many calls at the same time
             // rarely differ by half, so a smaller difference is enough after a longer wait.
-            let waited_us = now_us - call.begun_us;
-            let load_share = if waited_us < 2 * delay_us { 0.5 } else { 0.8 };
+            let waited = now.since(call.begun);
+            let load_share = if waited < 2 * delay { 0.5 } else { 0.8 };
             if balancer.has_lighter(shard.number, call.endpoint, load_share)
                 && balancer.hedging.may_hedge()
             {
-                self.call(index, true, balancer, now_us);
+                self.call(index, true, balancer, now);
             }
         }
     }
 
     /// When [`Gather::wake`] must be called, unless a call ends earlier.
     #[must_use]
-    pub fn due_us(&self, balancer: &Balancer) -> u64 {
-        let enough_until_us = self.enough_until_us.unwrap_or(u64::MAX);
-        let end_us = enough_until_us.min(self.deadline_us);
-        let Some(delay_us) = self.hedge_delay_us(balancer) else {
-            return end_us;
+    pub fn due(&self, balancer: &Balancer) -> MonotonicUs {
+        let enough_until = self.enough_until.unwrap_or(MonotonicUs::NEVER);
+        let end = enough_until.min(self.deadline);
+        let Some(delay) = self.hedge_delay(balancer) else {
+            return end;
         };
         self.shards
             .iter()
-            .filter_map(|shard| shard.hedge_due_us(delay_us))
-            .fold(end_us, u64::min)
+            .filter_map(|shard| shard.hedge_due(delay))
+            .fold(end, MonotonicUs::min)
     }
 
     /// How long after a call its hedge is sent. `None` if this request gets no hedges.
-    fn hedge_delay_us(&self, balancer: &Balancer) -> Option<u64> {
-        balancer.hedging.delay_us().filter(|_| self.idempotent)
+    fn hedge_delay(&self, balancer: &Balancer) -> Option<Duration> {
+        balancer.hedging.delay().filter(|_| self.idempotent)
     }
 
     /// Ends the request if there are enough responses, or if there cannot be enough. Then returns whether there are
     /// enough, and cancels all open calls. Returns `None` as long as the request has to wait.
-    pub fn finish(&mut self, balancer: &mut Balancer, now_us: u64) -> Option<bool> {
+    pub fn finish(&mut self, balancer: &mut Balancer, now: MonotonicUs) -> Option<bool> {
         let is_enough = match self.verdict() {
             Verdict::Wait => return None,
             Verdict::Enough | Verdict::Done if self.lacks_content && self.has_pending_calls() => {
                 return None;
             }
-            Verdict::Enough if self.waits_for_more(now_us) => return None,
+            Verdict::Enough if self.waits_for_more(now) => return None,
             Verdict::Enough | Verdict::Done => true,
             // If all shards refuse the request with the same status, the client gets that status instead of an error
             // about the leaves. So the others are waited for.
@@ -393,7 +402,7 @@ impl Gather {
             }
             Verdict::Unsatisfiable => false,
         };
-        self.settle_pending(Status::Skipped, balancer, now_us);
+        self.settle_pending(Status::Skipped, balancer, now);
         Some(is_enough)
     }
 
@@ -410,13 +419,13 @@ impl Gather {
 
     /// Whether further responses are waited for although there are enough. `extra-wait` of the policy limits that wait
     /// to a share of the remaining time.
-    fn waits_for_more(&mut self, now_us: u64) -> bool {
+    fn waits_for_more(&mut self, now: MonotonicUs) -> bool {
         let Quorum::Min(_, extra_wait) = self.policy.needs else {
             return true;
         };
-        let time_left_us = self.deadline_us.saturating_sub(now_us) as f64;
-        let until_us = now_us + (time_left_us * extra_wait) as u64;
-        now_us < *self.enough_until_us.get_or_insert(until_us)
+        let time_left_us = micros(self.deadline.since(now)) as f64;
+        let until = now + Duration::from_micros((time_left_us * extra_wait) as u64);
+        now < *self.enough_until.get_or_insert(until)
     }
 
     fn has_pending_calls(&self) -> bool {
@@ -434,10 +443,10 @@ impl Gather {
     }
 
     /// Abandons all shards that have not responded.
-    pub fn settle_pending(&mut self, status: Status, balancer: &mut Balancer, now_us: u64) {
+    pub fn settle_pending(&mut self, status: Status, balancer: &mut Balancer, now: MonotonicUs) {
         for index in 0..self.shards.len() {
             if self.shards[index].status == Status::Pending {
-                self.settle(index, status, balancer, now_us);
+                self.settle(index, status, balancer, now);
             }
         }
     }
@@ -456,15 +465,16 @@ impl Outcome {
 
 impl Shard {
     fn has_uncalled_replica(&self, balancer: &Balancer) -> bool {
-        let was_called = |&replica: &usize| self.calls.iter().any(|call| call.endpoint == replica);
+        let was_called =
+            |&replica: &EndpointId| self.calls.iter().any(|call| call.endpoint == replica);
         !balancer.shards[self.number].iter().all(was_called)
     }
 
     /// When a hedge for this shard is considered. `None` if the shard gets no hedge: only a single open call is
     /// hedged, so there is no hedge after a replica has failed or was busy.
-    fn hedge_due_us(&self, delay_us: u64) -> Option<u64> {
+    fn hedge_due(&self, delay: Duration) -> Option<MonotonicUs> {
         match self.calls[..] {
-            [call] if call.open => Some(call.begun_us + delay_us + call.hedge_postponed_us),
+            [call] if call.open => Some(call.hedge_delay_from + delay),
             _ => None,
         }
     }

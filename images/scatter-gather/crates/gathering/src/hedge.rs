@@ -8,17 +8,22 @@
 //!
 //! Each estimate follows both the calls and the clock, so that it also suits a quiet route and the time after a burst.
 
+use std::time::Duration;
+
 use hdrhistogram::Histogram;
+use timestamps::MonotonicUs;
+
+use crate::latency::micros;
 
 /// Shortest time for which latencies are recorded. Then the next window begins, and the previous one is kept.
-const WINDOW_US: u64 = 5_000_000;
+const WINDOW: Duration = Duration::from_secs(5);
 /// A window lasts until it has this number of latencies, however long that takes on a quiet route.
 const WINDOW_SAMPLES_MIN: u64 = 64;
 /// Weight of the newest request in the average load, if requests follow each other quickly.
 const NEWEST_LOAD_WEIGHT: f64 = 1.0 / 64.0;
 /// A route without requests for this time is idle, so its earlier load is out of date.
-const IDLE_US: u64 = 1_000_000;
-/// Each [`IDLE_US`] without requests adds as much to the budget as this number of first calls.
+const IDLE: Duration = Duration::from_secs(1);
+/// Each [`IDLE`] without requests adds as much to the budget as this number of first calls.
 const IDLE_CALLS: u64 = 10;
 /// Longer latencies are recorded as this one.
 const LATENCY_US_MAX: u64 = 600_000_000;
@@ -28,8 +33,8 @@ const LATENCY_US_MAX: u64 = 600_000_000;
 pub struct HedgeConfig {
     /// Whether hedges are sent.
     pub enabled: bool,
-    /// Shortest time after which a hedge is sent, in microseconds.
-    pub min_delay_us: u64,
+    /// Shortest time after which a hedge is sent.
+    pub min_delay: Duration,
     /// Number of latencies that must be known before hedges are sent.
     pub min_samples: u64,
     /// Number of hedges and retries that are allowed for each first call, such as 0.1.
@@ -49,12 +54,12 @@ pub struct Hedging {
     /// Latencies of the current and of the previous window.
     windows: [Histogram<u32>; 2],
     /// When the current window began.
-    window_begun_us: u64,
+    window_begun: MonotonicUs,
     /// Number of latencies since the route was loaded.
     samples: u64,
-    delay_us: Option<u64>,
+    delay: Option<Duration>,
     /// When the last request began.
-    last_request_us: u64,
+    last_request: MonotonicUs,
     /// Moving average of the share of allowed requests that is in progress.
     load: f64,
     /// Numbers for the metrics.
@@ -84,10 +89,10 @@ impl Hedging {
             budget_left: config.burst,
             config,
             windows: [empty_window(), empty_window()],
-            window_begun_us: 0,
+            window_begun: MonotonicUs::ZERO,
             samples: 0,
-            delay_us: None,
-            last_request_us: 0,
+            delay: None,
+            last_request: MonotonicUs::ZERO,
             load: 0.0,
             counters: Counters::default(),
         }
@@ -95,13 +100,13 @@ impl Hedging {
 
     /// Reports that a request begins, and which share of the allowed requests is in progress. The average load changes
     /// slowly, so a short quiet moment does not count as low load.
-    pub fn observe_request(&mut self, load: f64, now_us: u64) {
-        let pause_us = now_us.saturating_sub(self.last_request_us);
-        self.last_request_us = now_us;
+    pub fn observe_request(&mut self, load: f64, now: MonotonicUs) {
+        let pause = now.since(self.last_request);
+        self.last_request = now;
 
-        let weight = (pause_us as f64 / IDLE_US as f64).clamp(NEWEST_LOAD_WEIGHT, 1.0);
+        let weight = (micros(pause) as f64 / micros(IDLE) as f64).clamp(NEWEST_LOAD_WEIGHT, 1.0);
         self.load += weight * (load - self.load);
-        self.earn(pause_us / IDLE_US * IDLE_CALLS);
+        self.earn(micros(pause) / micros(IDLE) * IDLE_CALLS);
     }
 
     /// Adds to the budget for this number of first calls.
@@ -130,20 +135,20 @@ impl Hedging {
 
     /// Records the latency of a first call. A call that was cancelled, because its hedge was faster, counts with the
     /// time that it had taken until then. Without such calls, the delay of hedges would become shorter and shorter.
-    pub fn record(&mut self, took_us: u64, now_us: u64) {
-        let is_window_over = now_us.saturating_sub(self.window_begun_us) >= WINDOW_US
-            && self.windows[0].len() >= WINDOW_SAMPLES_MIN;
+    pub fn record(&mut self, took: Duration, now: MonotonicUs) {
+        let is_window_over =
+            now.since(self.window_begun) >= WINDOW && self.windows[0].len() >= WINDOW_SAMPLES_MIN;
         if is_window_over {
             self.windows.swap(0, 1);
             self.windows[0].reset();
-            self.window_begun_us = now_us;
+            self.window_begun = now;
         }
-        self.windows[0].saturating_record(took_us);
+        self.windows[0].saturating_record(micros(took));
         self.samples += 1;
 
         // Computing a percentile takes longer than handling a response, so the delay is updated only now and then.
         let is_due =
-            self.delay_us.is_none() || self.windows[0].len().is_multiple_of(WINDOW_SAMPLES_MIN);
+            self.delay.is_none() || self.windows[0].len().is_multiple_of(WINDOW_SAMPLES_MIN);
         if is_due && self.samples >= self.config.min_samples {
             self.update_delay();
         }
@@ -158,22 +163,22 @@ impl Hedging {
             .filter(|window| window.len() >= samples_min)
             .map(|window| window.value_at_quantile(0.95))
             .min();
-        self.delay_us = p95_us.map(|p95_us| p95_us.max(self.config.min_delay_us));
+        self.delay = p95_us.map(|p95_us| Duration::from_micros(p95_us).max(self.config.min_delay));
     }
 
     /// A quantile of the latency of first calls, for operators. `None` before the first response.
     #[must_use]
-    pub fn rough_latency_us(&self, quantile: f64) -> Option<u64> {
+    pub fn rough_latency(&self, quantile: f64) -> Option<Duration> {
         // A window that has just begun has too few latencies, so the fuller one is used.
         let [current, previous] = &self.windows;
         let window = std::cmp::max_by_key(previous, current, |window| window.len());
-        (!window.is_empty()).then(|| window.value_at_quantile(quantile))
+        (!window.is_empty()).then(|| Duration::from_micros(window.value_at_quantile(quantile)))
     }
 
     /// How long after a call its hedge is sent. `None` if no hedges are sent.
     #[must_use]
-    pub(crate) fn delay_us(&self) -> Option<u64> {
-        self.delay_us.filter(|_| self.config.enabled)
+    pub(crate) fn delay(&self) -> Option<Duration> {
+        self.delay.filter(|_| self.config.enabled)
     }
 }
 
@@ -186,7 +191,7 @@ impl Default for HedgeConfig {
     fn default() -> Self {
         Self {
             enabled: false,
-            min_delay_us: 2_000,
+            min_delay: Duration::from_millis(2),
             min_samples: 1_000,
             budget: 0.1,
             burst: 100.0,
@@ -199,13 +204,13 @@ impl Default for HedgeConfig {
 mod tests {
     use super::*;
 
-    const SECOND_US: u64 = 1_000_000;
-    const FAST_US: u64 = 5_000;
+    const SECOND: Duration = Duration::from_secs(1);
+    const FAST: Duration = Duration::from_millis(5);
 
     /// A route with hedges, and its clock.
     struct Route {
         hedging: Hedging,
-        now_us: u64,
+        now: MonotonicUs,
     }
 
     impl Route {
@@ -216,36 +221,41 @@ mod tests {
             };
             Self {
                 hedging: Hedging::new(config),
-                now_us: 0,
+                now: MonotonicUs::ZERO,
             }
         }
 
         /// Records `count` calls with this latency, each after a pause.
-        fn call(&mut self, count: u64, took_us: u64, pause_us: u64) {
+        fn call(&mut self, count: u64, took: Duration, pause: Duration) {
             for _ in 0..count {
-                self.now_us += pause_us;
-                self.hedging.record(took_us, self.now_us);
+                self.now += pause;
+                self.hedging.record(took, self.now);
             }
         }
 
         fn hedges_early(&self) -> bool {
-            let delay_us = self.hedging.delay_us();
-            delay_us.is_some_and(|delay_us| delay_us < 2 * FAST_US)
+            let delay = self.hedging.delay();
+            delay.is_some_and(|delay| delay < 2 * FAST)
         }
     }
 
     #[test]
     fn hedges_begin_after_enough_calls_and_go_on_at_any_rate() {
-        let pauses_us = [100, SECOND_US / 10, SECOND_US, 3600 * SECOND_US];
-        for first_pause_us in pauses_us {
+        let pauses = [
+            Duration::from_micros(100),
+            SECOND / 10,
+            SECOND,
+            3600 * SECOND,
+        ];
+        for first_pause in pauses {
             let mut route = Route::new();
-            route.call(999, FAST_US, first_pause_us);
-            assert_eq!(route.hedging.delay_us(), None);
+            route.call(999, FAST, first_pause);
+            assert_eq!(route.hedging.delay(), None);
 
-            for pause_us in pauses_us {
+            for pause in pauses {
                 for _ in 0..1000 {
-                    route.call(1, FAST_US, pause_us);
-                    assert!(route.hedges_early(), "{first_pause_us}, {pause_us}");
+                    route.call(1, FAST, pause);
+                    assert!(route.hedges_early(), "{first_pause:?}, {pause:?}");
                 }
             }
         }
@@ -254,14 +264,14 @@ mod tests {
     #[test]
     fn the_delay_follows_lasting_changes_but_not_a_slow_burst() {
         let mut route = Route::new();
-        route.call(1024, FAST_US, SECOND_US);
-        route.call(1, FAST_US, SECOND_US);
-        route.call(10_000, SECOND_US, 10);
+        route.call(1024, FAST, SECOND);
+        route.call(1, FAST, SECOND);
+        route.call(10_000, SECOND, Duration::from_micros(10));
         assert!(route.hedges_early());
 
-        route.call(3 * WINDOW_SAMPLES_MIN, SECOND_US, SECOND_US);
+        route.call(3 * WINDOW_SAMPLES_MIN, SECOND, SECOND);
         assert!(!route.hedges_early());
-        route.call(2 * WINDOW_SAMPLES_MIN, FAST_US, SECOND_US);
+        route.call(2 * WINDOW_SAMPLES_MIN, FAST, SECOND);
         assert!(route.hedges_early());
     }
 
@@ -270,11 +280,11 @@ mod tests {
         let mut hedging = Hedging::new(HedgeConfig::default());
         while hedging.spend() {}
         for request in 0..1000 {
-            hedging.observe_request(1.0, request * SECOND_US / 100);
+            hedging.observe_request(1.0, MonotonicUs::ZERO + SECOND * request / 100);
         }
         assert!(!hedging.spend());
 
-        hedging.observe_request(0.0, 12 * SECOND_US);
+        hedging.observe_request(0.0, MonotonicUs::ZERO + 12 * SECOND);
         assert!(hedging.may_hedge());
     }
 }

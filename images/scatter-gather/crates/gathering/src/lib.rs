@@ -18,6 +18,7 @@
 pub mod balance;
 pub mod gather;
 pub mod hedge;
+pub mod latency;
 pub mod omitted;
 pub mod policy;
 

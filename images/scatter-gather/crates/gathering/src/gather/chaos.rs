@@ -9,7 +9,7 @@ use super::tests::balancer;
 use super::*;
 use crate::hedge::HedgeConfig;
 
-const TIMEOUT_US: u64 = 100_000;
+const TIMEOUT: Duration = Duration::from_millis(100);
 const REQUESTS: usize = 30;
 
 /// A request in progress.
@@ -17,7 +17,7 @@ struct Request {
     gather: Gather,
     /// Calls that have not ended, each as in [`Step::Call`].
     calls: BTreeSet<(usize, usize)>,
-    begun_us: u64,
+    begun: MonotonicUs,
 }
 
 fn random_policy(shards: usize, rng: &mut Rng) -> Policy {
@@ -46,23 +46,23 @@ fn random_outcome(rng: &mut Rng) -> Outcome {
 // === impl Request ===
 
 impl Request {
-    fn begin(balancer: &mut Balancer, shards: usize, now_us: u64, rng: &mut Rng) -> Self {
+    fn begin(balancer: &mut Balancer, shards: usize, now: MonotonicUs, rng: &mut Rng) -> Self {
         let policy = random_policy(shards, rng);
         let is_idempotent = rng.one_in(2);
         let has_canary = rng.one_in(4);
-        let deadline_us = now_us + TIMEOUT_US;
-        let mut gather = Gather::new(0..shards, policy, is_idempotent, has_canary, deadline_us);
-        gather.begin(balancer, now_us);
+        let deadline = now + TIMEOUT;
+        let mut gather = Gather::new(0..shards, policy, is_idempotent, has_canary, deadline);
+        gather.begin(balancer, now);
         Self {
             gather,
             calls: BTreeSet::new(),
-            begun_us: now_us,
+            begun: now,
         }
     }
 
     /// Carries out the steps, and checks them. Returns whether the request is finished.
-    fn proceed(&mut self, balancer: &mut Balancer, now_us: u64) -> bool {
-        let result = self.gather.finish(balancer, now_us);
+    fn proceed(&mut self, balancer: &mut Balancer, now: MonotonicUs) -> bool {
+        let result = self.gather.finish(balancer, now);
         for step in self.gather.take_steps() {
             match step {
                 Step::Call(index, attempt) => {
@@ -73,7 +73,7 @@ impl Request {
             }
         }
         match result {
-            Some(enough) => self.check_result(enough, now_us),
+            Some(enough) => self.check_result(enough, now),
             None => assert!(
                 !self.calls.is_empty(),
                 "the request waits without any call: {:?}",
@@ -94,9 +94,9 @@ impl Request {
         assert!(reached < CALLS_MAX && !is_repeated, "{calls:?}");
     }
 
-    fn check_result(&self, enough: bool, now_us: u64) {
+    fn check_result(&self, enough: bool, now: MonotonicUs) {
         assert!(self.calls.is_empty(), "a call is still open");
-        assert!(now_us <= self.begun_us + TIMEOUT_US, "the request is late");
+        assert!(now <= self.begun + TIMEOUT, "the request is late");
 
         let shards = self.gather.shards();
         let coverage = self.gather.coverage();
@@ -130,42 +130,43 @@ fn run(seed: u64) {
         ..HedgeConfig::default()
     };
     let mut balancer = balancer(shards, replicas, hedge);
-    let mut now_us = 0;
+    let mut now = MonotonicUs::ZERO;
     let mut requests_left = REQUESTS;
     let mut open: Vec<Request> = Vec::new();
     while requests_left > 0 || !open.is_empty() {
         // A new request comes.
         if requests_left > 0 && (open.is_empty() || rng.one_in(4)) {
             requests_left -= 1;
-            let mut request = Request::begin(&mut balancer, shards, now_us, &mut rng);
-            if !request.proceed(&mut balancer, now_us) {
+            let mut request = Request::begin(&mut balancer, shards, now, &mut rng);
+            if !request.proceed(&mut balancer, now) {
                 open.push(request);
             }
             continue;
         }
 
         // The next timer expires.
-        let due_us = |request: &Request| request.gather.due_us(&balancer);
+        let due = |request: &Request| request.gather.due(&balancer);
         let next = (0..open.len())
-            .min_by_key(|&at| due_us(&open[at]))
+            .min_by_key(|&at| due(&open[at]))
             .unwrap_or_default();
-        let next_due_us = due_us(&open[next]).max(now_us);
+        let next_due = due(&open[next]).max(now);
         if rng.one_in(3) {
-            now_us = next_due_us;
-            open[next].gather.wake(&mut balancer, now_us);
-            if open[next].proceed(&mut balancer, now_us) {
+            now = next_due;
+            open[next].gather.wake(&mut balancer, now);
+            if open[next].proceed(&mut balancer, now) {
                 open.remove(next);
             }
             continue;
         }
 
         // Before that, a client disconnects.
-        now_us += rng.below((next_due_us - now_us) as usize / 8 + 1) as u64;
+        let pause_us = rng.below(micros(next_due.since(now)) as usize / 8 + 1);
+        now += Duration::from_micros(pause_us as u64);
         let at = rng.below(open.len());
         let request = &mut open[at];
         if rng.one_in(20) {
             let gather = &mut request.gather;
-            gather.settle_pending(Status::Skipped, &mut balancer, now_us);
+            gather.settle_pending(Status::Skipped, &mut balancer, now);
             open.remove(at);
             continue;
         }
@@ -176,8 +177,8 @@ fn run(seed: u64) {
         request.calls.remove(&(index, attempt));
         let outcome = random_outcome(&mut rng);
         let gather = &mut request.gather;
-        gather.call_ended(index, attempt, outcome, &mut balancer, now_us);
-        if request.proceed(&mut balancer, now_us) {
+        gather.call_ended(index, attempt, outcome, &mut balancer, now);
+        if request.proceed(&mut balancer, now) {
             open.remove(at);
         }
     }

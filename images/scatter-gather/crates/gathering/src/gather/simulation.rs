@@ -19,10 +19,10 @@ const REPLICAS: usize = 2;
 /// Average time that a leaf needs for a call.
 const SERVICE_US: f64 = 5_000.0;
 /// For how long a leaf stops.
-const STALL_US: u64 = 100_000;
+const STALL: Duration = Duration::from_millis(100);
 /// Average time between two stops. So a leaf stands still for a hundredth of the time.
 const STALL_EVERY_US: f64 = 10_000_000.0;
-const TIMEOUT_US: u64 = 2_000_000;
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The `--in-flight-max` of the root. With this value the root is never busy, so hedges are not limited by its load.
 const IN_FLIGHT_MAX: f64 = 1_024.0;
 
@@ -72,12 +72,12 @@ struct Leaf {
     working: BTreeMap<u64, CallId>,
     /// Number of calls that the leaf has begun to work on.
     begun: u64,
-    stalled_until_us: u64,
+    stalled_until: MonotonicUs,
 }
 
 struct Figures {
     /// Latencies of the requests, in ten groups by their time of arrival.
-    tenths: Vec<Vec<u64>>,
+    tenths: Vec<Vec<Duration>>,
     /// Number of hedges and retries for each first call.
     extra: f64,
 }
@@ -85,9 +85,9 @@ struct Figures {
 impl Figures {
     /// A quantile of the latency in some of the ten groups, in milliseconds.
     fn quantile(&self, tenths: std::ops::Range<usize>, quantile: f64) -> f64 {
-        let mut all: Vec<u64> = self.tenths[tenths].concat();
+        let mut all: Vec<Duration> = self.tenths[tenths].concat();
         all.sort_unstable();
-        all[((all.len() - 1) as f64 * quantile) as usize] as f64 / 1e3
+        micros(all[((all.len() - 1) as f64 * quantile) as usize]) as f64 / 1e3
     }
 }
 
@@ -97,17 +97,17 @@ struct Simulation {
     seed: u64,
     /// The limits that hedges must keep.
     hedge: HedgeConfig,
-    now_us: u64,
+    now: MonotonicUs,
     balancer: Balancer,
     leaves: Vec<Leaf>,
-    events: BinaryHeap<Reverse<(u64, Event)>>,
+    events: BinaryHeap<Reverse<(MonotonicUs, Event)>>,
     /// When each request began, and its state until it is finished.
-    requests: Vec<(u64, Option<Gather>)>,
+    requests: Vec<(MonotonicUs, Option<Gather>)>,
     /// Number of requests in progress.
     in_flight: usize,
     /// Number of calls, with hedges and retries.
     calls: usize,
-    tenths: Vec<Vec<u64>>,
+    tenths: Vec<Vec<Duration>>,
 }
 
 /// Runs a simulation. Returns an error if a rule is broken, such as the budget for hedges.
@@ -120,7 +120,7 @@ fn run(world: World, hedge: HedgeConfig, seed: u64) -> Result<Figures, String> {
     let mut simulation = Simulation {
         world,
         seed,
-        now_us: 0,
+        now: MonotonicUs::ZERO,
         balancer: balancer(SHARDS, REPLICAS, fleet_hedge),
         hedge,
         leaves: (0..SHARDS * REPLICAS).map(|_| Leaf::default()).collect(),
@@ -134,8 +134,8 @@ fn run(world: World, hedge: HedgeConfig, seed: u64) -> Result<Figures, String> {
     for leaf in 0..SHARDS * REPLICAS {
         simulation.schedule(STALL_EVERY_US, Event::Stall(leaf), leaf);
     }
-    while let Some(Reverse((now_us, event))) = simulation.events.pop() {
-        simulation.now_us = now_us;
+    while let Some(Reverse((now, event))) = simulation.events.pop() {
+        simulation.now = now;
         if let Some(request) = simulation.handle(event) {
             simulation.proceed(request)?;
         }
@@ -152,47 +152,47 @@ fn run(world: World, hedge: HedgeConfig, seed: u64) -> Result<Figures, String> {
 impl Simulation {
     /// A random time with an exponential distribution, made only from the seed and `purpose`. So runs with
     /// different settings have the same requests and the same stops, and can be compared.
-    fn exponential(&self, mean: f64, purpose: impl Hash) -> u64 {
+    fn exponential(&self, mean: f64, purpose: impl Hash) -> Duration {
         let mut hasher = DefaultHasher::new();
         (self.seed, purpose).hash(&mut hasher);
         let uniform = (Rng::new(hasher.finish()).draw() >> 11) as f64 / (1_u64 << 53) as f64;
-        (-(1.0 - uniform).ln() * mean) as u64 + 1
+        Duration::from_micros((-(1.0 - uniform).ln() * mean) as u64 + 1)
     }
 
     /// Schedules an event after a random time. `purpose` makes the time different from that of other events.
     fn schedule(&mut self, mean: f64, event: Event, purpose: usize) {
-        let time_us = self.now_us + self.exponential(mean, (self.now_us, purpose));
-        self.events.push(Reverse((time_us, event)));
+        let time = self.now + self.exponential(mean, (self.now, purpose));
+        self.events.push(Reverse((time, event)));
     }
 
     /// Handles an event. Returns the request that has to proceed because of it.
     fn handle(&mut self, event: Event) -> Option<usize> {
-        let now_us = self.now_us;
+        let now = self.now;
         let has_more_requests = self.requests.len() < self.world.requests;
         match event {
             Event::Arrival if has_more_requests => Some(self.begin_request()),
             Event::Stall(leaf) if has_more_requests => {
-                self.leaves[leaf].stalled_until_us = now_us + STALL_US;
+                self.leaves[leaf].stalled_until = now + STALL;
                 self.schedule(STALL_EVERY_US, event, leaf);
                 None
             }
             Event::Served(leaf, work) if self.leaves[leaf].working.contains_key(&work) => {
-                let stalled_until_us = self.leaves[leaf].stalled_until_us;
-                if stalled_until_us > now_us {
+                let stalled_until = self.leaves[leaf].stalled_until;
+                if stalled_until > now {
                     // The leaf has stopped, and finishes the call when it goes on.
-                    self.events.push(Reverse((stalled_until_us, event)));
+                    self.events.push(Reverse((stalled_until, event)));
                     return None;
                 }
                 let (request, index, attempt) = self.leaves[leaf].working.remove(&work)?;
                 self.work(leaf);
                 let gather = self.requests[request].1.as_mut()?;
                 let outcome = Outcome::Ok { partial: false };
-                gather.call_ended(index, attempt, outcome, &mut self.balancer, now_us);
+                gather.call_ended(index, attempt, outcome, &mut self.balancer, now);
                 Some(request)
             }
             Event::Wake(request) => {
                 let gather = self.requests[request].1.as_mut()?;
-                gather.wake(&mut self.balancer, now_us);
+                gather.wake(&mut self.balancer, now);
                 Some(request)
             }
             _ => None,
@@ -206,41 +206,41 @@ impl Simulation {
         self.schedule(pause_us, Event::Arrival, usize::MAX);
 
         let load = self.in_flight as f64 / IN_FLIGHT_MAX;
-        self.balancer.hedging.observe_request(load, self.now_us);
+        self.balancer.hedging.observe_request(load, self.now);
         self.in_flight += 1;
-        let timeout_us = match self.world.bug {
-            Some(Bug::DeadlineWithoutQueue) => 10 * TIMEOUT_US,
-            _ => TIMEOUT_US,
+        let timeout = match self.world.bug {
+            Some(Bug::DeadlineWithoutQueue) => 10 * TIMEOUT,
+            _ => TIMEOUT,
         };
-        let deadline_us = self.now_us + timeout_us;
-        let mut gather = Gather::new(0..SHARDS, Policy::default(), true, false, deadline_us);
-        gather.begin(&mut self.balancer, self.now_us);
-        self.requests.push((self.now_us, Some(gather)));
+        let deadline = self.now + timeout;
+        let mut gather = Gather::new(0..SHARDS, Policy::default(), true, false, deadline);
+        gather.begin(&mut self.balancer, self.now);
+        self.requests.push((self.now, Some(gather)));
         self.requests.len() - 1
     }
 
     /// Carries out the steps of a request, and checks them.
     fn proceed(&mut self, request: usize) -> Result<(), String> {
-        let begun_us = self.requests[request].0;
+        let begun = self.requests[request].0;
         let Some(mut gather) = self.requests[request].1.take() else {
             return Ok(());
         };
-        let result = gather.finish(&mut self.balancer, self.now_us);
+        let result = gather.finish(&mut self.balancer, self.now);
         for step in gather.take_steps() {
             self.carry_out(step, request, &gather)?;
         }
         if result.is_none() {
-            let due_us = gather.due_us(&self.balancer);
-            self.events.push(Reverse((due_us, Event::Wake(request))));
+            let due = gather.due(&self.balancer);
+            self.events.push(Reverse((due, Event::Wake(request))));
             self.requests[request].1 = Some(gather);
             return Ok(());
         }
 
         self.in_flight -= 1;
-        let took_us = self.now_us - begun_us;
-        self.tenths[request * 10 / self.world.requests].push(took_us);
-        if took_us > TIMEOUT_US {
-            return Err(format!("a response came after {took_us} µs"));
+        let took = self.now.since(begun);
+        self.tenths[request * 10 / self.world.requests].push(took);
+        if took > TIMEOUT {
+            return Err(format!("a response came after {took:?}"));
         }
         Ok(())
     }
@@ -263,13 +263,13 @@ impl Simulation {
             if self.calls as f64 > calls_max {
                 return Err("there are more hedges than the budget allows".to_owned());
             }
-            self.leaves[endpoint].waiting.push_back(call);
+            self.leaves[endpoint.0].waiting.push_back(call);
         } else if self.world.cancels {
-            let leaf = &mut self.leaves[endpoint];
+            let leaf = &mut self.leaves[endpoint.0];
             leaf.waiting.retain(|waiting| *waiting != call);
             leaf.working.retain(|_, working| *working != call);
         }
-        self.work(endpoint);
+        self.work(endpoint.0);
         Ok(())
     }
 
@@ -285,13 +285,13 @@ impl Simulation {
             let Some(call) = self.leaves[leaf].waiting.pop_front() else {
                 return;
             };
-            let took_us = self.exponential(service_us, call);
+            let took = self.exponential(service_us, call);
             let state = &mut self.leaves[leaf];
             state.begun += 1;
             state.working.insert(state.begun, call);
-            let begin_us = self.now_us.max(state.stalled_until_us);
+            let begin = self.now.max(state.stalled_until);
             let served = Event::Served(leaf, state.begun);
-            self.events.push(Reverse((begin_us + took_us, served)));
+            self.events.push(Reverse((begin + took, served)));
         }
     }
 }

@@ -4,12 +4,20 @@ use crate::hedge::{HedgeConfig, Hedging};
 
 const WHOLE: Outcome = Outcome::Ok { partial: false };
 
+fn at(micros: u64) -> MonotonicUs {
+    MonotonicUs::new(micros)
+}
+
 /// A balancer in which each shard has replicas of its own.
 pub(super) fn balancer(shards: usize, replicas: usize, hedge: HedgeConfig) -> Balancer {
     let mut balancer = Balancer::new(shards, Hedging::new(hedge), 42);
     balancer.endpoints = vec![Endpoint::default(); shards * replicas];
     balancer.shards = (0..shards)
-        .map(|shard| (shard * replicas..(shard + 1) * replicas).collect())
+        .map(|shard| {
+            (shard * replicas..(shard + 1) * replicas)
+                .map(EndpointId)
+                .collect()
+        })
         .collect();
     balancer
 }
@@ -20,30 +28,30 @@ fn gather(shards: usize, needs: Quorum) -> Gather {
         needs,
         required: Vec::new(),
     };
-    Gather::new(0..shards, policy, true, false, 1_000)
+    Gather::new(0..shards, policy, true, false, at(1_000))
 }
 
 #[test]
 fn a_failed_call_is_repeated_at_another_replica() {
     let mut balancer = balancer(2, 2, HedgeConfig::default());
     let mut gather = gather(2, Quorum::All);
-    gather.begin(&mut balancer, 0);
+    gather.begin(&mut balancer, at(0));
     assert_eq!(gather.steps, [Step::Call(0, 0), Step::Call(1, 0)]);
 
     gather.steps.clear();
-    gather.call_ended(0, 0, Outcome::Failed, &mut balancer, 10);
+    gather.call_ended(0, 0, Outcome::Failed, &mut balancer, at(10));
     assert_eq!(gather.steps, [Step::Call(0, 1)]);
     let calls = &gather.shards()[0].calls;
     assert_ne!(calls[0].endpoint, calls[1].endpoint);
 
-    gather.call_ended(0, 1, WHOLE, &mut balancer, 20);
+    gather.call_ended(0, 1, WHOLE, &mut balancer, at(20));
     // A second report for the same call changes nothing.
-    gather.call_ended(0, 1, WHOLE, &mut balancer, 20);
-    assert_eq!(gather.finish(&mut balancer, 20), None);
+    gather.call_ended(0, 1, WHOLE, &mut balancer, at(20));
+    assert_eq!(gather.finish(&mut balancer, at(20)), None);
 
-    gather.call_ended(1, 0, Outcome::Busy, &mut balancer, 30);
-    gather.call_ended(1, 1, Outcome::Busy, &mut balancer, 40);
-    assert_eq!(gather.finish(&mut balancer, 40), Some(false));
+    gather.call_ended(1, 0, Outcome::Busy, &mut balancer, at(30));
+    gather.call_ended(1, 1, Outcome::Busy, &mut balancer, at(40));
+    assert_eq!(gather.finish(&mut balancer, at(40)), Some(false));
     assert_eq!(gather.coverage().count(Status::Rejected), 1);
     for endpoint in &balancer.endpoints {
         assert_eq!(endpoint.in_flight, 0);
@@ -58,12 +66,12 @@ fn replicas_that_are_gone_use_up_neither_the_budget_nor_the_calls_of_a_shard() {
     };
     let mut balancer = balancer(1, 6, no_budget);
     let mut gather = gather(1, Quorum::All);
-    gather.begin(&mut balancer, 0);
+    gather.begin(&mut balancer, at(0));
     for attempt in 0..5 {
-        gather.call_ended(0, attempt, Outcome::NotSent, &mut balancer, 10);
+        gather.call_ended(0, attempt, Outcome::NotSent, &mut balancer, at(10));
     }
-    gather.call_ended(0, 5, WHOLE, &mut balancer, 20);
-    assert_eq!(gather.finish(&mut balancer, 20), Some(true));
+    gather.call_ended(0, 5, WHOLE, &mut balancer, at(20));
+    assert_eq!(gather.finish(&mut balancer, at(20)), Some(true));
 }
 
 #[test]
@@ -75,11 +83,11 @@ fn a_failing_shard_without_replicas_leaves_the_budget_to_other_shards() {
     let mut balancer = balancer(2, 2, one_retry);
     balancer.shards[0].pop();
     let mut gather = gather(2, Quorum::BestEffort);
-    gather.begin(&mut balancer, 0);
+    gather.begin(&mut balancer, at(0));
 
     gather.steps.clear();
-    gather.call_ended(0, 0, Outcome::Failed, &mut balancer, 10);
-    gather.call_ended(1, 0, Outcome::Failed, &mut balancer, 10);
+    gather.call_ended(0, 0, Outcome::Failed, &mut balancer, at(10));
+    gather.call_ended(1, 0, Outcome::Failed, &mut balancer, at(10));
     assert_eq!(gather.steps, [Step::Call(1, 1)]);
 }
 
@@ -88,10 +96,10 @@ fn late_calls_are_cancelled_and_unsafe_calls_are_not_repeated() {
     let mut balancer = balancer(3, 2, HedgeConfig::default());
     let mut gather = gather(3, Quorum::BestEffort);
     gather.idempotent = false;
-    gather.begin(&mut balancer, 0);
+    gather.begin(&mut balancer, at(0));
 
     gather.steps.clear();
-    gather.call_ended(0, 0, Outcome::Failed, &mut balancer, 10);
+    gather.call_ended(0, 0, Outcome::Failed, &mut balancer, at(10));
     assert_eq!(
         gather.steps,
         [],
@@ -99,11 +107,11 @@ fn late_calls_are_cancelled_and_unsafe_calls_are_not_repeated() {
     );
 
     let partial = Outcome::Ok { partial: true };
-    gather.call_ended(1, 0, partial, &mut balancer, 10);
-    assert_eq!(gather.due_us(&balancer), 1_000);
-    gather.wake(&mut balancer, 1_000);
+    gather.call_ended(1, 0, partial, &mut balancer, at(10));
+    assert_eq!(gather.due(&balancer), at(1_000));
+    gather.wake(&mut balancer, at(1_000));
     assert_eq!(gather.steps, [Step::Cancel(2, 0)]);
-    assert_eq!(gather.finish(&mut balancer, 1_000), Some(true));
+    assert_eq!(gather.finish(&mut balancer, at(1_000)), Some(true));
     let coverage = "total=3, ok=1, failed=1, timeout=1, rejected=0, skipped=0, partial=1";
     assert_eq!(gather.coverage().to_string(), coverage);
 }
@@ -112,16 +120,16 @@ fn late_calls_are_cancelled_and_unsafe_calls_are_not_repeated() {
 fn further_responses_are_waited_for_during_a_share_of_the_remaining_time() {
     let mut balancer = balancer(4, 1, HedgeConfig::default());
     let mut gather = gather(4, Quorum::Min(0.5, 0.25));
-    gather.begin(&mut balancer, 0);
+    gather.begin(&mut balancer, at(0));
     for shard in 0..2 {
-        gather.call_ended(shard, 0, WHOLE, &mut balancer, 200);
-        assert_eq!(gather.finish(&mut balancer, 200), None);
+        gather.call_ended(shard, 0, WHOLE, &mut balancer, at(200));
+        assert_eq!(gather.finish(&mut balancer, at(200)), None);
     }
 
     // At 200 µs, 800 µs are left, and a quarter of them is 200 µs.
-    assert_eq!(gather.due_us(&balancer), 400);
+    assert_eq!(gather.due(&balancer), at(400));
     gather.steps.clear();
-    assert_eq!(gather.finish(&mut balancer, 400), Some(true));
+    assert_eq!(gather.finish(&mut balancer, at(400)), Some(true));
     assert_eq!(gather.steps, [Step::Cancel(2, 0), Step::Cancel(3, 0)]);
     assert_eq!(gather.coverage().count(Status::Skipped), 2);
 }
@@ -130,13 +138,13 @@ fn further_responses_are_waited_for_during_a_share_of_the_remaining_time() {
 fn a_request_that_crashes_its_leaf_reaches_only_one() {
     for (outcome, calls, result) in [(WHOLE, 4, None), (Outcome::Failed, 1, Some(false))] {
         let mut balancer = balancer(4, 1, HedgeConfig::default());
-        let mut gather = Gather::new(0..4, Policy::default(), true, true, 1_000);
-        gather.begin(&mut balancer, 0);
+        let mut gather = Gather::new(0..4, Policy::default(), true, true, at(1_000));
+        gather.begin(&mut balancer, at(0));
         assert_eq!(gather.steps, [Step::Call(0, 0)]);
 
-        gather.call_ended(0, 0, outcome, &mut balancer, 10);
+        gather.call_ended(0, 0, outcome, &mut balancer, at(10));
         assert_eq!(gather.steps.len(), calls);
-        assert_eq!(gather.finish(&mut balancer, 10), result);
+        assert_eq!(gather.finish(&mut balancer, at(10)), result);
         assert_eq!(gather.is_stopped_by_canary(), result.is_some());
     }
 }
@@ -146,8 +154,8 @@ fn a_shard_without_leaves_is_missing_in_the_response() {
     let mut balancer = balancer(2, 1, HedgeConfig::default());
     balancer.shards[1].clear();
     let mut gather = gather(2, Quorum::BestEffort);
-    gather.begin(&mut balancer, 0);
-    gather.call_ended(0, 0, WHOLE, &mut balancer, 5);
-    assert_eq!(gather.finish(&mut balancer, 5), Some(true));
+    gather.begin(&mut balancer, at(0));
+    gather.call_ended(0, 0, WHOLE, &mut balancer, at(5));
+    assert_eq!(gather.finish(&mut balancer, at(5)), Some(true));
     assert!(gather.coverage().is_degraded());
 }
