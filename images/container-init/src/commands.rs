@@ -10,6 +10,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use anyhow::{anyhow, bail};
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::sync::oneshot;
@@ -59,11 +60,9 @@ impl Commands {
     }
 
     /// Runs the command of a health check, as [`Commands::run`] does.
-    pub(crate) async fn run_check(&self, line: &str) -> Result<(), String> {
+    pub(crate) async fn run_check(&self, line: &str) -> anyhow::Result<()> {
         if self.is_reserved_for_hook.load(Ordering::SeqCst) {
-            return Err(
-                "the PID limit is reached; raise it, for example with --pids-limit".to_owned(),
-            );
+            bail!("the PID limit is reached; raise it, for example with --pids-limit");
         }
         self.run(line, None, None).await
     }
@@ -74,7 +73,7 @@ impl Commands {
         line: &str,
         input: Option<&File>,
         output: Option<&File>,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<()> {
         let reserve = self.reserve.lock().take();
         let _refill = reserve.is_some().then(|| RefillGuard(self));
         if reserve.is_some() && !limits::can_spawn(HOOK_PROCESSES) {
@@ -94,14 +93,16 @@ impl Commands {
         line: &str,
         input: Option<&File>,
         output: Option<&File>,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<()> {
         let arguments: Vec<OsString> = if Path::new(SHELL).exists() {
             [SHELL, "-c", line].map(OsString::from).into()
         } else {
             line.split_whitespace().map(OsString::from).collect()
         };
-        let name = arguments.first().ok_or("the command is empty")?;
-        let path = spawn::find(name).map_err(|error| error.to_string())?;
+        let name = arguments
+            .first()
+            .ok_or_else(|| anyhow!("the command is empty"))?;
+        let path = spawn::find(name)?;
         let empty = stream_file()?;
         let printed = stream_file()?;
         let input = input.unwrap_or(&empty);
@@ -118,7 +119,7 @@ impl Commands {
         let _guard = {
             // The lock keeps the supervisor from reporting the exit of the command before its id is known here.
             let mut running = self.running.lock();
-            let pid = child.start().map_err(|error| error.to_string())?;
+            let pid = child.start()?;
             running.insert(pid, sender);
             KillGuard {
                 commands: self,
@@ -127,11 +128,13 @@ impl Commands {
         };
         match exit_code.await {
             Ok(0) => Ok(()),
-            Ok(code) => Err(format!(
+            Ok(code) => Err(anyhow!(
                 "the command failed with exit code {code}{}",
                 tail(&printed)
             )),
-            Err(_) => Err("container-init is exiting and did not wait for the command".to_owned()),
+            Err(_) => Err(anyhow!(
+                "container-init is exiting and did not wait for the command"
+            )),
         }
     }
 
@@ -183,11 +186,11 @@ impl Drop for RefillGuard<'_> {
 }
 
 /// An empty file. Unlike a pipe, it never makes a command wait for its reader.
-fn stream_file() -> Result<File, String> {
+fn stream_file() -> anyhow::Result<File> {
     // Without a file, the command can still run, and only its messages are lost.
     let null_device = |_| File::options().read(true).write(true).open("/dev/null");
     let file = scratch::file(None).or_else(null_device);
-    file.map_err(|error| format!("creating a file for the output of the command failed: {error}"))
+    file.map_err(|error| anyhow!("creating a file for the output of the command failed: {error}"))
 }
 
 /// The end of a command's output, as a part of a message.

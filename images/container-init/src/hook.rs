@@ -4,8 +4,10 @@ use std::fs::File;
 use std::io::{Seek, Write};
 use std::time::{Duration, Instant};
 
+use anyhow::anyhow;
 use management::duration;
 
+use crate::invalid_value::InvalidValue;
 use crate::probe::{self, Probe};
 use crate::program::Program;
 
@@ -29,13 +31,13 @@ pub(crate) struct Failure {
 }
 
 impl Hook {
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, InvalidValue> {
         match Probe::parse(text) {
             Ok(Probe::Http(url)) => Ok(Self::Http(url)),
             Ok(Probe::Command(line)) => Ok(Self::Command(line)),
-            _ => {
-                Err("expected exec:COMMAND, or a URL such as http://127.0.0.1:8080/path".to_owned())
-            }
+            _ => Err(InvalidValue(
+                "expected exec:COMMAND, or a URL such as http://127.0.0.1:8080/path".to_owned(),
+            )),
         }
     }
 
@@ -48,10 +50,10 @@ impl Hook {
     }
 }
 
-impl From<String> for Failure {
-    fn from(reason: String) -> Self {
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Self {
         Self {
-            reason,
+            reason: error.to_string(),
             is_too_early: false,
         }
     }
@@ -90,7 +92,7 @@ impl Program {
         timeout: Duration,
     ) -> Result<(), Failure> {
         if let Some(mut input) = input {
-            input.rewind().map_err(|error| error.to_string())?;
+            input.rewind().map_err(anyhow::Error::from)?;
         }
         let request = async {
             match hook {
@@ -101,7 +103,7 @@ impl Program {
         let result = tokio::time::timeout(timeout, request)
             .await
             .unwrap_or_else(|_| {
-                Err(format!("not finished within {}", duration::format(timeout)).into())
+                Err(anyhow!("not finished within {}", duration::format(timeout)).into())
             });
         result.map_err(|failure| Failure {
             reason: format!("{}: {failure}", hook.short_name()),
@@ -113,7 +115,7 @@ impl Program {
 async fn post(url: &str, input: Option<&File>, mut output: Option<&File>) -> Result<(), Failure> {
     let mut body = Vec::new();
     if let Some(mut input) = input {
-        std::io::copy(&mut input, &mut body).map_err(|error| error.to_string())?;
+        std::io::copy(&mut input, &mut body).map_err(anyhow::Error::from)?;
     }
     // Simple servers need the length, even of an empty body.
     let request = probe::client(url)?
@@ -134,12 +136,10 @@ async fn post(url: &str, input: Option<&File>, mut output: Option<&File>) -> Res
         });
     }
 
-    let broken = |error| http_client::Error::from(error).to_string();
+    let broken = |error| anyhow!(http_client::Error::from(error));
     while let Some(chunk) = response.chunk().await.map_err(broken)? {
         if let Some(output) = &mut output {
-            output
-                .write_all(&chunk)
-                .map_err(|error| error.to_string())?;
+            output.write_all(&chunk).map_err(anyhow::Error::from)?;
         }
     }
     Ok(())

@@ -10,6 +10,7 @@ mod config;
 mod ctl;
 mod environment;
 mod hook;
+mod invalid_value;
 mod limits;
 mod metrics;
 mod output;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use anyhow::bail;
 use management::facts::{Facts, Level, event_lifetime};
 use management::{Chart, Families, LoggedReasons, Metric, NamedMutex, Wrapped};
 use parking_lot::Mutex;
@@ -189,17 +190,17 @@ impl Metrics {
         totals
     }
 
-    async fn fetch(&self, url: &str) -> Result<String, String> {
+    async fn fetch(&self, url: &str) -> anyhow::Result<String> {
         if self.program.is_paused() {
-            return Err("the program is paused".to_owned());
+            bail!("the program is paused");
         }
         let request = probe::client(url)?.get(url).timeout(FETCH_TIME_MAX);
         let response = probe::send(request.header("Accept", "text/plain; version=0.0.4")).await?;
         if !response.status().is_success() {
-            return Err(format!("status {}", response.status()));
+            bail!("status {}", response.status());
         }
-        let body = http_client::body(response, RESPONSE_BYTES_MAX).await;
-        Ok(String::from_utf8_lossy(&body.map_err(|error| error.to_string())?).into_owned())
+        let body = http_client::body(response, RESPONSE_BYTES_MAX).await?;
+        Ok(String::from_utf8_lossy(&body).into_owned())
     }
 }
 
@@ -221,7 +222,7 @@ impl Wrapped for Metrics {
             .block_on(self.fetch(url))
             .and_then(|own| merge::join(&text, &own));
         let failure = merged.as_ref().err().filter(|_| !self.program.is_paused());
-        *self.last_failure.lock() = failure.map(|error| (Instant::now(), error.clone()));
+        *self.last_failure.lock() = failure.map(|error| (Instant::now(), error.to_string()));
 
         let mut families = Families::default();
         add_fetch_result(merged.is_ok(), &mut families);
@@ -233,9 +234,9 @@ impl Wrapped for Metrics {
                 logged.clear();
                 text = merged;
             }
-            Err(error) if logged.is_new(&error) => {
+            Err(error) if logged.is_new(&error.to_string()) => {
                 tracing::warn!(
-                    error,
+                    error = error.to_string(),
                     "reading --metrics-from failed; serving only container-init's metrics"
                 );
             }

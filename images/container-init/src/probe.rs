@@ -5,10 +5,12 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use management::duration;
 use management::secret::{hide_in_line, hide_in_words, redact_one};
 use reqwest::Url;
 
+use crate::invalid_value::InvalidValue;
 use crate::program::Program;
 
 const EXPECTED: &str =
@@ -30,8 +32,10 @@ pub(crate) enum Probe {
 }
 
 impl Probe {
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let (scheme, rest) = text.split_once(':').ok_or(EXPECTED)?;
+    pub(crate) fn parse(text: &str) -> Result<Self, InvalidValue> {
+        let (scheme, rest) = text
+            .split_once(':')
+            .ok_or_else(|| InvalidValue(EXPECTED.to_owned()))?;
         match scheme.to_ascii_lowercase().as_str() {
             "http" | "https" => http_url(text).map(Self::Http),
             "tcp" => {
@@ -43,25 +47,27 @@ impl Probe {
                         let host = if host.is_empty() { "localhost" } else { host };
                         Ok(Self::Tcp(format!("{host}:{port}")))
                     }
-                    _ => Err("expected a host and a port, as in tcp://127.0.0.1:6379".to_owned()),
+                    _ => Err(InvalidValue(
+                        "expected a host and a port, as in tcp://127.0.0.1:6379".to_owned(),
+                    )),
                 }
             }
             "exec" if !rest.trim().is_empty() => Ok(Self::Command(rest.to_owned())),
             "file" if !rest.is_empty() => match rest.rsplit_once(':') {
                 Some((path, age)) => {
                     let age = duration::parse(age)
-                        .map_err(|error| format!("after the last colon: {error}"))?;
+                        .map_err(|error| InvalidValue(format!("after the last colon: {error}")))?;
                     Ok(Self::File(path.into(), Some(age)))
                 }
                 None => Ok(Self::File(rest.into(), None)),
             },
-            _ => Err(EXPECTED.to_owned()),
+            _ => Err(InvalidValue(EXPECTED.to_owned())),
         }
     }
 
     /// Reads checks that are separated by commas. A comma that is not followed by a check is part of a command, and so
     /// is one between two URLs of the same scheme in a command.
-    pub(crate) fn parse_list(text: &str) -> Result<Vec<Self>, String> {
+    pub(crate) fn parse_list(text: &str) -> Result<Vec<Self>, InvalidValue> {
         let mut checks = Vec::new();
         let mut start = 0;
         for (comma, _) in text.match_indices(',') {
@@ -92,10 +98,12 @@ impl Probe {
 }
 
 /// Parses and normalises an `http://` or `https://` URL.
-pub(crate) fn http_url(text: &str) -> Result<String, String> {
+pub(crate) fn http_url(text: &str) -> Result<String, InvalidValue> {
     match Url::parse(text) {
         Ok(url) if ["http", "https"].contains(&url.scheme()) => Ok(url.into()),
-        _ => Err("expected a URL such as http://127.0.0.1:8080/path".to_owned()),
+        _ => Err(InvalidValue(
+            "expected a URL such as http://127.0.0.1:8080/path".to_owned(),
+        )),
     }
 }
 
@@ -124,14 +132,14 @@ impl fmt::Display for Probe {
 
 impl Program {
     /// Runs a probe once. An error names the probe and describes the failure.
-    pub(crate) async fn check(&self, probe: &Probe, timeout: Duration) -> Result<(), String> {
+    pub(crate) async fn check(&self, probe: &Probe, timeout: Duration) -> anyhow::Result<()> {
         tokio::time::timeout(timeout, self.run_probe(probe))
             .await
-            .unwrap_or_else(|_| Err(format!("no response within {}", duration::format(timeout))))
-            .map_err(|error| format!("{}: {error}", probe.short_name()))
+            .unwrap_or_else(|_| Err(anyhow!("no response within {}", duration::format(timeout))))
+            .map_err(|error| anyhow!("{}: {error}", probe.short_name()))
     }
 
-    async fn run_probe(&self, probe: &Probe) -> Result<(), String> {
+    async fn run_probe(&self, probe: &Probe) -> anyhow::Result<()> {
         match probe {
             Probe::Http(url) => {
                 let response = send(check_client(url)?.get(url)).await?;
@@ -141,23 +149,22 @@ impl Program {
                 if status.is_success() || status.is_redirection() {
                     Ok(())
                 } else {
-                    Err(format!("status {status}"))
+                    Err(anyhow!("status {status}"))
                 }
             }
-            Probe::Tcp(address) => tokio::net::TcpStream::connect(address)
-                .await
-                .map(drop)
-                .map_err(|error| error.to_string()),
+            Probe::Tcp(address) => {
+                tokio::net::TcpStream::connect(address).await?;
+                Ok(())
+            }
             Probe::Command(line) => self.commands.run_check(line).await,
             Probe::File(path, age_max) => {
                 let changed = tokio::fs::metadata(path)
                     .await
-                    .and_then(|it| it.modified())
-                    .map_err(|error| error.to_string())?;
+                    .and_then(|it| it.modified())?;
                 // A time in the future counts as fresh.
                 let age = changed.elapsed().unwrap_or_default();
                 match age_max.filter(|max| age > *max).map(duration::format) {
-                    Some(max) => Err(format!("the file has not been changed for more than {max}")),
+                    Some(max) => Err(anyhow!("the file has not been changed for more than {max}")),
                     None => Ok(()),
                 }
             }
@@ -167,24 +174,24 @@ impl Program {
 
 /// A client for a hook or for the program's metrics. It verifies the certificate of another machine. A certificate
 /// seldom names a loopback address, where no other machine can respond.
-pub(crate) fn client(url: &str) -> Result<reqwest::Client, String> {
+pub(crate) fn client(url: &str) -> anyhow::Result<reqwest::Client> {
     build_client(url, is_loopback(url))
 }
 
 /// A client for a check. Like the kubelet it accepts every certificate, unless it sends a password to another machine.
-fn check_client(url: &str) -> Result<reqwest::Client, String> {
+fn check_client(url: &str) -> anyhow::Result<reqwest::Client> {
     let has_password =
         Url::parse(url).is_ok_and(|url| !url.username().is_empty() || url.password().is_some());
     build_client(url, is_loopback(url) || !has_password)
 }
 
 /// A client for one request. No connection stays open, because a server with one thread would serve nothing else.
-fn build_client(url: &str, accepts_any_certificate: bool) -> Result<reqwest::Client, String> {
+fn build_client(url: &str, accepts_any_certificate: bool) -> anyhow::Result<reqwest::Client> {
     let builder = http_client::builder(&[url])
         .user_agent(crate::IMAGE.name)
         .tls_danger_accept_invalid_certs(accepts_any_certificate)
         .pool_max_idle_per_host(0);
-    http_client::build(builder).map_err(|error| error.to_string())
+    Ok(http_client::build(builder)?)
 }
 
 fn is_loopback(url: &str) -> bool {
@@ -198,11 +205,8 @@ fn is_loopback(url: &str) -> bool {
             .is_ok_and(|address: IpAddr| address.is_loopback())
 }
 
-pub(crate) async fn send(request: reqwest::RequestBuilder) -> Result<reqwest::Response, String> {
-    request
-        .send()
-        .await
-        .map_err(|error| http_client::Error::from(error).to_string())
+pub(crate) async fn send(request: reqwest::RequestBuilder) -> anyhow::Result<reqwest::Response> {
+    Ok(request.send().await.map_err(http_client::Error::from)?)
 }
 
 #[cfg(test)]

@@ -11,6 +11,8 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 pub(crate) use rustix::process::Signal;
 use rustix_libc_wrappers::process::SignalExt;
 
+use crate::invalid_value::InvalidValue;
+
 /// The signals of this process, which are blocked and read one by one.
 pub(crate) enum Signals {
     Descriptor(SignalFd),
@@ -40,7 +42,7 @@ pub(crate) struct Received {
 }
 
 /// Reads `TERM`, `sigterm`, `15` or `RTMIN+3`.
-pub(crate) fn parse(text: &str) -> Result<Signal, String> {
+pub(crate) fn parse(text: &str) -> Result<Signal, InvalidValue> {
     let upper = text.trim().to_ascii_uppercase();
     let name = upper.strip_prefix("SIG").unwrap_or(&upper);
 
@@ -55,9 +57,9 @@ pub(crate) fn parse(text: &str) -> Result<Signal, String> {
             .map(|it| it as i32)
             .or(name.parse().ok())
     };
-    number
-        .and_then(from_number)
-        .ok_or_else(|| "expected a signal such as TERM, SIGQUIT, 15 or RTMIN+3".to_owned())
+    number.and_then(from_number).ok_or_else(|| {
+        InvalidValue("expected a signal such as TERM, SIGQUIT, 15 or RTMIN+3".to_owned())
+    })
 }
 
 /// The number of the real-time signal at an offset such as `+3` from `base`. An empty offset means `base` itself.

@@ -26,7 +26,7 @@ impl Context {
     }
 
     /// Runs a probe once, within `--check-timeout`.
-    pub(super) async fn check(&self, probe: &Probe) -> Result<(), String> {
+    pub(super) async fn check(&self, probe: &Probe) -> anyhow::Result<()> {
         self.program.check(probe, self.args.check_timeout).await
     }
 }

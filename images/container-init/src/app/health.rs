@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use anyhow::{anyhow, bail};
 use management::facts::{Facts, Level};
 use management::{Critical, LoggedReasons, PodReadiness};
 use parking_lot::Mutex;
@@ -65,7 +66,7 @@ impl Health {
                 "read the program's log, and check that --ready fits the program",
             );
             handle.check("ready", Critical::Yes, every, limit, move || {
-                Arc::clone(&health).ready(probe.clone())
+                with_error_text(Arc::clone(&health).ready(probe.clone()))
             });
         }
         if let Some(probe) = args.live.clone() {
@@ -75,7 +76,7 @@ impl Health {
                 "read the program's log, and check that --live fits the program",
             );
             handle.check("live", Critical::No, every, limit, move || {
-                Arc::clone(&health).live(probe.clone())
+                with_error_text(Arc::clone(&health).live(probe.clone()))
             });
         }
         if args.startup.is_some() || state.is_some() {
@@ -83,7 +84,11 @@ impl Health {
             handle.add_status(move |facts| health.describe_start(facts));
         }
         let liveness_health = Arc::clone(&health);
-        handle.set_liveness(move || liveness_health.liveness());
+        handle.set_liveness(move || {
+            liveness_health
+                .liveness()
+                .map_err(|error| error.to_string())
+        });
 
         // A sidecar that cannot identify the program reports the pod as ready, unless it has a check or a restore to
         // run.
@@ -185,7 +190,8 @@ impl Health {
             return;
         };
         let mut logged = LoggedReasons::default();
-        while let Err(reason) = self.context.check(probe).await {
+        while let Err(error) = self.context.check(probe).await {
+            let reason = error.to_string();
             if logged.is_new(&reason) {
                 tracing::info!(reason, "waiting for the program to start");
                 handle.explain_not_ready(format!("--startup has not passed yet: {reason}"));
@@ -196,7 +202,7 @@ impl Health {
     }
 
     /// Runs a check, unless the program cannot respond yet. `has_passed` is the previous result of the check.
-    async fn check(&self, probe: &Probe, has_passed: bool) -> Option<Result<(), String>> {
+    async fn check(&self, probe: &Probe, has_passed: bool) -> Option<anyhow::Result<()>> {
         let every = self.context.args.check_every;
         let mut has_started = self.has_started.subscribe();
         // Waiting here lets the first check run at the moment of the start.
@@ -215,12 +221,15 @@ impl Health {
         Some(if is_paused { Ok(()) } else { result })
     }
 
-    async fn ready(self: Arc<Self>, probe: Probe) -> Result<(), String> {
+    async fn ready(self: Arc<Self>, probe: Probe) -> anyhow::Result<()> {
         let every = self.context.args.check_every;
         let start = Instant::now();
         loop {
             let has_passed = self.is_ready.load(Ordering::Relaxed);
-            let result = self.check(&probe, has_passed).await.ok_or(NOT_STARTED)?;
+            let result = self
+                .check(&probe, has_passed)
+                .await
+                .ok_or_else(|| anyhow!(NOT_STARTED))?;
             self.is_ready.store(result.is_ok(), Ordering::Relaxed);
             if result.is_ok() && !self.context.program.is_paused() {
                 self.context.program.set_has_passed_check();
@@ -234,36 +243,41 @@ impl Health {
         }
     }
 
-    async fn live(self: Arc<Self>, probe: Probe) -> Result<(), String> {
+    async fn live(self: Arc<Self>, probe: Probe) -> anyhow::Result<()> {
         let has_passed = self.live_failures.load(Ordering::Relaxed) == 0;
         // A program that is still starting counts as live, as in Kubernetes.
         let result = self.check(&probe, has_passed).await.unwrap_or(Ok(()));
         match &result {
             Ok(()) => self.live_failures.store(0, Ordering::Relaxed),
             Err(error) => {
-                error.clone_into(&mut self.live_error.lock());
+                *self.live_error.lock() = error.to_string();
                 self.live_failures.fetch_add(1, Ordering::Relaxed);
             }
         }
         result
     }
 
-    fn liveness(&self) -> Result<(), String> {
+    fn liveness(&self) -> anyhow::Result<()> {
         let program = &self.context.program;
         if program.is_paused() {
             return Ok(());
         }
         if self.live_failures.load(Ordering::Relaxed) >= LIVE_FAILURES_MAX {
-            return Err(format!(
+            bail!(
                 "the --live check failed {LIVE_FAILURES_MAX} times in a row: {}",
                 self.live_error.lock()
-            ));
+            );
         }
         if program.is_stopped() {
-            return Err("the program was stopped by a signal, and waits for SIGCONT".to_owned());
+            bail!("the program was stopped by a signal, and waits for SIGCONT");
         }
         Ok(())
     }
+}
+
+/// Gives a check the form that the management interface takes.
+async fn with_error_text(check: impl Future<Output = anyhow::Result<()>>) -> Result<(), String> {
+    check.await.map_err(|error| error.to_string())
 }
 
 /// Whether this process is so close to its limit of open files that it cannot run a check.

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use anyhow::bail;
 use management::{Handle, Loaded, LoggedReasons, blocking, duration};
 
 use super::state::State;
@@ -65,7 +66,7 @@ pub(super) fn start(
                 state.iter().for_each(State::restore_at_start);
                 events.send(Event::Start);
             }
-            Err(reason) => events.send(Event::Fail(reason)),
+            Err(error) => events.send(Event::Fail(error.to_string())),
         }
     })?;
     Ok(())
@@ -77,18 +78,18 @@ async fn wait_for_all(
     args: &Args,
     retry_pause: Duration,
     handle: Option<&Handle>,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let deadline = Instant::now() + args.wait_timeout;
     for probe in args.wait_for.iter().flatten() {
         let mut logged = LoggedReasons::default();
         while let Err(reason) = program.check(probe, args.check_timeout).await {
             if Instant::now() >= deadline {
                 let waited = duration::format(args.wait_timeout);
-                return Err(format!(
+                bail!(
                     "not starting the program: --wait-for did not pass within {waited}: {reason}"
-                ));
+                );
             }
-            if logged.is_new(&reason) {
+            if logged.is_new(&reason.to_string()) {
                 crate::warn(&format!("waiting before the program is started: {reason}"));
                 if let Some(handle) = handle {
                     handle.explain_not_ready(format!("--wait-for has not passed yet: {reason}"));

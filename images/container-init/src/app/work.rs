@@ -281,13 +281,16 @@ impl Drain for Work {
     }
 
     fn ensure_pausable(&self) -> Result<(), String> {
-        self.context.program.ensure_pausable()
+        self.context
+            .program
+            .ensure_pausable()
+            .map_err(|error| error.to_string())
     }
 
     fn outcome(&self, request: &Request) -> Poll<Result<(), String>> {
         let Context { program, args, .. } = &*self.context;
         match request {
-            Request::Pause(_) => program.pause_outcome(),
+            Request::Pause(_) => program.pause_outcome().map_err(|error| error.to_string()),
             Request::Drain if args.drain.is_some() => self.hook_outcome(true),
             Request::Undrain if args.undrain.is_some() => self.hook_outcome(false),
             _ => Poll::Ready(Ok(())),

@@ -7,6 +7,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use super::{Config, JobControl, Target, Verbosity, values};
+use crate::invalid_value::InvalidValue;
 use crate::signal::{self, Signal};
 use crate::spawn::Isolation;
 
@@ -143,9 +144,9 @@ fn tini(mut options: Options) -> Result<Config, Message> {
     options.finish(config)
 }
 
-fn exit_code(text: &str) -> Result<u8, String> {
+fn exit_code(text: &str) -> Result<u8, InvalidValue> {
     text.parse()
-        .map_err(|_| "expected an exit code from 0 to 255".to_owned())
+        .map_err(|_| InvalidValue("expected an exit code from 0 to 255".to_owned()))
 }
 
 fn dumb_init(mut options: Options) -> Result<Config, Message> {
@@ -275,7 +276,7 @@ impl Options {
     fn value<T>(
         &mut self,
         option: &str,
-        parse: impl Fn(&str) -> Result<T, String>,
+        parse: impl Fn(&str) -> Result<T, InvalidValue>,
     ) -> Result<T, Message> {
         let mut text = std::mem::take(&mut self.rest);
         if text.is_empty() {

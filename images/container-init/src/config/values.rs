@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use management::duration;
 
+use crate::invalid_value::InvalidValue;
 use crate::signal::{self, Signal};
 
 /// A signal of a stop, and how long the program has to exit before the next one.
@@ -28,19 +29,21 @@ pub(crate) enum Restart {
 }
 
 /// Reads `TERM:10s,INT:5s,KILL`.
-pub(super) fn stop_steps(text: &str) -> Result<StopSteps, String> {
+pub(super) fn stop_steps(text: &str) -> Result<StopSteps, InvalidValue> {
     let mut steps: Vec<StopStep> = Vec::new();
     for step in text.split(',') {
         if steps.last().is_some_and(|previous| previous.wait.is_none()) {
-            return Err(
+            return Err(InvalidValue(
                 "expected a time after each signal but the last, as in TERM:10s,KILL".to_owned(),
-            );
+            ));
         }
         let (name, wait) = match step.split_once(':') {
             Some((name, wait)) => (name, Some(duration::parse(wait.trim()))),
             None => (step, None),
         };
-        let wait = wait.transpose().map_err(|error| error.to_string())?;
+        let wait = wait
+            .transpose()
+            .map_err(|error| InvalidValue(error.to_string()))?;
         let signal = signal::parse(name)?;
         steps.push(StopStep { signal, wait });
     }
@@ -48,21 +51,21 @@ pub(super) fn stop_steps(text: &str) -> Result<StopSteps, String> {
 }
 
 /// Reads the value of `--rewrite`, and refuses a rule that could have no effect.
-pub(super) fn rewrite(text: &str) -> Result<(Signal, Option<Signal>), String> {
+pub(super) fn rewrite(text: &str) -> Result<(Signal, Option<Signal>), InvalidValue> {
     let (from, to) = signal_pair(text)?;
     if [Signal::KILL, Signal::STOP, Signal::CHILD].contains(&from) {
-        return Err(
+        return Err(InvalidValue(
             "expected a signal that can be forwarded; KILL, STOP and CHLD cannot".to_owned(),
-        );
+        ));
     }
     Ok((from, to))
 }
 
 /// Reads `TERM=QUIT` or `WINCH=0`. A colon may stand for the equals sign, as with dumb-init.
-pub(super) fn signal_pair(text: &str) -> Result<(Signal, Option<Signal>), String> {
-    let (from, to) = text
-        .split_once(['=', ':'])
-        .ok_or("expected two signals, as in TERM=QUIT or WINCH=0")?;
+pub(super) fn signal_pair(text: &str) -> Result<(Signal, Option<Signal>), InvalidValue> {
+    let (from, to) = text.split_once(['=', ':']).ok_or_else(|| {
+        InvalidValue("expected two signals, as in TERM=QUIT or WINCH=0".to_owned())
+    })?;
     let from = signal::parse(from)?;
     match to.trim() {
         "0" => Ok((from, None)),
@@ -71,15 +74,17 @@ pub(super) fn signal_pair(text: &str) -> Result<(Signal, Option<Signal>), String
 }
 
 /// Reads `143=0`.
-pub(super) fn exit_map(text: &str) -> Result<(u8, u8), String> {
+pub(super) fn exit_map(text: &str) -> Result<(u8, u8), InvalidValue> {
     let codes = text
         .split_once('=')
         .and_then(|(from, to)| from.trim().parse().ok().zip(to.trim().parse().ok()));
-    codes.ok_or_else(|| "expected two exit codes from 0 to 255, as in 143=0".to_owned())
+    codes.ok_or_else(|| {
+        InvalidValue("expected two exit codes from 0 to 255, as in 143=0".to_owned())
+    })
 }
 
 /// Reads `never`, `on-failure` or `on-failure:3`.
-pub(super) fn restart(text: &str) -> Result<Restart, String> {
+pub(super) fn restart(text: &str) -> Result<Restart, InvalidValue> {
     let text = text.trim().to_ascii_lowercase();
     let policy = match text.split_once(':') {
         None if text == "never" || text == "no" => Some(Restart::Never),
@@ -88,22 +93,28 @@ pub(super) fn restart(text: &str) -> Result<Restart, String> {
         _ => None,
     };
     policy.ok_or_else(|| {
-        "expected never, on-failure, or on-failure with a number, as in on-failure:3".to_owned()
+        InvalidValue(
+            "expected never, on-failure, or on-failure with a number, as in on-failure:3"
+                .to_owned(),
+        )
     })
 }
 
-pub(super) fn positive_duration(text: &str) -> Result<Duration, String> {
-    let duration = duration::parse(text).map_err(|error| error.to_string())?;
+pub(super) fn positive_duration(text: &str) -> Result<Duration, InvalidValue> {
+    let duration = duration::parse(text).map_err(|error| InvalidValue(error.to_string()))?;
     if duration < Duration::from_millis(10) || duration > Duration::from_hours(24) {
-        return Err("expected a duration from 10ms to 24h".to_owned());
+        return Err(InvalidValue(
+            "expected a duration from 10ms to 24h".to_owned(),
+        ));
     }
     Ok(duration)
 }
 
 /// Parses a listen address.
-pub(crate) fn address(text: &str) -> Result<SocketAddr, &'static str> {
-    text.parse()
-        .map_err(|_| "expected an IP address and a port, such as 0.0.0.0:9600")
+pub(crate) fn address(text: &str) -> Result<SocketAddr, InvalidValue> {
+    text.parse().map_err(|_| {
+        InvalidValue("expected an IP address and a port, such as 0.0.0.0:9600".to_owned())
+    })
 }
 
 #[cfg(test)]

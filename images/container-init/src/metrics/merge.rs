@@ -6,6 +6,8 @@
 
 use std::collections::HashMap;
 
+use anyhow::anyhow;
+
 /// The endings of the series that belong to a histogram or a summary.
 const ENDINGS: [&str; 3] = ["_bucket", "_sum", "_count"];
 
@@ -38,7 +40,7 @@ struct Exposition<'p> {
 ///
 /// # Errors
 /// The program's metrics have an invalid line, which would make Prometheus reject the whole scrape.
-pub(super) fn join(ours: &str, program: &str) -> Result<String, String> {
+pub(super) fn join(ours: &str, program: &str) -> anyhow::Result<String> {
     let mut exposition = Exposition::parse(ours)?;
     let mut program = Exposition::parse(program.trim_start_matches('\u{feff}'))?;
     program.remove_creation_times();
@@ -61,14 +63,14 @@ pub(super) fn join(ours: &str, program: &str) -> Result<String, String> {
 }
 
 impl<'p> Exposition<'p> {
-    fn parse(text: &'p str) -> Result<Self, String> {
+    fn parse(text: &'p str) -> anyhow::Result<Self> {
         let mut exposition = Self::default();
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {
             if let Some(comment) = line.strip_prefix('#') {
                 exposition.add_comment(comment.trim_start());
             } else if !line.is_empty() {
                 let sample = Sample::parse(line)
-                    .ok_or_else(|| format!("line {number} is not in Prometheus' text format"))?;
+                    .ok_or_else(|| anyhow!("line {number} is not in Prometheus' text format"))?;
                 let name = exposition.family_of(sample.name);
                 exposition.family(name).samples.push(sample);
             }
@@ -222,7 +224,10 @@ mod tests {
     #[test]
     fn a_page_that_is_not_metrics_is_refused() {
         let error = join(OURS, "up 1\n<html> 5\n").unwrap_err();
-        assert_eq!(error, "line 2 is not in Prometheus' text format");
+        assert_eq!(
+            error.to_string(),
+            "line 2 is not in Prometheus' text format"
+        );
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::task::Poll;
 
+use anyhow::bail;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
@@ -42,12 +43,12 @@ impl Program {
     }
 
     /// Checks that SIGSTOP would reach all processes, without sending it.
-    pub(crate) fn ensure_pausable(&self) -> Result<(), String> {
+    pub(crate) fn ensure_pausable(&self) -> anyhow::Result<()> {
         self.pausable_processes().map(drop)
     }
 
     /// Whether all processes have stopped after a request to pause.
-    pub(crate) fn pause_outcome(&self) -> Poll<Result<(), String>> {
+    pub(crate) fn pause_outcome(&self) -> Poll<anyhow::Result<()>> {
         if !self.is_paused() {
             return Poll::Pending;
         }
@@ -66,30 +67,28 @@ impl Program {
         self.change_pause(|_| {});
     }
 
-    fn pausable_processes(&self) -> Result<Vec<Process>, String> {
+    fn pausable_processes(&self) -> anyhow::Result<Vec<Process>> {
         let mut processes = self.processes();
         let is_listed = |pid| processes.iter().any(|process| process.pid == pid);
         if !process_tree::are_visible() || !self.pid().is_none_or(is_listed) {
-            return Err(
+            bail!(
                 "the processes of the program cannot be read from /proc; check that /proc is mounted, and the limit of \
                  open files"
-                    .to_owned(),
             );
         }
 
         processes.retain(|process| !process.is_zombie());
         for Process { pid, .. } in &processes {
             if pid.is_init() {
-                return Err(
+                bail!(
                     "the program is PID 1, for which the kernel drops SIGSTOP; start the program with an init \
                      process, as with `docker run --init`, or use `docker pause`"
-                        .to_owned(),
                 );
             }
             if test_kill_process(*pid) == Err(Errno::PERM) {
-                return Err(format!(
+                bail!(
                     "process {pid} of the program belongs to another user; add the capability KILL"
-                ));
+                );
             }
         }
         Ok(processes)

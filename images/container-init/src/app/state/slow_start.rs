@@ -3,6 +3,8 @@
 use std::fs::File;
 use std::time::{Duration, Instant};
 
+use anyhow::anyhow;
+
 use super::State;
 use crate::app::context::Context;
 use crate::hook::{Failure, Hook, RETRY_PAUSE};
@@ -78,6 +80,6 @@ impl State {
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
-        Failure::from("the program exited or shutdown began".to_owned())
+        Failure::from(anyhow!("the program exited or shutdown began"))
     }
 }
