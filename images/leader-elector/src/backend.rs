@@ -128,6 +128,12 @@ pub enum Failure {
     /// The request had no effect, because there is no majority or the store cannot be reached.
     #[error("the request was not carried out: {0}")]
     NoQuorum(String),
+    /// The request had no effect, because the store does not accept the credentials of this sidecar for it.
+    #[error("the request was not carried out: {0}")]
+    AccessDenied(String),
+    /// The request had no effect, because the Kubernetes namespace of the leases does not exist.
+    #[error("the request was not carried out: {0}")]
+    NoNamespace(String),
     /// The request would do harm in the current state.
     #[error("{0}")]
     Refused(String),
@@ -135,6 +141,11 @@ pub enum Failure {
     #[error("it is unknown whether the request was carried out: {0}")]
     Unknown(String),
 }
+
+/// Why a backend cannot acquire or renew leases at present.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct NotReady(pub String);
 
 // === impl Failure ===
 
@@ -152,7 +163,14 @@ impl Failure {
     /// candidate.
     #[must_use]
     pub fn is_store_failure(&self) -> bool {
-        matches!(self, Self::NoQuorum(_) | Self::Unknown(_) | Self::Limit(_))
+        matches!(
+            self,
+            Self::NoQuorum(_)
+                | Self::AccessDenied(_)
+                | Self::NoNamespace(_)
+                | Self::Unknown(_)
+                | Self::Limit(_)
+        )
     }
 }
 
@@ -201,11 +219,6 @@ impl<'a> Claim<'a> {
             successor,
         }
     }
-}
-
-/// The failure of a read, or of a change that was certainly not carried out.
-fn no_effect(error: impl std::error::Error) -> Failure {
-    Failure::NoQuorum(error.to_string())
 }
 
 /// Spawns a task that releases a lease, also from a destructor. Without a runtime the process is exiting, and the lease
@@ -280,7 +293,7 @@ pub trait Backend: Send + Sync {
     ///
     /// # Errors
     /// The reason why not.
-    fn ready(&self) -> Result<(), String>;
+    fn ready(&self) -> Result<(), NotReady>;
 
     /// How often the store went back to an older state, for example because a backup was restored.
     fn rewinds(&self) -> u64 {

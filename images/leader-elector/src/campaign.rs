@@ -98,8 +98,8 @@ async fn watch_health(agent: &Agent, config: &CampaignConfig, health: &watch::Se
                 logged_reasons.clear();
                 info!("the application passes its health check and may lead");
             }
-            Err(reason) if !is_healthy && logged_reasons.is_new(&reason) => warn!(
-                reason,
+            Err(reason) if !is_healthy && logged_reasons.is_new(&reason.to_string()) => warn!(
+                reason = reason.to_string(),
                 "the application fails its health check and may not lead"
             ),
             _ => {}

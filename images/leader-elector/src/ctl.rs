@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use anyhow::anyhow;
 use clap::{Arg, ArgMatches, Command};
 use management::ctl::{Ctl, CtlCommand, Failure, row, table};
 use serde::Deserialize;
@@ -46,11 +47,11 @@ fn describe(command: Command) -> Command {
 }
 
 /// The name becomes a part of a URL, in which other characters could make it name another member.
-fn member_name(text: &str) -> Result<String, String> {
+fn member_name(text: &str) -> anyhow::Result<String> {
     if is_name(text) {
         return Ok(text.to_owned());
     }
-    Err("expected a name that `ctl members` shows".to_owned())
+    Err(anyhow!("expected a name that `ctl members` shows"))
 }
 
 async fn run(ctl: &Ctl<'_>, arguments: &ArgMatches) -> Result<(), Failure> {

@@ -105,7 +105,7 @@ async fn follow_file(path: &Path, targets: &watch::Sender<Vec<Target>>) {
     let mut logged_reasons = LoggedReasons::default();
     loop {
         tick.tick().await;
-        match members(path) {
+        match members(path).map_err(|error| error.to_string()) {
             Ok(members) => {
                 logged_reasons.clear();
                 publish(targets, members);
@@ -124,9 +124,9 @@ async fn follow_file(path: &Path, targets: &watch::Sender<Vec<Target>>) {
     }
 }
 
-fn members(path: &Path) -> Result<Vec<Target>, String> {
-    let text = read_text(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
-    parse(&text).map_err(|error| error.to_string())
+fn members(path: &Path) -> anyhow::Result<Vec<Target>> {
+    let text = read_text(path, FILE_BYTES_MAX)?;
+    Ok(parse(&text)?)
 }
 
 /// The members of a template, numbered from 0. A pod of a StatefulSet is named like the first label of its host.

@@ -75,7 +75,7 @@ pub enum Input {
     /// Calls a function with the replica, which can read its state.
     Inspect(Box<dyn FnOnce(&Replica) + Send>),
     /// Continues with this member alone after a permanent loss of quorum. Gets the reason if that would do harm.
-    Recover(oneshot::Sender<Result<(), String>>),
+    Recover(oneshot::Sender<anyhow::Result<()>>),
     /// Hands the leadership of the group to another member, because this one is about to exit.
     TransferLeadership,
 }

@@ -43,16 +43,22 @@ pub(crate) struct LeaderLabel {
 struct Health {
     /// Fails until the first update, and while the API server refuses this sidecar. An outage leaves the pod ready,
     /// because the Service still reaches the leader.
-    access: Result<(), String>,
-    last_update: Result<(), String>,
+    access: Result<(), LabelFailure>,
+    last_update: Result<(), LabelFailure>,
 }
+
+/// Why the label may be out of date.
+#[derive(Clone, PartialEq, Eq)]
+struct LabelFailure(String);
 
 // === impl LeaderLabel ===
 
 impl LeaderLabel {
     /// Adds the health checks, and starts the task on the current runtime.
     pub(crate) fn start(handle: &Handle, agent: Arc<Agent>, config: LabelConfig) {
-        let not_yet = Err("the label of this pod has not been checked yet".to_owned());
+        let not_yet = Err(LabelFailure(
+            "the label of this pod has not been checked yet".to_owned(),
+        ));
         let health = Arc::new(Mutex::new(Health {
             access: not_yet.clone(),
             last_update: not_yet,
@@ -188,7 +194,7 @@ impl LeaderLabel {
             Err(error) => error,
         };
 
-        let failure = Err(error.to_string());
+        let failure = Err(LabelFailure(error.to_string()));
         if health.last_update != failure {
             warn!(%error, "updating the leader's label failed; trying again");
         }
@@ -204,7 +210,7 @@ fn add_check(
     name: &str,
     critical: Critical,
     health: &Arc<Mutex<Health>>,
-    read: fn(&Health) -> Result<(), String>,
+    read: fn(&Health) -> Result<(), LabelFailure>,
 ) {
     handle.set_remedy(
         name,
@@ -212,6 +218,6 @@ fn add_check(
     );
     let health = Arc::clone(health);
     handle.check(name, critical, CHECK_INTERVAL, CHECK_INTERVAL, move || {
-        std::future::ready(read(&health.lock()))
+        std::future::ready(read(&health.lock()).map_err(|failure| failure.0))
     });
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use anyhow::bail;
 use raft_leases::Boottime;
 use tokio::sync::watch;
 use tracing::info;
@@ -23,13 +24,12 @@ impl Agent {
     ///
     /// # Errors
     /// Leadership was lost.
-    pub fn liveness(&self) -> Result<(), String> {
+    pub fn liveness(&self) -> anyhow::Result<()> {
         let until = self.broken_until.load(Ordering::Relaxed);
         if Boottime::now().as_nanos() < until {
-            return Err(
+            bail!(
                 "the application lost its leadership and must be restarted, as --on-lost liveness \
                  demands"
-                    .to_owned(),
             );
         }
         Ok(())

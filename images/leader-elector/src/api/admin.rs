@@ -194,7 +194,9 @@ fn problem(failure: Failure) -> Problem {
     let status = match failure {
         Failure::Invalid(_) => StatusCode::UNPROCESSABLE_ENTITY,
         Failure::Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
-        Failure::NoQuorum(_) => StatusCode::SERVICE_UNAVAILABLE,
+        Failure::NoQuorum(_) | Failure::AccessDenied(_) | Failure::NoNamespace(_) => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
         Failure::Unknown(_) => StatusCode::GATEWAY_TIMEOUT,
         _ => StatusCode::CONFLICT,
     };

@@ -310,7 +310,7 @@ impl Api {
 
     fn health(&self) -> ApiResult {
         (self.config.live)()
-            .and_then(|()| self.agent.liveness())
+            .and_then(|()| self.agent.liveness().map_err(|error| error.to_string()))
             .map_err(|reason| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not_live", reason))?;
         Ok(ok(&Alive { live: true }))
     }
@@ -319,7 +319,7 @@ impl Api {
         let quorum = match self.agent.backend().ready() {
             Ok(()) => None,
             Err(reason) if self.config.ready_needs_quorum => {
-                return Err(Failure::NoQuorum(reason).into());
+                return Err(Failure::NoQuorum(reason.0).into());
             }
             // The sidecar still responds correctly, and the application may do other work than leading.
             Err(_) => Some(false),

@@ -167,7 +167,10 @@ impl From<Failure> for Problem {
             Failure::Invalid(_) => (StatusCode::UNPROCESSABLE_ENTITY, "invalid"),
             Failure::Limit(_) => (StatusCode::TOO_MANY_REQUESTS, "limit"),
             Failure::Unsupported(_) => (StatusCode::NOT_IMPLEMENTED, "unsupported"),
-            Failure::NoQuorum(_) => (StatusCode::SERVICE_UNAVAILABLE, "no_quorum"),
+            // Clients know one code for all reasons why the store cannot be used.
+            Failure::NoQuorum(_) | Failure::AccessDenied(_) | Failure::NoNamespace(_) => {
+                (StatusCode::SERVICE_UNAVAILABLE, "no_quorum")
+            }
             Failure::Unknown(_) => (StatusCode::GATEWAY_TIMEOUT, "unknown"),
         };
         let problem = Self::new(status, error, failure.to_string());

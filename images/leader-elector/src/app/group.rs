@@ -135,7 +135,12 @@ impl Group {
     pub(super) fn start(self, handle: &Handle) -> anyhow::Result<()> {
         let check = move || {
             let backend = Arc::clone(&self.backend);
-            async move { backend.check_membership(self.follows_pods).await }
+            async move {
+                backend
+                    .check_membership(self.follows_pods)
+                    .await
+                    .map_err(|reason| reason.0)
+            }
         };
         handle.set_remedy(
             "membership",

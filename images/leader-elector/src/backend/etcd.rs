@@ -31,8 +31,8 @@ use self::client::EtcdClient;
 use self::gateway::{Error, Gateway};
 use self::table::Keys;
 use super::{
-    Acquire, AcquireLog, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, Reply, View,
-    check_session, no_effect,
+    Acquire, AcquireLog, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, NotReady,
+    Reply, View, check_session,
 };
 use crate::names::is_name;
 
@@ -164,7 +164,11 @@ impl Etcd {
         match timeout(SYNC_TIMEOUT, receiver.wait_for(|is_synced| *is_synced)).await {
             Ok(Ok(_)) => Ok(()),
             _ => Err(Failure::NoQuorum(
-                self.client.health().err().unwrap_or_default(),
+                self.client
+                    .health()
+                    .err()
+                    .map(|reason| reason.0)
+                    .unwrap_or_default(),
             )),
         }
     }
@@ -267,7 +271,7 @@ impl Backend for Etcd {
         })
     }
 
-    fn ready(&self) -> Result<(), String> {
+    fn ready(&self) -> Result<(), NotReady> {
         self.client.health()
     }
 
@@ -303,6 +307,14 @@ fn read_failure(may_be_done: bool, error: Error) -> Failure {
         Failure::Unknown(error.to_string())
     } else {
         no_effect(error)
+    }
+}
+
+/// The failure of a read, or of a change that was certainly not carried out.
+fn no_effect(error: Error) -> Failure {
+    match error {
+        Error::Unauthenticated(_) => Failure::AccessDenied(error.to_string()),
+        error => Failure::NoQuorum(error.to_string()),
     }
 }
 

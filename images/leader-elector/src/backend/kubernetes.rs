@@ -32,13 +32,13 @@ use tokio_util::task::AbortOnDropHandle;
 
 pub use self::account::LateAccount;
 pub(crate) use self::account::MissingFile;
-use self::error::Error;
+use self::error::{Error, no_effect};
 use self::object::Object;
 use self::observe::{FirstRead, LeaseObjects};
 use self::server::Server;
 use super::{
-    Acquire, AcquireLog, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, Reply, View,
-    check_session, no_effect,
+    Acquire, AcquireLog, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, NotReady,
+    Reply, View, check_session,
 };
 use crate::names::is_dns_name;
 
@@ -157,11 +157,11 @@ impl Kubernetes {
         let time_limit = self.objects.server.default_timeout() + FIRST_READ_MARGIN;
         if let Ok(Ok(result)) = timeout(time_limit, first_read.wait_for(Option::is_some)).await {
             return match &*result {
-                Some(Err(reason)) => Err(Failure::NoQuorum(reason.clone())),
+                Some(Err(reason)) => Err(Failure::NoQuorum(reason.to_string())),
                 _ => Ok(()),
             };
         }
-        let reason = self.objects.server.health().err();
+        let reason = self.objects.server.health().err().map(|reason| reason.0);
         Err(Failure::NoQuorum(reason.unwrap_or_else(|| {
             "the Lease object was not read in time".to_owned()
         })))
@@ -309,7 +309,7 @@ impl Backend for Kubernetes {
         })
     }
 
-    fn ready(&self) -> Result<(), String> {
+    fn ready(&self) -> Result<(), NotReady> {
         self.objects.server.health()
     }
 

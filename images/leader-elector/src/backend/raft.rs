@@ -13,8 +13,8 @@ use raft_leases::replica::Replica;
 use tokio::sync::{oneshot, watch};
 
 use super::{
-    Acquire, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, MemberStatus, Reply,
-    Session, View,
+    Acquire, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, MemberStatus, NotReady,
+    Reply, Session, View,
 };
 use crate::driver::{Input, Mailbox, Phase, Shared};
 
@@ -76,10 +76,14 @@ impl Raft {
         if matches!(command, Command::Resign { .. }) {
             return self.replicate(command).await;
         }
-        self.shared.check_fence().map_err(Failure::NoQuorum)?;
+        self.shared
+            .check_fence()
+            .map_err(|reason| Failure::NoQuorum(reason.to_string()))?;
         let outcome = self.replicate(command).await?;
         // A process that was frozen may send a request before it notices that its connections have closed.
-        self.shared.check_fence().map_err(Failure::Unknown)?;
+        self.shared
+            .check_fence()
+            .map_err(|reason| Failure::Unknown(reason.to_string()))?;
         Ok(outcome)
     }
 
@@ -160,7 +164,9 @@ impl Raft {
 
     /// Waits until the table of this member is as new as this request.
     async fn refresh(&self) -> Result<(), Failure> {
-        self.shared.check_fence().map_err(Failure::NoQuorum)?;
+        self.shared
+            .check_fence()
+            .map_err(|reason| Failure::NoQuorum(reason.to_string()))?;
         let (reply, done) = oneshot::channel();
         self.send(Input::Read { reply })?;
         match tokio::time::timeout(self.request_timeout, done).await {
@@ -264,10 +270,12 @@ impl Backend for Raft {
         })
     }
 
-    fn ready(&self) -> Result<(), String> {
-        self.shared.check_fence()?;
+    fn ready(&self) -> Result<(), NotReady> {
+        self.shared
+            .check_fence()
+            .map_err(|reason| NotReady(reason.to_string()))?;
         if self.shared.phase() != Phase::Member || !self.has_leader() {
-            return Err(self.why_not_ready());
+            return Err(NotReady(self.why_not_ready()));
         }
         // Until the group has accepted this member, it may still rely on the old member of the same name.
         let id = self.shared.id();
@@ -277,9 +285,9 @@ impl Backend for Raft {
             *other != id && member.name == *name
         };
         if !members.contains_key(&id) || members.iter().any(is_replaced) {
-            return Err(
+            return Err(NotReady(
                 "this member has asked to join the group and is not accepted yet".to_owned(),
-            );
+            ));
         }
         Ok(())
     }
@@ -332,7 +340,7 @@ impl Backend for Raft {
             let (reply, result) = oneshot::channel();
             self.send(Input::Recover(reply))?;
             match result.await {
-                Ok(result) => result.map_err(Failure::Refused),
+                Ok(result) => result.map_err(|reason| Failure::Refused(reason.to_string())),
                 Err(_) => Err(Failure::Refused(
                     "this member has not joined a group yet, so there is nothing to recover"
                         .to_owned(),

@@ -16,7 +16,7 @@ use tokio::sync::{Notify, watch};
 use self::core::Core;
 use super::{
     Acquire, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, Lease, MemberStatus,
-    Reply, Session, View,
+    NotReady, Reply, Session, View,
 };
 
 /// Longest sleep until the next expiration, because timers stop while the machine sleeps.
@@ -217,7 +217,7 @@ impl Backend for Single {
         Box::pin(async move { Ok(self.core().token_highest(election)) })
     }
 
-    fn ready(&self) -> Result<(), String> {
+    fn ready(&self) -> Result<(), NotReady> {
         Ok(())
     }
 

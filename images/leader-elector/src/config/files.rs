@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use anyhow::{anyhow, bail};
 use management::{ConfigError, Secret, WatchedFile, read_text};
 
 use super::{Flags, SECRET_BYTES_MIN};
@@ -15,26 +16,26 @@ pub(super) fn watched_secret(
     flag: &str,
     path: &Path,
 ) -> Result<WatchedFile<Secret>, ConfigError> {
-    WatchedFile::open(path, read_secret).map_err(|message| flags.error(flag, message))
+    WatchedFile::open(path, read_secret).map_err(|error| flags.error(flag, error.to_string()))
 }
 
 /// Space around the secret is ignored, because editors add line breaks.
-fn read_secret(path: &Path) -> Result<Secret, String> {
+fn read_secret(path: &Path) -> anyhow::Result<Secret> {
     let text = read(path)?;
     let text = text.trim();
     if text.len() < SECRET_BYTES_MIN {
-        return Err(format!(
+        bail!(
             "the secret in {} has {} bytes, expected at least {SECRET_BYTES_MIN}",
             path.display(),
             text.len()
-        ));
+        );
     }
     Ok(Secret::from(text.to_owned()))
 }
 
 /// Checks that a file can be read and looks like a certificate or a key.
 pub(super) fn pem(flags: &Flags<'_>, flag: &str, path: &Path) -> Result<(), ConfigError> {
-    let text = read(path).map_err(|message| flags.error(flag, message))?;
+    let text = read(path).map_err(|error| flags.error(flag, error.to_string()))?;
     if text.contains("-----BEGIN ") {
         return Ok(());
     }
@@ -42,7 +43,7 @@ pub(super) fn pem(flags: &Flags<'_>, flag: &str, path: &Path) -> Result<(), Conf
     Err(flags.error(flag, message))
 }
 
-fn read(path: &Path) -> Result<String, String> {
+fn read(path: &Path) -> anyhow::Result<String> {
     read_text(path, FILE_BYTES_MAX)
-        .map_err(|error| format!("reading {} failed: {error}", path.display()))
+        .map_err(|error| anyhow!("reading {} failed: {error}", path.display()))
 }

@@ -144,11 +144,24 @@ async fn a_file_is_watched() {
 fn a_missing_invalid_or_oversized_file_is_an_error() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("members");
-    assert!(members(&path).unwrap_err().contains("No such file"));
+    assert!(
+        members(&path)
+            .unwrap_err()
+            .to_string()
+            .contains("No such file")
+    );
     std::fs::write(&path, "a=a:1\nnonsense").unwrap();
-    assert!(members(&path).unwrap_err().starts_with("line 2: "));
+    assert!(
+        members(&path)
+            .unwrap_err()
+            .to_string()
+            .starts_with("line 2: ")
+    );
     std::fs::write(&path, "#".repeat(65 * 1024)).unwrap();
-    assert_eq!(members(&path).unwrap_err(), "longer than 65536 bytes");
+    assert_eq!(
+        members(&path).unwrap_err().to_string(),
+        "longer than 65536 bytes"
+    );
 }
 
 #[test]

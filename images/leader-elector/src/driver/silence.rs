@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use raft_leases::Boottime;
 use raft_leases::bootstrap::{Fenced, GroupId};
 
@@ -52,7 +53,7 @@ impl Shared {
     }
 
     /// Fails with the reason while this member may not acquire or renew leases.
-    pub(crate) fn check_fence(&self) -> Result<(), String> {
+    pub(crate) fn check_fence(&self) -> anyhow::Result<()> {
         let reason = match self.fenced() {
             None => return Ok(()),
             Some(Fenced::NoSeed | Fenced::Abandoned) => {
@@ -64,7 +65,7 @@ impl Shared {
                  this group with empty data directories"
             }
         };
-        Err(format!("this member is fenced, because {reason}"))
+        Err(anyhow!("this member is fenced, because {reason}"))
     }
 
     /// Whether the listed members are bootstrapping a group, so that none exists yet.
@@ -106,19 +107,18 @@ impl Shared {
     ///
     /// # Errors
     /// A majority is reachable, or an application behind another member may still hold a lease.
-    pub(super) fn may_recover(&self, now: Boottime) -> Result<(), String> {
+    pub(super) fn may_recover(&self, now: Boottime) -> anyhow::Result<()> {
         let (reached, voters) = self.reached_voters();
         if reached > voters / 2 {
-            return Err(format!(
+            bail!(
                 "the group does not need to be recovered: {reached} of {voters} voters are reachable, which is \
                  a quorum"
-            ));
+            );
         }
         // The list of connections may be out of date, but a known leader proves that a majority is reachable.
         if self.status().leader != 0 {
-            return Err(
+            bail!(
                 "the group does not need to be recovered: it has a Raft leader, and therefore a quorum"
-                    .to_owned(),
             );
         }
         // A lease may have been renewed until the last contact with the leader.
@@ -132,7 +132,7 @@ impl Shared {
         if remaining.is_zero() {
             return Ok(());
         }
-        Err(format!(
+        Err(anyhow!(
             "the recovery must wait, because an application behind another member may still hold \
              a lease; try again in {} ms",
             remaining.as_millis()
@@ -220,7 +220,7 @@ mod tests {
             voters: vec![1, 2, 3],
             ..Status::default()
         });
-        let refusal = shared.may_recover(LONG_AFTER).unwrap_err();
+        let refusal = shared.may_recover(LONG_AFTER).unwrap_err().to_string();
         assert!(refusal.contains("a quorum"), "{refusal}");
     }
 }

@@ -316,14 +316,14 @@ fn a_missing_role_is_named() {
         place.server.fault(|faults| faults.forbidden = true);
         let [a, _] = place.sidecars();
         let failure = take(&a, lease_request("e", "a", 1)).await.unwrap_err();
-        let Failure::NoQuorum(reason) = failure else {
+        let Failure::AccessDenied(reason) = failure else {
             panic!("{failure:?}")
         };
         assert!(
             reason.contains("403") && reason.contains("is forbidden"),
             "{reason}"
         );
-        assert_eq!(a.ready(), Err(reason));
+        assert_eq!(a.ready().unwrap_err().0, reason);
     });
 }
 
@@ -391,7 +391,7 @@ fn a_token_that_is_renewed_is_read_at_once_and_kept_while_its_file_is_away() {
                 .server
                 .fault(|faults| faults.token = Some("three".to_owned()));
             let failure = renew(&sidecar, "e", &grant).await.unwrap_err();
-            assert!(matches!(failure, Failure::NoQuorum(reason) if reason.contains("401")));
+            assert!(matches!(failure, Failure::AccessDenied(reason) if reason.contains("401")));
         });
     }
 }
@@ -430,14 +430,14 @@ fn a_missing_namespace_is_named() {
         let result = take(&a, lease_request("e", "a", 1)).await;
         assert_eq!(
             result,
-            Err(Failure::NoQuorum(
+            Err(Failure::NoNamespace(
                 "the Kubernetes namespace ns does not exist; set --election-namespace".to_owned()
             ))
         );
         a.read(&"e".into(), Consistency::Linearizable)
             .await
             .unwrap();
-        assert!(a.ready().unwrap_err().contains("namespace ns"));
+        assert!(a.ready().unwrap_err().0.contains("namespace ns"));
 
         place.server.fault(|faults| faults.no_namespace = false);
         take(&a, lease_request("e", "a", 1)).await.unwrap();
@@ -644,7 +644,7 @@ fn reads_do_not_hide_that_leases_cannot_be_created() {
         a.read(&"e".into(), Consistency::Linearizable)
             .await
             .unwrap();
-        let reason = a.ready().unwrap_err();
+        let reason = a.ready().unwrap_err().0;
         assert!(reason.contains("cannot create"), "{reason}");
         place.server.fault(|faults| faults.no_create = false);
         take(&a, lease_request("e", "a", 1)).await.unwrap();

@@ -42,6 +42,7 @@ use crate::bootstrap::{Founder, Group, GroupId};
 use crate::election::{Outcome, Session};
 use crate::replica::{InjectedBugs, Options};
 use crate::wire::Frame;
+use anyhow::anyhow;
 use client::Client;
 use clock::{Clock, MS, SECOND};
 use history::{History, Read};
@@ -213,7 +214,7 @@ struct World {
 pub fn run(seed: u64, setup: Setup) -> Result<Summary, Box<Violation>> {
     let mut world = World::new(seed, setup);
     let result = catch_unwind(AssertUnwindSafe(|| world.run()));
-    match result.unwrap_or_else(|_| Err("a panic".into())) {
+    match result.unwrap_or_else(|_| Err(anyhow!("a panic"))) {
         Ok(()) => Ok(Summary {
             trace: world.trace.hash(),
             millis: world.now / MS,
@@ -221,8 +222,8 @@ pub fn run(seed: u64, setup: Setup) -> Result<Summary, Box<Violation>> {
             token_last: world.invariants.tokens().1,
             ..world.summary
         }),
-        Err(text) => Err(Box::new(Violation {
-            text,
+        Err(error) => Err(Box::new(Violation {
+            text: error.to_string(),
             trace: world.trace.text(),
         })),
     }
@@ -359,7 +360,7 @@ impl World {
         self.violation.get_or_insert(text);
     }
 
-    fn run(&mut self) -> Result<(), String> {
+    fn run(&mut self) -> anyhow::Result<()> {
         for node in 0..self.nodes.len() {
             let delay = self.rng.between(0, 2 * SECOND);
             self.schedule(delay, Event::Start { node });
@@ -389,12 +390,16 @@ impl World {
             .violation
             .take()
             .into_iter()
-            .chain(histories.filter_map(Result::err))
+            .chain(
+                histories
+                    .filter_map(Result::err)
+                    .map(|error| error.to_string()),
+            )
             .collect();
         if violations.is_empty() {
             Ok(())
         } else {
-            Err(violations.join("\n"))
+            Err(anyhow!(violations.join("\n")))
         }
     }
 

@@ -15,7 +15,7 @@ use super::gateway::{Error, Gateway, Repeat};
 use super::lease_id::LeaseId;
 use super::message::{KeepAliveResponse, Range, TimeToLive, Txn, encode};
 use super::table::{ElectionState, GrantedTokens, Key, Keys, Record, check_format};
-use crate::backend::{AcquireLog, Claim, Failure, Grant, Session};
+use crate::backend::{AcquireLog, Claim, Failure, Grant, NotReady, Session};
 
 /// Sends requests and transactions to etcd, and keeps the [`Cache`] up to date.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub(super) struct EtcdClient {
     /// Whether all elections were read at least once.
     pub(super) is_synced: watch::Sender<bool>,
     /// Result of the last check, or the reason why etcd did not respond.
-    pub(super) health: Mutex<Result<(), String>>,
+    pub(super) health: Mutex<Result<(), NotReady>>,
     /// Restarts the watch, because it has missed changes.
     pub(super) list_again: Notify,
     pub(super) tasks: TaskTracker,
@@ -41,13 +41,15 @@ impl EtcdClient {
             keys,
             acquire_log: Arc::default(),
             is_synced: watch::Sender::new(false),
-            health: Mutex::new(Err("no request to etcd has succeeded yet".to_owned())),
+            health: Mutex::new(Err(NotReady(
+                "no request to etcd has succeeded yet".to_owned(),
+            ))),
             list_again: Notify::new(),
             tasks: TaskTracker::new(),
         }
     }
 
-    pub(super) fn health(&self) -> Result<(), String> {
+    pub(super) fn health(&self) -> Result<(), NotReady> {
         self.health.lock().clone()
     }
 

@@ -16,6 +16,7 @@ use super::client::EtcdClient;
 use super::gateway::Error;
 use super::lines::Lines;
 use super::message::{WatchResponse, encode};
+use crate::backend::NotReady;
 
 /// Pause between two checks of the copy.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -162,7 +163,7 @@ impl EtcdClient {
                 warn!("the watch of etcd has missed changes; reading all elections again");
                 self.list_again.notify_one();
             }
-            *self.health.lock() = health.map_err(|error| error.to_string());
+            *self.health.lock() = health.map_err(|error| NotReady(error.to_string()));
         }
     }
 

@@ -78,6 +78,9 @@ pub(super) enum Error {
     /// etcd has refused the request, which had no effect.
     #[error("{0}")]
     Refused(String),
+    /// The request had no effect, because the database of etcd has reached its quota.
+    #[error("{0}; compact and defragment etcd, and then disarm its alarm")]
+    OutOfSpace(String),
     /// The request had no effect, because etcd requires a login or the last one has expired.
     #[error("{0}; check --etcd-user and --etcd-password-file")]
     Unauthenticated(String),
@@ -124,12 +127,12 @@ impl Gateway {
                     Ok(bytes) => return read(&bytes),
                     Err(error) => error,
                 };
-                if matches!(&error, Error::Refused(text) if text.contains(NO_SPACE)) {
+                if matches!(error, Error::OutOfSpace(_)) {
                     self.is_out_of_space.store(true, Ordering::Relaxed);
                 }
                 match error {
                     // Another endpoint may accept the request, because this one may be broken.
-                    Error::Refused(_) => {}
+                    Error::Refused(_) | Error::OutOfSpace(_) => {}
                     Error::NotDone(_) => have_all_refused = false,
                     Error::Unknown(_) if repeat == Repeat::Yes => have_all_refused = false,
                     error => return Err(error),
@@ -322,9 +325,7 @@ fn refusal(status: u16, bytes: &[u8]) -> Error {
         _ if message.contains("user name is empty") || message.contains("auth store is old") => {
             Error::Unauthenticated(message)
         }
-        _ if message.contains(NO_SPACE) => Error::Refused(format!(
-            "{message}; compact and defragment etcd, and then disarm its alarm"
-        )),
+        _ if message.contains(NO_SPACE) => Error::OutOfSpace(message),
         // etcd has refused the request before it was proposed to the members.
         UNAVAILABLE if message.contains("no leader") => Error::NotDone(message),
         // The codes for unknown, deadline exceeded, aborted and internal errors, and other cases of

@@ -9,10 +9,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::backoff::{RETRY, jitter, next_pause};
-use super::error::{Error, change_failure};
+use super::error::{Error, change_failure, no_effect};
 use super::object::Object;
 use super::observe::{LeaseObjects, ObservedLease, SLEEP_MAX};
-use crate::backend::{Acquire, Claim, Failure, Grant, Session, View, no_effect, spawn_release};
+use crate::backend::{Acquire, Claim, Failure, Grant, Session, View, spawn_release};
 
 /// How often a change is repeated if another client has changed the object first.
 const ATTEMPTS_MAX: usize = 16;
@@ -67,7 +67,10 @@ impl LeaseObjects {
                 Failure::HeldInOtherNamespace { .. } => {
                     sleep_until(until.min(now + FORMER_RETRY_EVERY)).await;
                 }
-                Failure::NoQuorum(_) | Failure::Unknown(_) => {
+                Failure::NoQuorum(_)
+                | Failure::AccessDenied(_)
+                | Failure::NoNamespace(_)
+                | Failure::Unknown(_) => {
                     sleep_until(until.min(now + next_pause(&mut backoff))).await;
                 }
                 _ => return Err(failure),

@@ -2,7 +2,7 @@
 
 use hyper_util::client::legacy;
 
-use crate::backend::{Failure, no_effect};
+use crate::backend::Failure;
 
 /// Why a request has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -19,6 +19,9 @@ pub(super) enum Error {
     /// The credentials are invalid, or lack the permissions for this request.
     #[error("{0}")]
     Forbidden(String),
+    /// The namespace does not exist, so no object can be created in it.
+    #[error("{0}")]
+    NoNamespace(String),
     /// The API server has too many requests. This one had no effect.
     #[error("the Kubernetes API server is overloaded and refuses requests")]
     Busy,
@@ -68,6 +71,15 @@ impl From<kube::Error> for Error {
             400..=499 => Self::Refused(text),
             _ => Self::Unknown(text),
         }
+    }
+}
+
+/// The failure of a read, or of a change that was certainly not carried out.
+pub(super) fn no_effect(error: Error) -> Failure {
+    match error {
+        Error::Forbidden(text) => Failure::AccessDenied(text),
+        Error::NoNamespace(text) => Failure::NoNamespace(text),
+        error => Failure::NoQuorum(error.to_string()),
     }
 }
 

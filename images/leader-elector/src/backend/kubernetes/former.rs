@@ -15,10 +15,10 @@ use raft_leases::election::ELECTIONS_MAX;
 use tracing::warn;
 
 use super::KubernetesConfig;
-use super::error::Error;
+use super::error::{Error, no_effect};
 use super::object::Object;
 use super::server::Server;
-use crate::backend::{Failure, Lease, no_effect};
+use crate::backend::{Failure, Lease};
 
 /// How long a Lease counts as held after its holder has resigned. Another sidecar of the old version
 /// takes it within this time, if one waits.

@@ -30,7 +30,7 @@ use super::former::FormerNamespace;
 use super::object::Object;
 use super::server::{Events, Server};
 use crate::backend::views::{Observation, Views};
-use crate::backend::{AcquireLog, Lease};
+use crate::backend::{AcquireLog, Lease, NotReady};
 
 /// Longest pause before a Lease is read while its watch is silent, in case that the connection hangs.
 const READ_PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -72,7 +72,7 @@ pub(super) struct LeaseObjects {
 
 /// Result of the first read of a Lease, or `None` until then. The error says why the API server or
 /// this version has refused it.
-pub(super) type FirstRead = Option<Result<(), String>>;
+pub(super) type FirstRead = Option<Result<(), NotReady>>;
 
 /// The last known state of a Lease object.
 #[derive(Clone, Debug, Default)]
@@ -354,7 +354,7 @@ impl LeaseObjects {
                     );
                     version = None;
                     if let Error::Refused(reason) = error {
-                        first_read.send_replace(Some(Err(reason)));
+                        first_read.send_replace(Some(Err(NotReady(reason))));
                     }
                     sleep(next_pause(&mut backoff)).await;
                     self.expire_if_due(election).await;

@@ -29,6 +29,7 @@ use super::client;
 use super::error::Error;
 use super::object::Object;
 use super::traffic::Traffic;
+use crate::backend::NotReady;
 
 /// A read without a response is repeated on a new connection after this time.
 const READ_HEDGE_DELAY: Duration = Duration::from_millis(500);
@@ -72,7 +73,7 @@ struct Access {
 /// Whether leases can be acquired and renewed.
 struct Health {
     /// Result of the last request.
-    last_result: Result<(), String>,
+    last_result: Result<(), NotReady>,
     /// The last refusal of each kind of write because a permission or the namespace is missing. Reads succeed in the
     /// meantime, and do not prove that leases can be acquired.
     forbidden: BTreeMap<Write, (Instant, String)>,
@@ -108,7 +109,9 @@ pub(super) type Events = Pin<Box<dyn Stream<Item = kube::Result<WatchEvent<Lease
 impl Server {
     pub(super) fn new(config: &KubernetesConfig) -> anyhow::Result<Self> {
         let health = Health {
-            last_result: Err("no request to the Kubernetes API server has succeeded yet".to_owned()),
+            last_result: Err(NotReady(
+                "no request to the Kubernetes API server has succeeded yet".to_owned(),
+            )),
             forbidden: BTreeMap::new(),
         };
         let server = Self {
@@ -149,15 +152,15 @@ impl Server {
         Some(&self.access.get()?.namespace)
     }
 
-    pub(super) fn health(&self) -> Result<(), String> {
+    pub(super) fn health(&self) -> Result<(), NotReady> {
         if let Some(reason) = self.traffic.outage() {
-            return Err(reason);
+            return Err(NotReady(reason));
         }
         let health = self.health.lock();
         health.last_result.clone()?;
         for (refusal_time, reason) in health.forbidden.values() {
             if refusal_time.elapsed() < FORBIDDEN_FOR {
-                return Err(reason.clone());
+                return Err(NotReady(reason.clone()));
             }
         }
         Ok(())
@@ -206,7 +209,7 @@ impl Server {
                 );
                 let refusal = (Instant::now(), reason.clone());
                 self.health.lock().forbidden.insert(Write::Create, refusal);
-                Err(Error::NotDone(reason))
+                Err(Error::NoNamespace(reason))
             }
             result => result,
         }
@@ -309,7 +312,7 @@ impl Server {
             Ok(_) | Err(Error::Absent | Error::Conflict | Error::Gone | Error::Refused(_)) => {
                 Ok(())
             }
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(NotReady(error.to_string())),
         };
         result.and_then(Object::read)
     }

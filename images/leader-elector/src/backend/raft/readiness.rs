@@ -8,7 +8,7 @@ use raft_leases::Boottime;
 use raft_leases::pods::AwaitedVote;
 
 use super::Raft;
-use crate::backend::Backend;
+use crate::backend::{Backend, NotReady};
 
 /// Longest wait for a vote that only makes the group larger. During a rollout that changes `--max-voters`, the leader
 /// may never give it.
@@ -45,11 +45,11 @@ impl Raft {
 
     /// Fails while other members refuse this one, and it has no leader. With `follows_pods`, also fails until this
     /// member has passed [`Self::check_joined`] once.
-    pub(crate) async fn check_membership(&self, follows_pods: bool) -> Result<(), String> {
+    pub(crate) async fn check_membership(&self, follows_pods: bool) -> Result<(), NotReady> {
         if let Some(refusal) = self.shared.refusal()
             && !self.has_leader()
         {
-            return Err(refusal);
+            return Err(NotReady(refusal));
         }
         // A later loss of the majority leaves the pod ready, because the application may do other work than leading.
         if follows_pods && !self.has_joined.load(Ordering::Relaxed) {
@@ -61,31 +61,33 @@ impl Raft {
 
     /// Passes if this member has the present state of the group, reaches the other members, and has the vote that the
     /// group needs from it.
-    async fn check_joined(&self) -> Result<(), String> {
+    async fn check_joined(&self) -> Result<(), NotReady> {
         self.ready()?;
         // An old disk may show a vote that this member has handed over. The second read ends in a later turn of the
         // driver, so the state after the first one is published by then.
         for _ in 0..2 {
-            self.refresh().await.map_err(|_| self.why_not_ready())?;
+            self.refresh()
+                .await
+                .map_err(|_| NotReady(self.why_not_ready()))?;
         }
 
         // The leader may be the next pod to stop, so a connection to it alone is not enough.
         if let Some(name) = self.shared.unreached_voter() {
-            return Err(format!(
+            return Err(NotReady(format!(
                 "this member cannot connect to {name} yet, although other members can"
-            ));
+            )));
         }
 
         let unchanged_for = Boottime::now().since(self.shared.known_since());
         match self.shared.awaited_vote() {
             None => Ok(()),
-            Some(AwaitedVote::Replacement) => Err(
+            Some(AwaitedVote::Replacement) => Err(NotReady(
                 "this member waits for the vote of a member that is stopping or unreachable"
                     .to_owned(),
-            ),
-            Some(AwaitedVote::Growth) if unchanged_for < GROWTH_WAIT_MAX => {
-                Err("this member has joined the group and waits for its vote".to_owned())
-            }
+            )),
+            Some(AwaitedVote::Growth) if unchanged_for < GROWTH_WAIT_MAX => Err(NotReady(
+                "this member has joined the group and waits for its vote".to_owned(),
+            )),
             Some(AwaitedVote::Growth) => Ok(()),
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leader_elector::backend::{
-    Acquire, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, Reply, View,
+    Acquire, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, NotReady, Reply, View,
 };
 use parking_lot::Mutex;
 use raft_leases::Boottime;
@@ -131,8 +131,9 @@ impl Backend for Faulty {
         self.inner.token_highest(election)
     }
 
-    fn ready(&self) -> Result<(), String> {
-        self.check().map_err(|failure| failure.to_string())
+    fn ready(&self) -> Result<(), NotReady> {
+        self.check()
+            .map_err(|failure| NotReady(failure.to_string()))
     }
 
     fn cluster(&self) -> ClusterStatus {

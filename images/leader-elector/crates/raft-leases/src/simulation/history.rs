@@ -9,6 +9,8 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{anyhow, bail};
+
 use super::clock::DRIFT_PPM_MAX;
 use super::linearizability::{Call, Model, Refusal, check};
 use crate::Boottime;
@@ -107,7 +109,7 @@ pub(super) struct History {
 // === impl History ===
 
 impl History {
-    pub(super) fn check(&self, election: usize) -> Result<(), String> {
+    pub(super) fn check(&self, election: usize) -> anyhow::Result<()> {
         let mut leases = Vec::new();
         for (session, granted_lease) in &self.granted_leases {
             if granted_lease.election == election {
@@ -123,9 +125,7 @@ impl History {
                 Observation::Lease(Some(holder)) => {
                     let lease = leases.iter_mut().find(|lease| lease.holder == holder);
                     let Some(lease) = lease else {
-                        return Err(format!(
-                            "a client is notified of {holder:?}, which never had a lease"
-                        ));
+                        bail!("a client is notified of {holder:?}, which never had a lease");
                     };
                     lease.begins.1 = lease.begins.1.min(at);
                     lease.ends.0 = lease.ends.0.max(sent);
@@ -141,13 +141,13 @@ impl History {
         calls.extend(changes(&mut leases)?);
         let sessions = leases.iter().map(|lease| lease.holder.0).collect();
         check(&Election(sessions), &calls).map_err(|refusal| match refusal {
-            Refusal::Impossible(text) => format!("not linearizable: {text}"),
-            Refusal::Undecided => "the history is too hard to check".into(),
+            Refusal::Impossible(text) => anyhow!("not linearizable: {text}"),
+            Refusal::Undecided => anyhow!("the history is too hard to check"),
         })
     }
 
     /// Computes the limits of a lease from the requests of the candidates.
-    fn lease(&self, session: Session, granted_lease: &GrantedLease) -> Result<Lease, String> {
+    fn lease(&self, session: Session, granted_lease: &GrantedLease) -> anyhow::Result<Lease> {
         let own_attempts = || {
             self.attempts
                 .iter()
@@ -158,9 +158,7 @@ impl History {
             .map(|attempt| attempt.sent)
             .min()
         else {
-            return Err(format!(
-                "a lease for {session:?}, which no client has requested: {granted_lease:?}"
-            ));
+            bail!("a lease for {session:?}, which no client has requested: {granted_lease:?}");
         };
         let renewals = self.attempts.iter().filter(|attempt| match &attempt.done {
             Some((_, Outcome::Holds(lease))) => lease.session == session,
@@ -228,7 +226,7 @@ enum Observation {
 
 /// Lists the beginnings and ends of leases. The limits of each one are narrowed by those of its
 /// neighbours.
-fn changes(leases: &mut [Lease]) -> Result<Vec<Call<Operation>>, String> {
+fn changes(leases: &mut [Lease]) -> anyhow::Result<Vec<Call<Operation>>> {
     let mut first = 0;
     for at in leases
         .iter_mut()
@@ -255,9 +253,7 @@ fn changes(leases: &mut [Lease]) -> Result<Vec<Call<Operation>>, String> {
         if first > last {
             let holder = leases[number / 2].holder;
             let what = ["begins", "ends"][number % 2];
-            return Err(format!(
-                "not linearizable: {holder:?} {what} after {first}, before {last}"
-            ));
+            bail!("not linearizable: {holder:?} {what} after {first}, before {last}");
         }
         calls.push(Call {
             operation: Operation::Change(number),

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
+
 use super::history::{GrantedLease, Holder};
 use crate::election::{Lease, Session, Table};
 use crate::replica::Status;
@@ -36,12 +38,12 @@ impl InvariantChecker {
         election: usize,
         version: u64,
         lease: &Lease,
-    ) -> Result<Option<GrantedLease>, String> {
+    ) -> anyhow::Result<Option<GrantedLease>> {
         let session = lease.session;
         let token = lease.token;
         match self.owners.insert(token, session) {
             Some(owner) if owner == session => return Ok(None),
-            Some(owner) => return Err(format!("token {token} of {owner:?} and {session:?}")),
+            Some(owner) => bail!("token {token} of {owner:?} and {session:?}"),
             None => {}
         }
         let range = self.tokens.entry(version).or_insert((token, token));
@@ -51,10 +53,10 @@ impl InvariantChecker {
         if below.is_some_and(|(_, range)| range.1 >= token)
             || above.is_some_and(|(_, range)| range.0 <= token)
         {
-            return Err(format!(
+            bail!(
                 "token {token} at {version} is out of order: {:?}",
                 self.tokens
-            ));
+            );
         }
         let ttl = nanos(lease.ttl);
         Ok(Some(GrantedLease {
@@ -71,20 +73,20 @@ impl InvariantChecker {
         election: usize,
         version: u64,
         held: Option<Holder>,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<()> {
         let known = *self.leases.entry((election, version)).or_insert(held);
         if known == held {
             return Ok(());
         }
-        Err(format!(
+        Err(anyhow!(
             "election {election} at {version} is {held:?} here, {known:?} elsewhere"
         ))
     }
 
     /// Checks that a member belongs to the same group as all others.
-    pub(super) fn check_group(&mut self, id: u64, status: &Status) -> Result<(), String> {
+    pub(super) fn check_group(&mut self, id: u64, status: &Status) -> anyhow::Result<()> {
         if status.leads && *self.leaders.entry(status.term).or_insert(id) != id {
-            return Err(format!("two groups: term {} has two leaders", status.term));
+            bail!("two groups: term {} has two leaders", status.term);
         }
         let voters: BTreeSet<u64> = status.voters.iter().copied().collect();
         let known = self
@@ -92,22 +94,20 @@ impl InvariantChecker {
             .entry(status.applied)
             .or_insert_with(|| voters.clone());
         if *known != voters {
-            return Err(format!(
-                "two groups: {known:?} vote elsewhere, and here {status:?}"
-            ));
+            bail!("two groups: {known:?} vote elsewhere, and here {status:?}");
         }
         Ok(())
     }
 
     /// Checks the table of a replica at a log index.
-    pub(super) fn table(&mut self, applied: u64, table: &Table) -> Result<(), String> {
+    pub(super) fn table(&mut self, applied: u64, table: &Table) -> anyhow::Result<()> {
         let mut hasher = DefaultHasher::new();
         table.to_bytes().hash(&mut hasher);
         let hash = hasher.finish();
         if *self.tables.entry(applied).or_insert(hash) == hash {
             return Ok(());
         }
-        Err(format!("two tables at index {applied}; one is {table:#?}"))
+        Err(anyhow!("two tables at index {applied}; one is {table:#?}"))
     }
 
     /// The lowest and the highest token of the simulation.

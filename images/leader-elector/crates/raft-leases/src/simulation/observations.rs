@@ -1,5 +1,7 @@
 //! Checks the outputs of replicas and passes them to the clients.
 
+use anyhow::bail;
+
 use super::clock::MS;
 use super::node::{ElectionView, RequestSource};
 use super::trace::TraceEvent;
@@ -19,8 +21,8 @@ impl World {
             result = result.and_then(|()| self.check_change(node, change));
         }
         result = result.and_then(|()| self.check_table(node));
-        if let Err(text) = result {
-            return self.report_violation(text);
+        if let Err(error) = result {
+            return self.report_violation(error.to_string());
         }
         for change in &results.changes {
             if let Some(lease) = &change.lease {
@@ -33,9 +35,9 @@ impl World {
     }
 
     /// Checks a changed lease that a node has published.
-    fn check_change(&mut self, node: usize, change: &Change) -> Result<(), String> {
+    fn check_change(&mut self, node: usize, change: &Change) -> anyhow::Result<()> {
         let Some(election) = self.elections.iter().position(|it| *it == change.election) else {
-            return Err(format!("a change of an unknown election: {change:?}"));
+            bail!("a change of an unknown election: {change:?}");
         };
         let held = change
             .lease
@@ -44,7 +46,7 @@ impl World {
         let version = change.version;
         let token = held.map_or(0, |held| held.1);
         if token > change.token {
-            return Err(format!("a change forgets the highest token: {change:?}"));
+            bail!("a change forgets the highest token: {change:?}");
         }
         self.trace.note(
             self.now,
@@ -67,12 +69,12 @@ impl World {
                 .insert(lease.session, granted_lease)
                 .is_some()
             {
-                return Err(format!("{:?} is granted a second lease", lease.session));
+                bail!("{:?} is granted a second lease", lease.session);
             }
         }
         let machine = &mut self.nodes[node];
         if version < machine.views[election].version {
-            return Err(format!("watch at node {node} goes back to {change:?}"));
+            bail!("watch at node {node} goes back to {change:?}");
         }
         let view = ElectionView {
             version,
@@ -87,13 +89,13 @@ impl World {
 
     /// Checks that the table of a node has all published changes, and equals the tables of other nodes
     /// at the same index.
-    fn check_table(&mut self, node: usize) -> Result<(), String> {
+    fn check_table(&mut self, node: usize) -> anyhow::Result<()> {
         let machine = &self.nodes[node];
         let Some(replica) = &machine.replica else {
             return Ok(());
         };
         if replica.has_lost_entries() {
-            return Err(format!("node {node} has lost what machine confirmed"));
+            bail!("node {node} has lost what machine confirmed");
         }
         let table = replica.table();
         for (election, name) in self.elections.iter().enumerate() {
@@ -104,9 +106,7 @@ impl World {
             };
             let published_state = machine.views[election];
             if published_state != state {
-                return Err(format!(
-                    "node {node} published {published_state:?} of {name}, which is {state:?}"
-                ));
+                bail!("node {node} published {published_state:?} of {name}, which is {state:?}");
             }
             self.invariants.check_lease(election, state.version, held)?;
         }

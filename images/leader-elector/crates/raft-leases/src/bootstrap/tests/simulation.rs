@@ -46,6 +46,17 @@ struct Pod {
     member: Option<Member>,
 }
 
+/// The guarantee that a run has broken.
+#[derive(Debug, thiserror::Error)]
+enum Violation {
+    #[error("no common leader:\n{0}")]
+    NoCommonLeader(String),
+    #[error("split brain: {0}")]
+    SplitBrain(String),
+    #[error("a token goes back: {0}")]
+    TokenGoesBack(String),
+}
+
 struct World {
     rng: Rng,
     rules: Rules,
@@ -77,7 +88,7 @@ impl World {
     }
 
     /// Returns the number of groups that have granted a lease.
-    fn run(mut self) -> Result<u64, String> {
+    fn run(mut self) -> Result<u64, Violation> {
         // In the other runs, the faults also hit the first bootstrap.
         if self.rng.below(4) > 0 {
             self.converges(RECOVERY_TIME_MAX)?;
@@ -99,13 +110,13 @@ impl World {
                     .filter_map(|pod| pod.member.as_ref())
                     .map(Member::describe)
                     .collect();
-                return Err(format!("no common leader:\n{}", states.join("\n")));
+                return Err(Violation::NoCommonLeader(states.join("\n")));
             }
         }
         Ok(self.groups)
     }
 
-    fn converges(&mut self, within: Duration) -> Result<bool, String> {
+    fn converges(&mut self, within: Duration) -> Result<bool, Violation> {
         let start = self.now;
         while self.now < start + within {
             self.step()?;
@@ -193,7 +204,7 @@ impl World {
         }
     }
 
-    fn step(&mut self) -> Result<(), String> {
+    fn step(&mut self) -> Result<(), Violation> {
         self.now += STEP;
         self.control_pods();
         self.network
@@ -208,7 +219,7 @@ impl World {
         Ok(())
     }
 
-    fn check_term(&mut self, term: Term) -> Result<(), String> {
+    fn check_term(&mut self, term: Term) -> Result<(), Violation> {
         let previous = self.term.replace(term);
         self.groups += u64::from(previous.is_none_or(|it| it.group != term.group));
         let Some(previous) = previous.filter(|it| (it.group, it.token) != (term.group, term.token))
@@ -216,10 +227,14 @@ impl World {
             return Ok(());
         };
         if self.now < previous.deadline {
-            return Err(format!("split brain: {term:?} overlaps with {previous:?}"));
+            return Err(Violation::SplitBrain(format!(
+                "{term:?} overlaps with {previous:?}"
+            )));
         }
         if term.token <= previous.token {
-            return Err(format!("a token goes back: {term:?} after {previous:?}"));
+            return Err(Violation::TokenGoesBack(format!(
+                "{term:?} after {previous:?}"
+            )));
         }
         Ok(())
     }
@@ -255,7 +270,7 @@ fn a_split_brain_is_found_without_the_fence_or_the_delay() {
         let seed = (first_seed..2_000).find(|seed| {
             World::new(*seed, rules)
                 .run()
-                .is_err_and(|error| error.starts_with("split brain"))
+                .is_err_and(|error| matches!(error, Violation::SplitBrain(_)))
         });
         eprintln!("fence {has_fence}, delay {has_delay}: first split brain at seed {seed:?}");
         assert!(seed.is_some());
