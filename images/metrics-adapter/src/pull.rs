@@ -77,7 +77,7 @@ struct State {
     /// Whether it is still under way.
     running: bool,
     /// How the last one ended, and how long it took.
-    last: Option<(Result<(), String>, Duration)>,
+    last: Option<(Result<(), Failure>, Duration)>,
     /// When the last one ended.
     ended_at: Option<Instant>,
     good: Option<LastSuccess>,
@@ -201,7 +201,7 @@ impl Pulled {
 
     /// The result of the last scrape; `None` before the first.
     #[must_use]
-    pub fn last_result(&self) -> Option<Result<(), String>> {
+    pub fn last_result(&self) -> Option<Result<(), Failure>> {
         self.state().last.as_ref().map(|(result, _)| result.clone())
     }
 
@@ -236,7 +236,7 @@ impl Pulled {
             (false, Some(own)) => deadlines.now + own,
         };
         if self.context.started.elapsed() < self.config.start_delay {
-            let error = "not scraped yet: the start delay has not passed".to_owned();
+            let error = Failure("not scraped yet: the start delay has not passed".to_owned());
             return Some(self.snapshot(&self.state(), None, Err(error)));
         }
         let mut ended = self.ended.subscribe();
@@ -251,7 +251,7 @@ impl Pulled {
         Some(match state.last.clone() {
             Some((Ok(()), _)) => self.snapshot(&state, good, Ok(())),
             Some((Err(error), _)) => self.snapshot(&state, None, Err(error)),
-            None => self.snapshot(&state, None, Err("not scraped yet".to_owned())),
+            None => self.snapshot(&state, None, Err(Failure("not scraped yet".to_owned()))),
         })
     }
 
@@ -261,7 +261,11 @@ impl Pulled {
         let state = self.state();
         let young = |good: &LastSuccess| good.at.elapsed() <= self.limits.stale_max;
         let Some(good) = state.good.clone().filter(young) else {
-            return self.snapshot(&state, None, Err("the scrape timed out".to_owned()));
+            return self.snapshot(
+                &state,
+                None,
+                Err(Failure("the scrape timed out".to_owned())),
+            );
         };
         self.counters().stale.fetch_add(1, Ordering::Relaxed);
         self.snapshot(&state, Some(good.families), Ok(()))
@@ -271,7 +275,7 @@ impl Pulled {
         &self,
         state: &State,
         families: Option<Arc<Vec<Family>>>,
-        result: Result<(), String>,
+        result: Result<(), Failure>,
     ) -> Snapshot {
         Snapshot {
             families: families.unwrap_or_default(),
@@ -379,7 +383,7 @@ impl Pulled {
         if state.logged_reasons.is_new(STILL_WAITING) {
             warn!(input = self.name(), "{STILL_WAITING}");
         }
-        state.last = Some((Err(STILL_WAITING.to_owned()), took));
+        state.last = Some((Err(Failure(STILL_WAITING.to_owned())), took));
     }
 
     fn count_failure(&self) {
@@ -414,7 +418,7 @@ impl Pulled {
                         error, "scraping this input failed; retrying on the next request"
                     );
                 }
-                Err(error)
+                Err(failure)
             }
         };
         state.last = Some((result, took));

@@ -4,6 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Arg, ArgAction, Args as _, Command, FromArgMatches as _};
 use management::{bytes, duration};
@@ -351,19 +352,21 @@ pub fn unlinked(argv: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     argv
 }
 
-fn listen_address(text: &str) -> Result<String, String> {
+fn listen_address(text: &str) -> anyhow::Result<String> {
     if !super::is_listen(text) {
-        return Err("expected [HOST]:PORT, such as :8125".to_owned());
+        bail!("expected [HOST]:PORT, such as :8125");
     }
     Ok(text.to_owned())
 }
 
-fn http_path(text: &str) -> Result<String, String> {
+fn http_path(text: &str) -> anyhow::Result<String> {
     let plain = |c: char| c.is_ascii_graphic() && !matches!(c, '?' | '#');
     if text.starts_with('/') && text.chars().all(plain) {
         Ok(text.to_owned())
     } else {
-        Err("expected a path that begins with / and has no spaces, `?` or `#`".to_owned())
+        Err(anyhow!(
+            "expected a path that begins with / and has no spaces, `?` or `#`"
+        ))
     }
 }
 
@@ -374,10 +377,10 @@ fn overflow() -> impl TypedValueParser<Value = Overflow> {
     })
 }
 
-fn octal(text: &str) -> Result<u32, String> {
+fn octal(text: &str) -> anyhow::Result<u32> {
     match u32::from_str_radix(text, 8) {
         Ok(mode) if mode <= 0o777 => Ok(mode),
-        _ => Err("expected an octal mode such as 755".to_owned()),
+        _ => Err(anyhow!("expected an octal mode such as 755")),
     }
 }
 

@@ -118,7 +118,7 @@ pub(super) fn with_flags(mut rules: JmxConfig, args: &Args) -> JmxConfig {
 pub(super) fn target(path: &Path, rules: &JmxConfig) -> Result<Target, ConfigError> {
     let refused = |message: String| file_error(path, &message);
     let place = match &rules.address {
-        Some(address) => Target::from_address(address).map_err(refused)?,
+        Some(address) => Target::from_address(address).map_err(|error| refused(error.0))?,
         None => Target::new("", 0),
     };
     let tls = client_tls(&rules.tls).map_err(|error| refused(format!("ssl: {error}")))?;

@@ -29,7 +29,7 @@ pub(super) fn explain(input: &PulledConfig, out: &mut impl Write) -> anyhow::Res
         PulledKind::Jmx { target, rules } => (target.clone(), rules),
         PulledKind::Attach { process, rules } => {
             let url = attach::attach(process, end)?.url;
-            (Target::from_url(&url).map_err(anyhow::Error::msg)?, rules)
+            (Target::from_url(&url)?, rules)
         }
         PulledKind::Jolokia { .. } | PulledKind::Json(_) => anyhow::bail!(
             "--explain cannot read input {}: it supports statsd lines, and inputs of type \

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use exposition::labels::{self, Labels};
 use exposition::{Family, Kind};
 
+use crate::scrape::Failure;
+
 /// The metrics of one input for one request. They may be stale, or empty after an error.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
@@ -17,7 +19,7 @@ pub struct Snapshot {
     /// The metrics `jmx_scrape_*`.
     pub jmx: Option<JmxScrapeStats>,
     /// Why the scrape failed.
-    pub error: Option<String>,
+    pub error: Option<Failure>,
 }
 
 /// Values of the metrics `jmx_scrape_*`.

@@ -10,6 +10,7 @@ use super::names::{safe, safe_label, snake_case};
 use super::number::java_double;
 use super::pattern::{Captures, NEVER, Pattern, StepLimitHits};
 use super::prefilter::{ALPHABET, Prefilter};
+use crate::template::TemplateError;
 use variant::Variant;
 
 /// All rules, compiled.
@@ -39,7 +40,7 @@ struct Rule {
     variant: usize,
     /// Number of the pattern in the variant's prefilter.
     number: usize,
-    templates: Result<Templates, String>,
+    templates: Result<Templates, TemplateError>,
     factor: f64,
     kind: RuleKind,
     cache: bool,
@@ -71,7 +72,7 @@ pub(super) enum Dropped {
     Name,
     /// A template refers to a group that the pattern does not have.
     #[error("{0}")]
-    Template(String),
+    Template(TemplateError),
 }
 
 /// The metric that a rule makes of an attribute, without its value.

@@ -80,8 +80,7 @@ impl Rules {
                 line: engine.line(index),
             });
             let match_string = engine.match_string(evaluation.rule).to_owned();
-            let outcome =
-                sample(evaluation.outcome, scalar, naming).unwrap_or_else(Explained::Dropped);
+            let outcome = sample(evaluation.outcome, scalar, naming);
             explanations.push(Explanation {
                 match_string,
                 rule,
@@ -94,12 +93,12 @@ impl Rules {
     }
 }
 
-/// Builds the sample for a value from the outcome of the rules. The error explains why the value is not exported.
-fn sample(outcome: Outcome, scalar: Scalar<'_>, naming: Naming) -> Result<Explained, String> {
+/// Builds the sample for a value from the outcome of the rules, or explains why the value is not exported.
+fn sample(outcome: Outcome, scalar: Scalar<'_>, naming: Naming) -> Explained {
     let metric = match outcome {
         Outcome::Metric(metric) => metric,
-        Outcome::NoRule => return Err("no rule matches".to_owned()),
-        Outcome::Dropped(reason) => return Err(reason.to_string()),
+        Outcome::NoRule => return Explained::Dropped("no rule matches".to_owned()),
+        Outcome::Dropped(reason) => return Explained::Dropped(reason.to_string()),
     };
     let factor = match scalar {
         Scalar::Boolean(_) if metric.fixed.is_none() => 1.0,
@@ -109,12 +108,14 @@ fn sample(outcome: Outcome, scalar: Scalar<'_>, naming: Naming) -> Result<Explai
         Naming::V1 => without_reserved_suffixes(&metric.name).to_owned(),
         Naming::V0 => metric.name,
     };
-    let value = metric.fixed.or_else(|| scalar.number());
-    let value =
-        value.ok_or("the attribute is a text, and the rule has no `value` to use instead")?;
-    Ok(Explained::Sample {
+    let Some(value) = metric.fixed.or_else(|| scalar.number()) else {
+        return Explained::Dropped(
+            "the attribute is a text, and the rule has no `value` to use instead".to_owned(),
+        );
+    };
+    Explained::Sample {
         name,
         labels: metric.labels,
         value: value * factor,
-    })
+    }
 }

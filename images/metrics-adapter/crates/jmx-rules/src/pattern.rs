@@ -48,11 +48,16 @@ pub(super) enum Captures<'t> {
 #[derive(Debug, Default)]
 pub(super) struct StepLimitHits(AtomicU64);
 
+/// Why a pattern cannot be compiled.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct PatternError(String);
+
 // === impl Pattern ===
 
 impl Pattern {
     /// Compiles a pattern of Java.
-    pub(super) fn compile(text: &str) -> Result<Self, String> {
+    pub(super) fn compile(text: &str) -> Result<Self, PatternError> {
         let loose = java::rewrite(text, Mode::Loose)?.text;
         let (rewritten, backtracking) = match java::rewrite(text, Mode::Plain) {
             Err(RewriteError::Backtracking) => (java::rewrite(text, Mode::Backtracking)?, true),
@@ -78,10 +83,10 @@ impl Pattern {
         // Errors of the regex engines have several lines, and the last one has the reason.
         let engine = engine.map_err(|error| {
             let last = error.lines().last().unwrap_or_default();
-            format!(
+            PatternError(format!(
                 "invalid or too large regular expression: {}",
                 last.trim_start_matches("error: ")
-            )
+            ))
         })?;
         Ok(Self {
             engine,
@@ -138,12 +143,12 @@ impl Pattern {
     }
 }
 
-impl From<RewriteError> for String {
+impl From<RewriteError> for PatternError {
     fn from(error: RewriteError) -> Self {
         match error {
-            RewriteError::Syntax(what) => what,
+            RewriteError::Syntax(what) => Self(what),
             RewriteError::Backtracking => {
-                "this feature of Java patterns is not supported here".to_owned()
+                Self("this feature of Java patterns is not supported here".to_owned())
             }
         }
     }

@@ -16,11 +16,16 @@ enum Part {
     Group(usize),
 }
 
+/// Why a text is not a valid template for its pattern.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct TemplateError(pub(super) String);
+
 // === impl Template ===
 
 impl Template {
     /// Reads a text for a pattern; without a pattern there are no groups.
-    pub(super) fn parse(text: &str, pattern: Option<&Pattern>) -> Result<Self, String> {
+    pub(super) fn parse(text: &str, pattern: Option<&Pattern>) -> Result<Self, TemplateError> {
         let mut parts = Vec::new();
         let mut plain = String::new();
         let mut chars = text.chars();
@@ -28,7 +33,9 @@ impl Template {
             match c {
                 '\\' => {
                     let escaped = chars.next();
-                    plain.push(escaped.ok_or("`\\` at the end has nothing to escape")?);
+                    plain.push(escaped.ok_or_else(|| {
+                        TemplateError("`\\` at the end has nothing to escape".to_owned())
+                    })?);
                 }
                 '$' => {
                     if !plain.is_empty() {
@@ -69,28 +76,31 @@ impl Template {
 }
 
 /// Reads a reference after a `$`: the number of a group, with as many digits as possible, or a name in braces.
-fn reference(chars: &mut std::str::Chars<'_>, pattern: Option<&Pattern>) -> Result<usize, String> {
+fn reference(
+    chars: &mut std::str::Chars<'_>,
+    pattern: Option<&Pattern>,
+) -> Result<usize, TemplateError> {
     let groups = pattern.map(Pattern::groups);
     let rest = chars.as_str();
     if let Some(rest) = rest.strip_prefix('{') {
         let (name, rest) = rest
             .split_once('}')
-            .ok_or("`${` is not closed: `}` is missing")?;
+            .ok_or_else(|| TemplateError("`${` is not closed: `}` is missing".to_owned()))?;
         *chars = rest.chars();
         let group = pattern.and_then(|pattern| pattern.group(name));
         return group.ok_or_else(|| {
-            format!("`${{{name}}}` refers to a group that the pattern does not have")
+            TemplateError(format!(
+                "`${{{name}}}` refers to a group that the pattern does not have"
+            ))
         });
     }
     let digit = |c: char| c.to_digit(10).map(|digit| digit as usize);
-    let mut number = rest.chars().next().and_then(digit).ok_or(
-        "`$` needs the number or name of a group after it; write `\\$` for the character itself",
-    )?;
+    let mut number = rest.chars().next().and_then(digit).ok_or_else(|| TemplateError("`$` needs the number or name of a group after it; write `\\$` for the character itself".to_owned()))?;
     chars.next();
     if groups.is_none_or(|groups| number > groups) {
-        return Err(format!(
+        return Err(TemplateError(format!(
             "`${number}` refers to a group that the pattern does not have"
-        ));
+        )));
     }
     while let Some(next) = chars.as_str().chars().next().and_then(digit) {
         let longer = number.saturating_mul(10).saturating_add(next);

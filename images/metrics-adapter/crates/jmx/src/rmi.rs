@@ -16,7 +16,7 @@ use std::io::{Read, Write};
 
 use crate::serialization::{self, Graph, Input, JavaError, Limits, NodeId, Problem, Reader};
 
-pub use remote::{Remote, SocketFactory};
+pub use remote::{Remote, SocketFactory, StubError};
 
 /// `JRMI`, version 2, stream protocol.
 const HANDSHAKE: [u8; 7] = *b"JRMI\x00\x02\x4b";

@@ -31,6 +31,11 @@ pub enum Address {
     Stub(String),
 }
 
+/// The form that an address should have, or what is wrong with its stub.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct AddressError(pub String);
+
 // === impl Address ===
 
 impl Address {
@@ -38,7 +43,7 @@ impl Address {
     ///
     /// # Errors
     /// Says what was expected.
-    pub fn from_host_port(text: &str) -> Result<Self, String> {
+    pub fn from_host_port(text: &str) -> Result<Self, AddressError> {
         Self::registry(text, "jmxrmi")
     }
 
@@ -46,33 +51,35 @@ impl Address {
     ///
     /// # Errors
     /// Says what was expected.
-    pub fn from_url(text: &str) -> Result<Self, String> {
+    pub fn from_url(text: &str) -> Result<Self, AddressError> {
         let expected = "service:jmx:rmi:///jndi/rmi://HOST:PORT/jmxrmi";
-        let rest = text.strip_prefix("service:jmx:").ok_or(expected)?;
-        let (protocol, rest) = rest.split_once("://").ok_or(expected)?;
+        let malformed = || AddressError(expected.to_owned());
+        let rest = text.strip_prefix("service:jmx:").ok_or_else(malformed)?;
+        let (protocol, rest) = rest.split_once("://").ok_or_else(malformed)?;
         if protocol != "rmi" {
-            return Err(format!(
+            return Err(AddressError(format!(
                 "{expected}; the protocol {protocol} is not supported, only rmi"
-            ));
+            )));
         }
         // Between the slashes is where the server binds; a client has no use for it.
-        let (_, path) = rest.split_once('/').ok_or(expected)?;
+        let (_, path) = rest.split_once('/').ok_or_else(malformed)?;
         if let Some(stub) = path.strip_prefix("stub/") {
             return Ok(Self::Stub(stub.to_owned()));
         }
-        let jndi = path.strip_prefix("jndi/").ok_or(expected)?;
-        let registry = jndi
-            .strip_prefix("rmi://")
-            .ok_or_else(|| format!("{expected}; only RMI registries are supported"))?;
+        let jndi = path.strip_prefix("jndi/").ok_or_else(malformed)?;
+        let registry = jndi.strip_prefix("rmi://").ok_or_else(|| {
+            AddressError(format!("{expected}; only RMI registries are supported"))
+        })?;
         let (host_port, bound) = registry.split_once('/').unwrap_or((registry, ""));
         if bound.is_empty() {
-            return Err(expected.to_owned());
+            return Err(malformed());
         }
         Self::registry(host_port, bound)
     }
 
-    fn registry(host_port: &str, bound: &str) -> Result<Self, String> {
-        let (host, port) = split_host_port(host_port).ok_or("HOST:PORT")?;
+    fn registry(host_port: &str, bound: &str) -> Result<Self, AddressError> {
+        let (host, port) =
+            split_host_port(host_port).ok_or_else(|| AddressError("HOST:PORT".to_owned()))?;
         let bound = bound.to_owned();
         Ok(Self::Registry { host, port, bound })
     }
@@ -110,7 +117,7 @@ impl Target {
     /// # Errors
     /// The reason why the URL is invalid, or that its protocol (`jmxmp`, `iiop`, `remote+http` or `t3`) is not
     /// supported.
-    pub fn from_url(url: &str) -> Result<Self, String> {
+    pub fn from_url(url: &str) -> Result<Self, AddressError> {
         let mut target = Self::from_address(&Address::from_url(url)?)?;
         let server = url
             .strip_prefix("service:jmx:rmi://")
@@ -127,7 +134,7 @@ impl Target {
     ///
     /// # Errors
     /// Says what is wrong with a stub.
-    pub fn from_address(address: &Address) -> Result<Self, String> {
+    pub fn from_address(address: &Address) -> Result<Self, AddressError> {
         match address {
             Address::Registry { host, port, bound } => Ok(Self {
                 bound: bound.clone(),
@@ -135,14 +142,17 @@ impl Target {
             }),
             Address::Stub(stub) => {
                 if stub.len() > STUB_CHARACTERS_MAX {
-                    return Err(format!(
+                    return Err(AddressError(format!(
                         "the stub in the address is longer than {STUB_CHARACTERS_MAX} characters"
-                    ));
+                    )));
                 }
                 let stub = STANDARD.decode(stub.trim()).map_err(|error| {
-                    format!("the stub in the address is not valid base64: {error}")
+                    AddressError(format!(
+                        "the stub in the address is not valid base64: {error}"
+                    ))
                 })?;
-                let remote = Remote::from_serialized(&stub)?;
+                let remote =
+                    Remote::from_serialized(&stub).map_err(|error| AddressError(error.0))?;
                 Ok(Self {
                     stub: Some(stub),
                     ..Self::new(&remote.host, remote.port)

@@ -2,7 +2,7 @@
 
 use super::rule::RuleConfig;
 use crate::pattern::Pattern;
-use crate::template::Template;
+use crate::template::{Template, TemplateError};
 
 /// The templates of a rule.
 #[derive(Debug, Default)]
@@ -17,9 +17,12 @@ pub(crate) struct Templates {
 }
 
 impl Templates {
-    pub(crate) fn new(config: &RuleConfig, pattern: Option<&Pattern>) -> Result<Self, String> {
+    pub(crate) fn new(
+        config: &RuleConfig,
+        pattern: Option<&Pattern>,
+    ) -> Result<Self, TemplateError> {
         let parse = |key: &str, text: &str| {
-            Template::parse(text, pattern).map_err(|what| format!("{key}: {what}"))
+            Template::parse(text, pattern).map_err(|what| TemplateError(format!("{key}: {what}")))
         };
         let optional = |key, text: Option<&str>| text.map(|text| parse(key, text)).transpose();
         let mut all = Self {

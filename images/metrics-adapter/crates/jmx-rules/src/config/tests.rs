@@ -155,8 +155,8 @@ fn addresses() {
     );
     for text in ["", "5555", "h:0", "h:x", "h:70000", "[::1", "a/b:1"] {
         assert_eq!(
-            Address::from_host_port(text),
-            Err("HOST:PORT".to_owned()),
+            Address::from_host_port(text).unwrap_err().to_string(),
+            "HOST:PORT",
             "{text}"
         );
     }
@@ -189,7 +189,7 @@ fn addresses() {
             "service:jmx:rmi:///jndi/",
         ),
     ] {
-        let error = url(text).unwrap_err();
+        let error = url(text).unwrap_err().to_string();
         assert!(error.contains(expected), "{text}: {error}");
     }
 }

@@ -140,7 +140,7 @@ fn an_invalid_pattern_is_refused_with_the_reason() {
         let what = Pattern::compile(pattern)
             .err()
             .unwrap_or_else(|| panic!("{pattern} compiles"));
-        assert!(what.contains(expected), "{pattern}: {what}");
+        assert!(what.to_string().contains(expected), "{pattern}: {what}");
     }
     assert!(Pattern::compile(&"(".repeat(5000)).is_err());
     assert!(Pattern::compile(&"[".repeat(5000)).is_err());

@@ -131,7 +131,9 @@ fn replacement_texts() {
         ("${key", "not closed"),
         ("a\\", "has nothing to escape"),
     ] {
-        let what = Template::parse(given, Some(&small)).unwrap_err();
+        let what = Template::parse(given, Some(&small))
+            .unwrap_err()
+            .to_string();
         assert!(what.contains(message), "{given}: {what}");
     }
     assert!(Template::parse("$0", None).is_err());

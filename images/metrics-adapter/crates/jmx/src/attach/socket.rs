@@ -33,7 +33,7 @@ pub(super) fn open(
     if !exists(&path)? {
         request_socket(process, &path, backoff, deadline)?;
     }
-    check(process, &path).map_err(unusable)?;
+    check(process, &path)?;
     let pid = process.pid;
     let stream = connect(pid, &path, deadline)?;
     // The socket file may have been replaced in the meantime, so the peer must be the JVM itself.
@@ -131,23 +131,31 @@ fn exists(path: &Path) -> Result<bool, AttachError> {
 }
 
 /// Other users can also write to the temporary directory, so the socket must belong to the JVM.
-fn check(process: &Process, path: &Path) -> Result<(), String> {
-    let metadata = path.symlink_metadata().map_err(|error| error.to_string())?;
+fn check(process: &Process, path: &Path) -> Result<(), AttachError> {
+    let unusable = |what| AttachError::Socket {
+        path: path.to_owned(),
+        what,
+    };
+    let metadata = path
+        .symlink_metadata()
+        .map_err(|error| unusable(error.to_string()))?;
     if !metadata.file_type().is_socket() {
-        return Err("expected the socket of a JVM, found another file".into());
+        return Err(unusable(
+            "expected the socket of a JVM, found another file".into(),
+        ));
     }
     if metadata.uid() != process.status.uid {
-        return Err(format!(
+        return Err(unusable(format!(
             "the socket belongs to user {}, and the JVM to user {}",
             metadata.uid(),
             process.status.uid
-        ));
+        )));
     }
     if metadata.mode() & 0o066 != 0 {
-        return Err(format!(
+        return Err(unusable(format!(
             "the socket is open to other users (mode {:o})",
             metadata.mode() & 0o777
-        ));
+        )));
     }
     Ok(())
 }

@@ -28,13 +28,19 @@ pub enum SocketFactory {
     Unknown(String),
 }
 
+/// Which part of a stub is missing or damaged.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct StubError(pub(crate) String);
+
 // === impl Remote ===
 
 impl Remote {
     /// Finds the reference in the serialized stub of an address.
-    pub(crate) fn from_serialized(stub: &[u8]) -> Result<Self, String> {
-        let (graph, root) = read_object(stub, &Limits::default())
-            .map_err(|error| format!("the stub in the address cannot be read: {error}"))?;
+    pub(crate) fn from_serialized(stub: &[u8]) -> Result<Self, StubError> {
+        let (graph, root) = read_object(stub, &Limits::default()).map_err(|error| {
+            StubError(format!("the stub in the address cannot be read: {error}"))
+        })?;
         Self::from_stub(&graph, root)
     }
 
@@ -42,13 +48,15 @@ impl Remote {
     ///
     /// # Errors
     /// Returns a message that says which part of the stub is missing or damaged.
-    pub fn from_stub(graph: &Graph, root: NodeId) -> Result<Self, String> {
+    pub fn from_stub(graph: &Graph, root: NodeId) -> Result<Self, StubError> {
         let is_remote = |object: &Object<'_>| object.extends("java.rmi.server.RemoteObject");
         let stub = graph
             .object(root)
             .filter(is_remote)
             .or_else(|| graph.objects().find(is_remote))
-            .ok_or("the server's reply has no reference to a remote object")?;
+            .ok_or_else(|| {
+                StubError("the server's reply has no reference to a remote object".to_owned())
+            })?;
         let mut bytes = Vec::new();
         let mut factory = NodeId::NULL;
         for item in stub.items() {
@@ -65,13 +73,14 @@ impl Remote {
                 class => SocketFactory::Unknown(class.to_owned()),
             },
             _ => {
-                return Err(
+                return Err(StubError(
                     "the server's stub is damaged: its socket factory cannot be read".to_owned(),
-                );
+                ));
             }
         };
-        let (host, port, object) =
-            reference(&bytes).ok_or("the server's stub does not name a host and a port")?;
+        let (host, port, object) = reference(&bytes).ok_or_else(|| {
+            StubError("the server's stub does not name a host and a port".to_owned())
+        })?;
         Ok(Self {
             host,
             port,

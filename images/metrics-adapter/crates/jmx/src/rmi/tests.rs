@@ -163,6 +163,7 @@ fn an_invalid_stub_is_refused_with_the_reason() {
     assert!(
         Remote::from_stub(&graph, root)
             .unwrap_err()
+            .to_string()
             .contains("no reference to a remote object")
     );
     let bad_port = [
@@ -181,6 +182,7 @@ fn an_invalid_stub_is_refused_with_the_reason() {
         assert!(
             Remote::from_stub(&graph, root)
                 .unwrap_err()
+                .to_string()
                 .contains("does not name a host and a port")
         );
     }

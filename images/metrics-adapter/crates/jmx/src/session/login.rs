@@ -19,7 +19,9 @@ const GREETING_MAX: Duration = Duration::from_secs(30);
 pub(super) fn login(target: &Target, deadline: Instant) -> Result<Pipeline, SessionError> {
     let mut registry = None;
     let server = match &target.stub {
-        Some(stub) => Remote::from_serialized(stub).map_err(SessionError::Protocol)?,
+        Some(stub) => {
+            Remote::from_serialized(stub).map_err(|error| SessionError::Protocol(error.0))?
+        }
         None => {
             let tls = target.registry_tls;
             let pipeline = dial(target, &target.host, target.port, tls, REGISTRY, deadline)?;
@@ -65,7 +67,7 @@ fn remote(
         .result
         .map_err(|thrown| SessionError::remote(graph.throwable(thrown)))?;
     connection.acknowledge(&reply.id);
-    Remote::from_stub(graph, root).map_err(SessionError::Protocol)
+    Remote::from_stub(graph, root).map_err(|error| SessionError::Protocol(error.0))
 }
 
 /// Opens another connection to the server that `like` is connected to.

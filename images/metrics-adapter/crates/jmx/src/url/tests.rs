@@ -53,7 +53,7 @@ fn other_protocols_than_rmi_are_refused_by_name() {
         ("service:jmx:iiop:///jndi/iiop://h/x", "iiop"),
         ("http://h:1", "service:jmx:rmi"),
     ] {
-        let error = Target::from_url(url).unwrap_err();
+        let error = Target::from_url(url).unwrap_err().to_string();
         assert!(error.contains(word), "{error}");
     }
 }

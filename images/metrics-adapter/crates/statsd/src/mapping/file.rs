@@ -105,7 +105,7 @@ fn rule(
         },
         MatchType::Regex => match pattern::compile(&written) {
             Ok(regex) => Matcher::Regex(regex),
-            Err(error) => wrong(&format!("a regular expression: {error}"))?,
+            Err(pattern::PatternError(error)) => wrong(&format!("a regular expression: {error}"))?,
         },
     };
     let groups: Vec<Option<&str>> = match &matcher {

@@ -8,20 +8,23 @@ use regex::{Regex, RegexBuilder};
 /// A compiled expression larger than this is refused.
 const COMPILED_BYTES_MAX: usize = 1024 * 1024;
 
-/// Compiles an expression in Go's syntax; the error says what is wrong.
-pub(super) fn compile(go: &str) -> Result<Regex, String> {
+/// Why an expression cannot be compiled.
+pub(super) struct PatternError(pub(super) String);
+
+/// Compiles an expression in Go's syntax.
+pub(super) fn compile(go: &str) -> Result<Regex, PatternError> {
     let regex = RegexBuilder::new(&translate(go))
         .size_limit(COMPILED_BYTES_MAX)
         .build();
     regex.map_err(|error| match error {
         regex::Error::CompiledTooBig(_) => {
-            "the compiled expression is larger than 1 MiB".to_owned()
+            PatternError("the compiled expression is larger than 1 MiB".to_owned())
         }
         // The last line has the reason. The lines before it point into the translated expression.
         error => {
             let text = error.to_string();
             let line = text.lines().last().unwrap_or_default();
-            line.trim_start_matches("error: ").to_owned()
+            PatternError(line.trim_start_matches("error: ").to_owned())
         }
     })
 }
