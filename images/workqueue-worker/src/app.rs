@@ -166,7 +166,7 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
                 blobs: blobs.clone(),
                 tokens,
                 loopback: args.listen.ip().is_loopback(),
-                keep_ms: config.keep_ms,
+                retention: config.retention,
                 outcome: None,
             });
             let listener = serve_api(&handle, &api, args.listen)?;
@@ -243,7 +243,7 @@ fn open_queue(
         let mut store = args.open_store()?;
         if store.is_shared() {
             let blob_location = blobs::location(config.blobs.as_ref(), &blob_dir);
-            store.join(&config.pipeline, blob_location, config.keep_ms)?;
+            store.join(&config.pipeline, blob_location, config.retention)?;
         } else {
             store = saved_queue.restore_at_start(store)?;
         }
@@ -384,7 +384,7 @@ fn reload(handle: &Handle, broker: &Broker, config: &Config) {
                 .read_tokens()
                 .map_err(|error| format!("{error:#}"))?;
             let others = [
-                ("retention", config.keep_ms != before.keep_ms),
+                ("retention", config.retention != before.retention),
                 ("blobs", config.blobs != before.blobs),
             ];
             let version = config.pipeline.version.clone();

@@ -19,6 +19,7 @@ mod server;
 mod worker;
 
 mod client;
+mod clock;
 mod display;
 mod failure;
 mod inputs;

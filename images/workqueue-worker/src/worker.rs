@@ -23,11 +23,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use management::duration::millis;
 use management::{Handle, Load, NamedMutex};
 use parking_lot::Mutex;
 use queue::name::decoded_path;
 use queue::pipeline::{Pipeline, Resources, Run};
-use queue::{Beat, Claim, Claimed, Failure, Held, Item, Outcome, Report, Verdict, ask};
+use queue::{Beat, Claim, Claimed, Epoch, Failure, Held, Item, Outcome, Report, Verdict, ask};
 use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle as Runtime;
@@ -46,10 +47,10 @@ use crate::protocol::source::{RETRY, Source, is_held};
 use crate::protocol::worker_name;
 
 /// How long the queue may wait for an item before it responds to a claim.
-const WAIT_MS: u64 = 20_000;
+const WAIT: Duration = Duration::from_secs(20);
 /// The wait for a request that offers only some of the slots. A pending request does not include the slots, CPUs and
 /// memory that become free meanwhile, and cancelling it could lose a response with items, so it is renewed often.
-const PARTLY_BUSY_WAIT_MS: u64 = 1_000;
+const PARTLY_BUSY_WAIT: Duration = Duration::from_secs(1);
 /// Longest time between two renewals of the leases.
 const BEAT_EVERY: Duration = Duration::from_secs(5);
 /// Longest text about the progress of a command.
@@ -137,7 +138,7 @@ pub(crate) struct Worker {
 }
 
 /// Id of an item, and number of its lease.
-type LeaseKey = (String, u64);
+type LeaseKey = (String, Epoch);
 
 #[derive(Default)]
 struct State {
@@ -331,10 +332,10 @@ impl Worker {
 
     /// Claims items whenever another command may start.
     async fn claim_items(self: &Arc<Self>) {
-        let mut wait_ms = WAIT_MS;
+        let mut wait = WAIT;
         loop {
             let slots = self.usable_slots();
-            let Some(claim) = self.next_claim(self.items_max(slots), wait_ms) else {
+            let Some(claim) = self.next_claim(self.items_max(slots), wait) else {
                 if slots < self.machine.slots {
                     let _ = timeout(BACKOFF_STEP, self.changed.notified()).await;
                 } else {
@@ -345,7 +346,7 @@ impl Worker {
             let response = self.source.ask(ask::Claim(claim)).reply().await;
             // After a refused token, only a response makes the worker ready again, so the queue must not hold it back.
             let has_failed = matches!(response, Err(AskError::Unavailable(_)));
-            wait_ms = if has_failed { 0 } else { WAIT_MS };
+            wait = if has_failed { Duration::ZERO } else { WAIT };
 
             match response {
                 Ok(Claimed::Items(items)) => {
@@ -406,7 +407,7 @@ impl Worker {
     }
 
     /// The next request for items. Returns `None` if no further command may start.
-    fn next_claim(&self, items_max: u64, wait_ms: u64) -> Option<Claim> {
+    fn next_claim(&self, items_max: u64, wait: Duration) -> Option<Claim> {
         let state = self.state.lock();
         let free_slots = items_max.saturating_sub(state.running.len() as u64);
         if free_slots == 0 || state.is_paused {
@@ -415,12 +416,12 @@ impl Worker {
         let used = state.used;
         drop(state);
 
-        let wait_ms = if free_slots < self.items_max(self.machine.slots) {
-            wait_ms.min(PARTLY_BUSY_WAIT_MS)
+        let wait = if free_slots < self.items_max(self.machine.slots) {
+            wait.min(PARTLY_BUSY_WAIT)
         } else {
-            wait_ms
+            wait
         };
-        Some(self.claim(free_slots, used, wait_ms))
+        Some(self.claim(free_slots, used, wait))
     }
 
     /// The request of a thread for the item after this one. The slot of this one counts as free, because its
@@ -441,11 +442,11 @@ impl Worker {
         }
         drop(state);
         // The thread does not wait for an item. The task of `claim_items` does that.
-        Some(self.claim(1, used, 0))
+        Some(self.claim(1, used, Duration::ZERO))
     }
 
     /// A request for up to `max` items that fit beside the used resources.
-    fn claim(&self, max: u64, used: Resources, wait_ms: u64) -> Claim {
+    fn claim(&self, max: u64, used: Resources, wait: Duration) -> Claim {
         let total = self.machine.total;
         Claim {
             worker: self.name.clone(),
@@ -457,7 +458,7 @@ impl Worker {
                 memory: total.memory.saturating_sub(used.memory),
             },
             total,
-            wait_ms,
+            wait_ms: millis(wait),
         }
     }
 
@@ -738,7 +739,7 @@ impl Worker {
         if !is_held(item, self.source.as_ref(), &report, report_reply) {
             info!(
                 item = item.id,
-                epoch = item.epoch,
+                epoch = item.epoch.get(),
                 "the item was cancelled, or its lease had expired; the result was discarded"
             );
         }

@@ -11,6 +11,7 @@ use management::{Handle, Loaded};
 use parking_lot::Mutex;
 use queue::{Choice, Item, Pause, StageStatus, State, Submission, ask};
 use queue_store::QueueStore;
+use timestamps::WallMs;
 
 use super::foreground::{self, LEFT, UNFINISHED, is_default};
 use super::web_ui::RunWebUi;
@@ -18,8 +19,7 @@ use super::{Work, machine, observe, watch};
 use crate::config::Args;
 use crate::display::Counts;
 use crate::each::previous_runs::{
-    command_since_ms, compare_with_known, count_others, forget_others, name_crashing_items,
-    was_killed,
+    command_since, compare_with_known, count_others, forget_others, name_crashing_items, was_killed,
 };
 use crate::each::{Each, EachSource, Planned, STATE};
 use crate::protocol::outcome::RunOutcome;
@@ -76,7 +76,7 @@ struct Driver {
     /// Whether the previous call was killed, so that this one continues it.
     is_restart: bool,
     /// Outputs from before this time belong to another command line.
-    command_since_ms: u64,
+    command_since: WallMs,
 }
 
 /// Reports a configuration error, and returns its exit code.
@@ -110,7 +110,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     };
     let pipeline = each.pipeline();
     let each = Arc::new(each);
-    let opened_ms = SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64;
+    let opened_at = WallMs::after_origin(SystemTime::UNIX_EPOCH.elapsed()?);
     let mut store = QueueStore::files(&state)?;
     let blobs = Blobs::open(None, &state.join("blobs"), &mut store, &runtime)?;
     let broker = Broker::start(store, pipeline.clone(), &Tokens::default(), &handle)?;
@@ -127,8 +127,8 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     }
     // The worker must not begin with files of an earlier call.
     runtime.block_on(forget_others(&planned, &broker))?;
-    let command_since_ms = command_since_ms(&each, &state, opened_ms)?;
-    let is_restart = was_killed(&each, &broker, opened_ms)?;
+    let command_since = command_since(&each, &state, opened_at)?;
+    let is_restart = was_killed(&each, &broker, opened_at)?;
     let cancelled_earlier = count_others(&planned, &broker, State::Cancelled)?;
     let is_exclusive = page.is_none()
         && cancelled_earlier == 0
@@ -163,7 +163,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
         handle: handle.clone(),
         runtime: runtime.clone(),
         is_restart,
-        command_since_ms,
+        command_since,
     });
     let running_driver = Arc::clone(&driver);
     let driver_page = page.clone();
@@ -233,7 +233,7 @@ impl Driver {
                 .block_on(Obsolete::find(&self.broker, &ids, &self.each.output))?;
         self.each.display.finish();
         obsolete
-            .since(self.command_since_ms)
+            .since(self.command_since)
             .settle(self.each.prunes)?;
         Ok(())
     }

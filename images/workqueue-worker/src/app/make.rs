@@ -78,7 +78,7 @@ fn make(loaded: &Loaded<Args>, matches: &ArgMatches, mut config: Config) -> Resu
         store.join(
             &pipeline,
             blobs::location(config.blobs.as_ref(), &blob_dir),
-            config.keep_ms,
+            config.retention,
         )?;
     }
     let blobs = Blobs::open(config.blobs.as_ref(), &blob_dir, &mut store, &runtime)?;
@@ -96,7 +96,7 @@ fn make(loaded: &Loaded<Args>, matches: &ArgMatches, mut config: Config) -> Resu
         runtime: runtime.clone(),
         broker,
         blobs,
-        retention: Duration::from_millis(config.keep_ms),
+        retention: config.retention,
     };
     let result = session.run(make, is_dry_run);
     if is_shared {

@@ -52,7 +52,7 @@ impl RunWebUi {
             tokens,
             loopback: args.listen.ip().is_loopback(),
             // The next call must know all files that are done.
-            keep_ms: u64::MAX,
+            retention: Duration::MAX,
             outcome: Some(receiver),
         });
         let listener = serve_api(handle, &api, args.listen)?;

@@ -1,6 +1,7 @@
 //! The configuration file: a pipeline in the order in which files flow.
 
 use std::path::Path;
+use std::time::Duration;
 
 use management::settings::values::{Deferred, Entries, Time};
 use management::settings::yaml::{Node, read_file};
@@ -72,7 +73,7 @@ pub(crate) struct Config {
     /// The stages.
     pub(crate) pipeline: Pipeline,
     /// Retention of finished items, in milliseconds.
-    pub(crate) keep_ms: u64,
+    pub(crate) retention: Duration,
     /// Store for files that are too large to be inline. `None` means the state directory.
     pub(crate) blobs: Option<StoreConfig>,
 }
@@ -125,7 +126,7 @@ impl Config {
         let store = |blobs: Deferred<_>| StoreConfig::read(&blobs.field(top), &ProcessEnvironment);
         Ok(Self {
             pipeline,
-            keep_ms: keys.retention.done.millis(),
+            retention: Duration::from_millis(keys.retention.done.millis()),
             blobs: keys.blobs.map(store).transpose()?,
         })
     }

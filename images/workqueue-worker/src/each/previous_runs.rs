@@ -7,6 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use queue::name::{decoded, hash};
 use queue::{Choice, IDS_MAX, Item, Page, State, ask};
+use timestamps::WallMs;
 
 use super::{Each, Planned};
 use crate::rerun::cancel_others;
@@ -47,16 +48,16 @@ pub(crate) fn compare_with_known(
 
 /// Since when all calls have had this command line, in milliseconds since 1970. Users run several commands into one
 /// directory, and the outputs of another command are not obsolete.
-pub(crate) fn command_since_ms(each: &Each, state: &Path, now_ms: u64) -> Result<u64> {
+pub(crate) fn command_since(each: &Each, state: &Path, now: WallMs) -> Result<WallMs> {
     let path = state.join("command");
     let prefix = format!("{:016x} ", hash(&format!("{:?}", each.command)));
     let text = fs::read_to_string(&path).unwrap_or_default();
     if let Some(Ok(since_ms)) = text.strip_prefix(&prefix).map(str::parse) {
-        return Ok(since_ms);
+        return Ok(WallMs::new(since_ms));
     }
-    fs::write(&path, format!("{prefix}{now_ms}"))
+    fs::write(&path, format!("{prefix}{}", now.ticks()))
         .with_context(|| format!("writing {} failed", path.display()))?;
-    Ok(now_ms)
+    Ok(now)
 }
 
 /// The number of items in a state that belong to other inputs or versions. This call may overwrite their outputs.
@@ -76,9 +77,9 @@ pub(crate) fn count_others(planned: &[Planned], broker: &Broker, state: State) -
 }
 
 /// Whether the previous call was killed: it has left leases, which may have expired since the queue was opened.
-pub(crate) fn was_killed(each: &Each, broker: &Broker, opened_ms: u64) -> Result<bool> {
+pub(crate) fn was_killed(each: &Each, broker: &Broker, opened_at: WallMs) -> Result<bool> {
     for items in pages(broker, State::Leased).chain(pages(broker, State::Dead)) {
-        let has_just_died = |item: &Item| each.keeps_crashing(item) && item.changed_ms >= opened_ms;
+        let has_just_died = |item: &Item| each.keeps_crashing(item) && item.changed_at >= opened_at;
         let was_running = |item: &Item| item.state == State::Leased || has_just_died(item);
         if items?.iter().any(was_running) {
             return Ok(true);

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use queue::name::{decoded_path, is_inside};
 use queue::{IDS_MAX, PublishedFile, PublishedQuery, ask};
+use timestamps::WallMs;
 
 use super::requests::Queue;
 use crate::print::{count, explain};
@@ -51,9 +52,9 @@ impl Obsolete {
         Ok(Self(files))
     }
 
-    /// Leaves out the files that were published before this time, in milliseconds since 1970.
-    pub(crate) fn since(mut self, at_ms: u64) -> Self {
-        self.0.retain(|_, file| file.at_ms >= at_ms);
+    /// Leaves out the files that were published before this time.
+    pub(crate) fn since(mut self, at: WallMs) -> Self {
+        self.0.retain(|_, file| file.at >= at);
         self
     }
 

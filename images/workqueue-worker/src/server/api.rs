@@ -56,7 +56,7 @@ pub(crate) struct Api {
     /// Whether only programs on this machine can reach the API.
     pub(crate) loopback: bool,
     /// Time after which finished items are removed, in milliseconds.
-    pub(crate) keep_ms: u64,
+    pub(crate) retention: Duration,
     /// The result of `run --each`, as soon as it has ended. Other queues do not end.
     pub(crate) outcome: Option<watch::Receiver<Option<RunOutcome>>>,
 }
@@ -234,7 +234,7 @@ impl Api {
             submissions.extend(part.submissions);
             submissions.sort_by_key(|it| {
                 let is_finished = !it.run.open && it.run.left == 0;
-                (is_finished, std::cmp::Reverse(it.run.created_ms))
+                (is_finished, std::cmp::Reverse(it.run.created_at))
             });
             submissions.truncate(RUNS_LISTED_MAX);
 
@@ -268,7 +268,7 @@ impl Api {
         if self.blobs.has_to_remember() {
             self.blobs.remember(self.broker.ask(ask::Blobs).await?);
         }
-        let Changed { changed, .. } = self.broker.ask(ask::Forget(self.keep_ms)).await?;
+        let Changed { changed, .. } = self.broker.ask(ask::Forget(self.retention)).await?;
         // The time is read before the list of needed blobs, so blobs that are not on the list yet are newer.
         let before = SystemTime::now() - BLOB_AGE;
         let needed = self.broker.ask(ask::Blobs).await?;

@@ -16,7 +16,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
 use command_quoting::NameInProgram;
@@ -32,6 +32,7 @@ pub(crate) use self::outputs::{INLINE_BYTES_MAX, inline, is_as_published};
 pub(crate) use self::partial::remove_partial;
 pub(crate) use self::publish::same_content;
 pub(crate) use self::sync_group::{GROUP_SIZE, SyncGroups};
+use crate::clock;
 use crate::protocol::reply::Unavailable;
 use crate::protocol::source::{OutputTaken, Source};
 use crate::worker::exec::memory::MemoryNote;
@@ -458,7 +459,7 @@ impl Attempt<'_> {
             ("WQ_STAGE", text(&item.stage)),
             ("WQ_ATTEMPT", number(attempt_number(item))),
             ("WQ_MAX_ATTEMPTS", number(self.stage.retry.max)),
-            ("WQ_EPOCH", number(item.epoch)),
+            ("WQ_EPOCH", number(item.epoch.get())),
             ("WQ_SLOT", number(self.slot)),
             ("WQ_DEADLINE_MS", number(self.deadline_ms())),
         ];
@@ -480,8 +481,7 @@ impl Attempt<'_> {
         let Some(timeout_ms) = self.run.timeout_ms else {
             return 0;
         };
-        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
-        millis(since_epoch.unwrap_or_default()) + timeout_ms
+        (clock::now() + Duration::from_millis(timeout_ms)).ticks()
     }
 }
 

@@ -32,6 +32,7 @@ use ::settings::{ConfigError, Location};
 use anyhow::{Result, bail, ensure};
 use queue::records::{Record, Records as _};
 use redis::{Script, cmd};
+use timestamps::WallMs;
 use tracing::{error, info, warn};
 
 pub use self::certificates::TlsSettings;
@@ -111,7 +112,7 @@ pub(crate) struct RedisRecords {
     /// When this process has last seen that the queue has another owner.
     other_seen: Option<Instant>,
     /// End of the lease of that owner, by the clock of the server.
-    pub(crate) owner_until_ms: u64,
+    pub(crate) owner_until: WallMs,
     /// Confirmed transactions that the server has lost for good.
     pub(crate) lost_transactions: u64,
 }
@@ -197,7 +198,7 @@ impl RedisRecords {
             renewed: None,
             recent: RecentTransactions::default(),
             other_seen: None,
-            owner_until_ms: 0,
+            owner_until: WallMs::ZERO,
             lost_transactions: 0,
         })
     }

@@ -3,11 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use queue::pipeline::Pipeline;
 use queue::records::{MemoryRecords, Records};
+use timestamps::WallMs;
 
 use crate::disk::Disk;
 use crate::redis::{
@@ -55,18 +57,23 @@ impl QueueStore {
     }
 
     /// Compares the settings of this process with those of a queue on Redis, and takes the queue over unless another
-    /// process owns it. Finished items are kept for `keep_ms`.
+    /// process owns it. Finished items are kept for `retention`.
     ///
     /// # Errors
     /// The settings do not fit the queue, or see [`QueueStore::redis`].
-    pub fn join(&mut self, pipeline: &Pipeline, blobs: BlobLocation, keep_ms: u64) -> Result<()> {
+    pub fn join(
+        &mut self,
+        pipeline: &Pipeline,
+        blobs: BlobLocation,
+        retention: Duration,
+    ) -> Result<()> {
         let Some(shared) = &mut self.redis else {
             return Ok(());
         };
         if !shared.has_copy() {
             shared.records.wait_after_start_of_server();
         }
-        shared.records.join(pipeline, blobs, keep_ms)?;
+        shared.records.join(pipeline, blobs, retention)?;
         self.open_if_free()
     }
 
@@ -241,11 +248,11 @@ impl QueueStore {
         shared.is_some_and(|shared| shared.records.differences().is_some())
     }
 
-    /// End of the lease of the other process that owns the queue, in milliseconds. Each renewal changes it.
+    /// End of the lease of the other process that owns the queue. Each renewal changes it.
     #[must_use]
-    pub fn lease_of_owner_ms(&self) -> u64 {
+    pub fn lease_end_of_owner(&self) -> WallMs {
         let shared = self.redis.as_ref();
-        shared.map_or(0, |shared| shared.records.owner_until_ms)
+        shared.map_or(WallMs::ZERO, |shared| shared.records.owner_until)
     }
 
     /// Whether this process has served the queue, and waits for the Redis server in order to go on.

@@ -7,6 +7,7 @@ use queue::Queue;
 use queue::records::{MemoryRecords, Records};
 use testing::redis::{Cluster, Redis, Sentinel};
 use testing::wait;
+use timestamps::WallMs;
 
 use self::model::{Model, pipeline};
 use crate::redis::url::RedisUrl;
@@ -100,7 +101,7 @@ fn all_records(store: &mut QueueStore) -> MemoryRecords {
 /// Sends the same requests to a queue in this store and to one in memory, and returns their records.
 fn compare_with_memory(mut store: QueueStore, seed: u64) -> MemoryRecords {
     let mut model = Model::new(seed);
-    let open = |records: &mut dyn Records| Queue::open(records, pipeline(), 1000);
+    let open = |records: &mut dyn Records| Queue::open(records, pipeline(), WallMs::new(1000));
     let mut queue = store.write(|records| open(records)).unwrap();
     for at in 0..300 {
         let request = model.draw_request(at);

@@ -1,7 +1,10 @@
 //! Records of items, submissions and groups, as they are stored.
 
+use std::fmt;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use timestamps::WallMs;
 
 /// Metadata of an item or a file: names with any JSON values.
 pub type Meta = serde_json::Map<String, serde_json::Value>;
@@ -88,12 +91,14 @@ pub struct Item {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub priority: u64,
     /// Earliest time to start the item, in milliseconds since 1970.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub due_ms: u64,
+    #[serde(rename = "due_ms", default, skip_serializing_if = "is_default")]
+    #[schemars(with = "u64")]
+    pub due_at: WallMs,
     /// Time after which the item is cancelled if it has not started, in milliseconds since 1970. 0:
     /// never.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub expires_ms: u64,
+    #[serde(rename = "expires_ms", default, skip_serializing_if = "is_default")]
+    #[schemars(with = "u64")]
+    pub expires_at: WallMs,
 
     /// Whether the queue remembers the id after it has removed the item.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -114,7 +119,8 @@ pub struct Item {
     /// Position in the fair order in which items of a stage start.
     pub turn: u64,
     /// Number of the current lease. Only the worker with this number can finish the item.
-    pub epoch: u64,
+    #[schemars(with = "u64")]
+    pub epoch: Epoch,
     /// Whether the item counts towards the stage's `concurrency`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub counted: bool,
@@ -141,12 +147,17 @@ pub struct Item {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub worker: String,
     /// When the item was created, in milliseconds since 1970.
-    pub created_ms: u64,
+    #[serde(rename = "created_ms")]
+    #[schemars(with = "u64")]
+    pub created_at: WallMs,
     /// When the state last changed, in milliseconds since 1970.
-    pub changed_ms: u64,
+    #[serde(rename = "changed_ms")]
+    #[schemars(with = "u64")]
+    pub changed_at: WallMs,
     /// When the last attempt began, in milliseconds since 1970.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub started_ms: u64,
+    #[serde(rename = "started_ms", default, skip_serializing_if = "is_default")]
+    #[schemars(with = "u64")]
+    pub started_at: WallMs,
     /// How long the attempt took that succeeded, in milliseconds.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub took_ms: u64,
@@ -201,6 +212,33 @@ impl Item {
     pub fn published_names(&self) -> impl Iterator<Item = &String> {
         let outputs = self.outputs.iter().filter(|_| self.published.is_empty());
         self.published.iter().chain(outputs.map(|file| &file.name))
+    }
+}
+
+/// Number of a lease. Each lease of an item has a higher one than the lease before.
+#[derive(
+    Clone, Copy, Debug, Default, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize,
+)]
+#[serde(transparent)]
+pub struct Epoch(u64);
+
+impl Epoch {
+    /// The epoch after this one.
+    #[must_use]
+    pub fn next(self) -> Self {
+        Self(self.0 + 1)
+    }
+
+    /// The number, as commands and logs get it.
+    #[must_use]
+    pub fn get(self) -> u64 {
+        self.0
+    }
+}
+
+impl fmt::Display for Epoch {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(formatter)
     }
 }
 
@@ -261,8 +299,9 @@ pub struct Failure {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after_ms: Option<u64>,
     /// When the failure was reported, in milliseconds since 1970.
-    #[serde(default)]
-    pub at_ms: u64,
+    #[serde(rename = "at_ms", default)]
+    #[schemars(with = "u64")]
+    pub at: WallMs,
     /// CPU time and memory that the attempt has used. A claim gets this only with the header
     /// `WQ-Include: usage`, and a list with that header or a `User-Agent`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -309,9 +348,13 @@ pub struct Run {
     /// Items that were cancelled.
     pub cancelled: u64,
     /// When the submission began, in milliseconds since 1970.
-    pub created_ms: u64,
+    #[serde(rename = "created_ms")]
+    #[schemars(with = "u64")]
+    pub created_at: WallMs,
     /// When one of its items last ended, in milliseconds since 1970.
-    pub changed_ms: u64,
+    #[serde(rename = "changed_ms")]
+    #[schemars(with = "u64")]
+    pub changed_at: WallMs,
     /// Number of submitted items, without known ones that stay in another submission. 0 if an
     /// earlier version began the submission.
     #[serde(default)]

@@ -19,7 +19,7 @@ pub mod exact;
 pub mod name;
 
 pub use item::{
-    Content, Failure, File, Item, Meta, Origin, Part, Run, ShapeId, State, Usage, Verdict,
+    Content, Epoch, Failure, File, Item, Meta, Origin, Part, Run, ShapeId, State, Usage, Verdict,
 };
 pub use machine::{
     Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected, Counters,

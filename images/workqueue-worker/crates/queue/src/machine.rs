@@ -42,10 +42,12 @@ mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
+use timestamps::WallMs;
 
 pub use ask::Request;
 pub use key::{SUMMARY_KEY, is_item};
@@ -58,7 +60,8 @@ pub use message::{
     Version,
 };
 
-use crate::item::{Content, Failure, File, Group, Item, Part, Run, ShapeId, State, Verdict};
+use self::key::StageNumber;
+use crate::item::{Content, Epoch, Failure, File, Group, Item, Part, Run, ShapeId, State, Verdict};
 use crate::pipeline::{Kind, Pipeline};
 use crate::records::{INCOMPLETE, Records};
 
@@ -81,7 +84,7 @@ pub struct Queue {
     /// For each stage: the `join` and `reduce` stages after it.
     gathers: Vec<Vec<usize>>,
     /// The number of each stage in the records. Removed stages that have items follow those of the pipeline.
-    numbers: Vec<u16>,
+    numbers: Vec<StageNumber>,
     /// The version of each stage, with which its results are marked.
     versions: Vec<String>,
     shapes: shapes::Shapes,
@@ -102,16 +105,16 @@ pub struct Queue {
     /// Numbers since the start of the process.
     pub counters: Counters,
     /// Wait and run times, with the names of their stages. The caller drains this list into its metrics.
-    pub timings: Vec<(String, Timing)>,
+    pub timings: Vec<(Box<str>, Timing)>,
 }
 
-/// How long a part of an attempt took, in milliseconds.
+/// How long a part of an attempt took.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timing {
     /// From the moment when the item was ready until a worker got its lease.
-    Wait(u64),
+    Wait(Duration),
     /// From the start of the lease until the worker reported success or failure.
-    Run(u64),
+    Run(Duration),
 }
 
 /// Result of a transaction.
@@ -123,8 +126,8 @@ pub struct TransactionResult {
     pub claim_replies: Vec<Reply>,
     /// Number of items in each stage and state.
     pub status: Status,
-    /// When the next lease or pause ends, in milliseconds since 1970.
-    pub due: Option<u64>,
+    /// When the next lease or pause ends.
+    pub due: Option<WallMs>,
 }
 
 /// Numbers since the start of the process.
@@ -147,13 +150,14 @@ struct Summary {
     next: u64,
     /// The latest time that the queue has seen. After a restart, time continues from here, even if the
     /// clock was set back.
-    now_ms: u64,
+    #[serde(rename = "now_ms")]
+    now: WallMs,
     /// All stages that the queue has ever had. The position of a stage is its number in the records.
     stages: Vec<StageRecord>,
     /// New items begin with this epoch. An item that is made again has the id of the one before it, and
     /// must not accept the report of a worker that still has the old one.
     #[serde(default)]
-    epoch_min: u64,
+    epoch_min: Epoch,
     /// Number of events that were not delivered yet.
     #[serde(default)]
     events: u64,
@@ -161,8 +165,8 @@ struct Summary {
     #[serde(default)]
     shape: Option<ShapeId>,
     /// Items that ended before this time may have expired.
-    #[serde(default)]
-    expired_ms: u64,
+    #[serde(rename = "expired_ms", default)]
+    expired_before: WallMs,
 }
 
 /// Counters and clocks of a stage.
@@ -188,19 +192,20 @@ struct StageRecord {
     ephemeral_directory: Option<String>,
     /// For a stage with a `rate`: how many items may start, and the time of this number.
     tokens: f64,
-    tokens_ms: u64,
+    #[serde(rename = "tokens_ms")]
+    tokens_at: WallMs,
 }
 
 /// The leases of all workers, by item and by the time when they expire.
 #[derive(Debug, Default)]
 struct Leases {
     by_id: BTreeMap<String, Lease>,
-    by_time: BTreeSet<(u64, String)>,
+    by_time: BTreeSet<(WallMs, String)>,
 }
 
 #[derive(Debug)]
 struct Lease {
-    until_ms: u64,
+    until: WallMs,
     stage: usize,
     /// The record of the item.
     item: Item,
@@ -213,7 +218,7 @@ struct Lease {
 struct Transaction<'a> {
     queue: &'a mut Queue,
     records: &'a mut dyn Records,
-    now: u64,
+    now: WallMs,
 }
 
 /// Reads the numbers of items of a stage. An earlier version has stored fewer states.
@@ -234,14 +239,14 @@ fn read_counts<'de, D: Deserializer<'de>>(
 // === impl Queue ===
 
 impl Queue {
-    /// Opens a stored queue. `now` is the time in milliseconds since 1970.
+    /// Opens a stored queue.
     ///
     /// # Errors
     /// The records cannot be read, or the pipeline lacks a stage that has unfinished items.
-    pub fn open(records: &mut dyn Records, pipeline: Pipeline, now: u64) -> Result<Self> {
+    pub fn open(records: &mut dyn Records, pipeline: Pipeline, now: WallMs) -> Result<Self> {
         ensure!(records.get(INCOMPLETE)?.is_none(), IMPORT_UNFINISHED);
         let mut summary: Summary = read(records, SUMMARY_KEY)?.unwrap_or_default();
-        summary.now_ms = summary.now_ms.max(now);
+        summary.now = summary.now.max(now);
         let mut numbers = Vec::new();
         for stage in &pipeline.stages {
             numbers.push(summary.number_of(&stage.name)?);
@@ -266,7 +271,7 @@ impl Queue {
             timings: Vec::new(),
         };
 
-        let now = queue.summary.now_ms;
+        let now = queue.summary.now;
         queue.restart_leases(records, now)?;
         if !queue.pipeline.discards_unfinished {
             queue.refuse_lost_stages()?;
@@ -279,7 +284,7 @@ impl Queue {
     }
 
     /// Begins the leases of all items again that workers have. Their last renewals are not stored.
-    fn restart_leases(&mut self, records: &dyn Records, now: u64) -> Result<()> {
+    fn restart_leases(&mut self, records: &dyn Records, now: WallMs) -> Result<()> {
         for stage in 0..self.numbers.len() {
             let [from, to] = key::items_in_state(self.numbers[stage], State::Leased, "");
             for (_, id) in records.scan(&from, &to, usize::MAX)? {
@@ -291,7 +296,7 @@ impl Queue {
         Ok(())
     }
 
-    fn transaction<'a>(&'a mut self, records: &'a mut dyn Records, now: u64) -> Transaction<'a> {
+    fn transaction<'a>(&'a mut self, records: &'a mut dyn Records, now: WallMs) -> Transaction<'a> {
         Transaction {
             queue: self,
             records,
@@ -316,7 +321,7 @@ impl Queue {
 
     /// Fails if a stage has collected files, but is not a `join` or `reduce` any more. The files would be lost.
     fn refuse_lost_groups(&self, records: &dyn Records) -> Result<()> {
-        for (number, record) in (0..).zip(&self.summary.stages) {
+        for (number, record) in StageNumber::all().zip(&self.summary.stages) {
             let name = &record.name;
             let stage = self.pipeline.index(name);
             let kind = stage.map(|stage| &self.pipeline.stages[stage].kind);
@@ -340,10 +345,10 @@ impl Queue {
         &self.pipeline
     }
 
-    /// The latest time that the queue has seen, in milliseconds since 1970.
+    /// The latest time that the queue has seen.
     #[must_use]
-    pub fn now(&self) -> u64 {
-        self.summary.now_ms
+    pub fn now(&self) -> WallMs {
+        self.summary.now
     }
 
     /// Handles requests in one transaction, and then gives items to waiting workers. After an error, the
@@ -356,10 +361,10 @@ impl Queue {
         records: &mut dyn Records,
         requests: Vec<Request>,
         waiting: impl IntoIterator<Item = &'c Claim>,
-        now: u64,
+        now: WallMs,
     ) -> Result<TransactionResult> {
-        let now = self.summary.now_ms.max(now);
-        self.summary.now_ms = now;
+        let now = self.summary.now.max(now);
+        self.summary.now = now;
         self.transaction(records, now).handle_due_items()?;
 
         let mut done = TransactionResult::default();
@@ -382,7 +387,7 @@ impl Queue {
         Ok(done)
     }
 
-    fn apply(&mut self, records: &mut dyn Records, request: Request, now: u64) -> Result<Reply> {
+    fn apply(&mut self, records: &mut dyn Records, request: Request, now: WallMs) -> Result<Reply> {
         let mut transaction = self.transaction(records, now);
         if let Request::Requeue(choice) | Request::Cancel(choice) | Request::List(choice) = &request
             && let Some(id) = transaction.unknown_item(&choice.ids)?
@@ -450,7 +455,7 @@ impl Queue {
                 transaction.delivered(&numbers)?;
                 Ok(Reply::Changed(Changed::default()))
             }
-            Request::Forget(keep_ms) => transaction.forget_old(keep_ms),
+            Request::Forget(retention) => transaction.forget_old(retention),
             Request::ForgetReplaced(retention) => transaction.forget_replaced(retention),
             Request::Blobs => transaction.blobs().map(Reply::Blobs),
             // The server handles these, because it has the blobs and knows the time of retention. They only come here
@@ -467,7 +472,12 @@ impl Queue {
     }
 
     /// Replaces the pipeline. Running commands finish as they began.
-    fn adopt(&mut self, records: &mut dyn Records, pipeline: Pipeline, now: u64) -> Result<Reply> {
+    fn adopt(
+        &mut self,
+        records: &mut dyn Records,
+        pipeline: Pipeline,
+        now: WallMs,
+    ) -> Result<Reply> {
         self.save(records)?;
         let queue = match Self::open(records, pipeline, now) {
             Ok(queue) => queue,
@@ -492,7 +502,7 @@ impl Queue {
             write(records, key::SHAPES, &self.shapes.all)?;
             self.shapes.is_stored = true;
         }
-        self.saved.now_ms = self.summary.now_ms;
+        self.saved.now = self.summary.now;
         // A change of the time alone is not written.
         if self.saved != self.summary {
             self.saved = self.summary.clone();
@@ -502,17 +512,17 @@ impl Queue {
     }
 
     /// When the next lease or pause ends.
-    fn next_due(&self, records: &dyn Records) -> Result<Option<u64>> {
+    fn next_due(&self, records: &dyn Records) -> Result<Option<WallMs>> {
         let mut due_times = Vec::new();
         if let Some((lease_end, _)) = self.leases.by_time.first() {
             due_times.push(*lease_end);
         }
         for (stage, number) in self.pipeline.stages.iter().zip(&self.numbers) {
-            let record = &self.summary.stages[usize::from(*number)];
+            let record = &self.summary.stages[number.index()];
             if record.counts[State::Delayed as usize] > 0 {
                 let [from, to] = key::items_in_state(*number, State::Delayed, "");
                 let next_item = records.scan(&from, &to, 1)?.pop();
-                due_times.extend(next_item.map(|(key, _)| key::order(&key)));
+                due_times.extend(next_item.map(|(key, _)| WallMs::new(key::order(&key))));
             }
 
             let may_start = record.counts[State::Ready as usize] > 0 && record.paused.is_none();
@@ -521,7 +531,7 @@ impl Queue {
                 && record.tokens < 1.0
             {
                 let missing_ms = (1.0 - record.tokens) / rate * 1000.0;
-                due_times.push(record.tokens_ms + missing_ms.ceil() as u64);
+                due_times.push(record.tokens_at + Duration::from_millis(missing_ms.ceil() as u64));
             }
         }
         Ok(due_times.into_iter().min())
@@ -530,29 +540,29 @@ impl Queue {
     /// Whether an item is ready to start.
     fn has_ready(&self) -> bool {
         self.numbers.iter().any(|number| {
-            let record = &self.summary.stages[usize::from(*number)];
+            let record = &self.summary.stages[number.index()];
             record.counts[State::Ready as usize] > 0
         })
     }
 
     /// The item with this id, if a worker has it with this epoch.
     #[must_use]
-    pub fn leased_item(&self, id: &str, epoch: u64) -> Option<&Item> {
+    pub fn leased_item(&self, id: &str, epoch: Epoch) -> Option<&Item> {
         let item = &self.leases.by_id.get(id)?.item;
         (item.epoch == epoch).then_some(item)
     }
 
     /// Renews all leases, because the queue could not receive heartbeats.
-    pub fn extend_all(&mut self, now: u64) {
+    pub fn extend_all(&mut self, now: WallMs) {
         for lease in std::mem::take(&mut self.leases).by_id.into_values() {
             self.extend(lease, now);
         }
     }
 
     /// Begins the lease of an item that a worker has.
-    fn lease(&mut self, stage: usize, item: Item, now: u64) {
+    fn lease(&mut self, stage: usize, item: Item, now: WallMs) {
         let lease = Lease {
-            until_ms: 0,
+            until: WallMs::ZERO,
             stage,
             item,
             progress: String::new(),
@@ -562,10 +572,10 @@ impl Queue {
     }
 
     /// Stores a lease that ends after the time of its stage.
-    fn extend(&mut self, mut lease: Lease, now: u64) {
-        lease.until_ms = now + self.pipeline.stages[lease.stage].lease_ms;
+    fn extend(&mut self, mut lease: Lease, now: WallMs) {
+        lease.until = now + self.pipeline.stages[lease.stage].lease();
         let id = lease.item.id.clone();
-        self.leases.by_time.insert((lease.until_ms, id.clone()));
+        self.leases.by_time.insert((lease.until, id.clone()));
         self.leases.by_id.insert(id, lease);
     }
 }
@@ -574,7 +584,7 @@ impl Queue {
 
 impl Summary {
     /// The number of a stage in the records. A new stage gets the next one.
-    fn number_of(&mut self, name: &str) -> Result<u16> {
+    fn number_of(&mut self, name: &str) -> Result<StageNumber> {
         let known = self.stages.iter().position(|record| record.name == name);
         let number = known.unwrap_or(self.stages.len());
         if known.is_none() {
@@ -583,7 +593,7 @@ impl Summary {
                 ..StageRecord::default()
             });
         }
-        u16::try_from(number)
+        StageNumber::at(number)
             .context("the queue has used all 65536 names of stages, including removed ones; reuse a name, or start a new queue")
     }
 }
@@ -628,12 +638,12 @@ impl StageRecord {
 impl Leases {
     fn remove(&mut self, id: &str) -> Option<Lease> {
         let lease = self.by_id.remove(id)?;
-        self.by_time.remove(&(lease.until_ms, id.to_owned()));
+        self.by_time.remove(&(lease.until, id.to_owned()));
         Some(lease)
     }
 
     /// Removes the lease with this epoch. A worker with an older epoch has lost the item.
-    fn take(&mut self, id: &str, epoch: u64) -> Option<Lease> {
+    fn take(&mut self, id: &str, epoch: Epoch) -> Option<Lease> {
         let current_epoch = self.by_id.get(id)?.item.epoch;
         if current_epoch != epoch {
             return None;
@@ -654,7 +664,7 @@ pub fn has_had_items(records: &dyn Records) -> Result<bool> {
 }
 
 /// Whether the stage with this number has a group that holds parts and waits for more.
-fn is_collecting(records: &dyn Records, number: u16) -> Result<bool> {
+fn is_collecting(records: &dyn Records, number: StageNumber) -> Result<bool> {
     let [mut from, to] = key::all_parts(number);
     while let Some((part, _)) = records.scan(&from, &to, 1)?.pop() {
         let scope = key::scope_of_group(&part);
@@ -733,12 +743,12 @@ impl Transaction<'_> {
         self.queue.summary.next
     }
 
-    fn number(&self, stage: usize) -> u16 {
+    fn number(&self, stage: usize) -> StageNumber {
         self.queue.numbers[stage]
     }
 
     fn stage_record(&mut self, stage: usize) -> &mut StageRecord {
-        &mut self.queue.summary.stages[usize::from(self.queue.numbers[stage])]
+        &mut self.queue.summary.stages[self.queue.numbers[stage].index()]
     }
 
     /// Position of an item's stage. Returns `None` if the pipeline has no such stage.
@@ -752,7 +762,7 @@ impl Transaction<'_> {
     }
 
     fn stage_name(&self, stage: usize) -> &str {
-        &self.queue.summary.stages[usize::from(self.number(stage))].name
+        &self.queue.summary.stages[self.number(stage).index()].name
     }
 
     /// Removes an item that is finished.
@@ -784,7 +794,7 @@ impl Transaction<'_> {
     fn set_state(&mut self, stage: usize, item: &mut Item, state: State, order: u64) -> Result<()> {
         self.queue.cache.forget_item(&item.id);
         let number = self.number(stage);
-        if item.changed_ms > 0 {
+        if item.changed_at > WallMs::ZERO {
             if item.state == State::Dead {
                 self.queue.causes.remove(number, item);
             }
@@ -803,7 +813,7 @@ impl Transaction<'_> {
         }
         item.state = state;
         item.order = order;
-        item.changed_ms = self.now;
+        item.changed_at = self.now;
         if state == State::Done {
             self.stage_record(stage).count_version(item);
         }

@@ -4,6 +4,7 @@
 //! configuration guarantees this, and checks everything else.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -340,6 +341,12 @@ impl Pipeline {
 // === impl Stage ===
 
 impl Stage {
+    /// How long a lease lasts without a renewal.
+    #[must_use]
+    pub fn lease(&self) -> Duration {
+        Duration::from_millis(self.lease_ms)
+    }
+
     /// Whether the stage publishes files, and may overwrite earlier ones.
     #[must_use]
     pub fn replaces(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU64;
 
-use queue::{File, Outcome, Usage};
+use queue::{Epoch, File, Outcome, Usage};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,8 @@ pub(super) struct Ended<T> {
     /// Id of the item.
     pub(super) id: String,
     /// Number of the lease: the `epoch` of the item when the worker got it.
-    pub(super) epoch: u64,
+    #[schemars(with = "u64")]
+    pub(super) epoch: Epoch,
     /// Key of a blob with the whole output of the command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) log_key: Option<String>,

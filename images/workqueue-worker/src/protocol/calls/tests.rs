@@ -17,7 +17,13 @@ fn the_server_reads_each_request_as_the_client_meant_it() {
         cause: "exit 1".to_owned(),
         ..Failure::default()
     };
-    let report = |outcome| Request::Report(vec![Report::of("x".to_owned(), 3, outcome)]);
+    let report = |outcome| {
+        Request::Report(vec![Report::of(
+            "x".to_owned(),
+            queue::Epoch::default().next(),
+            outcome,
+        )])
+    };
     for request in [
         Request::List(choice.clone()),
         Request::List(Choice {
@@ -43,7 +49,14 @@ fn the_server_reads_each_request_as_the_client_meant_it() {
         report(Outcome::Done(vec![File::default()])),
         report(Outcome::Failed(failure)),
         report(Outcome::Released),
-        Request::Report(vec![Report::of("x".to_owned(), 3, Outcome::Released); 2]),
+        Request::Report(vec![
+            Report::of(
+                "x".to_owned(),
+                queue::Epoch::default().next(),
+                Outcome::Released
+            );
+            2
+        ]),
         Request::Scale(ScaleQuery {
             stage: Some("s".to_owned()),
             slots: NonZeroU64::MAX,

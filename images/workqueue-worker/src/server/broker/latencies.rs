@@ -1,7 +1,6 @@
 //! Histograms of the wait and run times of each stage.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use management::Latency;
 use queue::{Status, Timing};
@@ -21,7 +20,7 @@ impl Latencies {
     pub(super) fn record(
         &mut self,
         status: &Status,
-        timings: impl Iterator<Item = (String, Timing)>,
+        timings: impl Iterator<Item = (Box<str>, Timing)>,
     ) {
         for stage in &status.stages {
             if !self.0.contains_key(&stage.name) {
@@ -34,12 +33,12 @@ impl Latencies {
         }
 
         for (name, timing) in timings {
-            let Some(stage) = self.0.get(&name) else {
+            let Some(stage) = self.0.get(&*name) else {
                 continue;
             };
             match timing {
-                Timing::Wait(millis) => stage.wait.observe(Duration::from_millis(millis)),
-                Timing::Run(millis) => stage.run.observe(Duration::from_millis(millis)),
+                Timing::Wait(time) => stage.wait.observe(time),
+                Timing::Run(time) => stage.run.observe(time),
             }
         }
     }

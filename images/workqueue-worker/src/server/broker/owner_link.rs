@@ -10,6 +10,7 @@ use management::LoggedReasons;
 use parking_lot::Mutex;
 use queue::{Reply, Request, ask};
 use queue_store::redis::other_pipeline;
+use timestamps::WallMs;
 use tokio::runtime::Handle;
 use tracing::error;
 
@@ -37,7 +38,7 @@ pub(super) struct OwnerLink {
     /// Name of the pipeline of this process.
     pub(super) pipeline: String,
     /// End of the owner's lease. The owner is alive as long as this number changes.
-    lease_ms: AtomicU64,
+    lease_end: AtomicU64,
     state: Mutex<LinkState>,
 }
 
@@ -66,15 +67,15 @@ impl OwnerLink {
             client,
             tokens,
             pipeline,
-            lease_ms: AtomicU64::new(0),
+            lease_end: AtomicU64::new(0),
             state: Mutex::new(LinkState::Unconfirmed(reason)),
         });
         runtime.spawn(test_repeatedly(Arc::downgrade(&link)));
         link
     }
 
-    pub(super) fn set_lease_ms(&self, lease_ms: u64) {
-        self.lease_ms.store(lease_ms, Ordering::Relaxed);
+    pub(super) fn set_lease_end(&self, end: WallMs) {
+        self.lease_end.store(end.ticks(), Ordering::Relaxed);
     }
 
     /// Sends a request, if the owner is known to serve the pipeline of this process.
@@ -163,15 +164,15 @@ impl OwnerLink {
 async fn test_repeatedly(link: Weak<OwnerLink>) {
     let mut logged = LoggedReasons::default();
     let mut failures = 0;
-    let mut previous_lease_ms = 0;
+    let mut previous_lease_end = 0;
     while let Some(link) = link.upgrade() {
         let result = link.test_tokens().await;
         failures = if result.is_ok() { 0 } else { failures + 1 };
-        let lease_ms = link.lease_ms.load(Ordering::Relaxed);
+        let lease_end = link.lease_end.load(Ordering::Relaxed);
         // After a crash of the owner, this process stays ready, because requests wait for the next owner. The last
         // renewal before a crash may be seen only after the first failure.
-        let is_owner_alive = failures > 2 && lease_ms != previous_lease_ms;
-        previous_lease_ms = lease_ms;
+        let is_owner_alive = failures > 2 && lease_end != previous_lease_end;
+        previous_lease_end = lease_end;
 
         let state = match (result, link.state()) {
             (Ok(state), _) => state,

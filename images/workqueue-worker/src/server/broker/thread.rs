@@ -15,10 +15,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use management::duration::millis;
 use management::{Handle, Heartbeat, LoggedReasons};
 use queue::pipeline::Pipeline;
 use queue::records::MemoryRecords;
@@ -26,6 +25,7 @@ use queue::{Claim, Counters, Item, Page, Queue, Reply, Request, Status, Transact
 use queue_store::QueueStore;
 use queue_store::export;
 use queue_store::redis::RENEW_EVERY;
+use timestamps::WallMs;
 use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 
@@ -34,6 +34,7 @@ use self::recovery::Closed;
 use self::unstorable::Suspects;
 use super::workers::WaitingWorkers;
 use super::{Broker, Latest, Message, PendingExport, PendingRequest, ReplySender, Service};
+use crate::clock;
 use crate::protocol::reply::Unavailable;
 use crate::protocol::tokens::Tokens;
 use crate::server::notify::Notifier;
@@ -44,7 +45,7 @@ const BATCH_MAX: usize = 512;
 /// If a sleep takes this much longer than planned, the process was stopped meanwhile.
 const STOPPED_MIN: Duration = Duration::from_secs(2);
 /// Longest time that a worker may wait for an item.
-const WAIT_MAX_MS: u64 = 60_000;
+const WAIT_MAX: Duration = Duration::from_mins(1);
 /// Why a submission is refused while the Redis server has no free memory.
 const MEMORY_FULL: &str = "the memory of the Redis server is full, so new items are refused; raise its `maxmemory`, \
                            or shorten `retention` so that finished items are removed sooner";
@@ -94,9 +95,9 @@ pub(super) struct QueueThread {
     heartbeat: Heartbeat,
 }
 
-/// Time in milliseconds since 1970 that always advances. Changes of the system clock have no effect.
+/// Wall-clock time that always advances. Changes of the system clock have no effect.
 struct QueueClock {
-    start_ms: u64,
+    origin: WallMs,
     started: Instant,
 }
 
@@ -112,12 +113,12 @@ impl QueueThread {
         tokens: &Tokens,
         handle: &Handle,
     ) -> Result<Self> {
-        let now_ms = millis(UNIX_EPOCH.elapsed().unwrap_or_default());
+        let now = clock::now();
         let queue = if store.is_open() {
-            open_queue(&mut store, pipeline, Counters::default(), now_ms)?
+            open_queue(&mut store, pipeline, Counters::default(), now)?
         } else {
             // The empty queue only keeps the pipeline until this process takes over.
-            Queue::open(&mut MemoryRecords::default(), pipeline, now_ms)?
+            Queue::open(&mut MemoryRecords::default(), pipeline, now)?
         };
 
         let broker_of_notifier = broker.clone();
@@ -155,15 +156,15 @@ impl QueueThread {
     }
 
     pub(super) fn run(mut self) {
-        let mut due_ms = Some(self.clock.now_ms());
+        let mut due_at = Some(self.clock.now());
         loop {
             self.heartbeat.beat();
             if self.closed.is_none()
                 && let Err(error) = self.store.renew()
             {
-                due_ms = Some(self.recover(format!("{error:#}")));
+                due_at = Some(self.recover(format!("{error:#}")));
             }
-            let pause = self.pause_until(due_ms);
+            let pause = self.pause_until(due_at);
             let sleep_started = Instant::now();
             let first = match self.messages.recv_timeout(pause) {
                 Ok(message) => self.receive(message),
@@ -172,22 +173,22 @@ impl QueueThread {
             };
             if sleep_started.elapsed() > pause + STOPPED_MIN {
                 // While the process was stopped, workers could not renew their leases.
-                self.queue.extend_all(self.clock.now_ms());
+                self.queue.extend_all(self.clock.now());
             }
 
             let batch = self.batch(first);
-            let is_due = due_ms.is_some_and(|due_ms| due_ms <= self.clock.now_ms());
+            let is_due = due_at.is_some_and(|due_at| due_at <= self.clock.now());
             if self.is_saved_for_good {
                 // Without a response, the callers report that the process is ending.
                 drop(batch);
                 self.waiting_workers.clear();
-                due_ms = None;
+                due_at = None;
             } else if !batch.is_empty() || is_due || self.has_waited_enough() {
                 let started = Instant::now();
-                due_ms = self.handle(batch);
+                due_at = self.handle(batch);
                 if started.elapsed() > STOPPED_MIN {
                     // A transaction with a large join takes seconds, in which workers cannot renew their leases.
-                    self.queue.extend_all(self.clock.now_ms());
+                    self.queue.extend_all(self.clock.now());
                 }
             }
             for pending in std::mem::take(&mut self.exports) {
@@ -223,7 +224,7 @@ impl QueueThread {
 
         if started.elapsed() > STOPPED_MIN {
             // During the export, workers could not renew their leases.
-            self.queue.extend_all(self.clock.now_ms());
+            self.queue.extend_all(self.clock.now());
         }
     }
 
@@ -238,18 +239,17 @@ impl QueueThread {
     }
 
     /// How long the thread may sleep if no request arrives.
-    fn pause_until(&self, due_ms: Option<u64>) -> Duration {
+    fn pause_until(&self, due_at: Option<WallMs>) -> Duration {
         // The sooner an owner notices a restart of the Redis server, the less another process can do on an older state.
         let pause_max = if self.store.is_shared() {
             RENEW_EVERY
         } else {
             Heartbeat::PAUSE_MAX
         };
-        let Some(due_ms) = due_ms else {
+        let Some(due_at) = due_at else {
             return pause_max;
         };
-        let left_ms = due_ms.saturating_sub(self.clock.now_ms());
-        Duration::from_millis(left_ms).min(pause_max)
+        due_at.since(self.clock.now()).min(pause_max)
     }
 
     /// Adds the requests that have arrived meanwhile to the first one.
@@ -273,12 +273,12 @@ impl QueueThread {
 
     /// Handles requests in one transaction. Returns the time of the next change that needs no request, such as
     /// the end of a lease.
-    fn handle(&mut self, mut batch: Vec<PendingRequest>) -> Option<u64> {
-        if let Some(retry_ms) = self.refuse_while_closed(&mut batch) {
-            return Some(retry_ms);
+    fn handle(&mut self, mut batch: Vec<PendingRequest>) -> Option<WallMs> {
+        if let Some(retry_at) = self.refuse_while_closed(&mut batch) {
+            return Some(retry_at);
         }
-        if let Some(retry_ms) = self.store_suspected_results(&mut batch) {
-            return Some(retry_ms);
+        if let Some(retry_at) = self.store_suspected_results(&mut batch) {
+            return Some(retry_at);
         }
         let repaired = match self.prepare_store(&mut batch) {
             Ok(repaired) => repaired,
@@ -288,8 +288,8 @@ impl QueueThread {
             }
         };
 
-        if let Some(retry_ms) = self.store_suspected_submissions(&mut batch) {
-            return Some(retry_ms);
+        if let Some(retry_at) = self.store_suspected_submissions(&mut batch) {
+            return Some(retry_at);
         }
         let possible_causes = self.possible_causes(&batch);
 
@@ -301,7 +301,7 @@ impl QueueThread {
                 _ => None,
             });
 
-        let now_ms = self.clock.now_ms();
+        let now = self.clock.now();
         // The workers that have waited longest come first.
         let mut workers = std::mem::take(&mut self.waiting_workers);
         workers.retain(|worker| !worker.response.is_closed());
@@ -323,7 +323,7 @@ impl QueueThread {
         let queue = &mut self.queue;
         let mut done = TransactionResult::default();
         let written = self.store.write(|records| {
-            done = queue.transact(records, requests, claims, now_ms)?;
+            done = queue.transact(records, requests, claims, now)?;
             Ok(())
         });
         if let Err(error) = written.and_then(|()| self.publish_reload(reloaded.as_ref())) {
@@ -352,15 +352,15 @@ impl QueueThread {
         claim_replies.resize_with(workers.len(), || Reply::Items(Page::default()));
         self.give_items(workers, claim_replies);
         if !self.returned_items.is_empty() {
-            return Some(now_ms);
+            return Some(now);
         }
 
-        let waits_end_ms = self
+        let waits_end = self
             .waiting_workers
             .iter()
-            .map(|worker| now_ms + worker.left_ms())
+            .map(|worker| now + worker.time_left())
             .min();
-        done.due.into_iter().chain(waits_end_ms).min()
+        done.due.into_iter().chain(waits_end).min()
     }
 
     /// Does what some requests need from a Redis server before their transaction. Submissions are refused and leave
@@ -461,7 +461,7 @@ impl QueueThread {
         self.returned_items.retain(|item| {
             let leased = self.queue.leased_item(&item.id, item.epoch);
             leased.is_some_and(|leased| {
-                leased.worker == item.worker && leased.started_ms == item.started_ms
+                leased.worker == item.worker && leased.started_at == item.started_at
             })
         });
         super::release(&self.returned_items)
@@ -480,7 +480,7 @@ fn refuse(responses: impl IntoIterator<Item = ReplySender>, reason: &str) {
 
 impl WaitingWorker {
     fn new(claim: Claim, response: ReplySender) -> Self {
-        let wait = Duration::from_millis(claim.wait_ms.min(WAIT_MAX_MS));
+        let wait = Duration::from_millis(claim.wait_ms).min(WAIT_MAX);
         Self {
             claim,
             until: Instant::now() + wait,
@@ -488,24 +488,24 @@ impl WaitingWorker {
         }
     }
 
-    /// Milliseconds after which the worker gets a response in any case.
-    fn left_ms(&self) -> u64 {
+    /// Time after which the worker gets a response in any case.
+    fn time_left(&self) -> Duration {
         let left = self.until.saturating_duration_since(Instant::now());
-        millis(left) + 1
+        left + Duration::from_millis(1)
     }
 }
 
 // === impl QueueClock ===
 
 impl QueueClock {
-    fn starting_at(start_ms: u64) -> Self {
+    fn starting_at(origin: WallMs) -> Self {
         Self {
-            start_ms,
+            origin,
             started: Instant::now(),
         }
     }
 
-    fn now_ms(&self) -> u64 {
-        self.start_ms + millis(self.started.elapsed())
+    fn now(&self) -> WallMs {
+        self.origin + self.started.elapsed()
     }
 }

@@ -51,7 +51,7 @@ impl<'a> BucketTarget<'a> {
         }
 
         let item = attempt.item;
-        let identity = format!("{} {}", item.id, item.created_ms);
+        let identity = format!("{} {}", item.id, item.created_at.ticks());
         let origin = [
             (ITEM, identity.as_str()),
             (RUN, &item.run),

@@ -4,8 +4,8 @@ use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use queue::exact::quote_long_numbers;
@@ -18,6 +18,7 @@ use super::container::is_ephemeral;
 use super::publish::{publish, refuse};
 use super::sync_group::Member;
 use super::{Attempt, within};
+use crate::clock;
 use crate::protocol::source::{Output, is_held};
 
 /// Largest text that is stored in the item itself, and most bytes of all these texts together. Other files
@@ -169,7 +170,7 @@ fn plan(
 /// Whether the file at `path` has not changed since it was published.
 pub(crate) fn is_as_published(path: &Path, published: &PublishedFile) -> io::Result<bool> {
     /// The clock of the queue rounds its start and the time since then down to milliseconds.
-    const ROUNDING_MS: u64 = 2;
+    const ROUNDING: Duration = Duration::from_millis(2);
 
     let metadata = path.symlink_metadata()?;
     if !metadata.is_file() || metadata.len() != published.size {
@@ -179,8 +180,7 @@ pub(crate) fn is_as_published(path: &Path, published: &PublishedFile) -> io::Res
         return Ok(sha256(path)? == published.digest);
     }
     // Unlike the modification time, the change time cannot be set back.
-    let changed_ms = metadata.ctime() * 1000 + metadata.ctime_nsec() / 1_000_000;
-    Ok(changed_ms.cast_unsigned() <= published.at_ms + ROUNDING_MS)
+    Ok(clock::changed_at(&metadata) <= published.at + ROUNDING)
 }
 
 fn sha256(path: &Path) -> io::Result<String> {

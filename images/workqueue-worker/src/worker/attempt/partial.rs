@@ -45,7 +45,7 @@ mod tests {
         }
         let item = Item {
             number: 7,
-            epoch: 2,
+            epoch: queue::Epoch::default().next().next(),
             ..Item::default()
         };
         let partial = partial_name(&item);

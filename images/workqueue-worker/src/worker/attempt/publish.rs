@@ -7,7 +7,6 @@
 
 use std::fs::{self, File as Open};
 use std::io::Read;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
@@ -19,6 +18,7 @@ use rustix::io::Errno;
 use super::Attempt;
 use super::partial::partial_name;
 use super::sync_group::Member;
+use crate::clock;
 use crate::worker::exec::is_not_offered;
 
 /// Attribute of a published file: the name of the submission, a line end, and the name of the submitted file.
@@ -63,12 +63,10 @@ pub(super) fn refuse(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<bo
 /// Whether an output may replace a file. After a crash, the file may come from the attempt that was cut off,
 /// unless it is older than the item.
 fn may_replace(attempt: &Attempt<'_>, to: &Path) -> bool {
-    let changed_ms = |it: fs::Metadata| it.ctime() * 1000 + it.ctime_nsec() / 1_000_000;
     let is_new = || {
         to.metadata()
             .ok()
-            .map(changed_ms)
-            .is_some_and(|ms| ms.cast_unsigned() >= attempt.item.created_ms)
+            .is_some_and(|it| clock::changed_at(&it) >= attempt.item.created_at)
     };
     attempt.run.replace || (attempt.item.crashes > 0 && is_new())
 }

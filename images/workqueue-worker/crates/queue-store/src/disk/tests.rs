@@ -3,6 +3,7 @@
 use std::fs;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use queue::pipeline::{Pipeline, Stage};
@@ -11,6 +12,7 @@ use queue::{
     Submitted,
 };
 use testing::Rng;
+use timestamps::WallMs;
 
 use super::*;
 
@@ -110,11 +112,11 @@ fn open(disk: &mut Disk) -> Queue {
         ..Stage::default()
     };
     let pipeline = Pipeline::new("p", vec![stage]);
-    disk.write(|records| Queue::open(records, pipeline, 1))
+    disk.write(|records| Queue::open(records, pipeline, WallMs::new(1)))
         .unwrap()
 }
 
-fn ask(disk: &mut Disk, queue: &mut Queue, request: Request, now: u64) -> Result<Reply> {
+fn ask(disk: &mut Disk, queue: &mut Queue, request: Request, now: WallMs) -> Result<Reply> {
     let done = disk.write(|records| queue.transact(records, vec![request], [], now));
     done.map(|mut done| done.replies.remove(0))
 }
@@ -139,7 +141,7 @@ fn work(
         ..Submitted::default()
     }];
     let mut asked = |request: Request| {
-        let reply = ask(disk, queue, request, 1);
+        let reply = ask(disk, queue, request, WallMs::new(1));
         *durable += usize::from(reply.is_ok());
         reply
     };
@@ -181,7 +183,7 @@ fn confirmed_transactions_survive_a_power_failure() {
         drop(disk);
         let mut disk = over(after);
         let mut queue = open(&mut disk);
-        let reply = ask(&mut disk, &mut queue, Request::Check, 1).unwrap();
+        let reply = ask(&mut disk, &mut queue, Request::Check, WallMs::new(1)).unwrap();
         let Reply::Checked(Checked {
             checked: items,
             problems,
@@ -240,7 +242,13 @@ fn the_disk_space_of_removed_items_is_reused() {
         for id in 0..100 {
             work(&mut disk, &mut queue, (round * 100 + id, 1000), &mut 0).unwrap();
         }
-        ask(&mut disk, &mut queue, Request::Forget(0), round as u64 + 2).unwrap();
+        ask(
+            &mut disk,
+            &mut queue,
+            Request::Forget(Duration::ZERO),
+            WallMs::new(round as u64 + 2),
+        )
+        .unwrap();
         files[0].0.lock().bytes.len()
     });
     let lengths: Vec<_> = rounds.collect();

@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use redis::Script;
 use serde::de::DeserializeOwned;
+use timestamps::WallMs;
 
 use super::history::{History, Position};
 use super::settings::Settings;
@@ -49,7 +50,7 @@ pub(super) type Fields = Vec<(&'static str, String)>;
 #[derive(Debug, Default)]
 pub(crate) struct Description {
     /// Time of the server, in milliseconds since 1970.
-    pub(super) now_ms: u64,
+    pub(super) now: WallMs,
     /// Whether the server may have records in pieces.
     pub(super) has_pieces: bool,
     /// Name of the process that has taken over last.
@@ -59,7 +60,7 @@ pub(crate) struct Description {
     /// URL of its API.
     pub(super) url: String,
     /// End of its lease, by the clock of the server.
-    pub(super) until_ms: u64,
+    pub(super) until: WallMs,
     /// Number of transactions.
     pub(super) version: u64,
     /// Number of times that a process has taken over.
@@ -99,7 +100,7 @@ impl RedisRecords {
         let key = keys::description(&self.config.prefix);
         let mut script = DESCRIBE.prepare_invoke();
         script.key(&key).arg(LEASE.as_millis() as u64).arg(&FIELDS);
-        let (now_ms, values): (u64, Vec<Option<String>>) = self
+        let (now, values): (u64, Vec<Option<String>>) = self
             .server
             .call(ATTEMPT_WITHIN, |connection| script.invoke(connection))?;
         let values = values.into_iter().map(Option::unwrap_or_default);
@@ -113,7 +114,7 @@ impl RedisRecords {
             self.config.url
         );
         let url = &self.config.url;
-        Description::new(now_ms, &values)
+        Description::new(WallMs::new(now), &values)
             .with_context(|| format!("the queue's Redis key {key} on {url} is damaged"))
     }
 }
@@ -121,7 +122,7 @@ impl RedisRecords {
 // === impl Description ===
 
 impl Description {
-    fn new(now_ms: u64, values: &Values) -> Result<Self> {
+    fn new(now: WallMs, values: &Values) -> Result<Self> {
         let owner = values.text("owner").to_owned();
         let version = values.json("version")?.unwrap_or(0);
         let mut history: History = values.json("history")?.unwrap_or_default();
@@ -139,11 +140,11 @@ impl Description {
         }
 
         Ok(Self {
-            now_ms,
+            now,
             has_pieces: values.text("format") == FORMAT_WITH_PIECES,
             process: values.text("process").to_owned(),
             url: values.text("url").to_owned(),
-            until_ms: values.json("until_ms")?.unwrap_or(0),
+            until: values.json("until_ms")?.unwrap_or_default(),
             version,
             epoch: values.json("epoch")?.unwrap_or(0),
             is_being_restored: !owner.is_empty() && values.text("restored_by") == owner,

@@ -3,9 +3,12 @@
 //! During a rolling change, processes have different versions of the pipeline. The version that was loaded last stays
 //! in use, so a process with an earlier one serves the queue with the pipeline that it finds on the server.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, bail};
 use queue::pipeline::Pipeline;
 use redis::cmd;
+use timestamps::WallMs;
 use tracing::{error, warn};
 
 use super::description::{Description, Fields};
@@ -34,11 +37,11 @@ impl RedisRecords {
         &mut self,
         pipeline: &Pipeline,
         blobs: BlobLocation,
-        keep_ms: u64,
+        retention: Duration,
     ) -> Result<()> {
         let stored = self.describe()?;
         let loaded = loaded_now(pipeline, &stored);
-        let settings = Settings::new(loaded, blobs, keep_ms, self.config.durability);
+        let settings = Settings::new(loaded, blobs, retention, self.config.durability);
 
         let mut objection = self.objection_to_name(&settings.pipeline, &stored);
         if objection.is_none() && self.has_other_owner(&stored) {
@@ -147,7 +150,7 @@ impl RedisRecords {
         let mut settings = member.settings.clone();
         if let Some(previous) = &member.queue_settings {
             if previous.pipeline.version == pipeline.version {
-                settings.pipeline = LoadedPipeline::new(pipeline, previous.pipeline.loaded_ms);
+                settings.pipeline = LoadedPipeline::new(pipeline, previous.pipeline.loaded_at);
             }
             log_changes(previous, &settings);
         }
@@ -176,11 +179,14 @@ impl RedisRecords {
 
 /// Marks a pipeline as later than that of the queue, even if the clock of the server was set back.
 fn loaded_now(pipeline: &Pipeline, stored: &Description) -> LoadedPipeline {
-    let queue_loaded_ms = stored
+    let queue_loaded_at = stored
         .settings
         .as_ref()
-        .map_or(0, |queue| queue.pipeline.loaded_ms);
-    LoadedPipeline::new(pipeline, stored.now_ms.max(queue_loaded_ms + 1))
+        .map_or(WallMs::ZERO, |queue| queue.pipeline.loaded_at);
+    LoadedPipeline::new(
+        pipeline,
+        stored.now.max(queue_loaded_at + Duration::from_millis(1)),
+    )
 }
 
 fn log_changes(previous: &Settings, settings: &Settings) {

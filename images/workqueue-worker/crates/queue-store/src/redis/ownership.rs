@@ -122,7 +122,7 @@ impl RedisRecords {
 
     /// Whether another process has a valid lease. The last process in the same state directory has ended.
     pub(super) fn has_other_owner(&self, stored: &Description) -> bool {
-        stored.until_ms > stored.now_ms && !self.was_owned_from_here(stored)
+        stored.until > stored.now && !self.was_owned_from_here(stored)
     }
 
     /// Whether the last owner has used the state directory of this process.
@@ -152,11 +152,11 @@ impl RedisRecords {
     /// The owner is alive, and has the same URL as this process.
     pub(crate) fn follow(&mut self, stored: &Description) -> Result<Owner> {
         self.owner.clear();
-        let has_renewed = self.other_seen.is_some() && stored.until_ms > self.owner_until_ms;
+        let has_renewed = self.other_seen.is_some() && stored.until > self.owner_until;
         if !stored.process.is_empty() {
             self.other_seen = Some(Instant::now());
         }
-        self.owner_until_ms = stored.until_ms;
+        self.owner_until = stored.until;
 
         if !self.has_other_owner(stored) || stored.url.is_empty() {
             return Ok(Owner::Unreachable);
@@ -244,7 +244,7 @@ impl RedisRecords {
             .key(keys::description(&self.config.prefix))
             .arg(&stored.owner)
             .arg(stored.version)
-            .arg(stored.until_ms)
+            .arg(stored.until.ticks())
             .arg(&owner)
             .arg(LEASE.as_millis() as u64)
             .arg(&fields);

@@ -1,7 +1,10 @@
 //! Compares the settings of a process with those of the process that has served the queue last.
 
+use std::time::Duration;
+
 use queue::pipeline::Pipeline;
 use serde::{Deserialize, Serialize};
+use timestamps::WallMs;
 
 use super::Durability;
 
@@ -24,7 +27,8 @@ pub(super) struct LoadedPipeline {
     pub(super) version: String,
     stages: Vec<String>,
     /// When a process has read the pipeline from its file, by the clock of the Redis server.
-    pub(super) loaded_ms: u64,
+    #[serde(rename = "loaded_ms")]
+    pub(super) loaded_at: WallMs,
 }
 
 /// Where a process stores blobs.
@@ -57,13 +61,13 @@ impl Settings {
     pub(super) fn new(
         pipeline: LoadedPipeline,
         blobs: BlobLocation,
-        keep_ms: u64,
+        retention: Duration,
         durability: Durability,
     ) -> Self {
         Self {
             pipeline,
             blobs,
-            keep_ms,
+            keep_ms: u64::try_from(retention.as_millis()).unwrap_or(u64::MAX),
             durability: durability.to_string(),
         }
     }
@@ -115,13 +119,13 @@ impl Settings {
 // === impl LoadedPipeline ===
 
 impl LoadedPipeline {
-    pub(super) fn new(pipeline: &Pipeline, loaded_ms: u64) -> Self {
+    pub(super) fn new(pipeline: &Pipeline, loaded_at: WallMs) -> Self {
         let stages = pipeline.stages.iter().map(|stage| stage.name.clone());
         Self {
             name: pipeline.name.clone(),
             version: pipeline.version.clone(),
             stages: stages.collect(),
-            loaded_ms,
+            loaded_at,
         }
     }
 
@@ -132,7 +136,7 @@ impl LoadedPipeline {
 
     /// Whether the queue has got another version since this one was loaded.
     pub(super) fn is_replaced_by(&self, queue: &Self) -> bool {
-        self.version != queue.version && self.loaded_ms < queue.loaded_ms
+        self.version != queue.version && self.loaded_at < queue.loaded_at
     }
 
     fn difference(&self, queue: &Self) -> Option<String> {
@@ -202,10 +206,15 @@ mod tests {
             name: name.to_owned(),
             version: stages.concat(),
             stages: stages.iter().map(ToString::to_string).collect(),
-            loaded_ms: 0,
+            loaded_at: WallMs::ZERO,
         };
         let blobs = place("file:///blobs", Some("id"));
-        Settings::new(pipeline, blobs, 1000, Durability::Async)
+        Settings::new(
+            pipeline,
+            blobs,
+            Duration::from_millis(1000),
+            Durability::Async,
+        )
     }
 
     fn place(url: &str, dir_id: Option<&str>) -> BlobLocation {
@@ -250,7 +259,12 @@ mod tests {
 
         let pipeline = settings("photos", &["resize", "pack"]).pipeline;
         let blobs = place("s3://bucket", None);
-        let own = Settings::new(pipeline, blobs, 2000, Durability::Replicas(1));
+        let own = Settings::new(
+            pipeline,
+            blobs,
+            Duration::from_millis(2000),
+            Durability::Replicas(1),
+        );
         let differences = own.differences(&queue);
         let sentences: Vec<&str> = differences.all().collect();
         let expected = ["version resizepack", "s3://bucket", "retention", "wait:1"];

@@ -3,8 +3,10 @@
 
 use std::fs::File;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use queue::{Request, Submission};
+use timestamps::WallMs;
 
 use tempfile::TempDir;
 
@@ -46,7 +48,7 @@ impl Simulation {
         let dir = tempfile::tempdir().unwrap();
         let state = dir.path().join("0");
         let mut owner = open_store(&config, &state);
-        let queue = owner.write(|records| Queue::open(records, pipeline(), 1000));
+        let queue = owner.write(|records| Queue::open(records, pipeline(), WallMs::new(1000)));
         Self {
             model: Model::new(seed),
             redis,
@@ -127,7 +129,7 @@ impl Simulation {
         self.redis.query(&["eval", end_lease, "1", "{queue}:meta"]);
         let state = self.new_dir();
         let mut store = open_store(&self.config, &state);
-        let later = self.model.now + 100_000;
+        let later = self.model.now + Duration::from_secs(100);
         let queue = store.write_at_opening(|records| {
             let mut queue = Queue::open(records, pipeline(), later)?;
             queue.transact(records, Vec::new(), [], later)?;
@@ -171,7 +173,7 @@ impl Simulation {
         self.lose_state();
         let (mut newcomer, mut queue) = self.start_newcomer();
         let requests = vec![submission("only on the server")];
-        let done = newcomer.write(|records| queue.transact(records, requests, [], 0));
+        let done = newcomer.write(|records| queue.transact(records, requests, [], WallMs::new(0)));
         done.unwrap();
         let records_of_newcomer = all_records(&mut newcomer);
         drop(newcomer);

@@ -1,18 +1,21 @@
 //! A queue in memory with random requests, with which queues in other stores are compared.
 
+use std::time::Duration;
+
 use queue::pipeline::{Kind, Need, OnDead, Pipeline, Run, Scope, Stage};
 use queue::records::MemoryRecords;
 use queue::{
     Choice, Claim, Failure, File, Item, Outcome, Page, Queue, Reply, Report, Request, Submission,
     Submitted,
 };
+use timestamps::WallMs;
 
 use testing::Rng;
 
 pub(super) struct Model {
     pub(super) rng: Rng,
     pub(super) records: MemoryRecords,
-    pub(super) now: u64,
+    pub(super) now: WallMs,
     queue: Queue,
     /// Items that were claimed and not reported yet.
     claimed: Vec<Item>,
@@ -20,7 +23,7 @@ pub(super) struct Model {
 
 impl Model {
     pub(super) fn new(seed: u64) -> Self {
-        let now = 1000;
+        let now = WallMs::new(1000);
         let mut records = MemoryRecords::default();
         let queue = Queue::open(&mut records, pipeline(), now).unwrap();
         Self {
@@ -39,7 +42,7 @@ impl Model {
 
     /// Lets some time pass, and returns any request. A submitted item has `number` as its id.
     pub(super) fn draw_request(&mut self, number: usize) -> Request {
-        self.now += self.rng.draw() % 5000;
+        self.now += Duration::from_millis(self.rng.draw() % 5000);
         match self.rng.below(8) {
             0 => Request::Submit(Submission {
                 items: vec![submitted(&number.to_string())],

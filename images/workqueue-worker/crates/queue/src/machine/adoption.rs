@@ -10,6 +10,7 @@ use anyhow::Result;
 
 use super::cache::{Contribution, PartCache, PartsByRoot};
 use super::gather::{GroupId, Passed};
+use super::key::StageNumber;
 use super::report::{below, following, whole};
 use super::{Item, State, Transaction, read};
 use crate::item::Group;
@@ -79,7 +80,7 @@ impl Transaction<'_> {
             self.remove(&item.id)?;
         }
         if !family.is_empty() {
-            for number in (0..=u16::MAX).take(self.queue.summary.stages.len()) {
+            for number in StageNumber::all().take(self.queue.summary.stages.len()) {
                 self.remove_group(number, root)?;
             }
         }

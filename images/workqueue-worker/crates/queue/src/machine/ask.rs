@@ -87,7 +87,7 @@ requests! {
     /// Compares all records with each other, and returns the contradictions.
     Check -> super::Checked;
     /// Removes items that ended more than this number of milliseconds ago.
-    Forget(keep_ms: u64) -> Changed;
+    Forget(retention: Duration) -> Changed;
     /// Removes only those items that later calls have replaced, and that ended longer ago than this.
     ForgetReplaced(retention: Duration) -> Changed;
     /// Returns the keys of all blobs that an item needs.

@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
+use timestamps::WallMs;
 
+use super::key::StageNumber;
 use super::{Cause, CauseList, Item, State, Transaction, key};
 use crate::records::Record;
 
@@ -26,7 +28,7 @@ const DIGITS_OF_AN_ID: usize = 4;
 
 /// The groups of all stages, by the numbers that records use for stages.
 #[derive(Debug, Default)]
-pub(super) struct CauseIndex(BTreeMap<u16, StageCauses>);
+pub(super) struct CauseIndex(BTreeMap<StageNumber, StageCauses>);
 
 #[derive(Debug, Default)]
 struct StageCauses {
@@ -43,7 +45,7 @@ type Position = u128;
 
 impl CauseIndex {
     /// Forgets an item that is retried or was cancelled.
-    pub(super) fn remove(&mut self, stage: u16, item: &Item) {
+    pub(super) fn remove(&mut self, stage: StageNumber, item: &Item) {
         let Some(causes) = self.0.get_mut(&stage) else {
             return;
         };
@@ -95,8 +97,8 @@ impl Transaction<'_> {
                     stage: self.stage_name(stage).to_owned(),
                     cause: cause.clone(),
                     items: group.len() as u64,
-                    first_ms: group.first().map_or(0, failed_at),
-                    last_ms: group.last().map_or(0, failed_at),
+                    first_at: group.first().map_or(WallMs::ZERO, failed_at),
+                    last_at: group.last().map_or(WallMs::ZERO, failed_at),
                 });
             }
         }
@@ -155,7 +157,7 @@ impl Transaction<'_> {
             let item = self.indexed_item(id)?;
             causes.insert(&item);
             // An item with a lower number may still fail in this millisecond, so its items are read again.
-            let this_millisecond = Position::from(self.now) << 64;
+            let this_millisecond = Position::from(self.now.ticks()) << 64;
             causes.read_until = (position_of(&item) + 1).min(this_millisecond);
         }
         self.queue.causes.0.insert(number, causes);
@@ -177,8 +179,8 @@ fn position_from_bytes(bytes: &[u8]) -> Position {
     Position::from_be_bytes(position) + Position::from(bytes.len() > 16)
 }
 
-fn failed_at(position: &Position) -> u64 {
-    u64::try_from(position >> 64).unwrap_or(u64::MAX)
+fn failed_at(position: &Position) -> WallMs {
+    u64::try_from(position >> 64).map_or(WallMs::NEVER, WallMs::new)
 }
 
 /// Describes why an item was dead-lettered, in the same words for all items with the same problem.

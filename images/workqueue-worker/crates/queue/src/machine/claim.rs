@@ -1,8 +1,10 @@
 //! Gives items to workers, each with a lease.
 
 use std::cmp::min;
+use std::time::Duration;
 
 use anyhow::Result;
+use timestamps::WallMs;
 
 use super::{Beat, Claim, Content, Failure, Item, State, Timing, Transaction, Verdict, key};
 use crate::pipeline::Stage;
@@ -37,7 +39,7 @@ impl Transaction<'_> {
             let mut item = lease.item;
             self.queue.counters.lost += 1;
             // The worker may still be running the command, and must not finish the item.
-            item.epoch += 1;
+            item.epoch = item.epoch.next();
             let cause = format!("the lease expired: worker {} did not renew it", item.worker);
             let failure = Failure {
                 cause,
@@ -51,7 +53,7 @@ impl Transaction<'_> {
                 continue;
             }
             let [from, _] = key::items_in_state(self.number(stage), State::Delayed, "");
-            let to = [from.as_slice(), &(self.now + 1).to_be_bytes()].concat();
+            let to = [from.as_slice(), &(self.now.ticks() + 1).to_be_bytes()].concat();
             for (_, id) in self.records.scan(&from, &to, DUE_MAX)? {
                 let item = self.indexed_item(&id)?;
                 self.enqueue(stage, item)?;
@@ -95,9 +97,9 @@ impl Transaction<'_> {
 
     /// Makes an item ready. An item that must wait for its time or for its key is delayed or held.
     pub(super) fn enqueue(&mut self, stage: usize, mut item: Item) -> Result<()> {
-        if item.due_ms > self.now {
-            let due = item.due_ms;
-            return self.set_state(stage, &mut item, State::Delayed, due);
+        if item.due_at > self.now {
+            let due = item.due_at;
+            return self.set_state(stage, &mut item, State::Delayed, due.ticks());
         }
         let turn = item.turn;
         let concurrency = self
@@ -190,9 +192,9 @@ impl Transaction<'_> {
             return Ok(None);
         }
         if let Some(rate) = stage.rate {
-            let passed = now.saturating_sub(stage_record.tokens_ms) as f64 / 1000.0;
+            let passed = now.since(stage_record.tokens_at).as_millis() as f64 / 1000.0;
             stage_record.tokens = (stage_record.tokens + passed * rate).min(rate.max(1.0));
-            stage_record.tokens_ms = now;
+            stage_record.tokens_at = now;
             if stage_record.tokens < 1.0 {
                 return Ok(None);
             }
@@ -209,17 +211,17 @@ impl Transaction<'_> {
             if self.count(&flow)? <= turn {
                 self.records.remove(&flow)?;
             }
-            if item.expires_ms > 0 && item.expires_ms <= now {
+            if item.expires_at > WallMs::ZERO && item.expires_at <= now {
                 self.finish(at, item, State::Cancelled)?;
                 continue;
             }
             self.stage_record(at).tokens -= 1.0;
-            item.epoch += 1;
+            item.epoch = item.epoch.next();
             worker.clone_into(&mut item.worker);
-            item.started_ms = now;
-            let wait = Timing::Wait(now.saturating_sub(item.changed_ms));
-            self.queue.timings.push((stage.name.clone(), wait));
-            self.set_state(at, &mut item, State::Leased, now)?;
+            item.started_at = now;
+            let wait = Timing::Wait(now.since(item.changed_at));
+            self.queue.timings.push((stage.name.as_str().into(), wait));
+            self.set_state(at, &mut item, State::Leased, now.ticks())?;
             self.queue.lease(at, item.clone(), now);
             return Ok(Some(item));
         }
@@ -245,13 +247,13 @@ impl Transaction<'_> {
         Ok(held)
     }
 
-    /// Takes an item away from its worker without counting an attempt. The item starts again after `delay_ms`.
-    pub(super) fn revoke(&mut self, id: &str, delay_ms: u64) -> Result<()> {
+    /// Takes an item away from its worker without counting an attempt. The item starts again after `delay`.
+    pub(super) fn revoke(&mut self, id: &str, delay: Duration) -> Result<()> {
         let Some(mut lease) = self.queue.leases.remove(id) else {
             return Ok(());
         };
-        lease.item.epoch += 1;
-        lease.item.due_ms = self.now + delay_ms;
+        lease.item.epoch = lease.item.epoch.next();
+        lease.item.due_at = self.now + delay;
         self.enqueue(lease.stage, lease.item)
     }
 }

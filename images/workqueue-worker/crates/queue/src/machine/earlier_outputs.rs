@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
+use timestamps::WallMs;
 
 use super::gather::name_of_root;
 use super::publications::{directory_of_stage, is_of_reduce};
@@ -45,7 +46,7 @@ impl Transaction<'_> {
                     name: file.name.clone(),
                     size: file.size,
                     digest: last.map(|it| it.digest).unwrap_or_default(),
-                    at_ms: self.now,
+                    at: self.now,
                 },
                 item: item.id.clone(),
                 run: run.clone(),
@@ -119,10 +120,10 @@ impl Transaction<'_> {
         items: &[Item],
     ) -> Result<Vec<PublishedFile>> {
         // Items that ended after one that should have expired may be gone, although their files are current.
-        let expired_ms = self.queue.summary.expired_ms;
+        let expired_before = self.queue.summary.expired_before;
         let is_complete = |it: &Item| {
             it.state == State::Done
-                && it.changed_ms >= expired_ms
+                && it.changed_at >= expired_before
                 && !self.is_outdated(it)
                 && (it.publication > 0 || self.directory_of(it).is_none())
         };
@@ -174,9 +175,9 @@ impl Transaction<'_> {
         Ok(run.map(|run| format!("\n{}", run.series)))
     }
 
-    pub(super) fn forget_old_outputs(&mut self, before: u64) -> Result<()> {
+    pub(super) fn forget_old_outputs(&mut self, before: WallMs) -> Result<()> {
         self.remove_each(key::OUTPUT, |_, value| {
-            Ok(serde_json::from_slice::<Output>(value)?.file.at_ms < before)
+            Ok(serde_json::from_slice::<Output>(value)?.file.at < before)
         })
     }
 }

@@ -1,8 +1,10 @@
 //! Removes finished items and submissions after some time, and finds the blobs that are still needed.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::Result;
+use timestamps::WallMs;
 
 use super::cache::ReduceCache;
 use super::report::{below, whole};
@@ -13,13 +15,13 @@ use crate::item::Group;
 const ITEMS_REMOVED_MAX: usize = 5_000;
 
 impl Transaction<'_> {
-    /// Removes items and submissions that ended longer than `keep_ms` ago. Items that were dead-lettered stay
+    /// Removes items and submissions that ended longer than `retention` ago. Items that were dead-lettered stay
     /// until a user retries or cancels them.
-    pub(super) fn forget_old(&mut self, keep_ms: u64) -> Result<Reply> {
+    pub(super) fn forget_old(&mut self, retention: Duration) -> Result<Reply> {
         self.forget_unused()?;
         self.queue.cache = ReduceCache::default();
 
-        let before = self.now.saturating_sub(keep_ms);
+        let before = self.now - retention;
         let mut changed = 0;
         for stage in 0..self.queue.numbers.len() {
             for state in [State::Done, State::Cancelled] {
@@ -27,7 +29,7 @@ impl Transaction<'_> {
             }
         }
         if changed > 0 {
-            self.queue.summary.expired_ms = self.queue.summary.expired_ms.max(before);
+            self.queue.summary.expired_before = self.queue.summary.expired_before.max(before);
         }
         self.forget_old_submissions(before)?;
         self.forget_orphaned_groups()?;
@@ -40,9 +42,9 @@ impl Transaction<'_> {
     }
 
     /// Removes items of a stage that have been in a final state since this time. Returns their number.
-    fn forget_old_items(&mut self, stage: usize, state: State, before: u64) -> Result<u64> {
+    fn forget_old_items(&mut self, stage: usize, state: State, before: WallMs) -> Result<u64> {
         let [from, _] = key::items_in_state(self.number(stage), state, "");
-        let to = [from.as_slice(), &before.to_be_bytes()].concat();
+        let to = [from.as_slice(), &before.ticks().to_be_bytes()].concat();
         let mut removed = 0;
         for (_, id) in self.records.scan(&from, &to, ITEMS_REMOVED_MAX)? {
             let item = self.indexed_item(&id)?;
@@ -54,13 +56,13 @@ impl Transaction<'_> {
         Ok(removed)
     }
 
-    fn forget_old_submissions(&mut self, before: u64) -> Result<()> {
+    fn forget_old_submissions(&mut self, before: WallMs) -> Result<()> {
         // Some changes of this transaction are only in memory.
         self.queue.save(self.records)?;
         let mut old = Vec::new();
         self.each(b'r', |_, key, value| {
             let run: Run = serde_json::from_slice(value)?;
-            if !run.open && run.left + run.dead == 0 && run.changed_ms < before {
+            if !run.open && run.left + run.dead == 0 && run.changed_at < before {
                 old.push(key.to_vec());
             }
             Ok(())
@@ -114,9 +116,12 @@ impl Transaction<'_> {
 
     /// The `reduce` stages whose results have expired and are missing in `results`. Replayed inputs can outlive them.
     pub(super) fn expired_reduces(&mut self, run: &str, results: &[Item]) -> Result<Vec<usize>> {
-        let expired_ms = self.queue.summary.expired_ms;
+        let expired_before = self.queue.summary.expired_before;
         let mut stages = Vec::new();
-        if self.run(run)?.is_some_and(|it| it.created_ms < expired_ms) {
+        if self
+            .run(run)?
+            .is_some_and(|it| it.created_at < expired_before)
+        {
             for id in self.groups(None, &whole(run)) {
                 let group: Group = read(self.records, &id.key)?.unwrap_or_default();
                 let result = below(run, self.stage_name(id.stage));

@@ -1,7 +1,10 @@
 //! Routes submitted files through the stages. Stages without a command pass them on
 //! at once.
 
+use std::time::Duration;
+
 use anyhow::Result;
+use timestamps::WallMs;
 
 use super::order::place_below;
 use super::replay::Rerun;
@@ -21,10 +24,10 @@ fn is_valid(item: &Submitted) -> bool {
         && item.priority <= 9
 }
 
-fn fresh(submitted: Submitted, run: &str, now: u64) -> Item {
+fn fresh(submitted: Submitted, run: &str, now: WallMs) -> Item {
     let in_ms = |wait: u64| match wait {
-        0 => 0,
-        _ => now.saturating_add(wait),
+        0 => WallMs::ZERO,
+        _ => now + Duration::from_millis(wait),
     };
     let name = submitted.files.first().map(|file| file.name.clone());
     Item {
@@ -35,8 +38,8 @@ fn fresh(submitted: Submitted, run: &str, now: u64) -> Item {
         files: submitted.files,
         meta: submitted.meta,
         priority: submitted.priority,
-        due_ms: in_ms(submitted.delay_ms),
-        expires_ms: in_ms(submitted.ttl_ms),
+        due_at: in_ms(submitted.delay_ms),
+        expires_at: in_ms(submitted.ttl_ms),
         remember: submitted.remember,
         fingerprint: submitted.fingerprint,
         ..Item::default()
@@ -186,8 +189,8 @@ impl Transaction<'_> {
     fn open(&mut self, name: &str) -> Result<()> {
         let run = Run {
             open: true,
-            created_ms: self.now,
-            changed_ms: self.now,
+            created_at: self.now,
+            changed_at: self.now,
             ..Run::default()
         };
         self.queue.runs.insert(name.to_owned(), run);
@@ -328,7 +331,7 @@ impl Transaction<'_> {
             return Ok(());
         };
         self.change_runs(&item, |run| *run.count(state) += 1)?;
-        self.set_state(stage, &mut item, state, self.now)
+        self.set_state(stage, &mut item, state, self.now.ticks())
     }
 
     /// Gives a new item its number and its stage. Returns nothing if the queue has the item already.
@@ -340,7 +343,7 @@ impl Transaction<'_> {
         item.number = self.next_sequence();
         let at = &self.queue.pipeline.stages[stage];
         item.stage.clone_from(&at.name);
-        item.created_ms = self.now;
+        item.created_at = self.now;
         item.created_in = self.queue.shapes.current;
         item.routed_in = self.queue.shapes.current;
         item.epoch = self.queue.summary.epoch_min;

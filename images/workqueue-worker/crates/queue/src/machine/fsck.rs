@@ -69,7 +69,7 @@ impl Fsck {
             return Ok(());
         };
         let number = transaction.number(stage);
-        self.counts[usize::from(number)][item.state as usize] += 1;
+        self.counts[number.index()][item.state as usize] += 1;
 
         let id = &item.id;
         let state = item.state.as_str();

@@ -4,6 +4,7 @@
 //! items that follow from it have entered them. So the count reaches zero once, when all parts are there.
 
 use anyhow::Result;
+use timestamps::WallMs;
 
 use super::order::{byte_place, sort_by_name};
 use super::report::{below, following};
@@ -73,7 +74,7 @@ impl Transaction<'_> {
                 .collect();
         };
 
-        let is_new = item.changed_ms == 0 && item.number == 0;
+        let is_new = item.changed_at == WallMs::ZERO && item.number == 0;
         (item.partial || is_new)
             .then_some(&stage)
             .into_iter()
@@ -249,7 +250,7 @@ impl Transaction<'_> {
             let failure = Failure {
                 cause,
                 verdict: Verdict::Dead,
-                at_ms: self.now,
+                at: self.now,
                 ..Failure::default()
             };
             item.attempts = vec![failure];

@@ -1,5 +1,9 @@
 //! Keys of records: a letter for the kind, then what orders them.
 
+use std::num::TryFromIntError;
+
+use timestamps::WallMs;
+
 use crate::item::{Item, Part, State};
 
 /// The summary: what the queue knows besides its items.
@@ -7,6 +11,26 @@ pub const SUMMARY_KEY: &[u8] = b"s";
 
 /// The shapes that the pipeline has had.
 pub(super) const SHAPES: &[u8] = b"l";
+
+/// Identifies a stage in the records. Unlike its position in the pipeline, the number never changes.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(super) struct StageNumber(u16);
+
+impl StageNumber {
+    /// All numbers, in the order in which stages get them.
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        (0..=u16::MAX).map(Self)
+    }
+
+    /// The number of the stage at this index of the summary.
+    pub(super) fn at(index: usize) -> Result<Self, TryFromIntError> {
+        u16::try_from(index).map(Self)
+    }
+
+    pub(super) fn index(self) -> usize {
+        usize::from(self.0)
+    }
+}
 
 /// An item.
 pub(super) fn item(id: &str) -> Vec<u8> {
@@ -81,6 +105,11 @@ pub(super) fn read_number(bytes: &[u8]) -> u64 {
     bytes.try_into().map_or(0, u64::from_be_bytes)
 }
 
+/// Reads a time from a value.
+pub(super) fn read_time(bytes: &[u8]) -> WallMs {
+    WallMs::new(read_number(bytes))
+}
+
 /// A submission.
 pub(super) fn run(name: &str) -> Vec<u8> {
     text(b'r', name)
@@ -92,7 +121,7 @@ pub(super) fn all(kind: u8) -> [Vec<u8>; 2] {
 }
 
 /// Where an item is in the index; the record has its id.
-pub(super) fn index(stage: u16, item: &Item) -> Vec<u8> {
+pub(super) fn index(stage: StageNumber, item: &Item) -> Vec<u8> {
     let key = if item.state == State::Held {
         item.key.as_str()
     } else {
@@ -111,7 +140,7 @@ pub(super) fn order(index: &[u8]) -> u64 {
 }
 
 /// The items of a stage in a state, those with this key if they are held.
-pub(super) fn items_in_state(stage: u16, state: State, key: &str) -> [Vec<u8>; 2] {
+pub(super) fn items_in_state(stage: StageNumber, state: State, key: &str) -> [Vec<u8>; 2] {
     let from = place(stage, state, key);
     let mut to = from.clone();
     to.extend([0xff; 17]);
@@ -119,29 +148,29 @@ pub(super) fn items_in_state(stage: u16, state: State, key: &str) -> [Vec<u8>; 2
 }
 
 /// All items of a stage in a state, whatever their keys.
-pub(super) fn all_items_in_state(stage: u16, state: State) -> [Vec<u8>; 2] {
+pub(super) fn all_items_in_state(stage: StageNumber, state: State) -> [Vec<u8>; 2] {
     let from = begin(b'x', stage, &[state as u8]);
     let to = begin(b'x', stage, &[state as u8 + 1]);
     [from, to]
 }
 
-fn place(stage: u16, state: State, key: &str) -> Vec<u8> {
+fn place(stage: StageNumber, state: State, key: &str) -> Vec<u8> {
     let rest = [&[state as u8], key.as_bytes(), &[0]].concat();
     begin(b'x', stage, &rest)
 }
 
 /// Number of unfinished items with this key that count towards the stage's `concurrency`.
-pub(super) fn busy(stage: u16, key: &str) -> Vec<u8> {
+pub(super) fn busy(stage: StageNumber, key: &str) -> Vec<u8> {
     begin(b'k', stage, key.as_bytes())
 }
 
 /// The last turn that an item with this key and priority got.
-pub(super) fn flow(stage: u16, key: &str, priority: u64) -> Vec<u8> {
+pub(super) fn flow(stage: StageNumber, key: &str, priority: u64) -> Vec<u8> {
     begin(b'f', stage, format!("{priority}{key}").as_bytes())
 }
 
 /// Key of the group in which a stage collects parts. `scope` is the submitted item or the submission.
-pub(super) fn group(stage: u16, scope: &str) -> Vec<u8> {
+pub(super) fn group(stage: StageNumber, scope: &str) -> Vec<u8> {
     begin(b'g', stage, scope.as_bytes())
 }
 
@@ -152,22 +181,22 @@ pub(super) fn scope_of_group(key: &[u8]) -> String {
 }
 
 /// The number of the stage, from the key of a group.
-pub(super) fn stage_of_group(key: &[u8]) -> u16 {
-    u16::from_be_bytes([key[1], key[2]])
+pub(super) fn stage_of_group(key: &[u8]) -> StageNumber {
+    StageNumber(u16::from_be_bytes([key[1], key[2]]))
 }
 
 /// A part that waits in a group for the others. The record has its files, and the key says where they
 /// came from. Keys of earlier versions end after the id.
-pub(super) fn part(stage: u16, scope: &str, item: &Item) -> Vec<u8> {
+pub(super) fn part(stage: StageNumber, scope: &str, item: &Item) -> Vec<u8> {
     part_of(stage, scope, [&item.id, &item.place, &item.root])
 }
 
 /// Puts back a part that was taken out of its group.
-pub(super) fn part_again(stage: u16, scope: &str, part: &Part) -> Vec<u8> {
+pub(super) fn part_again(stage: StageNumber, scope: &str, part: &Part) -> Vec<u8> {
     part_of(stage, scope, [&part.id, &part.place, &part.root])
 }
 
-fn part_of(stage: u16, scope: &str, [id, place, root]: [&String; 3]) -> Vec<u8> {
+fn part_of(stage: StageNumber, scope: &str, [id, place, root]: [&String; 3]) -> Vec<u8> {
     let root = if root == scope { "" } else { root };
     let rest = format!("{scope}\0{id}\0{place}\0{root}");
     begin(b'p', stage, rest.as_bytes())
@@ -195,13 +224,13 @@ pub(super) fn read_part(key: &[u8], scope: &str, files: usize) -> Part {
 }
 
 /// All parts that a stage has collected.
-pub(super) fn all_parts(stage: u16) -> [Vec<u8>; 2] {
-    let end = [&[b'p'][..], &(u32::from(stage) + 1).to_be_bytes()[2..]].concat();
+pub(super) fn all_parts(stage: StageNumber) -> [Vec<u8>; 2] {
+    let end = [&[b'p'][..], &(u32::from(stage.0) + 1).to_be_bytes()[2..]].concat();
     [begin(b'p', stage, &[]), end]
 }
 
 /// All parts of a group.
-pub(super) fn parts(stage: u16, scope: &str) -> [Vec<u8>; 2] {
+pub(super) fn parts(stage: StageNumber, scope: &str) -> [Vec<u8>; 2] {
     [
         begin(b'p', stage, format!("{scope}\0").as_bytes()),
         begin(b'p', stage, format!("{scope}\u{1}").as_bytes()),
@@ -209,7 +238,7 @@ pub(super) fn parts(stage: u16, scope: &str) -> [Vec<u8>; 2] {
 }
 
 /// The parts of a group whose ids begin with a text.
-pub(super) fn parts_below(stage: u16, scope: &str, prefix: &str) -> [Vec<u8>; 2] {
+pub(super) fn parts_below(stage: StageNumber, scope: &str, prefix: &str) -> [Vec<u8>; 2] {
     let from = begin(b'p', stage, format!("{scope}\0{prefix}").as_bytes());
     [from.clone(), after(from)]
 }
@@ -232,10 +261,10 @@ fn text(kind: u8, text: &str) -> Vec<u8> {
     [&[kind], text.as_bytes()].concat()
 }
 
-fn begin(kind: u8, stage: u16, rest: &[u8]) -> Vec<u8> {
+fn begin(kind: u8, stage: StageNumber, rest: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(24 + rest.len());
     bytes.push(kind);
-    bytes.extend(stage.to_be_bytes());
+    bytes.extend(stage.0.to_be_bytes());
     bytes.extend(rest);
     bytes
 }

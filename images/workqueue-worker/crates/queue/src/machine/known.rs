@@ -105,7 +105,7 @@ impl Transaction<'_> {
     fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         for (stage, number) in self.queue.pipeline.stages.iter().zip(&self.queue.numbers) {
-            let record = &self.queue.summary.stages[usize::from(*number)];
+            let record = &self.queue.summary.stages[number.index()];
             if let Some(directory) = stage.run.as_ref().and_then(|run| run.publish.as_ref())
                 && record.ephemeral_directory.as_ref() == Some(directory)
             {

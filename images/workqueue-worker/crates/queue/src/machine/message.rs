@@ -9,6 +9,7 @@ use std::num::NonZeroU64;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use timestamps::WallMs;
 
 pub use self::choice::Choice;
 pub use self::overview::{
@@ -17,7 +18,7 @@ pub use self::overview::{
 pub use self::rerun::{
     Published, PublishedFile, PublishedQuery, StaleResult, Staleness, UnusedEdit,
 };
-use crate::item::{Failure, File, Item, Meta, Run, Usage};
+use crate::item::{Epoch, Failure, File, Item, Meta, Run, Usage};
 use crate::name::is_inside;
 use crate::notify::{Event, Notify};
 use crate::pipeline::{Pipeline, Resources};
@@ -375,7 +376,8 @@ pub struct Beat {
     /// Id of the item.
     pub id: String,
     /// Number of the lease: the `epoch` of the item when the worker got it.
-    pub epoch: u64,
+    #[schemars(with = "u64")]
+    pub epoch: Epoch,
     /// Progress in the command's own words. `status` shows it.
     #[serde(default)]
     pub progress: String,
@@ -393,7 +395,7 @@ pub struct Report {
     /// Id of the item.
     pub id: String,
     /// Number of the worker's lease.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// How the attempt has ended.
     pub outcome: Outcome,
     /// Key of the blob with the whole output of the command, if the stage keeps it.
@@ -442,7 +444,7 @@ impl Report {
 
     /// A report about the item with this id, from the worker that got it with this epoch.
     #[must_use]
-    pub fn of(id: String, epoch: u64, outcome: Outcome) -> Self {
+    pub fn of(id: String, epoch: Epoch, outcome: Outcome) -> Self {
         Self {
             id,
             epoch,
@@ -457,7 +459,7 @@ impl Report {
     #[must_use]
     pub fn with_usage(self, item: &Item, usage: Option<Usage>) -> Self {
         // Earlier versions do not say when an attempt has begun.
-        let is_accepted = item.started_ms > 0;
+        let is_accepted = item.started_at > WallMs::ZERO;
         Self {
             usage: usage.filter(|_| is_accepted),
             ..self

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use super::adoption::has_ended;
 use super::cache::ReduceCache;
 use super::gather::name_of_root;
+use super::key::StageNumber;
 use super::report::below;
 use super::{Changed, Item, Reply, Run, Transaction};
 use crate::item::Origin;
@@ -41,7 +42,7 @@ impl Transaction<'_> {
         })?;
         let mut old_runs = runs.clone();
         old_runs.retain(|_, run| {
-            let age = Duration::from_millis(self.now.saturating_sub(run.changed_ms));
+            let age = self.now.since(run.changed_at);
             !run.open && run.left + run.dead == 0 && age > retention
         });
 
@@ -112,7 +113,7 @@ impl Transaction<'_> {
                 self.forget(stage, item)?;
             }
         }
-        for number in (0..=u16::MAX).take(self.queue.summary.stages.len()) {
+        for number in StageNumber::all().take(self.queue.summary.stages.len()) {
             self.remove_group(number, scope)?;
         }
         Ok(items.len() as u64)

@@ -3,8 +3,11 @@
 //! A worker announces its outputs before it publishes them. So the queue knows that a result was overwritten even if
 //! that worker crashes before its report, and can stop an old version that would overwrite a newer one.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
+use timestamps::WallMs;
 
 use super::gather::name_of_root;
 use super::report::below;
@@ -14,7 +17,7 @@ use crate::pipeline::Stage;
 use crate::records::key_after;
 
 /// Delay for an item whose output path another worker is still writing.
-const BUSY_PATH_DELAY_MS: u64 = 1_000;
+const BUSY_PATH_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of items that are compared with one whose publication was not recorded.
 const SIBLINGS_MAX: usize = 256;
 
@@ -27,7 +30,8 @@ pub(super) struct Publication {
     pub(super) item: String,
     /// The latest version that needs this content.
     origin: Option<Origin>,
-    at_ms: u64,
+    #[serde(rename = "at_ms")]
+    at: WallMs,
 }
 
 /// The place of a result among all results for the same path.
@@ -68,7 +72,7 @@ impl Transaction<'_> {
                 return self.supersede(&item.root);
             }
             if changes && previous.item != id && self.is_publishing(&previous.item) {
-                return self.revoke(id, BUSY_PATH_DELAY_MS);
+                return self.revoke(id, BUSY_PATH_DELAY);
             }
 
             let publication = Publication {
@@ -80,7 +84,7 @@ impl Transaction<'_> {
                 } else {
                     rank.origin.clone()
                 },
-                at_ms: self.now,
+                at: self.now,
             };
             publications.push((key, publication));
         }
@@ -187,7 +191,7 @@ impl Transaction<'_> {
             let key = key::publication(&directory, name);
             if let Some(mut publication) = read::<Publication>(self.records, &key)? {
                 publication.origin = Some(origin.clone());
-                publication.at_ms = self.now;
+                publication.at = self.now;
                 write(self.records, &key, &publication)?;
             }
         }
@@ -212,10 +216,10 @@ impl Transaction<'_> {
             let other: Item = serde_json::from_slice(&record)?;
             let is_shared = |name| other.published_names().any(|it| it == name);
             let may_have_replaced = if other.state == State::Done {
-                other.changed_ms > item.changed_ms
+                other.changed_at > item.changed_at
                     && (hides_outputs || item.published_names().any(is_shared))
             } else {
-                other.started_ms > item.changed_ms && (hides_outputs || !item.outputs.is_empty())
+                other.started_at > item.changed_at && (hides_outputs || !item.outputs.is_empty())
             };
             if may_have_replaced && other.root != item.root && other.stage == item.stage {
                 return Ok(true);
@@ -225,19 +229,19 @@ impl Transaction<'_> {
     }
 
     /// Removes the publications from before this time that no remaining item can depend on.
-    pub(super) fn forget_old_publications(&mut self, mut before: u64) -> Result<()> {
+    pub(super) fn forget_old_publications(&mut self, mut before: WallMs) -> Result<()> {
         for stage in 0..self.queue.pipeline.stages.len() {
             for state in State::ALL.into_iter().filter(|it| *it != State::Cancelled) {
                 let [from, to] = key::all_items_in_state(self.number(stage), state);
                 for (_, id) in self.records.scan(&from, &to, 1)? {
                     let oldest = self.item(str::from_utf8(&id)?)?;
-                    before = before.min(oldest.map_or(before, |item| item.created_ms));
+                    before = before.min(oldest.map_or(before, |item| item.created_at));
                 }
             }
         }
         self.forget_old_outputs(before)?;
         self.remove_each(key::PUBLICATION, |_, value| {
-            Ok(serde_json::from_slice::<Publication>(value)?.at_ms < before)
+            Ok(serde_json::from_slice::<Publication>(value)?.at < before)
         })
     }
 

@@ -3,20 +3,22 @@
 //! The command queries the files that it sees. An id that was not queried in a long time belongs to a
 //! file that is gone, and is removed.
 
+use std::time::Duration;
+
 use anyhow::Result;
 
 use super::{Item, KnownItem, Transaction, key};
 
-const DAY_MS: u64 = 24 * 3600 * 1000;
+const DAY: Duration = Duration::from_hours(24);
 /// Ids are removed when no command has queried them for this time.
-const UNUSED_MAX_MS: u64 = 90 * DAY_MS;
+const UNUSED_MAX: Duration = DAY.saturating_mul(90);
 
 impl Transaction<'_> {
     /// Remembers an item that is being removed, if its submission wants it.
     pub(super) fn remember(&mut self, item: &Item) -> Result<()> {
         if item.remember && item.id == item.root {
             let key = key::remembered(&item.id);
-            self.records.put(&key, &self.now.to_be_bytes())?;
+            self.records.put(&key, &self.now.ticks().to_be_bytes())?;
         }
         Ok(())
     }
@@ -27,8 +29,8 @@ impl Transaction<'_> {
         let Some(last_used) = self.records.get(&key)? else {
             return Ok(false);
         };
-        if self.now.saturating_sub(key::read_number(&last_used)) > DAY_MS {
-            self.records.put(&key, &self.now.to_be_bytes())?;
+        if self.now.since(key::read_time(&last_used)) > DAY {
+            self.records.put(&key, &self.now.ticks().to_be_bytes())?;
         }
         Ok(true)
     }
@@ -46,7 +48,7 @@ impl Transaction<'_> {
     /// Removes the ids of files that are gone.
     pub(super) fn forget_unused(&mut self) -> Result<()> {
         self.remove_each(key::REMEMBERED, |transaction, last_used| {
-            Ok(transaction.now.saturating_sub(key::read_number(last_used)) > UNUSED_MAX_MS)
+            Ok(transaction.now.since(key::read_time(last_used)) > UNUSED_MAX)
         })
     }
 }

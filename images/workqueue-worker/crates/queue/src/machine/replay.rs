@@ -4,8 +4,10 @@
 //! same version, takes over its earlier result instead of running. [`super::reuse`] collects these results.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::Result;
+use timestamps::WallMs;
 
 use super::adoption::has_ended;
 use super::report::{following, whole};
@@ -65,7 +67,7 @@ impl Transaction<'_> {
             place: String::new(),
             remember: root.remember,
             fingerprint: root.fingerprint.clone(),
-            due_ms: root.due_ms,
+            due_at: root.due_at,
             ..following(&root)
         })?;
         for (earlier, lease) in reusable.into_iter().zip(leases) {
@@ -188,13 +190,13 @@ impl Transaction<'_> {
         };
         let mut item = Item {
             epoch: old.epoch,
-            due_ms: old.due_ms,
-            expires_ms: old.expires_ms,
+            due_at: old.due_at,
+            expires_at: old.expires_at,
             failures: old.failures,
             crashes: old.crashes,
             worker: old.worker,
-            created_ms: old.created_ms,
-            started_ms: old.started_ms,
+            created_at: old.created_at,
+            started_at: old.started_at,
             took_ms: old.took_ms,
             usage: old.usage,
             made_by: old.made_by,
@@ -206,7 +208,7 @@ impl Transaction<'_> {
             ..new
         };
         if let Some(mut lease) = lease {
-            self.set_state(stage, &mut item, State::Leased, self.now)?;
+            self.set_state(stage, &mut item, State::Leased, self.now.ticks())?;
             item.publication = lease.item.publication;
             lease.item = item;
             self.queue.extend(lease, self.now);
@@ -250,12 +252,14 @@ impl Transaction<'_> {
         if !call.repeated_runs.insert(run.clone()) {
             return Ok(());
         }
-        let call_began_ms = self.run(&call.run)?.map_or(0, |it| it.created_ms);
+        let call_began_at = self
+            .run(&call.run)?
+            .map_or(WallMs::ZERO, |it| it.created_at);
         for item in self.brief_results_of_run(&run)? {
             let is_chosen = self.stage_of(&item).is_some_and(|at| stages.contains(&at));
-            let is_earlier = run == call.run || item.started_ms < call_began_ms;
+            let is_earlier = run == call.run || item.started_at < call_began_at;
             if is_chosen && is_earlier && !item.worker.is_empty() {
-                self.revoke(&item.id, 0)?;
+                self.revoke(&item.id, Duration::ZERO)?;
                 self.try_again(&item.id)?;
             }
         }

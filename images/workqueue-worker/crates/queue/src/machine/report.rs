@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use retry_policy::RetryPolicy;
+use timestamps::WallMs;
 
 use super::order::{place_below, sort_by_name, with_byte_number};
 use super::{Failure, File, Item, Outcome, Report, State, Timing, Transaction, Verdict};
@@ -13,7 +14,7 @@ use crate::name::hash;
 use crate::pipeline::OnDead;
 
 /// Pause before an attempt that could not begin is repeated.
-const POSTPONED_MS: u64 = 5_000;
+const POSTPONED: Duration = Duration::from_secs(5);
 /// Number of failed attempts that are stored with an item. The number is small in tests, so that they
 /// reach the limit.
 const ATTEMPTS_MAX: usize = if cfg!(test) { 1 } else { 5 };
@@ -45,9 +46,9 @@ impl Transaction<'_> {
             item.logs.remove(0);
         }
         // Items that an early version has leased have no start time.
-        if item.started_ms > 0 && !matches!(report.outcome, Outcome::Released) {
-            let run = Timing::Run(self.now.saturating_sub(item.started_ms));
-            self.queue.timings.push((item.stage.clone(), run));
+        if item.started_at > WallMs::ZERO && !matches!(report.outcome, Outcome::Released) {
+            let run = Timing::Run(self.now.since(item.started_at));
+            self.queue.timings.push((item.stage.as_str().into(), run));
         }
         match report.outcome {
             Outcome::Done(files) => {
@@ -68,8 +69,8 @@ impl Transaction<'_> {
     fn done(&mut self, stage: usize, mut item: Item, files: Vec<File>) -> Result<()> {
         self.queue.counters.done += 1;
         item.routed_in = self.queue.shapes.current;
-        if item.started_ms > 0 {
-            item.took_ms = self.now.saturating_sub(item.started_ms);
+        if item.started_at > WallMs::ZERO {
+            item.took_ms = self.now.since(item.started_at).as_millis() as u64;
         }
         if item.partial {
             let part = Item {
@@ -177,9 +178,9 @@ impl Transaction<'_> {
     /// Handles a failed attempt: the item is retried, or dead-lettered.
     pub(super) fn failed(&mut self, at: usize, mut item: Item, mut failure: Failure) -> Result<()> {
         self.queue.counters.failed += 1;
-        failure.at_ms = self.now;
+        failure.at = self.now;
         let verdict = failure.verdict;
-        let after = failure.after_ms;
+        let after = failure.after_ms.map(Duration::from_millis);
         if verdict == Verdict::Misconfigured {
             let reason = format!("{}: {}", failure.cause, failure.log.trim());
             self.stage_record(at).paused.get_or_insert(reason);
@@ -206,10 +207,10 @@ impl Transaction<'_> {
             // Items that failed at the same time are not all repeated at the same time.
             let spread = hash(&format!("{}{}", item.id, item.epoch)) % (pause / 5 * 2 + 1);
             let pause = match verdict {
-                Verdict::Postponed => POSTPONED_MS,
-                _ => pause - pause / 5 + spread,
+                Verdict::Postponed => POSTPONED,
+                _ => Duration::from_millis(pause - pause / 5 + spread),
             };
-            item.due_ms = self.now.saturating_add(after.unwrap_or(pause));
+            item.due_at = self.now + after.unwrap_or(pause);
         }
         self.enqueue(at, item)
     }
@@ -217,13 +218,13 @@ impl Transaction<'_> {
     /// Puts an item into a final state, and updates its submission and its groups.
     pub(super) fn finish(&mut self, stage: usize, mut item: Item, state: State) -> Result<()> {
         self.release_key(stage, &mut item)?;
-        item.due_ms = 0;
+        item.due_at = WallMs::ZERO;
         let now = self.now;
-        self.set_state(stage, &mut item, state, now)?;
+        self.set_state(stage, &mut item, state, now.ticks())?;
 
         self.change_runs(&item, |run| {
             run.left = run.left.saturating_sub(1);
-            run.changed_ms = now;
+            run.changed_at = now;
             *run.count(state) += 1;
         })?;
 

@@ -6,8 +6,10 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
+use timestamps::WallMs;
 
 use super::gather::{GroupId, Passed};
+use super::key::StageNumber;
 use super::order::place_below;
 use super::report::{below, following};
 use super::{
@@ -123,7 +125,7 @@ impl Transaction<'_> {
         item.took_ms = 0;
         item.failures = 0;
         item.crashes = 0;
-        item.expires_ms = 0;
+        item.expires_at = WallMs::ZERO;
         item.turn = self.next_turn(stage, &item)?;
         self.enqueue(stage, item)
     }
@@ -488,7 +490,7 @@ impl Transaction<'_> {
     }
 
     /// Removes a group with its parts. `number` is that of the stage in the records.
-    pub(super) fn remove_group(&mut self, number: u16, scope: &str) -> Result<()> {
+    pub(super) fn remove_group(&mut self, number: StageNumber, scope: &str) -> Result<()> {
         let [from, to] = key::parts(number, scope);
         for (key, _) in self.records.scan(&from, &to, usize::MAX)? {
             self.records.remove(&key)?;

@@ -60,7 +60,7 @@ impl Transaction<'_> {
                 continue;
             };
             let routes = Route::all_from(&self.queue.pipeline, stage);
-            let has_lost_outputs = item.changed_ms < self.queue.summary.expired_ms
+            let has_lost_outputs = item.changed_at < self.queue.summary.expired_before
                 || routes.iter().any(|route| unknown.contains(&route.end))
                 || (item.partial && unknown.contains(&stage));
             let is_done = item.state == State::Done;
@@ -80,7 +80,7 @@ impl Transaction<'_> {
                 deliveries,
             });
         }
-        reusable.sort_by_key(|it| (it.item.changed_ms, it.item.number));
+        reusable.sort_by_key(|it| (it.item.changed_at, it.item.number));
         Ok(reusable)
     }
 

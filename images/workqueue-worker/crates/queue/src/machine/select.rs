@@ -196,7 +196,7 @@ impl Transaction<'_> {
     pub(super) fn cancel_item(&mut self, stage: usize, mut item: Item) -> Result<()> {
         // A worker that has the item learns this from its next heartbeat, and cannot finish the item.
         self.queue.leases.remove(&item.id);
-        item.epoch += 1;
+        item.epoch = item.epoch.next();
         if item.state != State::Dead {
             return self.finish(stage, item, State::Cancelled);
         }
@@ -205,7 +205,7 @@ impl Transaction<'_> {
             run.dead = run.dead.saturating_sub(1);
             run.cancelled += 1;
         })?;
-        self.set_state(stage, &mut item, State::Cancelled, self.now)?;
+        self.set_state(stage, &mut item, State::Cancelled, self.now.ticks())?;
         // Other joins have continued without the item when it was dead-lettered.
         self.leave_groups(stage, &item, |on_dead| on_dead == OnDead::Wait)
     }

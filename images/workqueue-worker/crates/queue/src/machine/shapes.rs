@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
+use super::key::StageNumber;
 use super::{Item, Queue, State, Transaction, key, read};
 use crate::item::ShapeId;
 use crate::pipeline::shape::{Shape, StageShape};
@@ -67,7 +68,7 @@ impl Shapes {
 impl Queue {
     /// Gives positions after those of the pipeline to the removed stages that still have items.
     pub(super) fn add_removed_stages(&mut self) {
-        for (number, record) in (0..=u16::MAX).zip(&self.summary.stages) {
+        for (number, record) in StageNumber::all().zip(&self.summary.stages) {
             if self.numbers.contains(&number) || record.counts.iter().all(|count| *count == 0) {
                 continue;
             }

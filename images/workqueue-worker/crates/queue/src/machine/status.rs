@@ -22,11 +22,11 @@ impl Transaction<'_> {
     }
 
     fn dead_items(&self, stage: usize) -> u64 {
-        self.queue.summary.stages[usize::from(self.number(stage))].counts[State::Dead as usize]
+        self.queue.summary.stages[self.number(stage).index()].counts[State::Dead as usize]
     }
 
     fn stage_status(&self, stage: usize) -> Result<StageStatus> {
-        let stage_record = &self.queue.summary.stages[usize::from(self.number(stage))];
+        let stage_record = &self.queue.summary.stages[self.number(stage).index()];
         let next_item = match stage_record.counts[State::Ready as usize] {
             0 => None,
             _ => self.next_ready(stage)?,
@@ -51,7 +51,8 @@ impl Transaction<'_> {
             items: State::ALL
                 .map(|state| (state, stage_record.counts[state as usize]))
                 .into(),
-            waited_ms: next_item.map_or(0, |item| self.now.saturating_sub(item.changed_ms)),
+            waited_ms: next_item
+                .map_or(0, |item| self.now.since(item.changed_at).as_millis() as u64),
             progress,
             unrouted: stage_record.unrouted,
             outdated: settings.map_or(0, |_| stage_record.outdated(&self.queue.versions[stage])),

@@ -8,6 +8,9 @@ mod requeue;
 mod sharing;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+use timestamps::WallMs;
 
 use super::*;
 use crate::pipeline::{Condition, Kind, Need, OnDead, Property, Run as Command, Scope, Stage};
@@ -37,18 +40,18 @@ pub(super) fn stage(name: &str, needs: &[&str]) -> Stage {
 pub(super) struct Bench {
     pub(super) records: MemoryRecords,
     pub(super) queue: Queue,
-    pub(super) now: u64,
+    pub(super) now: WallMs,
 }
 
 impl Bench {
     pub(super) fn new(stages: &[Stage]) -> Self {
         let pipeline = Pipeline::new("test", stages.to_vec());
         let mut records = MemoryRecords::default();
-        let queue = Queue::open(&mut records, pipeline, 1000).unwrap();
+        let queue = Queue::open(&mut records, pipeline, WallMs::new(1000)).unwrap();
         Self {
             records,
             queue,
-            now: 1000,
+            now: WallMs::new(1000),
         }
     }
 
@@ -144,11 +147,14 @@ fn only_the_worker_with_the_latest_lease_finishes_an_item() {
     bench.submit(&["x"]);
     let first = bench.claim(1).remove(0);
     // The worker stalls until the lease of the item has expired.
-    bench.now += 31_000;
+    bench.now += Duration::from_secs(31);
     assert_eq!(bench.claim(1), []);
-    bench.now += 2_000;
+    bench.now += Duration::from_secs(2);
     let second = bench.claim(1).remove(0);
-    assert_eq!((second.crashes, second.epoch), (1, first.epoch + 2));
+    assert_eq!(
+        (second.crashes, second.epoch),
+        (1, first.epoch.next().next())
+    );
     assert!(!bench.done(&first, &["late"]));
     assert!(bench.done(&second, &["x.jpg"]));
     // The response was lost, so the worker repeats its report.
@@ -162,28 +168,28 @@ fn only_the_worker_with_the_latest_lease_finishes_an_item() {
 fn each_attempt_has_a_wait_time_and_a_run_time() {
     let mut bench = Bench::new(&[stage("a", &[])]);
     bench.submit(&["x"]);
-    bench.now += 70;
+    bench.now += Duration::from_millis(70);
     let first = bench.claim(1).remove(0);
-    bench.now += 500;
+    bench.now += Duration::from_millis(500);
     bench.report(&first, failed());
 
     // The backoff before a retry does not count as waiting for a worker.
-    bench.now = bench.item("x").unwrap().due_ms;
+    bench.now = bench.item("x").unwrap().due_at;
     let second = bench.claim(1).remove(0);
-    bench.now += 30;
+    bench.now += Duration::from_millis(30);
     bench.done(&second, &[]);
     // A repeated report counts once.
     bench.done(&second, &[]);
 
     let expected = [
-        Timing::Wait(70),
-        Timing::Run(500),
-        Timing::Wait(0),
-        Timing::Run(30),
+        Timing::Wait(Duration::from_millis(70)),
+        Timing::Run(Duration::from_millis(500)),
+        Timing::Wait(Duration::ZERO),
+        Timing::Run(Duration::from_millis(30)),
     ];
     assert_eq!(
         bench.queue.timings,
-        expected.map(|timing| ("a".to_owned(), timing))
+        expected.map(|timing| ("a".into(), timing))
     );
 }
 
@@ -231,25 +237,25 @@ fn failures_and_crashes_have_separate_retry_limits() {
 
 #[test]
 fn the_time_that_a_worker_reports_is_ignored() {
-    const HOUR: u64 = 3_600_000;
+    const HOUR: Duration = Duration::from_hours(1);
     let mut bench = Bench::new(&[stage("a", &[])]);
-    bench.now = 10 * HOUR;
-    for at_ms in [bench.now - HOUR, bench.now + HOUR] {
-        let id = at_ms.to_string();
+    bench.now = WallMs::after_origin(10 * HOUR);
+    for at in [bench.now - HOUR, bench.now + HOUR] {
+        let id = at.ticks().to_string();
         bench.submit(&[&id]);
         let item = bench.claim(1).remove(0);
         let failure = Failure {
-            at_ms,
+            at,
             after_ms: Some(5),
             ..Failure::default()
         };
         assert!(bench.report(&item, Outcome::Failed(failure)));
         let item = bench.item(&id).unwrap();
         assert_eq!(
-            (item.attempts[0].at_ms, item.due_ms),
-            (bench.now, bench.now + 5)
+            (item.attempts[0].at, item.due_at),
+            (bench.now, bench.now + Duration::from_millis(5))
         );
-        bench.now += 5;
+        bench.now += Duration::from_millis(5);
         let item = bench.claim(1).remove(0);
         assert!(bench.done(&item, &[]));
     }
@@ -333,11 +339,11 @@ fn blobs_that_a_rerun_can_return_to_a_join_outlive_their_items() {
         ..file("output")
     };
     assert!(bench.report(&early, Outcome::Done(vec![output])));
-    bench.now += 10_000;
+    bench.now += Duration::from_secs(10);
     let late = bench.claim(1).remove(0);
     assert!(bench.done(&late, &["output"]));
 
-    bench.ask(Request::Forget(5_000));
+    bench.ask(Request::Forget(Duration::from_secs(5)));
     assert_eq!(bench.item(&early.id), None);
     let needed = ["of-early".to_owned()].into();
     assert_eq!(bench.ask(Request::Blobs), Reply::Blobs(needed));
@@ -623,7 +629,7 @@ fn opening_a_queue_changes_only_the_held_items_that_may_start() {
 
     limited.concurrency = Some(3);
     let pipeline = Pipeline::new("test", vec![limited]);
-    bench.queue = Queue::open(&mut bench.records, pipeline, 2000).unwrap();
+    bench.queue = Queue::open(&mut bench.records, pipeline, WallMs::new(2000)).unwrap();
     assert_eq!(bench.item("d"), last_held);
     assert_eq!(bench.claim(9).len(), 3);
     bench.agrees();

@@ -4,6 +4,7 @@
 //! again. [`super::publications`] knows what was overwritten, and [`super::adoption`] feeds the `reduce` stages.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use anyhow::Result;
 
@@ -125,7 +126,7 @@ impl Transaction<'_> {
 
         for item in stale {
             if item.state == State::Leased {
-                self.revoke(&item.id, 0)?;
+                self.revoke(&item.id, Duration::ZERO)?;
             } else if self.why_not_renewable(item)?.is_some() {
                 // The other parts of a join are unknown.
                 self.make_again(&item.root, Again::All)?;

@@ -5,6 +5,7 @@ use queue::pipeline::Pipeline;
 use queue::records::MemoryRecords;
 use queue::{Counters, Queue};
 use queue_store::QueueStore;
+use timestamps::WallMs;
 
 use super::QueueThread;
 
@@ -13,16 +14,16 @@ pub(super) fn open_queue(
     store: &mut QueueStore,
     pipeline: Pipeline,
     counters: Counters,
-    now_ms: u64,
+    now: WallMs,
 ) -> Result<Queue> {
     let pipeline = store.pipeline_to_serve()?.unwrap_or(pipeline);
     let is_shared = store.is_shared();
     let queue = store.write_at_opening(|records| {
-        let mut queue = Queue::open(records, pipeline, now_ms)?;
+        let mut queue = Queue::open(records, pipeline, now)?;
         queue.counters = counters;
         if is_shared {
             // The first transaction always writes the summary. Later, this would count as a change for clients.
-            queue.transact(records, Vec::new(), [], now_ms)?;
+            queue.transact(records, Vec::new(), [], now)?;
         }
         Ok(queue)
     })?;
@@ -42,7 +43,7 @@ impl QueueThread {
 
     /// Keeps a reloaded pipeline for the time when this process takes over.
     pub(super) fn reload_while_closed(&mut self, pipeline: Pipeline) -> Result<()> {
-        let mut queue = Queue::open(&mut MemoryRecords::default(), pipeline, self.clock.now_ms())?;
+        let mut queue = Queue::open(&mut MemoryRecords::default(), pipeline, self.clock.now())?;
         self.store.reload(queue.pipeline())?;
         queue.counters = self.queue.counters;
         self.queue = queue;

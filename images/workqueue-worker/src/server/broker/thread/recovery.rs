@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use management::duration::millis;
 use queue::{Changed, Reply, Request, Status};
 use queue_store::redis::{Owner, TemporaryError};
+use timestamps::WallMs;
 use tracing::{error, info};
 
 use super::pipeline::open_queue;
@@ -25,15 +25,15 @@ const NO_OWNER: &str = "no process serves it at the moment; this one takes over 
 
 /// The state of a thread that cannot use the records.
 pub(super) struct Closed {
-    /// When the thread tries again, in milliseconds since 1970.
-    retry_ms: u64,
+    /// When the thread tries again.
+    retry_at: WallMs,
     /// URL of the process that serves the queue, if there is one.
     owner_url: Option<String>,
 }
 
 impl QueueThread {
     /// Rejects the requests of a failed transaction, and opens the queue again. Returns when the thread must go on.
-    pub(super) fn fail(&mut self, error: &anyhow::Error, responses: Vec<ReplySender>) -> u64 {
+    pub(super) fn fail(&mut self, error: &anyhow::Error, responses: Vec<ReplySender>) -> WallMs {
         // The first error has the cause. Later ones may only be its consequences.
         let reason = self.latest.error().unwrap_or_else(|| format!("{error:#}"));
         refuse(responses, &reason);
@@ -42,7 +42,7 @@ impl QueueThread {
 
     /// Opens the queue again after an error, because the memory may have changes that the store lacks. Returns when
     /// the thread must go on.
-    pub(super) fn recover(&mut self, reason: String) -> u64 {
+    pub(super) fn recover(&mut self, reason: String) -> WallMs {
         if self.latest.error().is_none() {
             error!(
                 target: LOG_TARGET,
@@ -56,16 +56,19 @@ impl QueueThread {
         self.latest.service.send_replace(Service::Failed(reason));
 
         self.open_again();
-        self.next_retry_ms()
+        self.next_retry()
     }
 
     /// If the records are closed, tries to open them when the time has come. While they stay closed, responds to and
     /// removes the requests, and returns the time of the next attempt.
-    pub(super) fn refuse_while_closed(&mut self, batch: &mut Vec<PendingRequest>) -> Option<u64> {
-        if self.closed.as_ref()?.retry_ms <= self.clock.now_ms() {
+    pub(super) fn refuse_while_closed(
+        &mut self,
+        batch: &mut Vec<PendingRequest>,
+    ) -> Option<WallMs> {
+        if self.closed.as_ref()?.retry_at <= self.clock.now() {
             self.open_again();
         }
-        let retry_ms = self.closed.as_ref()?.retry_ms;
+        let retry_at = self.closed.as_ref()?.retry_at;
 
         let error = self.latest.error();
         // A reload is the remedy for a pipeline that does not fit the queue on Redis.
@@ -84,7 +87,7 @@ impl QueueThread {
                 (_, None) => refuse([response], "another process has just taken it over"),
             }
         }
-        Some(retry_ms)
+        Some(retry_at)
     }
 
     /// Opens the records, or finds the process that has them.
@@ -116,7 +119,7 @@ impl QueueThread {
             }
         };
         self.closed = Some(Closed {
-            retry_ms: self.next_retry_ms(),
+            retry_at: self.next_retry(),
             owner_url,
         });
     }
@@ -139,7 +142,7 @@ impl QueueThread {
         match (&owner, link) {
             (Owner::This, _) => self.read_queue()?,
             (Owner::Other(url), Some(link)) if previous_url == Some(url) => {
-                link.set_lease_ms(self.store.lease_of_owner_ms());
+                link.set_lease_end(self.store.lease_end_of_owner());
             }
             (Owner::Other(url), _) => self.forward_to(url)?,
             (Owner::Unreachable, _) => {}
@@ -155,11 +158,11 @@ impl QueueThread {
         }
         self.store.open_again(&|| self.heartbeat.beat())?;
 
-        let now_ms = self.clock.now_ms();
+        let now = self.clock.now();
         let pipeline = self.queue.pipeline().clone();
-        self.queue = open_queue(&mut self.store, pipeline, self.queue.counters, now_ms)?;
+        self.queue = open_queue(&mut self.store, pipeline, self.queue.counters, now)?;
         // The clock of the last owner may have been ahead. Leases must not wait until this one has caught up.
-        self.clock = QueueClock::starting_at(self.queue.now().max(self.clock.now_ms()));
+        self.clock = QueueClock::starting_at(self.queue.now().max(self.clock.now()));
         // Events may be left that the last owner has not delivered.
         self.last_event = 0;
         if self.store.is_shared() {
@@ -204,12 +207,12 @@ impl QueueThread {
         }
     }
 
-    fn next_retry_ms(&self) -> u64 {
+    fn next_retry(&self) -> WallMs {
         let pause = if self.store.is_shared() {
             RETRY_REDIS
         } else {
             RETRY_FILES
         };
-        self.clock.now_ms() + millis(pause)
+        self.clock.now() + pause
     }
 }

@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use anyhow::{Error, Result};
-use queue::{Failure, Outcome, Reply, Report, Request, TransactionResult, Verdict};
+use queue::{Epoch, Failure, Outcome, Reply, Report, Request, TransactionResult, Verdict};
 use queue_store::is_full;
+use timestamps::WallMs;
 use tracing::error;
 
 use super::{QueueThread, refuse};
@@ -22,7 +23,7 @@ const FAILURES_MAX: u32 = 3;
 const SUBMISSIONS_MAX: usize = 4096;
 
 /// The id of an item and the epoch of its lease.
-type LeaseId = (String, u64);
+type LeaseId = (String, Epoch);
 
 /// The requests that were part of a failed transaction.
 #[derive(Default)]
@@ -78,7 +79,7 @@ impl QueueThread {
     pub(super) fn store_suspected_results(
         &mut self,
         batch: &mut Vec<PendingRequest>,
-    ) -> Option<u64> {
+    ) -> Option<WallMs> {
         let suspects = &mut self.suspects.results;
         suspects.retain(|(id, epoch), _| self.queue.leased_item(id, *epoch).is_some());
         if suspects.is_empty() {
@@ -92,12 +93,12 @@ impl QueueThread {
                 continue;
             };
             let responses = batch.drain(..).map(|pending| pending.response);
-            let retry_ms = self.fail(&error, responses.collect());
+            let retry_at = self.fail(&error, responses.collect());
 
             let is_open = self.closed.is_none();
             let suspect = self.suspects.results.entry(lease).or_default();
             suspect.count_failure(&error, is_open);
-            return Some(retry_ms);
+            return Some(retry_at);
         }
         None
     }
@@ -129,7 +130,7 @@ impl QueueThread {
     pub(super) fn store_suspected_submissions(
         &mut self,
         batch: &mut Vec<PendingRequest>,
-    ) -> Option<u64> {
+    ) -> Option<WallMs> {
         while let Some((pending, key, mut suspect)) = self.suspects.take_submission(batch) {
             let error = match self.store_alone(pending.request) {
                 Ok(mut done) => {
@@ -141,13 +142,13 @@ impl QueueThread {
                 Err(error) => error,
             };
             let responses = batch.drain(..).map(|pending| pending.response);
-            let retry_ms = self.fail(&error, responses.collect());
+            let retry_at = self.fail(&error, responses.collect());
 
             suspect.count_failure(&error, self.closed.is_none());
             if suspect.failures < FAILURES_MAX {
                 refuse([pending.response], &suspect.last_error);
                 self.suspects.submissions.insert(key, suspect);
-                return Some(retry_ms);
+                return Some(retry_at);
             }
 
             let reason = format!(
@@ -159,17 +160,17 @@ impl QueueThread {
             error!(target: LOG_TARGET, reason, "a submission is refused");
             // The caller may have gone.
             let _ = pending.response.send(Ok(Reply::Refused(reason)));
-            return Some(retry_ms);
+            return Some(retry_at);
         }
         None
     }
 
     /// Handles a request in a transaction of its own.
     fn store_alone(&mut self, request: Request) -> Result<TransactionResult> {
-        let now_ms = self.clock.now_ms();
+        let now = self.clock.now();
         let queue = &mut self.queue;
         self.store
-            .write(|records| queue.transact(records, vec![request], [], now_ms))
+            .write(|records| queue.transact(records, vec![request], [], now))
     }
 }
 

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use super::super::tests::{Bench, file, stage};
 use super::super::{Changed, Choice, Failure, Outcome, Page, Reply, Request, Verdict};
 use super::*;
@@ -73,7 +75,7 @@ fn fail(bench: &mut Bench, failures: &[(&str, &str)]) {
         let Some((_, cause)) = failures.iter().find(|(id, _)| *id == item.id) else {
             continue;
         };
-        bench.now += 1;
+        bench.now += Duration::from_millis(1);
         assert!(bench.report(&item, Outcome::Failed(failure(cause, ""))));
     }
 }
@@ -144,7 +146,7 @@ fn many_failed_items_are_read_in_parts() {
         .collect();
     let failures: Vec<(&str, &str)> = ids.iter().map(|id| (id.as_str(), "disk full")).collect();
     fail(&mut bench, &failures);
-    bench.now += 1;
+    bench.now += Duration::from_millis(1);
 
     for counted in [ITEMS_READ_MAX, ITEMS_READ_MAX * 2, ids.len()] {
         let Reply::Causes(list) = bench.ask(Request::Causes) else {
@@ -188,7 +190,8 @@ fn causes_beyond_the_limit_are_counted_as_one_group() {
     items.iter().for_each(|item| causes.insert(item));
     assert_eq!(causes.groups[OTHER_CAUSES].len(), 5);
 
-    let mut index = CauseIndex(BTreeMap::from([(0, causes)]));
-    items.iter().for_each(|item| index.remove(0, item));
-    assert_eq!(index.0[&0].count(), 0);
+    let stage = StageNumber::at(0).unwrap();
+    let mut index = CauseIndex(BTreeMap::from([(stage, causes)]));
+    items.iter().for_each(|item| index.remove(stage, item));
+    assert_eq!(index.0[&stage].count(), 0);
 }

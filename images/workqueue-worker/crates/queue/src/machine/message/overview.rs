@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use timestamps::WallMs;
 
 use super::{ScaleQuery, unknown_stage_message};
 use crate::item::{Run, State, is_default};
@@ -34,9 +35,13 @@ pub struct Cause {
     /// Number of items.
     pub items: u64,
     /// When the first of these items was dead-lettered, in milliseconds since 1970.
-    pub first_ms: u64,
+    #[serde(rename = "first_ms")]
+    #[schemars(with = "u64")]
+    pub first_at: WallMs,
     /// When the last of these items was dead-lettered, in milliseconds since 1970.
-    pub last_ms: u64,
+    #[serde(rename = "last_ms")]
+    #[schemars(with = "u64")]
+    pub last_at: WallMs,
 }
 
 /// Submissions with their names.

@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use timestamps::WallMs;
 
 /// An edit of the configuration file that the queue does not use.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
@@ -72,7 +73,9 @@ pub struct PublishedFile {
     /// SHA-256 of the content, in hex. Empty if the worker has not computed it.
     pub digest: String,
     /// When the worker reported the file, in milliseconds since 1970.
-    pub at_ms: u64,
+    #[serde(rename = "at_ms")]
+    #[schemars(with = "u64")]
+    pub at: WallMs,
 }
 
 impl Staleness {

@@ -2,10 +2,12 @@
 //! requests: every submitted item is joined once with all of its parts. Seeds replay.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use testing::Rng;
 
 use super::*;
+use crate::item::Epoch;
 
 fn pipeline() -> Pipeline {
     let gather = |per, fan| Kind::Gather {
@@ -125,7 +127,7 @@ impl World {
     }
 
     fn step(&mut self, restless: bool) {
-        self.bench.now += self.rng.draw() % 2000;
+        self.bench.now += Duration::from_millis(self.rng.draw() % 2000);
         match self.rng.below(10) {
             0..4 => {
                 let max = 1 + self.rng.draw() % 5;
@@ -136,7 +138,7 @@ impl World {
                 }
             }
             4 if restless => self.kill_queue(),
-            5 if restless => self.bench.now += 40_000,
+            5 if restless => self.bench.now += Duration::from_secs(40),
             _ if self.had.is_empty() => {}
             _ => self.tell(restless),
         }
@@ -150,14 +152,14 @@ impl World {
     }
 
     /// The epoch that a worker shows, or is taken to have shown.
-    fn shown(&self, item: &Item) -> u64 {
+    fn shown(&self, item: &Item) -> Epoch {
         let now = self
             .bench
             .item(&item.id)
             .map_or(item.epoch, |item| item.epoch);
         match self.bug {
             Some(Bug::ReportWithoutEpoch) => now,
-            Some(Bug::LossWithoutEpoch) if now == item.epoch + 2 => now,
+            Some(Bug::LossWithoutEpoch) if now == item.epoch.next().next() => now,
             _ => item.epoch,
         }
     }

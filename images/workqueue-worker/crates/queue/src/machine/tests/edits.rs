@@ -1,5 +1,7 @@
 //! Edits of the pipeline between calls: what runs again, what is kept, and what stays visible.
 
+use std::time::Duration;
+
 use super::*;
 use crate::name::hash;
 
@@ -70,7 +72,7 @@ impl Project {
 
     /// Submits as `submit --wait` does, with one request for each input.
     pub(super) fn submit(&mut self, ids: &[&str], from: Option<&str>) {
-        self.bench.now += 10;
+        self.bench.now += Duration::from_millis(10);
         self.calls += 1;
         let known = self.known(ids);
         let is_current = |it: &KnownItem| it.run == known[0].run && it.outdated + it.replaced == 0;
@@ -180,7 +182,7 @@ impl Project {
     }
 
     pub(super) fn claim(&mut self) -> Option<(Item, Stage)> {
-        self.bench.now += 1;
+        self.bench.now += Duration::from_millis(1);
         let item = self.bench.claim(1).pop()?;
         let pipeline = &self.bench.queue.pipeline;
         let stage = pipeline.stages[pipeline.index(&item.stage)?].clone();
@@ -276,9 +278,12 @@ fn again_from_keeps_all_other_stages() {
 fn a_reduce_that_expired_before_its_inputs_is_outdated_and_not_left_over() {
     let mut project = Project::new(&report());
     project.call(&["a"], None);
-    project.bench.now += 1000;
+    project.bench.now += Duration::from_secs(1);
     project.call(&["a"], Some("archive"));
-    assert_eq!(project.ask(ask::Forget(500)).changed, 1);
+    assert_eq!(
+        project.ask(ask::Forget(Duration::from_millis(500))).changed,
+        1
+    );
     assert_eq!(project.left_over(&["a"]), [""; 0]);
     assert_eq!(project.known(&["a"])[0].outdated, 1);
 }
@@ -370,8 +375,8 @@ fn items_of_a_renamed_stage_stay_while_dead_lettered_and_then_expire() {
     stages[2] = step("lines", &["ocr"]);
     stages[3] = reduce("total", &["lines"], OnDead::Wait);
     assert!(project.edit(&stages, false));
-    project.bench.now += 10;
-    project.ask(ask::Forget(0));
+    project.bench.now += Duration::from_millis(10);
+    project.ask(ask::Forget(Duration::ZERO));
 
     assert!(project.claim().is_none());
     assert_eq!(
@@ -388,7 +393,7 @@ fn items_of_a_renamed_stage_stay_while_dead_lettered_and_then_expire() {
 
     assert_eq!(project.ask(ask::Cancel(Choice::default())).changed, 1);
     assert_eq!(project.work(9), ["total"]);
-    project.ask(ask::Forget(0));
+    project.ask(ask::Forget(Duration::ZERO));
     assert_eq!(project.bench.agrees(), 0);
     assert_eq!(project.ask(ask::Status).stages.len(), 4);
 }

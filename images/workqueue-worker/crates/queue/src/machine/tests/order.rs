@@ -1,5 +1,7 @@
 //! The order in which items start.
 
+use std::time::Duration;
+
 use super::*;
 use crate::pipeline::Property;
 
@@ -78,7 +80,7 @@ fn with_concurrency_1_the_items_of_a_key_run_in_order() {
         // One that failed keeps its place.
         assert!(bench.report(&items[0], failed()));
         assert_eq!(bench.claim(9), []);
-        bench.now += 10_000;
+        bench.now += Duration::from_secs(10);
         let item = bench.claim(9).remove(0);
         assert_eq!(item.id, expected);
         assert!(bench.done(&item, &[]));
@@ -110,10 +112,10 @@ fn rate_limit_pause_delay_and_ttl_are_respected() {
     }));
     assert_eq!(bench.claim(9).len(), 2);
     let due = bench.queue.next_due(&bench.records).unwrap().unwrap();
-    assert_eq!(due, bench.now + 500);
+    assert_eq!(due, bench.now + Duration::from_millis(500));
     bench.now = due;
     assert_eq!(bench.claim(9).len(), 1);
-    bench.now += 10_000;
+    bench.now += Duration::from_secs(10);
     bench.ask(Request::Pause(Pause {
         stage: None,
         reason: Some("lunch".to_owned()),

@@ -1,5 +1,7 @@
 //! After random edits of the pipeline, also with unfinished and failed items, a call equals one on an empty queue.
 
+use std::time::Duration;
+
 use testing::rng::{Rng, seeds};
 
 use super::edits::{Project, step};
@@ -164,14 +166,14 @@ fn check(seed: u64) {
         }
         finish(&mut project, inputs, &expected);
         if seed.is_multiple_of(3) {
-            project
-                .bench
-                .ask(Request::ForgetReplaced(std::time::Duration::ZERO));
+            project.bench.ask(Request::ForgetReplaced(Duration::ZERO));
             assert_eq!(project.call(inputs, None), [""; 0]);
         }
         if rng.one_in(8) {
             eprintln!("expiry");
-            project.bench.ask(Request::Forget(rng.below(30) as u64));
+            project
+                .bench
+                .ask(Request::Forget(Duration::from_millis(rng.below(30) as u64)));
         }
     }
 }

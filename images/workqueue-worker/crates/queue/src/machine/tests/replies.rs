@@ -1,6 +1,7 @@
 //! The queue replies to each request with the type that the table of requests names.
 
 use std::num::NonZeroU64;
+use std::time::Duration;
 
 use super::*;
 use crate::ask::{Ask, FromReply};
@@ -58,7 +59,7 @@ fn each_request_gets_its_own_type_of_reply() {
     );
     typed_reply(bench, ask::Causes);
     typed_reply(bench, ask::Check);
-    typed_reply(bench, ask::Forget(0));
+    typed_reply(bench, ask::Forget(Duration::ZERO));
     typed_reply(bench, ask::Blobs);
     typed_reply(bench, ask::Events);
     typed_reply(bench, ask::Delivered(Vec::new()));
@@ -72,7 +73,7 @@ fn a_request_for_gc_that_bypasses_the_server_removes_no_item() {
     bench.submit(&["x"]);
     let item = bench.claim(1).remove(0);
     assert!(bench.done(&item, &[]));
-    bench.now += 1000;
+    bench.now += Duration::from_secs(1);
 
     assert!(matches!(bench.ask(Request::Collect), Reply::Refused(_)));
     assert!(bench.item("x").is_some());

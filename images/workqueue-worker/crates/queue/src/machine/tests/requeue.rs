@@ -1,6 +1,9 @@
 //! Finished items that are retried: everything that was made from them is made again, too.
 
+use std::time::Duration;
+
 use testing::Rng;
+use timestamps::WallMs;
 
 use super::*;
 
@@ -90,7 +93,7 @@ impl World {
     }
 
     fn step(&mut self, restless: bool) {
-        self.bench.now += 10;
+        self.bench.now += Duration::from_millis(10);
         match self.rng.below(8) {
             0..3 => {
                 let max = 1 + self.rng.draw() % 5;
@@ -276,20 +279,20 @@ fn usage_is_stored_for_failed_and_successful_attempts() {
         })
     };
     for (cpu_ms, outcome) in [(5, failed()), (7, Outcome::Done(Vec::new()))] {
-        bench.now += 60_000;
+        bench.now += Duration::from_mins(1);
         let item = bench.claim(1).remove(0);
-        bench.now += 30;
+        bench.now += Duration::from_millis(30);
         let report = Report::new(&item, outcome).with_usage(&item, usage(cpu_ms));
         bench.ask(Request::Report(vec![report]));
     }
     let item = bench.item("x").unwrap();
     assert_eq!((item.usage, item.took_ms), (usage(7), 30));
-    assert_eq!(item.started_ms, bench.now - 30);
+    assert_eq!(item.started_at, bench.now - Duration::from_millis(30));
     assert_eq!(item.attempts[0].usage, usage(5));
 
     // A queue of an earlier version does not say when the attempt has begun, and refuses new fields.
     let old = Item {
-        started_ms: 0,
+        started_at: WallMs::ZERO,
         ..item
     };
     let report = Report::new(&old, Outcome::Released).with_usage(&old, usage(1));
