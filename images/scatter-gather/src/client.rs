@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use anyhow::{anyhow, bail};
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, Request, Response, StatusCode, Uri, Version, header};
 use gathering::gather::Outcome;
@@ -144,10 +145,10 @@ impl Peer {
     ///
     /// # Errors
     /// Path and query are too long together.
-    pub(crate) fn uri(&self, path: &str, query: &str) -> Result<Uri, String> {
+    pub(crate) fn uri(&self, path: &str, query: &str) -> anyhow::Result<Uri> {
         self.target.uri(self.protocol, path, query).map_err(|error| {
             let host = &self.target.authority;
-            format!(
+            anyhow!(
                 "the URL for {host} is not valid with the path and query of the request: {error}"
             )
         })
@@ -364,34 +365,33 @@ impl Peer {
         }
         self.encrypt(connection)
             .await
-            .map_err(|message| (Outcome::NotSent, message))
+            .map_err(|error| (Outcome::NotSent, error.to_string()))
     }
 
-    async fn encrypt(&self, stream: Connection) -> Result<Box<dyn Stream>, String> {
+    async fn encrypt(&self, stream: Connection) -> anyhow::Result<Box<dyn Stream>> {
         // Requests carry the client's credentials: a request for an `https:` URL must never be sent without TLS.
         let tls = match &self.tls {
             Some(Ok(tls)) => tls,
-            Some(Err(error)) => return Err(error.to_string()),
-            None => return Err("this connection to an https:// URL has no TLS client; this is a bug in scatter-gather".to_owned()),
+            Some(Err(error)) => bail!("{error}"),
+            None => bail!(
+                "this connection to an https:// URL has no TLS client; this is a bug in scatter-gather"
+            ),
         };
-        let name = self
-            .target
-            .server_name()
-            .map_err(|error| error.to_string())?;
+        let name = self.target.server_name()?;
         let host = &self.target.authority;
         let connected = TlsConnector::from(Arc::clone(tls)).connect(name, stream);
         let stream = connected.await.map_err(|error| {
             if tls::speaks_no_tls(&error) {
-                format!("{host} does not appear to use TLS; use http:// instead of https://")
+                anyhow!("{host} does not appear to use TLS; use http:// instead of https://")
             } else {
-                tls::describe_error(format!("the TLS handshake with {host} failed: {error}"))
+                anyhow!(tls::describe_error(format!(
+                    "the TLS handshake with {host} failed: {error}"
+                )))
             }
         })?;
         let (_, session) = stream.get_ref();
         if self.protocol == Protocol::H2c && session.alpn_protocol() != Some(b"h2") {
-            return Err(format!(
-                "{host} does not offer HTTP/2 over TLS; remove `protocol: h2c` to use HTTP/1.1"
-            ));
+            bail!("{host} does not offer HTTP/2 over TLS; remove `protocol: h2c` to use HTTP/1.1");
         }
         Ok(Box::new(stream))
     }

@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, header};
 use flate2::bufread::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
 
-use crate::memory_budget::{RequestMemory, Reservation};
+use crate::memory_budget::{NoMemory, RequestMemory, Reservation};
 
 /// Bytes that are decompressed before other requests get their turn.
 const STEP_BYTES: usize = 32 * 1024;
@@ -19,7 +19,7 @@ pub(crate) enum DecodeError {
     /// The decompressed body is longer than allowed.
     TooLong,
     /// `--answers-max` leaves no memory for the decompressed body.
-    NoMemory(String),
+    NoMemory(NoMemory),
     /// The body is corrupt or has an unsupported coding, as the message explains.
     Other(String),
 }
@@ -110,7 +110,8 @@ mod tests {
         match decompress(&memory, body.into(), &codings, bytes_max).await {
             Ok(text) => Ok(String::from_utf8(text.to_vec()).unwrap()),
             Err(DecodeError::TooLong) => Err("too long".to_owned()),
-            Err(DecodeError::NoMemory(error) | DecodeError::Other(error)) => Err(error),
+            Err(DecodeError::NoMemory(error)) => Err(error.to_string()),
+            Err(DecodeError::Other(error)) => Err(error),
         }
     }
 

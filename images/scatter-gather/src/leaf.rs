@@ -232,7 +232,7 @@ async fn decompressed(
             );
             Err((Outcome::TooLarge, error))
         }
-        Err(DecodeError::NoMemory(error)) => Err((Outcome::Overloaded, error)),
+        Err(DecodeError::NoMemory(error)) => Err((Outcome::Overloaded, error.to_string())),
         Err(DecodeError::Other(error)) => Err((Outcome::Failed, error)),
     }
 }
@@ -283,7 +283,7 @@ async fn read(mut body: Incoming, declared: u64, limits: &Limits<'_>) -> Result<
         let reserving = reservation.grow(data.len());
         reserving
             .await
-            .map_err(|error| (Outcome::Overloaded, error))?;
+            .map_err(|error| (Outcome::Overloaded, error.to_string()))?;
         // Most responses come in one piece, which need not be copied.
         if first.is_empty() && whole.is_empty() {
             first = data;

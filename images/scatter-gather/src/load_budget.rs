@@ -11,6 +11,11 @@ use tokio::time::{Instant, timeout};
 
 use crate::memory_budget::{MemoryPool, RequestMemory, WAITING_MAX, WAITING_SHARE};
 
+/// Names the limits because of which a request is refused, as a message for the client.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Overloaded(String);
+
 /// The limits, and how much of them is taken.
 pub(crate) struct LoadBudget {
     calls: Arc<Semaphore>,
@@ -46,7 +51,7 @@ impl LoadBudget {
     ///
     /// # Errors
     /// Too many requests wait for memory already.
-    pub(crate) fn admit(&self, end: Instant) -> Result<Arc<RequestMemory>, String> {
+    pub(crate) fn admit(&self, end: Instant) -> Result<Arc<RequestMemory>, Overloaded> {
         let memory = self.memory.admit(end).ok_or_else(|| self.refusal())?;
         Ok(Arc::new(memory))
     }
@@ -56,7 +61,7 @@ impl LoadBudget {
     ///
     /// # Errors
     /// The budget is used up, and too many requests wait already, or this one has waited for too long.
-    pub(crate) async fn take(&self, calls: usize, end: Instant) -> Result<CallPermits, String> {
+    pub(crate) async fn take(&self, calls: usize, end: Instant) -> Result<CallPermits, Overloaded> {
         let calls = u32::try_from(calls).unwrap_or(u32::MAX).min(self.calls_max);
         self.take_calls(calls, end)
             .await
@@ -73,13 +78,13 @@ impl LoadBudget {
         timeout(wait_max, acquiring).await.ok()?.ok()
     }
 
-    fn refusal(&self) -> String {
-        format!(
+    fn refusal(&self) -> Overloaded {
+        Overloaded(format!(
             "too many leaf requests are in flight (--calls-max {}), or requests and responses use too \
              much memory (--answers-max {}); try again later",
             self.calls_max,
             self.memory.bytes_max()
-        )
+        ))
     }
 }
 

@@ -35,6 +35,11 @@ const SPARE_PARTS: u64 = 8;
 /// A request that waits for memory looks for stalled clients at this interval.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Why a request gets no further memory, as a message for the client.
+#[derive(Debug, Eq, PartialEq, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct NoMemory(String);
+
 /// The memory of all requests.
 pub(crate) struct MemoryPool {
     bytes_max: u64,
@@ -127,7 +132,7 @@ impl RequestMemory {
     ///
     /// # Errors
     /// All requests together would have more than is allowed.
-    async fn add(&self, bytes: u64) -> Result<(), String> {
+    async fn add(&self, bytes: u64) -> Result<(), NoMemory> {
         loop {
             let changed = self.pool.changed.notified();
             let Some(waits_until) = self.try_add(bytes)? else {
@@ -140,7 +145,7 @@ impl RequestMemory {
     }
 
     /// Counts the bytes, or returns until when the request may wait for them.
-    fn try_add(&self, bytes: u64) -> Result<Option<Instant>, String> {
+    fn try_add(&self, bytes: u64) -> Result<Option<Instant>, NoMemory> {
         let bytes_max = self.pool.bytes_max;
         let mut ledger = self.pool.ledger.lock();
         let mut account = self.account.lock();
@@ -170,19 +175,19 @@ impl RequestMemory {
         }
         if own_bytes > bytes_max {
             account.exceeds_budget = true;
-            return Err(format!(
+            return Err(NoMemory(format!(
                 "this request alone needs {own_bytes} bytes or more, and --answers-max allows \
                  {bytes_max}; send a smaller request, let the leaves send less, or raise \
                  --answers-max and the memory limit of the container"
-            ));
+            )));
         }
         if !fits {
             account.lost_to_contention = true;
             account.peak_bytes = account.peak_bytes.max(own_bytes);
-            return Err(format!(
+            return Err(NoMemory(format!(
                 "all requests together need {all_bytes} bytes, and --answers-max allows {bytes_max}; \
                  try again later"
-            ));
+            )));
         }
         self.set_bytes(&mut ledger, &mut account, own_bytes);
         Ok(None)

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
+use anyhow::anyhow;
 use axum::body::{Body, Bytes};
 use axum::http::response::Parts;
 use axum::http::{HeaderMap, Method, Request, Response, StatusCode, header};
@@ -234,7 +235,7 @@ pub(crate) async fn merge(
     now: impl Fn() -> MonotonicUs,
     end: Instant,
     memory: &Arc<RequestMemory>,
-) -> Result<Response<Body>, String> {
+) -> anyhow::Result<Response<Body>> {
     let time_left = || end.saturating_duration_since(Instant::now());
     container.first_lookups(&[0], time_left()).await;
 
@@ -280,10 +281,10 @@ pub(crate) async fn merge(
             is_retried || status.is_informational()
         };
         last_error = Some(match sent {
-            Err((_, error)) => error,
+            Err((_, error)) => anyhow!(error),
             Ok((response, _)) if is_failure(response.status()) => {
                 let status = response.status();
-                format!("the merge container responded with status {status}")
+                anyhow!("the merge container responded with status {status}")
             }
             Ok((response, lease)) => {
                 call.result = match response.status().is_success() {
@@ -305,7 +306,7 @@ pub(crate) async fn merge(
     }
     Err(last_error.unwrap_or_else(|| {
         let reason = container.why_no_address(0);
-        format!("no address is known for the merge container: {reason}")
+        anyhow!("no address is known for the merge container: {reason}")
     }))
 }
 
@@ -316,7 +317,7 @@ async fn forward(
     lease: Lease,
     end: Instant,
     memory: &Arc<RequestMemory>,
-) -> Result<Response<Body>, String> {
+) -> anyhow::Result<Response<Body>> {
     let may_be_truncated = may_be_truncated(&response);
     let (mut head, body) = response.into_parts();
     for name in [header::CONNECTION, header::TRANSFER_ENCODING, header::DATE] {
@@ -343,12 +344,12 @@ async fn read_whole(
     head: &Parts,
     body: Incoming,
     mut reservation: Reservation,
-) -> Result<Bytes, String> {
+) -> anyhow::Result<Bytes> {
     let mut limited = Limited::new(body, UNSIZED_BYTES_MAX);
     let mut whole = Vec::new();
     while let Some(frame) = limited.frame().await {
         let frame = frame
-            .map_err(|error| format!("reading the merge container's response failed: {error}"))?;
+            .map_err(|error| anyhow!("reading the merge container's response failed: {error}"))?;
         let data = frame.into_data().unwrap_or_default();
         reservation.grow(data.len()).await?;
         whole.extend_from_slice(&data);
@@ -359,7 +360,7 @@ async fn read_whole(
     let is_json = kind.is_some_and(|kind| kind.as_bytes().starts_with(JSON.as_bytes()));
     if is_json {
         check_json(&body)
-            .map_err(|error| format!("the merge container's response is truncated: {error}"))?;
+            .map_err(|error| anyhow!("the merge container's response is truncated: {error}"))?;
     }
     Ok(body)
 }

@@ -237,8 +237,10 @@ impl Root {
         let plan = request::check(served, request, trace, &self.load_budget, begun).await?;
         self.bytes_in.fetch_add(plan.body_bytes, Relaxed);
 
-        let reserving = self.load_budget.take(plan.shards.len(), plan.end().into());
-        let calls = reserving.await.map_err(ErrorResponse::busy)?;
+        let calls = self
+            .load_budget
+            .take(plan.shards.len(), plan.end().into())
+            .await?;
 
         let result = Box::pin(self.gather_and_merge(&plan)).await;
         let memory = &plan.memory;

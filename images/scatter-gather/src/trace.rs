@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow, bail};
 use axum::http::{HeaderMap, HeaderValue};
 use management::facts::Level;
 use reqwest::Url;
@@ -216,7 +216,7 @@ fn parse(header: &str) -> Option<(&str, &str, u8)> {
 impl Exporter {
     /// An exporter, and the task that sends its spans.
     pub(crate) fn new(collector: &str) -> anyhow::Result<(Self, impl Future<Output = ()> + use<>)> {
-        let url = traces_url(collector).map_err(anyhow::Error::msg)?;
+        let url = traces_url(collector)?;
         let client = http_client::build(http_client::builder(&[&url]).timeout(TIMEOUT))
             .context("setting up the HTTP client for --otlp failed")?;
         let (queue, mut spans) = mpsc::channel(QUEUE);
@@ -287,14 +287,14 @@ async fn deliver(client: &reqwest::Client, url: &Url, message: &Value) -> bool {
 ///
 /// # Errors
 /// The URL is invalid. The error describes what was expected.
-pub(crate) fn traces_url(collector: &str) -> Result<Url, String> {
+pub(crate) fn traces_url(collector: &str) -> anyhow::Result<Url> {
     let expected = "expected a URL such as http://127.0.0.1:4318";
-    let mut url = Url::parse(collector).map_err(|_| expected)?;
+    let mut url = Url::parse(collector).map_err(|_| anyhow!(expected))?;
     if !["http", "https"].contains(&url.scheme()) {
-        return Err(expected.to_owned());
+        bail!(expected);
     }
     if url.fragment().is_some() {
-        return Err("expected a URL without `#`; write %23 for that character".to_owned());
+        bail!("expected a URL without `#`; write %23 for that character");
     }
     if let Ok(mut path) = url.path_segments_mut() {
         path.pop_if_empty().extend(["v1", "traces"]);

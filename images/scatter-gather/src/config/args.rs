@@ -36,7 +36,7 @@ pub(crate) struct Args {
 
 /// Checks the URL of an OTLP collector. An empty text is valid and means that there is no collector, as in
 /// `SCATTER_GATHER_OTLP=""`.
-fn collector(url: &str) -> Result<String, String> {
+fn collector(url: &str) -> anyhow::Result<String> {
     if !url.is_empty() {
         traces_url(url)?;
     }

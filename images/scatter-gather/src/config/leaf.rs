@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use anyhow::anyhow;
 use axum::http::HeaderName;
 use gathering::json::Pointer;
 use management::ConfigError;
@@ -118,7 +119,7 @@ impl Leaf {
             targets,
             file: keys.file.map(|path| path.0),
             protocol: keys.protocol,
-            ca: ca.map_err(|message| field.at("ca").error(message))?,
+            ca: ca.map_err(|error| field.at("ca").error(error.to_string()))?,
             headers: keys.headers.into_iter().map(|name| name.0).collect(),
             partial: pointers(keys.partial),
         })
@@ -184,7 +185,7 @@ fn targets_of_all_shards(
 ) -> Result<Vec<Vec<Target>>, ConfigError> {
     let mut templates = Vec::with_capacity(urls.len());
     for url in urls {
-        templates.push(url.parse(Template::parse)?);
+        templates.push(url.parse(|text| Ok(Template::parse(text)?))?);
     }
     let has = |placeholder| templates.iter().any(|url| url.has(placeholder));
     if replicas > 1 && !has("{replica}") {
@@ -206,7 +207,7 @@ fn targets_of_all_shards(
         let mut shard_targets = Vec::new();
         for (url, template) in urls.iter().zip(&templates) {
             for replica in 0..replicas {
-                shard_targets.push(url.parse(|_| template.fill(shard, shards, replica))?);
+                shard_targets.push(url.parse(|_| Ok(template.fill(shard, shards, replica)?))?);
             }
         }
         // A URL without `{replica}` is the same for all replicas.
@@ -247,7 +248,7 @@ fn targets_by_shard(
         }
         let mut shard_targets = Vec::with_capacity(urls.len());
         for url in &urls {
-            let fill = |text: &str| Template::parse(text)?.fill(shard, shards, 0);
+            let fill = |text: &str| Ok(Template::parse(text)?.fill(shard, shards, 0)?);
             shard_targets.push(url.parse(fill)?);
         }
         targets.push(shard_targets);
@@ -256,7 +257,9 @@ fn targets_by_shard(
 }
 
 /// The certificates in a PEM file.
-fn certificates(path: &Path) -> Result<Arc<[CertificateDer<'static>]>, String> {
+fn certificates(path: &Path) -> anyhow::Result<Arc<[CertificateDer<'static>]>> {
     management::reload_on_change(path);
-    Ok(tls::read_ca(path).map_err(|error| error.message)?.into())
+    Ok(tls::read_ca(path)
+        .map_err(|error| anyhow!(error.message))?
+        .into())
 }

@@ -23,10 +23,10 @@ enum Replicas {
     List(Vec<Url>),
 }
 
-scalar!(Url(Target), Target::parse);
+scalar!(Url(Target), |text| Ok(Target::parse(text)?));
 scalar!(UrlOrEmpty(Option<Target>), |text| match text {
     "" => Ok(None),
-    url => Target::parse(url).map(Some),
+    url => Ok(Some(Target::parse(url)?)),
 });
 
 /// Counts the replicas of all shards in a file of leaves. A file that is missing or empty has none. That is not an

@@ -159,7 +159,7 @@ struct AverageKeys {
 }
 
 scalar!(pub(super) JsonPointer(Pointer), POINTER, Pointer::parse);
-scalar!(Url(Target), Target::parse);
+scalar!(Url(Target), |text| Ok(Target::parse(text)?));
 scalar!(TotalPointer(Total), TOTAL, total);
 scalar!(PageParameter(String), PARAMETER, parameter_name);
 words!(

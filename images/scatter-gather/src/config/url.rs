@@ -52,6 +52,18 @@ pub(crate) struct Target {
     pub(crate) reserved: Vec<String>,
 }
 
+/// Describes what was expected in place of an invalid URL.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct InvalidUrl(String);
+
+/// The reader of configuration files takes the expectation as a text.
+impl From<InvalidUrl> for String {
+    fn from(error: InvalidUrl) -> Self {
+        error.0
+    }
+}
+
 // === impl Template ===
 
 impl Template {
@@ -59,25 +71,29 @@ impl Template {
     ///
     /// # Errors
     /// The URL is invalid. The error describes what was expected.
-    pub(crate) fn parse(url: &str) -> Result<Self, String> {
-        let (scheme, rest) = url.split_once("://").ok_or(URL)?;
+    pub(crate) fn parse(url: &str) -> Result<Self, InvalidUrl> {
+        let (scheme, rest) = url
+            .split_once("://")
+            .ok_or_else(|| InvalidUrl(URL.to_owned()))?;
         let tls = match scheme {
             "http" => false,
             "https" => true,
-            _ => return Err(URL.to_owned()),
+            _ => return Err(InvalidUrl(URL.to_owned())),
         };
         if rest.contains('#') {
-            return Err("a URL without `#`; write %23 for that character".to_owned());
+            return Err(InvalidUrl(
+                "a URL without `#`; write %23 for that character".to_owned(),
+            ));
         }
         let mut without_placeholders = rest.to_owned();
         for placeholder in PLACEHOLDERS {
             without_placeholders = without_placeholders.replace(placeholder, " ");
         }
         if without_placeholders.contains(['{', '}']) {
-            return Err(
+            return Err(InvalidUrl(
                 "{shard}, {shards} or {replica} in braces; write %7B and %7D for other braces"
                     .to_owned(),
-            );
+            ));
         }
 
         let authority_end = rest.find(['/', '?']).unwrap_or(rest.len());
@@ -85,7 +101,9 @@ impl Template {
         // Spaces are not escaped, because they usually come by mistake from a URL that spans two lines of the file.
         if let Some(c) = rest.chars().find(|c| c.is_whitespace() || c.is_control()) {
             let code = escape_char(c);
-            return Err(format!("a URL without spaces; write {code} for {c:?}"));
+            return Err(InvalidUrl(format!(
+                "a URL without spaces; write {code} for {c:?}"
+            )));
         }
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
         let has_placeholder =
@@ -115,7 +133,7 @@ impl Template {
         shard: usize,
         shards: usize,
         replica: usize,
-    ) -> Result<Target, String> {
+    ) -> Result<Target, InvalidUrl> {
         let numbers = [shard, shards, replica].map(|number| number.to_string());
         let fill = |part: &str| {
             let mut filled = part.to_owned();
@@ -134,11 +152,11 @@ impl Template {
 
         target
             .uri(Protocol::H2c, &target.path, &target.query)
-            .map_err(|error| format!("a valid URL; this one has an error: {error}"))?;
+            .map_err(|error| InvalidUrl(format!("a valid URL; this one has an error: {error}")))?;
         if target.tls && target.server_name().is_err() {
-            return Err(
+            return Err(InvalidUrl(
                 "a host name that a TLS certificate can have, such as leaf.example".to_owned(),
-            );
+            ));
         }
         Ok(target)
     }
@@ -151,12 +169,12 @@ impl Target {
     ///
     /// # Errors
     /// The URL is invalid or has a placeholder. The error describes what was expected.
-    pub(crate) fn parse(url: &str) -> Result<Self, String> {
+    pub(crate) fn parse(url: &str) -> Result<Self, InvalidUrl> {
         let template = Template::parse(url)?;
         if let Some(name) = PLACEHOLDERS.iter().find(|name| template.has(name)) {
-            return Err(format!(
+            return Err(InvalidUrl(format!(
                 "a URL without {name}; placeholders work only in the `url` of `leaf`"
-            ));
+            )));
         }
         template.fill(0, 1, 0)
     }
@@ -226,13 +244,13 @@ impl Target {
 }
 
 /// Checks the host and the port of a URL. A URL without a port gets port 80, or 443 for `https:`.
-fn authority(text: &str, tls: bool) -> Result<String, String> {
+fn authority(text: &str, tls: bool) -> Result<String, InvalidUrl> {
     if text.contains('@') {
-        return Err(
+        return Err(InvalidUrl(
             "a URL without user name and password; leaves get the header `Authorization` of each \
              client"
                 .to_owned(),
-        );
+        ));
     }
     let (host, port) = match text.rsplit_once(':') {
         // The colons of an IPv6 address are in brackets, so this is the colon before the port.
@@ -241,19 +259,25 @@ fn authority(text: &str, tls: bool) -> Result<String, String> {
     };
 
     if host.is_empty() {
-        return Err("a host after `://`, as in http://leaf:8000/search".to_owned());
+        return Err(InvalidUrl(
+            "a host after `://`, as in http://leaf:8000/search".to_owned(),
+        ));
     }
     if host.contains([':', '[', ']']) {
         format!("{host}:1")
             .parse::<SocketAddrV6>()
-            .map_err(|_| "an IPv6 address in brackets, such as [::1]")?;
+            .map_err(|_| InvalidUrl("an IPv6 address in brackets, such as [::1]".to_owned()))?;
     } else if !host.is_ascii() {
-        return Err("the host name in its ASCII form, which begins with `xn--`".to_owned());
+        return Err(InvalidUrl(
+            "the host name in its ASCII form, which begins with `xn--`".to_owned(),
+        ));
     } else if !host
         .chars()
         .all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
     {
-        return Err("a host name of letters, digits, `-`, `.` and `_`".to_owned());
+        return Err(InvalidUrl(
+            "a host name of letters, digits, `-`, `.` and `_`".to_owned(),
+        ));
     }
 
     let is_service = host.starts_with('_');
@@ -265,15 +289,17 @@ fn authority(text: &str, tls: bool) -> Result<String, String> {
         return Ok(format!("{host}:{default_port}"));
     };
     if is_service {
-        return Err(
+        return Err(InvalidUrl(
             "a URL without a port, because a host that begins with `_` gets its ports from SRV \
              records"
                 .to_owned(),
-        );
+        ));
     }
     match port.parse::<u16>() {
         Ok(port @ 1..) => Ok(format!("{host}:{port}")),
-        _ => Err(format!("a port from 1 to 65535 instead of `{port}`")),
+        _ => Err(InvalidUrl(format!(
+            "a port from 1 to 65535 instead of `{port}`"
+        ))),
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 
-use super::RequestMemory;
+use super::{NoMemory, RequestMemory};
 
 /// Bytes that count for `--answers-max` until this value is dropped.
 pub(crate) struct Reservation {
@@ -30,7 +30,7 @@ impl Reservation {
     ///
     /// # Errors
     /// All requests together would have more than is allowed.
-    pub(crate) async fn grow(&mut self, bytes: usize) -> Result<(), String> {
+    pub(crate) async fn grow(&mut self, bytes: usize) -> Result<(), NoMemory> {
         self.memory.add(bytes as u64).await?;
         self.bytes += bytes;
         Ok(())

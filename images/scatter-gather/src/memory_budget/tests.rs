@@ -87,7 +87,7 @@ async fn requests_are_refused_while_the_memory_stays_full() {
     let begun = Instant::now();
     let waiting: Vec<_> = (0..WAITING_MAX).map(|_| admit(&pool).unwrap()).collect();
     for result in join_all(waiting.iter().map(|memory| memory.add(1))).await {
-        assert!(result.unwrap_err().contains("--answers-max"));
+        assert!(result.unwrap_err().to_string().contains("--answers-max"));
     }
     assert_eq!(begun.elapsed(), TIMEOUT / 2);
     assert!(waiting[0].lost_to_contention());

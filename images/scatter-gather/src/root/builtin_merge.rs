@@ -32,7 +32,7 @@ impl BuiltinMerge {
     }
 
     /// The bytes that must be reserved for [`BuiltinMerge::merge`].
-    pub(super) async fn memory_needed(self: &Arc<Self>) -> Result<usize, String> {
+    pub(super) async fn memory_needed(self: &Arc<Self>) -> anyhow::Result<usize> {
         if self.response_bytes <= UNMEASURED_BYTES_MAX {
             return Ok(self.response_bytes);
         }
@@ -44,7 +44,7 @@ impl BuiltinMerge {
     pub(super) async fn merge(
         self: &Arc<Self>,
         reservation: Reservation,
-    ) -> Result<Merged, String> {
+    ) -> anyhow::Result<Merged> {
         let merge = move |merger: &Builtin, records: &[Record]| {
             let mut merged = merger.merge(records)?;
             // The result of `first` is a leaf's response, which has its own reservation.
@@ -58,14 +58,12 @@ impl BuiltinMerge {
 
     async fn run<T: Send + 'static>(
         self: &Arc<Self>,
-        work: impl FnOnce(&Builtin, &[Record]) -> Result<T, String> + Send + 'static,
-    ) -> Result<T, String> {
+        work: impl FnOnce(&Builtin, &[Record]) -> anyhow::Result<T> + Send + 'static,
+    ) -> anyhow::Result<T> {
         if self.response_bytes <= INLINE_BYTES_MAX {
             return work(&self.merger, &self.records);
         }
         let merge = Arc::clone(self);
-        tokio::task::spawn_blocking(move || work(&merge.merger, &merge.records))
-            .await
-            .unwrap_or_else(|error| Err(error.to_string()))
+        tokio::task::spawn_blocking(move || work(&merge.merger, &merge.records)).await?
     }
 }

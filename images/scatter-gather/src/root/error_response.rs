@@ -1,10 +1,13 @@
 //! Errors that clients get, as `application/problem+json`.
 
+use std::fmt::Display;
 use std::time::Instant;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use axum::response::IntoResponse;
+use gathering::fields::InvalidHeader;
+use gathering::merge::page::InvalidPage;
 use gathering::policy::{Coverage, Status};
 use gathering::record::Record;
 use serde::Serialize;
@@ -12,7 +15,8 @@ use serde_json::Value;
 
 use super::fan_out::Gathered;
 use super::typed;
-use crate::memory_budget::RequestMemory;
+use crate::load_budget::Overloaded;
+use crate::memory_budget::{NoMemory, RequestMemory};
 use crate::problem;
 
 /// Highest number of shards whose errors are named in `detail`.
@@ -80,7 +84,7 @@ impl ErrorResponse {
     }
 
     /// The body of the request, or a copy of it, does not fit into the memory budget.
-    pub(super) fn no_memory_for_body(error: &str, memory: &RequestMemory) -> Self {
+    pub(super) fn no_memory_for_body(error: &NoMemory, memory: &RequestMemory) -> Self {
         let detail = format!("not enough memory for the body of the request: {error}");
         Self {
             exceeds_budget: memory.exceeds_budget(),
@@ -95,7 +99,7 @@ impl ErrorResponse {
     }
 
     /// The responses of the leaves could not be merged.
-    pub(super) fn merge_failed(error: &str, coverage: Coverage) -> Self {
+    pub(super) fn merge_failed(error: impl Display, coverage: Coverage) -> Self {
         let detail = format!("merging the leaf responses failed: {error}");
         let error = Self::new(StatusCode::BAD_GATEWAY, ErrorCode::MergeFailed, detail);
         error.with(coverage)
@@ -121,6 +125,24 @@ impl ErrorResponse {
             coverage: Some(Box::new(coverage)),
             ..self
         }
+    }
+}
+
+impl From<InvalidHeader> for ErrorResponse {
+    fn from(error: InvalidHeader) -> Self {
+        Self::bad_request(error.to_string())
+    }
+}
+
+impl From<InvalidPage> for ErrorResponse {
+    fn from(error: InvalidPage) -> Self {
+        Self::bad_request(error.to_string())
+    }
+}
+
+impl From<Overloaded> for ErrorResponse {
+    fn from(error: Overloaded) -> Self {
+        Self::busy(error.to_string())
     }
 }
 
@@ -176,10 +198,10 @@ pub(super) fn mark_degraded(headers: &mut HeaderMap) {
 pub(super) async fn within<T>(
     end: Instant,
     coverage: Coverage,
-    merging: impl Future<Output = Result<T, String>>,
+    merging: impl Future<Output = anyhow::Result<T>>,
 ) -> Result<T, ErrorResponse> {
     match tokio::time::timeout_at(end.into(), merging).await {
-        Ok(response) => response.map_err(|error| ErrorResponse::merge_failed(&error, coverage)),
+        Ok(response) => response.map_err(|error| ErrorResponse::merge_failed(error, coverage)),
         Err(_) => Err(ErrorResponse::merge_timeout().with(coverage)),
     }
 }

@@ -65,7 +65,7 @@ impl Caller<'_> {
 
         let mut reply = match self.plan.uri(&attempt.peer) {
             Ok(uri) => self.call_uri(&attempt, uri).await,
-            Err(error) => Reply::uncallable(error),
+            Err(error) => Reply::uncallable(error.to_string()),
         };
         reply.record.endpoint = Some(attempt.peer.address);
 
@@ -186,7 +186,7 @@ impl Caller<'_> {
             && let Err(error) = builtin.check(&record.body, record.json)
         {
             reply.outcome = Outcome::Failed;
-            record.error = Some(error);
+            record.error = Some(error.to_string());
         }
     }
 }

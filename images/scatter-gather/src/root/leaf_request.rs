@@ -150,7 +150,7 @@ impl Plan<'_> {
 
     /// The URI of a call: the URL of the leaf, extended by the client's path below the route and by the client's
     /// query.
-    pub(super) fn uri(&self, peer: &Peer) -> Result<Uri, String> {
+    pub(super) fn uri(&self, peer: &Peer) -> anyhow::Result<Uri> {
         let target = &peer.target;
         let path_below_route = self
             .served

@@ -145,7 +145,7 @@ impl Root {
             None => merging.await,
         };
         let response =
-            response.map_err(|error| ErrorResponse::merge_failed(&error, summary.coverage))?;
+            response.map_err(|error| ErrorResponse::merge_failed(error, summary.coverage))?;
 
         // An early response may be the beginning of a stream that grows with the input. One that already knows its
         // length is complete, so it cannot depend on the responses that came later.

@@ -51,8 +51,7 @@ pub(super) async fn check<'a>(
     let (head, body) = request.into_parts();
     let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
 
-    let timeout = fields::timeout(header("scatter-timeout-ms"), header("grpc-timeout"))
-        .map_err(ErrorResponse::bad_request)?
+    let timeout = fields::timeout(header("scatter-timeout-ms"), header("grpc-timeout"))?
         .unwrap_or(Duration::MAX)
         .min(route.timeout);
     if fields::has_path_traversal(head.uri.path()) {
@@ -63,8 +62,13 @@ pub(super) async fn check<'a>(
     let shards = wanted_shards(route, header("scatter-only"))?;
     let policy = wanted_policy(route, header("scatter-policy"))?;
     let path = header("scatter-path");
-    fields::path(path, 0, 1)
-        .map_err(|detail| ErrorResponse::new(StatusCode::LOOP_DETECTED, ErrorCode::Loop, detail))?;
+    fields::path(path, 0, 1).map_err(|error| {
+        ErrorResponse::new(
+            StatusCode::LOOP_DETECTED,
+            ErrorCode::Loop,
+            error.to_string(),
+        )
+    })?;
 
     let (memory, body) = read_body(Upload::new(route, body), budget, begun, timeout).await?;
     let mut request = ClientRequest {
@@ -93,9 +97,7 @@ pub(super) async fn check<'a>(
         reserve(&mut copies, request.body.len()).await?;
     }
     let page = match builtin {
-        Some(builtin) => builtin
-            .paged(&request.query, &request.body)
-            .map_err(ErrorResponse::bad_request)?,
+        Some(builtin) => builtin.paged(&request.query, &request.body)?,
         None => None,
     };
     let leaf_body = page
@@ -136,7 +138,7 @@ fn wanted_shards(route: &Route, only: Option<&str>) -> Result<Vec<usize>, ErrorR
     let Some(only) = only else {
         return Ok((0..route.shards).collect());
     };
-    let shards = fields::only(only, route.shards).map_err(ErrorResponse::bad_request)?;
+    let shards = fields::only(only, route.shards)?;
     let mut required = route.policy.required.iter();
     if let Some(missing) = required.find(|shard| !shards.contains(shard)) {
         return Err(ErrorResponse::bad_request(format!(
@@ -153,7 +155,7 @@ fn wanted_policy(route: &Route, wanted: Option<&str>) -> Result<Policy, ErrorRes
     let Some(wanted) = wanted else {
         return Ok(policy);
     };
-    let min = fields::min_fraction(wanted).map_err(ErrorResponse::bad_request)?;
+    let min = fields::min_fraction(wanted)?;
     match route.relax {
         Some(relax) if min >= relax => {
             policy.needs = Quorum::Min(min, 1.0);
@@ -197,7 +199,7 @@ async fn read_body(
             Ok(body) => return Ok((memory, body)),
             Err(error) => error,
         },
-        Err(detail) => ErrorResponse::busy(detail),
+        Err(overloaded) => overloaded.into(),
     };
     if error.code == ErrorCode::Busy {
         upload

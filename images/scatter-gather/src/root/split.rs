@@ -23,7 +23,7 @@ pub(super) async fn bodies(
             "this route divides the list at {pointer} in the body of a request, and {reason}"
         ))
     };
-    let refuse_invalid = |error: String| refuse(&format!("this body cannot be read: {error}"));
+    let refuse_invalid = |error| refuse(&format!("this body cannot be read: {error}"));
 
     let body = without_bom(body);
     let document = check_json(&body).map_err(refuse_invalid)?;

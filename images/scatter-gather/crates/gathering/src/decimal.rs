@@ -43,6 +43,17 @@ pub struct Decimal<'v> {
     highest: i64,
 }
 
+/// Why numbers cannot be added up.
+#[derive(Debug, Eq, PartialEq, thiserror::Error)]
+pub enum SumError {
+    /// One of the numbers is out of range.
+    #[error("a number is too large or too long to be added up")]
+    AddendTooLarge,
+    /// The result is out of range.
+    #[error("the sum is larger than 1.8e308, the largest number that other programs can read")]
+    SumTooLarge,
+}
+
 // === impl Decimal ===
 
 impl<'v> Decimal<'v> {
@@ -221,7 +232,7 @@ pub(crate) fn non_finite(text: &str) -> Option<f64> {
 ///
 /// # Errors
 /// A number cannot be added, or other programs would read the sum as infinity.
-pub fn sum<'v>(numbers: impl IntoIterator<Item = Decimal<'v>>) -> Result<String, String> {
+pub fn sum<'v>(numbers: impl IntoIterator<Item = Decimal<'v>>) -> Result<String, SumError> {
     let mut numbers = numbers.into_iter().peekable();
     let Some(first) = numbers.next() else {
         return Ok("0".to_owned());
@@ -235,7 +246,7 @@ pub fn sum<'v>(numbers: impl IntoIterator<Item = Decimal<'v>>) -> Result<String,
     let mut columns = Vec::<i64>::new();
     for number in iter::once(first).chain(numbers) {
         if !number.can_be_added() {
-            return Err("a number is too large or too long to be added up".to_owned());
+            return Err(SumError::AddendTooLarge);
         }
         if number.lowest() < lowest {
             let further_columns = (lowest - number.lowest()) as usize;
@@ -260,10 +271,7 @@ pub fn sum<'v>(numbers: impl IntoIterator<Item = Decimal<'v>>) -> Result<String,
     let text = written(is_negative, digits, lowest);
     match text.parse::<f64>() {
         Ok(total) if total.is_finite() => Ok(text),
-        _ => Err(
-            "the sum is larger than 1.8e308, the largest number that other programs can read"
-                .to_owned(),
-        ),
+        _ => Err(SumError::SumTooLarge),
     }
 }
 
@@ -360,7 +368,7 @@ mod tests {
 
     use super::*;
 
-    fn sum_of(numbers: &[&str]) -> Result<String, String> {
+    fn sum_of(numbers: &[&str]) -> Result<String, SumError> {
         sum(numbers.iter().filter_map(|it| Decimal::parse(it)))
     }
 

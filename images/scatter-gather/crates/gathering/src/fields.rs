@@ -5,11 +5,16 @@ use std::time::Duration;
 /// Highest number of scatter-gather processes that a request may pass through. A longer path is probably a loop.
 const DEPTH_MAX: usize = 4;
 
+/// Why a header of a request is refused, as a message for the client.
+#[derive(Debug, Eq, PartialEq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidHeader(String);
+
 /// Reads `Scatter-Only`, the shards that a client wants: `0,3-5`.
 ///
 /// # Errors
 /// The value is invalid. The error describes what is expected.
-pub fn only(text: &str, shards: usize) -> Result<Vec<usize>, String> {
+pub fn only(text: &str, shards: usize) -> Result<Vec<usize>, InvalidHeader> {
     let mut is_wanted = vec![false; shards];
     for part in text.split(',').map(str::trim) {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
@@ -18,11 +23,11 @@ pub fn only(text: &str, shards: usize) -> Result<Vec<usize>, String> {
                 is_wanted[first..=last].fill(true);
             }
             _ => {
-                return Err(format!(
+                return Err(InvalidHeader(format!(
                     "invalid header Scatter-Only: found `{part}`, expected shards from 0 to {}, \
                      such as 0 or 0-2",
                     shards - 1
-                ));
+                )));
             }
         }
     }
@@ -33,15 +38,15 @@ pub fn only(text: &str, shards: usize) -> Result<Vec<usize>, String> {
 ///
 /// # Errors
 /// The value is invalid. The error describes what is expected.
-pub fn min_fraction(text: &str) -> Result<f64, String> {
+pub fn min_fraction(text: &str) -> Result<f64, InvalidHeader> {
     let share = text.trim().strip_prefix("min=");
     let share: Option<f64> = share.and_then(|share| share.parse().ok());
     match share {
         Some(share) if (0.0..=1.0).contains(&share) => Ok(share),
-        _ => Err(format!(
+        _ => Err(InvalidHeader(format!(
             "invalid header Scatter-Policy: found `{text}`, expected `min=` and a number from 0 \
              to 1, such as min=0.9"
-        )),
+        ))),
     }
 }
 
@@ -50,16 +55,16 @@ pub fn min_fraction(text: &str) -> Result<f64, String> {
 ///
 /// # Errors
 /// The request has passed through too many roots.
-pub fn path(received: Option<&str>, shard: usize, shards: usize) -> Result<String, String> {
+pub fn path(received: Option<&str>, shard: usize, shards: usize) -> Result<String, InvalidHeader> {
     let received = received.unwrap_or_default().trim();
     if received.is_empty() {
         return Ok(format!("{shard}/{shards}"));
     }
     if received.split(',').count() >= DEPTH_MAX {
-        return Err(format!(
+        return Err(InvalidHeader(format!(
             "the request has passed through {DEPTH_MAX} scatter-gather processes, which is the \
              limit; check whether their routes call each other in a cycle"
-        ));
+        )));
     }
     Ok(format!("{received},{shard}/{shards}"))
 }
@@ -78,19 +83,22 @@ pub fn has_path_traversal(path: &str) -> bool {
 ///
 /// # Errors
 /// `Scatter-Timeout-Ms` is not a whole number.
-pub fn timeout(millis: Option<&str>, grpc: Option<&str>) -> Result<Option<Duration>, String> {
+pub fn timeout(
+    millis: Option<&str>,
+    grpc: Option<&str>,
+) -> Result<Option<Duration>, InvalidHeader> {
     let millis = millis.map(parse_millis).transpose()?;
     let grpc = grpc.and_then(parse_grpc_timeout);
     Ok(millis.into_iter().chain(grpc).min())
 }
 
-fn parse_millis(text: &str) -> Result<Duration, String> {
+fn parse_millis(text: &str) -> Result<Duration, InvalidHeader> {
     match text.trim().parse() {
         Ok(millis) => Ok(Duration::from_millis(millis)),
-        Err(_) => Err(format!(
+        Err(_) => Err(InvalidHeader(format!(
             "invalid header Scatter-Timeout-Ms: found `{text}`, expected a whole number of \
              milliseconds"
-        )),
+        ))),
     }
 }
 

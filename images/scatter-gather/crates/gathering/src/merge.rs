@@ -5,6 +5,7 @@ pub mod builtin;
 mod concat;
 pub mod differing;
 mod documents;
+pub mod error;
 pub mod group;
 mod instant;
 mod members;

@@ -71,6 +71,17 @@ pub struct ClientRequest {
     pub body: Bytes,
 }
 
+/// Why a body does not count as JSON.
+#[derive(Debug, thiserror::Error)]
+pub enum JsonError {
+    /// Usual JSON parsers would refuse the depth.
+    #[error("the JSON is nested more than {DEPTH_MAX} levels deep")]
+    TooDeep,
+    /// The body breaks the grammar.
+    #[error("invalid JSON: {0}")]
+    Syntax(serde_json::Error),
+}
+
 /// A [`Record`] as it is written to JSON.
 #[derive(Serialize)]
 struct RecordJson<'a> {
@@ -195,14 +206,12 @@ fn content(body: &[u8], is_json: bool) -> Content<'_> {
 /// Checks that a body is valid JSON and not nested deeper than usual JSON parsers accept. Returns its value.
 ///
 /// # Errors
-/// The body is invalid. The error describes the problem.
-pub fn check_json(body: &[u8]) -> Result<&RawValue, String> {
+/// The body is invalid.
+pub fn check_json(body: &[u8]) -> Result<&RawValue, JsonError> {
     if nesting_depth(body) > DEPTH_MAX {
-        return Err(format!(
-            "the JSON is nested more than {DEPTH_MAX} levels deep"
-        ));
+        return Err(JsonError::TooDeep);
     }
-    serde_json::from_slice(body).map_err(|error| format!("invalid JSON: {error}"))
+    serde_json::from_slice(body).map_err(JsonError::Syntax)
 }
 
 /// How many lists and objects of a JSON document are open at its deepest place. Brackets within strings do not
@@ -350,11 +359,10 @@ mod tests {
 
     #[test]
     fn a_million_brackets_are_refused() {
-        assert!(
-            check_json("[".repeat(1_000_000).as_bytes())
-                .unwrap_err()
-                .contains("nested")
-        );
+        assert!(matches!(
+            check_json("[".repeat(1_000_000).as_bytes()),
+            Err(JsonError::TooDeep)
+        ));
         assert!(check_json(br#"{"[[": "\"[["}"#).is_ok());
     }
 }

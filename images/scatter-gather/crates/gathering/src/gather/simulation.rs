@@ -75,6 +75,11 @@ struct Leaf {
     stalled_until: MonotonicUs,
 }
 
+/// Describes a rule that a run has broken.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct BrokenRule(String);
+
 struct Figures {
     /// Latencies of the requests, in ten groups by their time of arrival.
     tenths: Vec<Vec<Duration>>,
@@ -111,7 +116,7 @@ struct Simulation {
 }
 
 /// Runs a simulation. Returns an error if a rule is broken, such as the budget for hedges.
-fn run(world: World, hedge: HedgeConfig, seed: u64) -> Result<Figures, String> {
+fn run(world: World, hedge: HedgeConfig, seed: u64) -> Result<Figures, BrokenRule> {
     let mut fleet_hedge = hedge.clone();
     if world.bug == Some(Bug::HedgeWithoutBudget) {
         fleet_hedge.budget = 9.0;
@@ -220,7 +225,7 @@ impl Simulation {
     }
 
     /// Carries out the steps of a request, and checks them.
-    fn proceed(&mut self, request: usize) -> Result<(), String> {
+    fn proceed(&mut self, request: usize) -> Result<(), BrokenRule> {
         let begun = self.requests[request].0;
         let Some(mut gather) = self.requests[request].1.take() else {
             return Ok(());
@@ -240,12 +245,12 @@ impl Simulation {
         let took = self.now.since(begun);
         self.tenths[request * 10 / self.world.requests].push(took);
         if took > TIMEOUT {
-            return Err(format!("a response came after {took:?}"));
+            return Err(BrokenRule(format!("a response came after {took:?}")));
         }
         Ok(())
     }
 
-    fn carry_out(&mut self, step: Step, request: usize, gather: &Gather) -> Result<(), String> {
+    fn carry_out(&mut self, step: Step, request: usize, gather: &Gather) -> Result<(), BrokenRule> {
         let (Step::Call(index, attempt) | Step::Cancel(index, attempt)) = step;
         let calls = &gather.shards()[index].calls;
         let endpoint = match self.world.bug {
@@ -255,13 +260,17 @@ impl Simulation {
         let call = (request, index, attempt);
         if let Step::Call(..) = step {
             if attempt > 0 && endpoint == calls[0].endpoint {
-                return Err("the same leaf was called twice for a shard".to_owned());
+                return Err(BrokenRule(
+                    "the same leaf was called twice for a shard".to_owned(),
+                ));
             }
             self.calls += 1;
             let first_calls = (self.requests.len() * SHARDS) as f64;
             let calls_max = first_calls * (1.0 + self.hedge.budget) + self.hedge.burst;
             if self.calls as f64 > calls_max {
-                return Err("there are more hedges than the budget allows".to_owned());
+                return Err(BrokenRule(
+                    "there are more hedges than the budget allows".to_owned(),
+                ));
             }
             self.leaves[endpoint.0].waiting.push_back(call);
         } else if self.world.cancels {

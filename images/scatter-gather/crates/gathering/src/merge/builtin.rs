@@ -12,6 +12,7 @@ use super::documents::{
     Document, addend_at, all_entries, check_average, documents, entries_and_lengths, list_at,
     number_at, responses,
 };
+use super::error::MergeError;
 use super::group::Group;
 use super::merged::Merged;
 use super::nested::{EqualLists, nest};
@@ -82,7 +83,7 @@ impl Builtin {
     ///
     /// # Errors
     /// The response lacks such a value. The error is a message for the client.
-    pub fn check(&self, body: &[u8], is_json: bool) -> Result<(), String> {
+    pub fn check(&self, body: &[u8], is_json: bool) -> Result<(), MergeError> {
         if *self == Self::First || body.is_empty() {
             return Ok(());
         }
@@ -90,22 +91,24 @@ impl Builtin {
             return check_concat(body, is_json);
         }
         if !is_json {
-            return Err(
+            return Err(MergeError(
                 "the route's merger needs JSON, and the Content-Type of the leaf's response is \
                  not application/json"
                     .to_owned(),
-            );
+            ));
         }
-        let document: &RawValue =
-            serde_json::from_slice(body).map_err(|error| format!("invalid JSON: {error}"))?;
+        let document: &RawValue = serde_json::from_slice(body)
+            .map_err(|error| MergeError(format!("invalid JSON: {error}")))?;
         self.check_document(document)
     }
 
-    fn check_document(&self, document: &RawValue) -> Result<(), String> {
+    fn check_document(&self, document: &RawValue) -> Result<(), MergeError> {
         match self {
             Self::First | Self::Concat | Self::Keep(_) => Ok(()),
             Self::Object(_) if document.get().starts_with('{') || is_null(document) => Ok(()),
-            Self::Object(_) => Err("the leaf's response is not a JSON object".to_owned()),
+            Self::Object(_) => Err(MergeError(
+                "the leaf's response is not a JSON object".to_owned(),
+            )),
             Self::TopK(TopK { at, .. }) | Self::Count(at) | Self::Union(at) => {
                 list_at(document, at).map(drop)
             }
@@ -123,7 +126,9 @@ impl Builtin {
             Self::Histogram(at) => check_histogram(document, at),
             Self::Vote(at) => match at.of(document) {
                 Some(_) => Ok(()),
-                None => Err(format!("the leaf's response has no value at {at}")),
+                None => Err(MergeError(format!(
+                    "the leaf's response has no value at {at}"
+                ))),
             },
             Self::Several(mergers) => mergers
                 .iter()
@@ -144,14 +149,14 @@ impl Builtin {
     ///
     /// # Errors
     /// The responses contradict each other, or a result is too large.
-    pub fn merge(&self, records: &[Record]) -> Result<Merged, String> {
+    pub fn merge(&self, records: &[Record]) -> Result<Merged, MergeError> {
         let is_ok = |record: &&Record| record.status == Status::Ok;
         if *self == Self::First {
             let first = records
                 .iter()
                 .filter(is_ok)
                 .min_by_key(|record| (record.body.is_empty(), record.took_us))
-                .ok_or("no shard has responded")?;
+                .ok_or_else(|| MergeError("no shard has responded".to_owned()))?;
             // An empty body with the type of JSON would be invalid for the client.
             let kind = match first.body.is_empty() {
                 true => String::new(),
@@ -181,7 +186,7 @@ impl Builtin {
         documents: &[Document<'_>],
         records: &[Record],
         warnings: &mut Vec<MergeWarning>,
-    ) -> Result<String, String> {
+    ) -> Result<String, MergeError> {
         Ok(match self {
             // This merger does not parse the documents.
             Self::First => String::new(),
@@ -222,29 +227,33 @@ impl Builtin {
 }
 
 /// Lists and texts can be put one after the other; other JSON values cannot.
-fn check_concat(body: &[u8], is_json: bool) -> Result<(), String> {
+fn check_concat(body: &[u8], is_json: bool) -> Result<(), MergeError> {
     let body = body.trim_ascii();
     if !is_json || body.starts_with(b"[") || body == b"null" {
         return Ok(());
     }
-    Err("the leaf's response is JSON and not a list, as `concat` needs".to_owned())
+    Err(MergeError(
+        "the leaf's response is JSON and not a list, as `concat` needs".to_owned(),
+    ))
 }
 
-fn check_histogram(document: &RawValue, at: &Pointer) -> Result<(), String> {
+fn check_histogram(document: &RawValue, at: &Pointer) -> Result<(), MergeError> {
     let found = at.of(document);
     let counts = found
         .filter(|value| value.get().starts_with('{') || is_null(value))
         .ok_or_else(|| {
             let found = describe(found);
-            format!("the leaf's response has no object of numbers at {at}: found {found}")
+            MergeError(format!(
+                "the leaf's response has no object of numbers at {at}: found {found}"
+            ))
         })?;
     for (name, count) in members(counts) {
         if !is_null(count) && !Decimal::of(count).is_some_and(|count| count.can_be_added()) {
-            return Err(format!(
+            return Err(MergeError(format!(
                 "{name:?} in the object at {at} of the leaf's response is not a number, or is too \
                  large to be added up: found {}",
                 describe(Some(count))
-            ));
+            )));
         }
     }
     Ok(())
@@ -260,7 +269,7 @@ fn truncated_list(documents: &[Document<'_>], at: &Pointer) -> Option<MergeWarni
     Some(MergeWarning::TruncatedList { shard, at })
 }
 
-fn union(documents: &[Document<'_>], at: &Pointer) -> Result<String, String> {
+fn union(documents: &[Document<'_>], at: &Pointer) -> Result<String, MergeError> {
     let (entries, _) = entries_and_lengths(documents, at);
     let partition = Partition::new(&entries, canonical)?;
     let mut distinct = Vec::with_capacity(partition.groups().count());
@@ -281,7 +290,7 @@ fn text_or_null<'v>(number: Option<&Decimal<'v>>) -> &'v str {
     number.map_or("null", Decimal::text)
 }
 
-fn histogram(documents: &[Document<'_>], at: &Pointer) -> Result<String, String> {
+fn histogram(documents: &[Document<'_>], at: &Pointer) -> Result<String, MergeError> {
     let histograms: Vec<Document<'_>> = documents
         .iter()
         .filter_map(|(shard, document)| Some((*shard, at.of(document)?)))
@@ -338,15 +347,16 @@ fn several(
     documents: &[Document<'_>],
     records: &[Record],
     warnings: &mut Vec<MergeWarning>,
-) -> Result<String, String> {
+) -> Result<String, MergeError> {
     let mut results = Vec::with_capacity(mergers.len());
     for merger in mergers {
         let result = RawValue::from_string(merger.combine(documents, records, warnings)?);
-        results.push(result.map_err(|error| error.to_string())?);
+        results.push(result.map_err(|error| MergeError(error.to_string()))?);
     }
     let results: Vec<Document<'_>> = results.iter().map(Box::as_ref).enumerate().collect();
-    nest(&results, EqualLists::Once, warnings)
-        .map_err(|_| "two mergers of this route have results at the same place".to_owned())
+    nest(&results, EqualLists::Once, warnings).map_err(|_| {
+        MergeError("two mergers of this route have results at the same place".to_owned())
+    })
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use serde_json::value::RawValue;
 
+use super::error::MergeError;
 use crate::decimal::Decimal;
 use crate::json::{Pointer, describe, entries, is_null};
 use crate::record::Record;
@@ -18,23 +19,31 @@ pub(super) fn responses(records: &[Record]) -> impl Iterator<Item = &Record> {
 }
 
 /// The JSON of all responses.
-pub(super) fn documents(records: &[Record]) -> Result<Vec<Document<'_>>, String> {
+pub(super) fn documents(records: &[Record]) -> Result<Vec<Document<'_>>, MergeError> {
     let mut documents = Vec::with_capacity(records.len());
     for Record { shard, body, .. } in responses(records) {
-        let document = serde_json::from_slice(body)
-            .map_err(|error| format!("the response of shard {shard} is not valid JSON: {error}"))?;
+        let document = serde_json::from_slice(body).map_err(|error| {
+            MergeError(format!(
+                "the response of shard {shard} is not valid JSON: {error}"
+            ))
+        })?;
         documents.push((*shard, document));
     }
     Ok(documents)
 }
 
 /// The list at a place. `null` is an empty list, as programs written in Go send it.
-pub(super) fn list_at<'v>(document: &'v RawValue, at: &Pointer) -> Result<&'v RawValue, String> {
+pub(super) fn list_at<'v>(
+    document: &'v RawValue,
+    at: &Pointer,
+) -> Result<&'v RawValue, MergeError> {
     let found = at.of(document);
     let list = found.filter(|value| value.get().starts_with('[') || is_null(value));
     list.ok_or_else(|| {
         let found = describe(found);
-        format!("the leaf's response has no list at {at}: found {found}")
+        MergeError(format!(
+            "the leaf's response has no list at {at}: found {found}"
+        ))
     })
 }
 
@@ -44,12 +53,14 @@ pub(super) fn number_at<'v>(
     value: &'v RawValue,
     at: &Pointer,
     read: ReadNumber<'v>,
-) -> Result<Option<Decimal<'v>>, String> {
+) -> Result<Option<Decimal<'v>>, MergeError> {
     let found = at.of(value);
     let number = found.and_then(read);
     if number.is_none() && !found.is_some_and(is_null) {
         let found = describe(found);
-        return Err(format!("{whose} has no number at {at}: found {found}"));
+        return Err(MergeError(format!(
+            "{whose} has no number at {at}: found {found}"
+        )));
     }
     Ok(number)
 }
@@ -60,11 +71,11 @@ pub(super) fn addend_at<'v>(
     value: &'v RawValue,
     at: &Pointer,
     read: ReadNumber<'v>,
-) -> Result<Option<Decimal<'v>>, String> {
+) -> Result<Option<Decimal<'v>>, MergeError> {
     match number_at(whose, value, at, read)? {
-        Some(number) if !number.can_be_added() => Err(format!(
+        Some(number) if !number.can_be_added() => Err(MergeError(format!(
             "{whose} has a number at {at} that is too large or too long to be added up"
-        )),
+        ))),
         number => Ok(number),
     }
 }
@@ -77,7 +88,7 @@ pub(super) fn check_average<'v>(
     sum_at: &Pointer,
     count_at: &Pointer,
     read: ReadNumber<'v>,
-) -> Result<(), String> {
+) -> Result<(), MergeError> {
     let sum = addend_at(whose, value, sum_at, read)?;
     let count = addend_at(whose, value, count_at, read)?;
     let (null_at, number_at) = match (sum, count) {
@@ -85,10 +96,10 @@ pub(super) fn check_average<'v>(
         (Some(sum), None) if !sum.is_zero() => (count_at, sum_at),
         _ => return Ok(()),
     };
-    Err(format!(
+    Err(MergeError(format!(
         "{whose} has no number at {null_at}: found null, although the number at \
          {number_at} is not 0"
-    ))
+    )))
 }
 
 /// The entries of the lists of all shards at a place, and the length of each shard's list.

@@ -10,11 +10,12 @@ use serde_json::value::RawValue;
 
 use super::differing::DifferingFields;
 use super::documents::{Document, addend_at, check_average, entries_and_lengths};
+use super::error::MergeError;
 use super::partition::{Members, Partition};
 use super::ranking::{Ranking, SortField};
 use super::total::{Total, apparent_limit};
 use super::warning::MergeWarning;
-use crate::decimal::{Decimal, average, non_finite, sum};
+use crate::decimal::{Decimal, SumError, average, non_finite, sum};
 use crate::json::{Pointer, canonical, describe, unquoted};
 
 const ENTRY: &str = "an entry of the leaf's response";
@@ -55,7 +56,7 @@ pub struct Average {
 
 impl Group {
     /// Checks that an entry of a leaf has the values that are merged.
-    pub(super) fn check(&self, entry: &RawValue) -> Result<(), String> {
+    pub(super) fn check(&self, entry: &RawValue) -> Result<(), MergeError> {
         let is_finite = |at: &Pointer| at.of(entry).and_then(quoted_non_finite).is_none();
         for at in &self.sums {
             if let Err(error) = addend_at(ENTRY, entry, at, Decimal::of_quoted)
@@ -73,9 +74,9 @@ impl Group {
             let found = at.of(entry);
             if found.is_none_or(|value| value.get().starts_with('{')) {
                 let found = describe(found);
-                return Err(format!(
+                return Err(MergeError(format!(
                     "{ENTRY} has no value to compare at {at}: found {found}"
-                ));
+                )));
             }
         }
         Ok(())
@@ -89,7 +90,7 @@ impl Group {
         &self,
         documents: &[Document<'_>],
         warnings: &mut Vec<MergeWarning>,
-    ) -> Result<String, String> {
+    ) -> Result<String, MergeError> {
         let (entries, lengths) = entries_and_lengths(documents, &self.at);
         self.check_keys(&entries)?;
         let partition = Partition::new(&entries, |entry| self.key(entry))?;
@@ -131,12 +132,12 @@ impl Group {
     }
 
     /// Fails if no entry has a place of the key, which is then probably misspelt.
-    fn check_keys(&self, entries: &[&RawValue]) -> Result<(), String> {
+    fn check_keys(&self, entries: &[&RawValue]) -> Result<(), MergeError> {
         for key in &self.keys {
             if !entries.is_empty() && entries.iter().all(|entry| key.of(entry).is_none()) {
-                return Err(format!(
+                return Err(MergeError(format!(
                     "no entry has a key at {key}; compare `key` of `group` with a response of a leaf"
-                ));
+                )));
             }
         }
         Ok(())
@@ -161,7 +162,7 @@ impl Group {
         &self,
         members: Members<'_, 'v>,
         extremes: &[Ranking<'_>],
-    ) -> Result<Cow<'v, RawValue>, String> {
+    ) -> Result<Cow<'v, RawValue>, MergeError> {
         let mut row = Cow::Borrowed(members.first());
         if members.iter().len() > 1 {
             for at in &self.sums {
@@ -241,7 +242,7 @@ impl Group {
 
 impl Average {
     /// Writes the average into a row that has the sum and the count of its whole group.
-    fn set(&self, row: &mut Cow<'_, RawValue>) -> Result<(), String> {
+    fn set(&self, row: &mut Cow<'_, RawValue>) -> Result<(), MergeError> {
         let sum = self.sum.of(row);
         if let Some(sum) = sum.filter(|sum| quoted_non_finite(sum).is_some()) {
             let average = sum.get().to_owned();
@@ -258,7 +259,7 @@ impl Average {
 }
 
 /// The sum of the values of a group, in quotes if any of them has quotes. `None` if all of them are `null`.
-fn total<'v>(values: impl Iterator<Item = &'v RawValue>) -> Result<Option<String>, String> {
+fn total<'v>(values: impl Iterator<Item = &'v RawValue>) -> Result<Option<String>, SumError> {
     let mut has_quotes = false;
     let mut non_finite_sum = 0.0;
     let mut non_finite_text = None;
@@ -287,9 +288,11 @@ fn quoted_non_finite(value: &RawValue) -> Option<f64> {
     non_finite(&unquoted(value)?)
 }
 
-fn set(row: &mut Cow<'_, RawValue>, at: &Pointer, value: &str) -> Result<(), String> {
+fn set(row: &mut Cow<'_, RawValue>, at: &Pointer, value: &str) -> Result<(), MergeError> {
     let changed = at.set(row, value).ok_or_else(|| {
-        format!("cannot write the result to {at} in an entry; let the leaves send `null` there")
+        MergeError(format!(
+            "cannot write the result to {at} in an entry; let the leaves send `null` there"
+        ))
     })?;
     *row = Cow::Owned(changed);
     Ok(())

@@ -6,6 +6,7 @@ use std::fmt::Write;
 use serde_json::value::RawValue;
 
 use super::documents::Document;
+use super::error::MergeError;
 use super::members;
 use super::warning::MergeWarning;
 use crate::json::{canonical, entries, is_null, is_truthy, raw_members, unquoted, write_list};
@@ -45,7 +46,7 @@ pub(super) fn nest(
     documents: &[Document<'_>],
     equal_lists: EqualLists,
     warnings: &mut Vec<MergeWarning>,
-) -> Result<String, String> {
+) -> Result<String, MergeError> {
     let bytes = documents.iter().map(|(_, document)| document.get().len());
     let mut joiner = Joiner {
         equal_lists,
@@ -64,9 +65,9 @@ pub(super) fn nest(
         } else {
             &pointer
         };
-        return Err(format!(
+        return Err(MergeError(format!(
             "shard {shard} and a shard before it have different values at {pointer}"
-        ));
+        )));
     }
     if equal_lists == EqualLists::Unspecified
         && let Some((_, pointer)) = joiner.dropped_list.0

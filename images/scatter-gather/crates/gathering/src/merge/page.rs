@@ -14,6 +14,11 @@ use crate::json::{Pointer, describe, is_null, without_bom};
 use crate::query;
 use crate::record::check_json;
 
+/// Why the page that a request asks for is refused, as a message for the client.
+#[derive(Debug, Eq, PartialEq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidPage(String);
+
 /// The page that a client has chosen.
 pub struct ChosenPage {
     /// The merger of the route, with the size and the offset of this page.
@@ -47,7 +52,7 @@ impl Builtin {
     ///
     /// # Errors
     /// The parameters are invalid.
-    pub fn paged(&self, query: &str, body: &Bytes) -> Result<Option<ChosenPage>, String> {
+    pub fn paged(&self, query: &str, body: &Bytes) -> Result<Option<ChosenPage>, InvalidPage> {
         if self.pages().next().is_none() {
             return Ok(None);
         }
@@ -119,7 +124,7 @@ impl Page {
 impl Request<'_> {
     /// Gives a merger the size and the offset that the client has chosen, and returns the parameter for the size with
     /// the end of this page. `None` if the merger has no `page`.
-    fn choose_page(&self, topk: &mut TopK) -> Result<Option<(Parameter, usize)>, String> {
+    fn choose_page(&self, topk: &mut TopK) -> Result<Option<(Parameter, usize)>, InvalidPage> {
         let Some(page) = &topk.page else {
             return Ok(None);
         };
@@ -130,43 +135,45 @@ impl Request<'_> {
 
         let end = topk.n.saturating_add(topk.offset);
         if end > page.max {
-            return Err(format!(
+            return Err(InvalidPage(format!(
                 "the request asks for entries up to number {end}, and this route gives the first {} \
                  at most",
                 page.max
-            ));
+            )));
         }
         Ok(Some((page.n.clone(), end)))
     }
 
     /// The value of a parameter, if the request has it.
-    fn number(&self, parameter: &Parameter) -> Result<Option<usize>, String> {
+    fn number(&self, parameter: &Parameter) -> Result<Option<usize>, InvalidPage> {
         match parameter {
             Parameter::Query(name) => self.number_in_query(name),
             Parameter::Body(at) => self.number_in_body(at),
         }
     }
 
-    fn number_in_query(&self, name: &str) -> Result<Option<usize>, String> {
+    fn number_in_query(&self, name: &str) -> Result<Option<usize>, InvalidPage> {
         let Some(text) = query::value(&self.query, name) else {
             return Ok(None);
         };
         let number = text.trim().parse().map(Some);
         number.map_err(|_| {
-            format!("invalid parameter {name}: found `{text}`, expected a whole number such as 10")
+            InvalidPage(format!(
+                "invalid parameter {name}: found `{text}`, expected a whole number such as 10"
+            ))
         })
     }
 
-    fn number_in_body(&self, at: &Pointer) -> Result<Option<usize>, String> {
+    fn number_in_body(&self, at: &Pointer) -> Result<Option<usize>, InvalidPage> {
         // Servers such as Elasticsearch read the same name from the URL too, and would send another page.
         let name = at.name().unwrap_or_default();
         if query::value(&self.query, &name)
             .is_some_and(|text| Decimal::of_text(text.trim()).is_some())
         {
-            return Err(format!(
+            return Err(InvalidPage(format!(
                 "the URL of the request has the parameter `{name}`, and this route reads the page only \
                  from the body; move the number to {at} there"
-            ));
+            )));
         }
 
         let Some(value) = self.in_body(at) else {
@@ -176,11 +183,11 @@ impl Request<'_> {
         let digits = value.get().trim_matches('"');
         let number = digits.strip_suffix(".0").unwrap_or(digits).parse();
         number.map(Some).map_err(|_| {
-            format!(
+            InvalidPage(format!(
                 "invalid value at {at} in the body of the request: found {}, expected a whole number \
                  such as 10",
                 describe(Some(value))
-            )
+            ))
         })
     }
 
@@ -190,7 +197,7 @@ impl Request<'_> {
     }
 
     /// Adds a parameter to the query, or sets it in the body.
-    fn add(&mut self, parameter: &Parameter, number: usize) -> Result<(), String> {
+    fn add(&mut self, parameter: &Parameter, number: usize) -> Result<(), InvalidPage> {
         match parameter {
             Parameter::Query(name) => {
                 let mut pair = form_urlencoded::Serializer::new(String::new());
@@ -202,21 +209,21 @@ impl Request<'_> {
         }
     }
 
-    fn set_in_body(&mut self, at: &Pointer, number: usize) -> Result<(), String> {
+    fn set_in_body(&mut self, at: &Pointer, number: usize) -> Result<(), InvalidPage> {
         let body = self.body.as_ref();
         let body = body.and_then(|body| at.set(body, &number.to_string()));
         let body = body.ok_or_else(|| {
-            format!("the body of the request has no JSON object that can hold the size of the page at {at}")
+            InvalidPage(format!("the body of the request has no JSON object that can hold the size of the page at {at}"))
         })?;
         self.body = Some(Cow::Owned(body));
         Ok(())
     }
 }
 
-fn json_body(body: &[u8]) -> Result<Cow<'_, RawValue>, String> {
+fn json_body(body: &[u8]) -> Result<Cow<'_, RawValue>, InvalidPage> {
     check_json(body).map(Cow::Borrowed).map_err(|reason| {
-        format!(
+        InvalidPage(format!(
             "this route reads the page from a JSON body, and the body of the request cannot be read: {reason}"
-        )
+        ))
     })
 }

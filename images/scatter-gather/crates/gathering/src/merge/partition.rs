@@ -9,6 +9,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use serde_json::value::RawValue;
 
+use super::error::MergeError;
+
 /// Entries, and the group of each.
 pub(super) struct Partition<'e, 'v> {
     entries: &'e [&'v RawValue],
@@ -39,8 +41,9 @@ impl<'e, 'v> Partition<'e, 'v> {
     pub(super) fn new(
         entries: &'e [&'v RawValue],
         key_of: impl Fn(&'v RawValue) -> Cow<'v, str>,
-    ) -> Result<Self, String> {
-        let count = u32::try_from(entries.len()).map_err(|_| "the leaves sent too many entries")?;
+    ) -> Result<Self, MergeError> {
+        let count = u32::try_from(entries.len())
+            .map_err(|_| MergeError("the leaves sent too many entries".to_owned()))?;
         let key = |index: u32| key_of(entries[index as usize]);
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
         let with_hash = |index| Member {

@@ -11,6 +11,7 @@ use std::collections::HashSet;
 
 use serde_json::value::RawValue;
 
+use super::error::MergeError;
 use super::instant::Instant;
 use crate::decimal::{Decimal, non_finite};
 use crate::json::{Pointer, canonical, entries, is_null, unquoted};
@@ -194,13 +195,13 @@ impl<'f> Ranking<'f> {
 
     /// Fails if some of the entries must be chosen, and none has a place of `by`, which is then probably misspelt. If
     /// all entries fit into the result, or have `null` there, they may simply lack an optional value.
-    pub(super) fn check_pointers(&self, chosen: usize) -> Result<(), String> {
+    pub(super) fn check_pointers(&self, chosen: usize) -> Result<(), MergeError> {
         for (SortField { at, .. }, column) in self.by.iter().zip(&self.columns) {
             if self.entry_count > chosen && !column.is_present {
-                return Err(format!(
+                return Err(MergeError(format!(
                     "no entry has a value to sort by at {at}; compare `by` in `merge` with a response of a \
                      leaf"
-                ));
+                )));
             }
         }
         Ok(())

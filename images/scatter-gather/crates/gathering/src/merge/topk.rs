@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use serde_json::value::RawValue;
 
 use super::documents::{Document, lists, responses};
+use super::error::MergeError;
 use super::ranking::{Candidate, Ranking, SortField};
 use super::total::{Total, apparent_limit};
 use super::warning::MergeWarning;
@@ -71,7 +72,7 @@ impl TopK {
         documents: &[Document<'_>],
         records: &[Record],
         warnings: &mut Vec<MergeWarning>,
-    ) -> Result<String, String> {
+    ) -> Result<String, MergeError> {
         let mut ranking = Ranking::new(&self.by);
         let mut shard_lists = Vec::with_capacity(documents.len());
         let mut index = 0;

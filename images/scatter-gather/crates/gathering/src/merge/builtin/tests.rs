@@ -4,7 +4,7 @@ use super::*;
 use crate::merge::ranking::{Order, SortField, Texts};
 use crate::merge::total::Total;
 
-fn merged(builtin: &Builtin, bodies: &[&str]) -> Result<String, String> {
+fn merged(builtin: &Builtin, bodies: &[&str]) -> Result<String, MergeError> {
     let record = |(shard, body): (usize, &&str)| Record {
         shard,
         status: Status::Ok,
@@ -207,7 +207,9 @@ fn copied_values_keep_their_original_text() {
         let result = merged(&builtin, bodies);
         assert_eq!(result.as_deref(), Ok(expected), "{builtin:?}");
     }
-    let error = merged(&Builtin::Object(EqualLists::Once), &values[..2]).unwrap_err();
+    let error = merged(&Builtin::Object(EqualLists::Once), &values[..2])
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("/v"), "{error}");
 }
 
@@ -217,7 +219,8 @@ fn conflicting_and_unusable_values_are_errors() {
         &Builtin::Object(EqualLists::Once),
         &[r#"{"a":{"x":1}}"#, r#"{"a":{"x":2}}"#],
     )
-    .unwrap_err();
+    .unwrap_err()
+    .to_string();
     assert!(
         error.contains("shard 1") && error.contains("/a/x"),
         "{error}"

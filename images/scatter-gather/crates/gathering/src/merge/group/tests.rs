@@ -18,7 +18,7 @@ fn group(sums: &[&str]) -> Group {
 }
 
 /// Checks and merges the responses. Returns the result with its last warning.
-fn merge(group: &Group, responses: &[&str]) -> Result<(String, Option<MergeWarning>), String> {
+fn merge(group: &Group, responses: &[&str]) -> Result<(String, Option<MergeWarning>), MergeError> {
     let documents: Vec<Document<'_>> = responses
         .iter()
         .map(|text| serde_json::from_str(text).unwrap())
@@ -75,7 +75,7 @@ fn keys_of_several_parts_are_equal_only_if_all_parts_are() {
     assert_eq!(merge(&group, &[different, same]).unwrap().0, different);
 
     group.keys.push(at("/2"));
-    let error = merge(&group, &[different]).unwrap_err();
+    let error = merge(&group, &[different]).unwrap_err().to_string();
     assert!(error.contains("no entry has a key at /2"), "{error}");
 }
 
@@ -147,7 +147,9 @@ fn values_that_cannot_be_merged_are_errors() {
         ),
         (r#""sum":1,"count":1,"min":1"#, "to sort by at /rank"),
     ] {
-        let error = merge(&group, &[&format!(r#"[{{"k":1,{members}}}]"#)]).unwrap_err();
+        let error = merge(&group, &[&format!(r#"[{{"k":1,{members}}}]"#)])
+            .unwrap_err()
+            .to_string();
         assert!(error.contains(expected), "{error}");
     }
 }
