@@ -19,7 +19,7 @@ use parking_lot::Condvar;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use streams::Route;
-pub(crate) use streams::Streams;
+pub(crate) use streams::{Streams, TerminalInput};
 
 const STREAMS: [&str; 2] = ["stdout", "stderr"];
 /// Bytes that are read at once, which is all that a pipe holds.
@@ -62,14 +62,14 @@ struct Chunk {
 }
 
 impl Tee {
-    /// Starts the threads that copy, and returns the streams for the program. With `may_take_input`, the keys of a
+    /// Starts the threads that copy, and returns the streams for the program. With `input`, the keys of a
     /// terminal are passed on too.
-    pub(crate) fn start(may_take_input: bool) -> io::Result<(Arc<Self>, Streams)> {
+    pub(crate) fn start(input: TerminalInput) -> io::Result<(Arc<Self>, Streams)> {
         let tee = Arc::new(Self {
             state: NamedMutex::new("output", State::default()),
             changed: Condvar::new(),
         });
-        let (streams, routes) = Streams::open(may_take_input)?;
+        let (streams, routes) = Streams::open(input)?;
         for (stream, route) in routes.into_iter().enumerate() {
             tee.start_stream(stream, Arc::new(route))?;
         }

@@ -31,6 +31,13 @@ pub(crate) enum Probe {
     File(PathBuf, Option<Duration>),
 }
 
+/// Which certificates of a server a client accepts.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Certificates {
+    Verified,
+    Any,
+}
+
 impl Probe {
     pub(crate) fn parse(text: &str) -> Result<Self, InvalidValue> {
         let (scheme, rest) = text
@@ -175,21 +182,30 @@ impl Program {
 /// A client for a hook or for the program's metrics. It verifies the certificate of another machine. A certificate
 /// seldom names a loopback address, where no other machine can respond.
 pub(crate) fn client(url: &str) -> anyhow::Result<reqwest::Client> {
-    build_client(url, is_loopback(url))
+    let certificates = if is_loopback(url) {
+        Certificates::Any
+    } else {
+        Certificates::Verified
+    };
+    build_client(url, certificates)
 }
 
 /// A client for a check. Like the kubelet it accepts every certificate, unless it sends a password to another machine.
 fn check_client(url: &str) -> anyhow::Result<reqwest::Client> {
     let has_password =
         Url::parse(url).is_ok_and(|url| !url.username().is_empty() || url.password().is_some());
-    build_client(url, is_loopback(url) || !has_password)
+    if has_password {
+        client(url)
+    } else {
+        build_client(url, Certificates::Any)
+    }
 }
 
 /// A client for one request. No connection stays open, because a server with one thread would serve nothing else.
-fn build_client(url: &str, accepts_any_certificate: bool) -> anyhow::Result<reqwest::Client> {
+fn build_client(url: &str, certificates: Certificates) -> anyhow::Result<reqwest::Client> {
     let builder = http_client::builder(&[url])
         .user_agent(crate::IMAGE.name)
-        .tls_danger_accept_invalid_certs(accepts_any_certificate)
+        .tls_danger_accept_invalid_certs(certificates == Certificates::Any)
         .pool_max_idle_per_host(0);
     Ok(http_client::build(builder)?)
 }

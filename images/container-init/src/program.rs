@@ -16,12 +16,19 @@ use pause::Pause;
 /// How often a pause or a kill looks for processes that were started in the meantime.
 const SEARCHES_MAX: usize = 100;
 
+/// Which process starts the program.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Parent {
+    ThisProcess,
+    /// Another process, as with `sidecar`.
+    External,
+}
+
 /// The state of the program, shared by the supervisor and the management interface.
 pub(crate) struct Program {
     /// The first process of the program; 0 while it does not run.
     pid: AtomicI32,
-    /// Whether another process has started the program, as with `sidecar`.
-    is_external: bool,
+    parent: Parent,
     /// Whether the program runs or will be started, or its processes, its save or its output are not finished.
     pub(crate) is_unfinished: AtomicBool,
     /// Whether `--startup` or `--ready` has passed since the last start of the program.
@@ -33,10 +40,10 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    pub(crate) fn new(is_external: bool) -> Self {
+    pub(crate) fn new(parent: Parent) -> Self {
         Self {
             pid: AtomicI32::new(0),
-            is_external,
+            parent,
             is_unfinished: AtomicBool::new(true),
             has_passed_check: AtomicBool::new(false),
             commands: Commands::default(),
@@ -62,7 +69,7 @@ impl Program {
     }
 
     pub(crate) fn is_external(&self) -> bool {
-        self.is_external
+        self.parent == Parent::External
     }
 
     /// Whether a signal such as SIGSTOP has stopped the program's first process.
@@ -85,7 +92,7 @@ impl Program {
     /// and hooks do not, nor does what `docker exec` has started.
     pub(crate) fn processes(&self) -> Vec<Process> {
         let own = getpid();
-        if self.is_external {
+        if self.is_external() {
             let Some(pid) = self.pid() else {
                 return Vec::new();
             };

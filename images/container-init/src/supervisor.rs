@@ -22,7 +22,7 @@ use rustix::process::{self, Pid, WaitOptions};
 use crate::config::values::Restart;
 use crate::config::{Config, Target, Verbosity};
 use crate::output::Streams;
-use crate::program::Program;
+use crate::program::{Parent, Program};
 use crate::signal::{self, Received, Signal, Signals};
 use crate::terminal::Terminal;
 use crate::warn;
@@ -122,7 +122,12 @@ impl Supervisor {
     pub(crate) fn new(mut config: Config, signals: Signals) -> io::Result<Self> {
         let mut phase = Phase::Waiting;
         let mut external = None;
-        let program = Program::new(config.target.is_external());
+        let parent = if config.target.is_external() {
+            Parent::External
+        } else {
+            Parent::ThisProcess
+        };
+        let program = Program::new(parent);
         if let Target::External(pid) = config.target {
             external = Some(External::watch(pid)?);
             program.set_pid(Some(pid));

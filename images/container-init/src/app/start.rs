@@ -13,7 +13,7 @@ use super::interface::Interface;
 use super::prepare;
 use crate::config::{Args, Logs, Switch, combinations};
 use crate::limits::{self, Reserve};
-use crate::output::Tee;
+use crate::output::{Tee, TerminalInput};
 use crate::supervisor::Supervisor;
 
 /// Below this limit of processes, a program could use them all up before the interface has its threads.
@@ -27,7 +27,12 @@ pub(super) fn tee(args: &Args, supervisor: &mut Supervisor) -> Option<Arc<Tee>> 
         return None;
     }
     let _reserved_for_program = Reserve::new(1, DESCRIPTORS_OF_START);
-    match Tee::start(supervisor.may_relay_terminal()) {
+    let input = if supervisor.may_relay_terminal() {
+        TerminalInput::Relayed
+    } else {
+        TerminalInput::Inherited
+    };
+    match Tee::start(input) {
         Ok((tee, streams)) => {
             supervisor.set_streams(streams);
             Some(tee)

@@ -184,11 +184,12 @@ impl Exit {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::program::Parent;
 
     #[test]
     fn a_crashed_program_is_trouble_and_its_command_has_no_secret() {
         let command = ["/usr/bin/shop", "--password", "hunter2"].map(OsString::from);
-        let status = ProgramStatus::new(Arc::new(Program::new(false)), &command);
+        let status = ProgramStatus::new(Arc::new(Program::new(Parent::ThisProcess)), &command);
         status.started();
         status.exited(3);
         let mut facts = Facts::default();

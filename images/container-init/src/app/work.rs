@@ -28,10 +28,17 @@ pub(super) struct Work {
     status: Arc<Mutex<Status>>,
 }
 
+/// Whether the program takes new work.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Intake {
+    Open,
+    Drained,
+}
+
 /// How far the hooks have followed the requests to drain and undrain.
 struct Status {
-    /// Whether the last request was a drain.
-    is_drain_requested: bool,
+    /// What the last request has asked for.
+    requested: Intake,
     /// How many requests have not been carried out yet.
     unfinished: usize,
     last_result: Result<(), String>,
@@ -39,8 +46,8 @@ struct Status {
 
 /// A request to the task that runs the drain hooks in order.
 enum Task {
-    /// Run `--drain` if this is true, and `--undrain` if it is false.
-    SetDrained(bool),
+    /// Run `--drain` or `--undrain`.
+    SetIntake(Intake),
     /// The program has started, and must be drained if a drain was requested before. A program that an earlier sidecar
     /// has left drained must take work again.
     Started,
@@ -51,8 +58,7 @@ enum Task {
 /// Runs `--drain` and `--undrain`, and knows whether the program is drained.
 struct Hooks {
     context: Arc<Context>,
-    /// Whether the program should take no new work.
-    is_drain_wanted: bool,
+    wanted: Intake,
     /// Process ID of the program for which `--drain` need not run again.
     drained: Option<Pid>,
     status: Arc<Mutex<Status>>,
@@ -63,7 +69,7 @@ impl Work {
         let Context { handle, args, .. } = &**context;
         let (hooks, tasks) = mpsc::unbounded_channel();
         let status = Arc::new(Mutex::new(Status {
-            is_drain_requested: false,
+            requested: Intake::Open,
             unfinished: 0,
             last_result: Ok(()),
         }));
@@ -87,7 +93,7 @@ impl Work {
         let _entered = handle.runtime().enter();
         let runner = Hooks {
             context: Arc::clone(context),
-            is_drain_wanted: false,
+            wanted: Intake::Open,
             drained: None,
             status: Arc::clone(&status),
         };
@@ -105,23 +111,24 @@ impl Work {
         self.queue(Task::Started);
     }
 
-    fn request_drained(&self, is_drained: bool) {
+    fn request_intake(&self, intake: Intake) {
         let mut status = self.status.lock();
-        status.is_drain_requested = is_drained;
+        status.requested = intake;
         status.unfinished += 1;
-        self.queue(Task::SetDrained(is_drained));
+        self.queue(Task::SetIntake(intake));
     }
 
     /// The result of `--drain` or `--undrain`, once the hook has finished.
-    fn hook_outcome(&self, is_drain: bool) -> Poll<Result<(), String>> {
+    fn hook_outcome(&self, intake: Intake) -> Poll<Result<(), String>> {
         let status = self.status.lock();
-        if status.is_drain_requested != is_drain || status.unfinished > 0 {
+        if status.requested != intake || status.unfinished > 0 {
             return Poll::Pending;
         }
-        let remedy = if is_drain {
-            "the program may still take work, and is not ready until `ctl undrain`"
-        } else {
-            "to run the hook again, run `ctl drain` and then `ctl undrain`"
+        let remedy = match intake {
+            Intake::Drained => {
+                "the program may still take work, and is not ready until `ctl undrain`"
+            }
+            Intake::Open => "to run the hook again, run `ctl drain` and then `ctl undrain`",
         };
         let result = status.last_result.clone();
         Poll::Ready(result.map_err(|error| format!("{error}; {remedy}")))
@@ -137,11 +144,13 @@ impl Hooks {
     async fn run(mut self, mut tasks: mpsc::UnboundedReceiver<Task>) {
         while let Some(task) = tasks.recv().await {
             match task {
-                Task::SetDrained(wanted) => {
-                    self.set_drained(wanted).await;
+                Task::SetIntake(wanted) => {
+                    self.set_intake(wanted).await;
                     self.status.lock().unfinished -= 1;
                 }
-                Task::Started if self.is_drain_wanted => self.drain_after_start(&tasks).await,
+                Task::Started if self.wanted == Intake::Drained => {
+                    self.drain_after_start(&tasks).await
+                }
                 Task::Started => self.undo_earlier_drain().await,
                 Task::PrepareStop(done) => {
                     self.drain().await;
@@ -152,16 +161,15 @@ impl Hooks {
         }
     }
 
-    async fn set_drained(&mut self, wanted: bool) {
-        if wanted == self.is_drain_wanted {
+    async fn set_intake(&mut self, wanted: Intake) {
+        if wanted == self.wanted {
             return;
         }
-        self.is_drain_wanted = wanted;
+        self.wanted = wanted;
         self.status.lock().last_result = Ok(());
-        if wanted {
-            self.drain().await;
-        } else {
-            self.undrain().await;
+        match wanted {
+            Intake::Drained => self.drain().await,
+            Intake::Open => self.undrain().await,
         }
     }
 
@@ -185,7 +193,7 @@ impl Hooks {
     /// Runs `--drain`. Returns `None` if no drain is wanted, or the program is drained or not running.
     async fn try_to_drain(&mut self) -> Option<Result<(), Failure>> {
         let pid = self.context.program.pid();
-        let is_needed = self.is_drain_wanted && pid.is_some() && pid != self.drained;
+        let is_needed = self.wanted == Intake::Drained && pid.is_some() && pid != self.drained;
         let hook = self.context.args.drain.as_ref().filter(|_| is_needed)?;
 
         self.context.marks().set(Mark::Drained);
@@ -247,11 +255,11 @@ impl Drain for Work {
     }
 
     fn stop_accepting(&self) {
-        self.request_drained(true);
+        self.request_intake(Intake::Drained);
     }
 
     fn undrain(&self) -> Result<(), String> {
-        self.request_drained(false);
+        self.request_intake(Intake::Open);
         Ok(())
     }
 
@@ -291,8 +299,8 @@ impl Drain for Work {
         let Context { program, args, .. } = &*self.context;
         match request {
             Request::Pause(_) => program.pause_outcome().map_err(|error| error.to_string()),
-            Request::Drain if args.drain.is_some() => self.hook_outcome(true),
-            Request::Undrain if args.undrain.is_some() => self.hook_outcome(false),
+            Request::Drain if args.drain.is_some() => self.hook_outcome(Intake::Drained),
+            Request::Undrain if args.undrain.is_some() => self.hook_outcome(Intake::Open),
             _ => Poll::Ready(Ok(())),
         }
     }

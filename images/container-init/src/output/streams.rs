@@ -19,6 +19,15 @@ pub(crate) struct Streams {
     terminals: Vec<PseudoTerminal>,
 }
 
+/// How the program gets what is typed into this process's terminal.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum TerminalInput {
+    /// This process may read it, and pass it on to a terminal of the program.
+    Relayed,
+    /// The program keeps the standard input of this process.
+    Inherited,
+}
+
 /// A stream of the program, and where it is copied to.
 pub(super) struct Route {
     pub(super) source: File,
@@ -30,16 +39,16 @@ pub(super) struct Route {
 impl Streams {
     /// Returns the streams, and the routes of standard output and error. If both lead to the same place, they share one
     /// route, which keeps their lines whole and in order.
-    pub(super) fn open(may_take_input: bool) -> io::Result<(Self, Vec<Route>)> {
+    pub(super) fn open(input: TerminalInput) -> io::Result<(Self, Vec<Route>)> {
         let stdout = duplicate(io::stdout())?;
         let stderr = duplicate(io::stderr())?;
         let mut streams = Self::default();
         let mut routes = Vec::new();
 
         if !is_same_place(&stdout, &stderr) {
-            routes.push(streams.add(stdout, may_take_input)?);
+            routes.push(streams.add(stdout, input)?);
         }
-        let mut last = streams.add(stderr, may_take_input)?;
+        let mut last = streams.add(stderr, input)?;
         last.is_shared_pipe = last.destination.metadata()?.file_type().is_fifo();
         routes.push(last);
         Ok((streams, routes))
@@ -65,8 +74,8 @@ impl Streams {
         self.terminals.iter().for_each(PseudoTerminal::copy_size);
     }
 
-    fn add(&mut self, destination: File, may_take_input: bool) -> io::Result<Route> {
-        let (source, writer) = match self.open_terminal(&destination, may_take_input)? {
+    fn add(&mut self, destination: File, input: TerminalInput) -> io::Result<Route> {
+        let (source, writer) = match self.open_terminal(&destination, input)? {
             Some(ends) => ends,
             None => {
                 let (reader, writer) = io::pipe()?;
@@ -88,7 +97,7 @@ impl Streams {
     fn open_terminal(
         &mut self,
         destination: &File,
-        may_take_input: bool,
+        input: TerminalInput,
     ) -> io::Result<Option<(File, OwnedFd)>> {
         if !destination.is_terminal() {
             return Ok(None);
@@ -97,7 +106,7 @@ impl Streams {
             return Ok(None);
         };
         let reader = terminal.reader()?;
-        if may_take_input && is_same_place(&duplicate(io::stdin())?, destination) {
+        if input == TerminalInput::Relayed && is_same_place(&duplicate(io::stdin())?, destination) {
             self.input = Some(writer.try_clone()?);
             terminal.relay_input()?;
         }
