@@ -23,7 +23,7 @@ use raft_leases::bootstrap::{Bootstrap, Fence, Hello, Identity};
 use raft_leases::election::{Command, Outcome};
 use raft_leases::replica::{Completed, Options, Replica, StepResults};
 use raft_leases::store::Store;
-use raft_leases::wire::{Frame, Join};
+use raft_leases::wire::{Frame, Join, RequestNumber};
 use tokio::sync::oneshot;
 
 pub use bootstrap::{identity, random};
@@ -143,9 +143,9 @@ pub struct Driver {
     /// Ids of the members to which this process was ever connected. Kept only with `--follow-pods`.
     met_members: BTreeSet<u64>,
     /// Callers that wait for the result of a command, by the number of the request.
-    commands: HashMap<u64, oneshot::Sender<CommandResult>>,
+    commands: HashMap<RequestNumber, oneshot::Sender<CommandResult>>,
     /// Callers that wait for a read, by the number of the request.
-    reads: HashMap<u64, oneshot::Sender<bool>>,
+    reads: HashMap<RequestNumber, oneshot::Sender<bool>>,
     /// When this member last sent a join request.
     last_join: Boottime,
     /// When this member last requested the removal of a voter whose pod is gone.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use raft_leases::codec::Writer;
 use raft_leases::election::{Acquire, Command, Session, Table};
-use raft_leases::wire::{Proposal, decode_proposals, encode_proposals};
+use raft_leases::wire::{Proposal, RequestNumber, decode_proposals, encode_proposals};
 
 /// Number of renewals that share a log entry when 16 connections renew.
 const BATCH: u64 = 16;
@@ -45,7 +45,7 @@ fn renewals() -> Vec<Proposal> {
     };
     let proposal = |number| Proposal {
         origin: 7,
-        request: number,
+        request: RequestNumber(number),
         command: renew(number),
     };
     (0..BATCH).map(proposal).collect()

@@ -43,7 +43,7 @@ use crate::election::{Command, Lease, Table};
 use crate::pods::Pods;
 pub use crate::status::{Member, Status};
 use crate::store::{SavedState, Write};
-use crate::wire::{Frame, Proposal};
+use crate::wire::{Frame, Proposal, RequestNumber};
 use bootstrap::first_write;
 #[cfg(any(test, feature = "simulation"))]
 pub use bugs::InjectedBugs;
@@ -92,7 +92,7 @@ pub struct Replica {
     /// When this member last heard from the leader as a member of the group.
     last_contact: Boottime,
     /// A read that a majority must confirm before any lease expires, because this member was paused.
-    barrier: Option<u64>,
+    barrier: Option<RequestNumber>,
     /// Commands for the next log entry, if this member leads.
     incoming: Vec<Proposal>,
     membership_manager: MembershipManager,
@@ -343,7 +343,7 @@ impl Replica {
     /// Starts to carry out a command, and returns the number of the request. The result comes in an
     /// [`StepResults`], or never. Call [`Replica::forget`] after a while. The command may have been carried
     /// out even then. Sending a command again creates a new request, and commands allow this.
-    pub fn request(&mut self, now: Boottime, command: Command) -> u64 {
+    pub fn request(&mut self, now: Boottime, command: Command) -> RequestNumber {
         match self.requests.add(now, command) {
             Ok(request) => request,
             Err(request) => {
@@ -357,7 +357,7 @@ impl Replica {
 
     /// Starts a linearizable read, and returns the number of the request. A [`Completed::Read`] with this
     /// number says that the table is at least as new as this call.
-    pub fn read(&mut self, now: Boottime) -> u64 {
+    pub fn read(&mut self, now: Boottime) -> RequestNumber {
         #[cfg(any(test, feature = "simulation"))]
         if self.bugs.lease_read && self.leads() {
             let request = self.requests.number();
@@ -369,14 +369,14 @@ impl Replica {
         self.start_read(now)
     }
 
-    fn start_read(&mut self, now: Boottime) -> u64 {
+    fn start_read(&mut self, now: Boottime) -> RequestNumber {
         let request = self.requests.number();
         self.reads.add(now, request);
         request
     }
 
     /// Stops waiting for the result of a request.
-    pub fn forget(&mut self, request: u64) {
+    pub fn forget(&mut self, request: RequestNumber) {
         self.requests.forget(request);
         self.reads.forget(request);
     }
@@ -453,7 +453,7 @@ impl Replica {
             .into_iter()
             .map(|command| Proposal {
                 origin: 0,
-                request: 0,
+                request: RequestNumber(0),
                 command,
             });
         self.incoming.extend(proposals);

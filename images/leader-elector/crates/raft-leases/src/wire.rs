@@ -58,13 +58,17 @@ pub enum Frame {
     Remove(Arc<str>),
 }
 
+/// Identifies a command or a read among the requests of one member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RequestNumber(pub u64);
+
 /// A command for the log, with the member that waits for its result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
     /// Id of the member that has sent the command.
     pub origin: u64,
     /// Number of the request. The member never uses a number twice, not even after a restart.
-    pub request: u64,
+    pub request: RequestNumber,
     /// The command.
     pub command: Command,
 }
@@ -145,7 +149,7 @@ pub fn encode_proposals(proposals: &[Proposal], writer: &mut Writer) {
         .number(PROPOSALS_VERSION)
         .number(proposals.len() as u64);
     for proposal in proposals {
-        writer.number(proposal.origin).number(proposal.request);
+        writer.number(proposal.origin).number(proposal.request.0);
         proposal.command.write(writer);
     }
 }
@@ -168,7 +172,7 @@ fn read_proposals(reader: &mut Reader<'_>) -> Result<Vec<Proposal>, CodecError> 
     for _ in 0..count {
         proposals.push(Proposal {
             origin: reader.number()?,
-            request: reader.number()?,
+            request: RequestNumber(reader.number()?),
             command: Command::read(reader)?,
         });
     }

@@ -2,7 +2,7 @@
 
 use crate::election::{Change, Outcome};
 use crate::store::Write;
-use crate::wire::Frame;
+use crate::wire::{Frame, RequestNumber};
 
 /// Work that must be done before the replica can continue.
 #[derive(Debug, Default)]
@@ -33,20 +33,20 @@ pub enum Completed {
     /// The command was applied.
     Command {
         /// Number that [`Replica::request`](super::Replica::request) returned.
-        request: u64,
+        request: RequestNumber,
         /// Result of the command.
         outcome: Outcome,
     },
     /// The table is at least as new as the read request.
     Read {
         /// Number that [`Replica::read`](super::Replica::read) returned.
-        request: u64,
+        request: RequestNumber,
     },
     /// The request was not carried out and never will be, because there was no leader or the leader has
     /// refused it.
     Dropped {
         /// Number that [`Replica::request`](super::Replica::request) or
         /// [`Replica::read`](super::Replica::read) returned.
-        request: u64,
+        request: RequestNumber,
     },
 }

@@ -9,6 +9,7 @@
 use std::time::Duration;
 
 use crate::Boottime;
+use crate::wire::RequestNumber;
 
 /// Reads of this member.
 #[derive(Default)]
@@ -23,7 +24,7 @@ pub(super) struct Reads {
 
 #[derive(Clone, Copy)]
 struct Read {
-    request: u64,
+    request: RequestNumber,
     start: Boottime,
     /// The first query that was sent after the read. Only the response to this or a later query is new enough.
     first_query: u64,
@@ -46,7 +47,7 @@ impl Reads {
         self.waiting.is_empty() && self.confirmed_reads.is_empty()
     }
 
-    pub(super) fn add(&mut self, now: Boottime, request: u64) {
+    pub(super) fn add(&mut self, now: Boottime, request: RequestNumber) {
         self.waiting.push(Read {
             request,
             start: now,
@@ -83,7 +84,7 @@ impl Reads {
     }
 
     /// Returns the reads that are complete.
-    pub(super) fn complete(&mut self, applied: u64) -> Vec<u64> {
+    pub(super) fn complete(&mut self, applied: u64) -> Vec<RequestNumber> {
         self.confirmed_reads
             .extract_if(.., |(index, _)| *index <= applied)
             .flat_map(|(_, reads)| reads)
@@ -92,7 +93,7 @@ impl Reads {
     }
 
     /// Returns the reads that have waited too long, and forgets them.
-    pub(super) fn time_out(&mut self, now: Boottime, age_max: Duration) -> Vec<u64> {
+    pub(super) fn time_out(&mut self, now: Boottime, age_max: Duration) -> Vec<RequestNumber> {
         let mut old_reads = Vec::new();
         self.retain(|read| {
             let is_old = now.since(read.start) > age_max;
@@ -104,7 +105,7 @@ impl Reads {
         old_reads
     }
 
-    pub(super) fn forget(&mut self, request: u64) {
+    pub(super) fn forget(&mut self, request: RequestNumber) {
         self.retain(|read| read.request != request);
     }
 

@@ -8,7 +8,7 @@ use crate::Boottime;
 use crate::codec::Writer;
 use crate::election::Command;
 use crate::store::Write;
-use crate::wire::{self, Frame, Proposal};
+use crate::wire::{self, Frame, Proposal, RequestNumber};
 
 /// Maximum size of a log entry. Many commands share one, and several entries must fit into a frame.
 const ENTRY_BYTES_MAX: usize = 256 * 1024;
@@ -159,7 +159,7 @@ impl Replica {
                 0,
                 Proposal {
                     origin: 0,
-                    request: 0,
+                    request: RequestNumber(0),
                     command: init,
                 },
             );

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::Boottime;
 use crate::election::{Command, Outcome};
-use crate::wire::Proposal;
+use crate::wire::{Proposal, RequestNumber};
 
 /// Maximum number of waiting commands. Further ones are refused.
 const REQUESTS_MAX: usize = 20_000;
@@ -32,9 +32,9 @@ struct Request {
 pub(super) struct Requests {
     origin: u64,
     last_number: u64,
-    requests: BTreeMap<u64, Request>,
+    requests: BTreeMap<RequestNumber, Request>,
     /// Numbers of the commands that must be sent to the current leader.
-    unsent: Vec<u64>,
+    unsent: Vec<RequestNumber>,
     /// Time after which a command is sent again.
     repeat_after: Duration,
 }
@@ -58,13 +58,17 @@ impl Requests {
         self.requests.is_empty()
     }
 
-    pub(super) fn number(&mut self) -> u64 {
+    pub(super) fn number(&mut self) -> RequestNumber {
         self.last_number = self.last_number.wrapping_add(1);
-        self.last_number
+        RequestNumber(self.last_number)
     }
 
     /// Adds a command and returns its number. If there are too many, the number is in the error.
-    pub(super) fn add(&mut self, now: Boottime, command: Command) -> Result<u64, u64> {
+    pub(super) fn add(
+        &mut self,
+        now: Boottime,
+        command: Command,
+    ) -> Result<RequestNumber, RequestNumber> {
         let request = self.number();
         if self.requests.len() >= REQUESTS_MAX {
             return Err(request);
@@ -112,7 +116,7 @@ impl Requests {
 
     /// Repeats commands without a response, and drops those that are too old. Returns the numbers of the dropped
     /// commands that were never sent, and so have had no effect.
-    pub(super) fn tick(&mut self, now: Boottime, unsent_age_max: Duration) -> Vec<u64> {
+    pub(super) fn tick(&mut self, now: Boottime, unsent_age_max: Duration) -> Vec<RequestNumber> {
         let mut never_sent = Vec::new();
         let repeat_after = self.repeat_after;
         let unsent = &mut self.unsent;
@@ -148,7 +152,7 @@ impl Requests {
     pub(super) fn complete(
         &mut self,
         origin: u64,
-        request: u64,
+        request: RequestNumber,
         outcome: Outcome,
     ) -> Option<Outcome> {
         if origin != self.origin {
@@ -170,7 +174,7 @@ impl Requests {
         }
     }
 
-    pub(super) fn forget(&mut self, request: u64) {
+    pub(super) fn forget(&mut self, request: RequestNumber) {
         self.requests.remove(&request);
     }
 }

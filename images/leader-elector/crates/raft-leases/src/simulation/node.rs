@@ -13,7 +13,7 @@ use super::{Event, World};
 use crate::Boottime;
 use crate::replica::Replica;
 use crate::store::{MemoryStore, Store};
-use crate::wire::Frame;
+use crate::wire::{Frame, RequestNumber};
 
 /// Pause between two requests to join the group.
 const JOIN_PAUSE: Duration = Duration::from_millis(500);
@@ -49,7 +49,7 @@ pub(super) struct Node {
     /// Set if the process will crash during its next write.
     pub(super) crash_point: Option<CrashPoint>,
     /// The purpose of each request of this process.
-    pub(super) pending: BTreeMap<u64, RequestSource>,
+    pub(super) pending: BTreeMap<RequestNumber, RequestSource>,
     /// The last state of each election that a watcher of this process has seen.
     pub(super) views: Vec<ElectionView>,
     /// The last state of each election that a watcher has seen, if the watcher continues after a restart.

@@ -163,7 +163,7 @@ fn proposals() -> impl Strategy<Value = Vec<Proposal>> {
     let proposal =
         (any::<(u64, u64)>(), command()).prop_map(|((origin, request), command)| Proposal {
             origin,
-            request,
+            request: RequestNumber(request),
             command,
         });
     vec(proposal, 0..8)

@@ -14,7 +14,7 @@ use crate::election::{Acquire, Command, Lease, Outcome, Session};
 use crate::pods::Pods;
 use crate::replica::{Completed, Options, Replica, Status};
 use crate::store::SavedState;
-use crate::wire::{Frame, Join};
+use crate::wire::{Frame, Join, RequestNumber};
 
 const ELECTION: &str = "jobs";
 const REQUEST_PAUSE: Duration = Duration::from_millis(1500);
@@ -41,7 +41,7 @@ pub(super) struct Member {
     is_vote_needed: bool,
     lease: Option<Lease>,
     /// The number and the time of the application's last request.
-    request: (u64, Boottime),
+    request: (RequestNumber, Boottime),
 }
 
 impl Member {
