@@ -8,7 +8,7 @@ use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use metrics_adapter::ingest::Core;
 use statsd::Dialects;
 use statsd::mapping::Mapping;
-use statsd::registry::{Limits, Overflow, Registry};
+use statsd::registry::{Limits, MonotonicSecs, Overflow, Registry};
 
 /// Lines of a datagram.
 const LINES: usize = 20;
@@ -65,7 +65,11 @@ fn bench(criterion: &mut Criterion) {
         group.bench_function(name, |bencher| {
             bencher.iter(|| {
                 for datagram in &datagrams {
-                    core.datagram(&mut registry, black_box(datagram.as_bytes()), 1);
+                    core.datagram(
+                        &mut registry,
+                        black_box(datagram.as_bytes()),
+                        MonotonicSecs(1),
+                    );
                 }
             });
         });
@@ -78,7 +82,7 @@ fn bench(criterion: &mut Criterion) {
         bencher.iter(|| {
             unique += 1;
             let line = format!("api.requests:1|c|#request:{unique}");
-            core.datagram(&mut registry, black_box(line.as_bytes()), 1);
+            core.datagram(&mut registry, black_box(line.as_bytes()), MonotonicSecs(1));
         });
     });
     group.finish();

@@ -18,7 +18,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use statsd::Dialects;
 use statsd::mapping::Mapping;
-use statsd::registry::{Limits, Registry, Seconds};
+use statsd::registry::{Limits, MonotonicSecs, Registry};
 
 mod cache;
 mod core;
@@ -123,7 +123,7 @@ struct LazyGuard<'a> {
 struct Locked<'a> {
     core: MutexGuard<'a, Core>,
     registry: MutexGuard<'a, Registry>,
-    now: Seconds,
+    now: MonotonicSecs,
     unix_now: Duration,
 }
 
@@ -208,8 +208,8 @@ impl Ingest {
 
     /// Seconds on the clock of the registry.
     #[must_use]
-    pub fn now(&self) -> Seconds {
-        Seconds::try_from(self.started.elapsed().as_secs()).unwrap_or(Seconds::MAX)
+    pub fn now(&self) -> MonotonicSecs {
+        MonotonicSecs(u32::try_from(self.started.elapsed().as_secs()).unwrap_or(u32::MAX))
     }
 
     /// Takes another mapping of statsd lines; see [`Core::remap`].

@@ -281,10 +281,10 @@ impl Pulled {
             families: families.unwrap_or_default(),
             labels: self.config.labels.clone(),
             jmx: self.source.is_jmx().then(|| snapshot::JmxScrapeStats {
-                seconds: state
+                duration: state
                     .last
                     .as_ref()
-                    .map_or(0.0, |(_, took)| took.as_secs_f64()),
+                    .map_or(Duration::ZERO, |(_, took)| *took),
                 error: result.is_err(),
                 cached_beans: state.rules.cached_beans,
                 timeouts: self.counters().timeouts.load(Ordering::Relaxed),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use exposition::{Format, Page};
 use statsd::mapping::{self, Mapping, MetricType};
-use statsd::registry::{Cursor, Registry};
+use statsd::registry::{Cursor, MonotonicSecs, Registry};
 use statsd::{Action, Reason, Sample, Sink, Tag};
 
 use crate::ingest::{Core, IngestConfig};
@@ -30,10 +30,10 @@ pub(super) fn explain(
     }
     let mut registry = Registry::new(plan.limits);
     let mut core = Core::new(plan.dialects, Arc::clone(&plan.mapping), 0);
-    core.line(&mut registry, line, 0);
+    core.line(&mut registry, line, MonotonicSecs(0));
     let mut page = Page::new(Format::Text);
     let mut cursor = Cursor::default();
-    while !registry.write(&mut page, &mut cursor, 1000, 0) {}
+    while !registry.write(&mut page, &mut cursor, 1000, MonotonicSecs(0)) {}
     for text in String::from_utf8_lossy(&page.finish()).lines() {
         if let Some(kind) = text.strip_prefix("# TYPE ") {
             writeln!(out, "  metric: {kind}")?;

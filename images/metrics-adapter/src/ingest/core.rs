@@ -9,7 +9,7 @@ use std::time::Duration;
 use memchr::memchr;
 use statsd::mapping::{self, Mapping, Observer, SignedGauges};
 use statsd::registry::{
-    GaugeChange, Refused, Registry, Seconds, SeriesId, Shape, Spec, whole_seconds,
+    GaugeChange, MonotonicSecs, Refused, Registry, SeriesId, Shape, Spec, whole_seconds,
 };
 use statsd::{Action, Dialects, EventKind, Reason, Repeat, Sample, Sink, Tag};
 
@@ -65,7 +65,7 @@ struct UncachedLineSink<'a> {
     mapping: &'a Mapping,
     counters: &'a mut Counters,
     registry: &'a mut Registry,
-    now: Seconds,
+    now: MonotonicSecs,
     /// The effect of the last sample, without its value.
     taken: Option<SharedSample>,
     /// A sample was rejected, or changed a part of a sum of gauges, which the cache cannot address.
@@ -137,7 +137,7 @@ impl Core {
     }
 
     /// Takes the lines of a datagram.
-    pub fn datagram(&mut self, registry: &mut Registry, bytes: &[u8], now: Seconds) {
+    pub fn datagram(&mut self, registry: &mut Registry, bytes: &[u8], now: MonotonicSecs) {
         let mut rest = bytes;
         while !rest.is_empty() {
             if let Some(ExpectedLine {
@@ -163,7 +163,7 @@ impl Core {
 
     /// Processes a line without its line feed. A carriage return at the end is ignored.
     #[inline]
-    pub fn line(&mut self, registry: &mut Registry, line: &[u8], now: Seconds) {
+    pub fn line(&mut self, registry: &mut Registry, line: &[u8], now: MonotonicSecs) {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         if line.is_empty() {
             return;
@@ -188,7 +188,7 @@ impl Core {
 
     /// Removes series that had no value within their time to live. Must be called once a second. Returns how many
     /// series a new mapping has started again since the last call.
-    pub fn sweep(&mut self, registry: &mut Registry, now: Seconds) -> u64 {
+    pub fn sweep(&mut self, registry: &mut Registry, now: MonotonicSecs) -> u64 {
         registry.sweep(now);
         let counters = registry.counters();
         // Series have expired, so lines that went to an overflow series may get their own now.
@@ -232,7 +232,7 @@ impl Core {
         &mut self,
         registry: &mut Registry,
         line: &[u8],
-        now: Seconds,
+        now: MonotonicSecs,
     ) -> Option<(Target, Effect)> {
         let mut take = UncachedLineSink {
             mapping: &self.mapping,
@@ -271,7 +271,7 @@ fn replay(
     target: Target,
     effect: &Effect,
     values: &[u8],
-    now: Seconds,
+    now: MonotonicSecs,
 ) -> Replay {
     let Ok(action) = effect.repeat.action(values) else {
         return replay_packed(counters, registry, target, effect, values, now);
@@ -298,7 +298,7 @@ fn replay_packed(
     target: Target,
     effect: &Effect,
     values: &[u8],
-    now: Seconds,
+    now: MonotonicSecs,
 ) -> Replay {
     let mut changes = Vec::new();
     for text in values.split(|&byte| byte == b':') {
@@ -526,7 +526,7 @@ impl Change {
 
     /// False when the series has gone.
     #[inline(always)]
-    fn apply(self, text: &str, registry: &mut Registry, id: SeriesId, now: Seconds) -> bool {
+    fn apply(self, text: &str, registry: &mut Registry, id: SeriesId, now: MonotonicSecs) -> bool {
         match self {
             Self::Add(amount) => registry.add(id, amount, now),
             Self::Set(value) => registry.set(id, value, now),
@@ -543,7 +543,7 @@ fn intern(
     registry: &mut Registry,
     kind: EventKind,
     spec: &Spec<'_>,
-    now: Seconds,
+    now: MonotonicSecs,
 ) -> Result<SeriesId, &'static str> {
     match registry.intern(spec, now) {
         Ok(id) => Ok(id),

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use exposition::{Format, Page};
 use statsd::Dialects;
 use statsd::mapping::Mapping;
-use statsd::registry::{Cursor, Limits, Overflow, Registry, Seconds};
+use statsd::registry::{Cursor, Limits, MonotonicSecs, Overflow, Registry};
 
 use super::{Counters, Ingest, IngestConfig, REASONS};
 
@@ -36,10 +36,10 @@ pub(super) const LIMITS: Limits = Limits {
 };
 
 /// The samples of a registry's page, without comments.
-pub(super) fn samples(registry: &Registry, now: Seconds) -> Vec<String> {
+pub(super) fn samples(registry: &Registry, now: u32) -> Vec<String> {
     let mut page = Page::new(Format::Text);
     let mut cursor = Cursor::default();
-    while !registry.write(&mut page, &mut cursor, 100, now) {}
+    while !registry.write(&mut page, &mut cursor, 100, MonotonicSecs(now)) {}
     let text = String::from_utf8(page.finish()).unwrap();
     text.lines()
         .filter(|line| !line.starts_with('#'))
@@ -86,7 +86,7 @@ fn finish(ingest: &Ingest) -> Counters {
 }
 
 fn page(ingest: &Ingest) -> Vec<String> {
-    samples(&ingest.registry().lock(), ingest.now())
+    samples(&ingest.registry().lock(), ingest.now().0)
 }
 
 fn sender() -> UdpSocket {

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use exposition::labels::{self, Labels};
 use exposition::{Family, Kind};
@@ -26,7 +27,7 @@ pub struct Snapshot {
 #[derive(Clone, Copy, Debug)]
 pub struct JmxScrapeStats {
     /// How long the last scrape took.
-    pub seconds: f64,
+    pub duration: Duration,
     /// Whether the scrape failed.
     pub error: bool,
     /// Attributes whose rule is remembered.
@@ -70,7 +71,7 @@ impl Snapshot {
                 "jmx_scrape_duration_seconds",
                 "Duration of the last JMX scrape, in seconds",
                 Kind::Gauge,
-                stats.seconds,
+                stats.duration.as_secs_f64(),
             ),
             family(
                 "jmx_scrape_error",

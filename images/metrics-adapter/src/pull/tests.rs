@@ -114,7 +114,7 @@ fn a_rule_cannot_duplicate_the_metrics_of_the_scrape() {
     let samples = [("", 7.0), ("bean=\"x\"", 8.0)];
     let mut one = snapshot("", vec![family("jmx_scrape_error", Kind::Gauge, &samples)]);
     one.jmx = Some(snapshot::JmxScrapeStats {
-        seconds: 0.5,
+        duration: Duration::from_millis(500),
         error: false,
         cached_beans: 3,
         timeouts: 0,

@@ -6,7 +6,8 @@ use std::time::Duration;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use exposition::{Format, Page};
 use statsd::registry::{
-    Cursor, HistogramOptions, Limits, Overflow, Registry, SeriesId, Shape, Spec, SummaryOptions,
+    Cursor, HistogramOptions, Limits, MonotonicSecs, Overflow, Registry, SeriesId, Shape, Spec,
+    SummaryOptions,
 };
 
 /// Series of a large page.
@@ -41,7 +42,9 @@ fn fill(registry: &mut Registry, shape: Shape<'_>, series: usize) -> Vec<SeriesI
             labels: &labels,
             ttl: Duration::ZERO,
         };
-        registry.intern(&spec, 0).expect("below the limits")
+        registry
+            .intern(&spec, MonotonicSecs(0))
+            .expect("below the limits")
     };
     (0..series).map(make).collect()
 }
@@ -49,7 +52,7 @@ fn fill(registry: &mut Registry, shape: Shape<'_>, series: usize) -> Vec<SeriesI
 fn page(registry: &Registry, format: Format) -> Vec<u8> {
     let mut page = Page::new(format);
     let mut cursor = Cursor::default();
-    while !registry.write(&mut page, &mut cursor, SLICE, 0) {}
+    while !registry.write(&mut page, &mut cursor, SLICE, MonotonicSecs(0)) {}
     page.finish()
 }
 
@@ -61,7 +64,7 @@ fn pages(criterion: &mut Criterion) {
         registry.add(
             id,
             at as f64 * 977.0 + if at % 3 == 0 { 0.125 } else { 0.0 },
-            0,
+            MonotonicSecs(0),
         );
     }
     let mut group = criterion.benchmark_group("a page of 100,000 counters");
@@ -112,9 +115,11 @@ fn samples(criterion: &mut Criterion) {
                 at += 1;
                 let (id, value) = (ids[at % ids.len()], (at * 7_919 % 10_007) as f64 / 1_000.0);
                 match shape {
-                    Shape::Counter => registry.add(black_box(id), value, 0),
-                    Shape::Set => registry.insert(black_box(id), &at.to_le_bytes(), 0),
-                    _ => registry.observe(black_box(id), value, 1.0, 0),
+                    Shape::Counter => registry.add(black_box(id), value, MonotonicSecs(0)),
+                    Shape::Set => {
+                        registry.insert(black_box(id), &at.to_le_bytes(), MonotonicSecs(0))
+                    }
+                    _ => registry.observe(black_box(id), value, 1.0, MonotonicSecs(0)),
                 }
             });
         });

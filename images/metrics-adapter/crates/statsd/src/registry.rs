@@ -20,6 +20,7 @@
 
 mod cardinality;
 mod cell;
+mod clock;
 mod expiry;
 mod families;
 mod gauge_parts;
@@ -45,6 +46,7 @@ use std::time::Duration;
 use hashbrown::{DefaultHashBuilder, HashTable};
 
 use cell::Cell;
+pub use clock::MonotonicSecs;
 use families::{Families, Family};
 pub use gauge_sum::GaugeChange;
 pub use page::Cursor;
@@ -53,9 +55,6 @@ pub use saved_format::SavedSeries;
 pub use spec::{
     Counters, HistogramOptions, Limits, Overflow, Refused, Shape, Spec, SummaryOptions,
 };
-
-/// Seconds of a clock that never goes back; whole seconds are all that times to live need.
-pub type Seconds = u32;
 
 /// Names a series for as long as it lives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -80,7 +79,7 @@ pub struct Registry {
     families: Families,
     /// Places of series with a time to live, by the second in which they are to be looked at; each
     /// stands here once.
-    due: BTreeSet<(Seconds, u32)>,
+    due: BTreeSet<(MonotonicSecs, u32)>,
     /// A series has had a time to live; before that none is compared.
     has_ttl: bool,
     /// Whether a series was ever restored. Before that, new lines need not look for restored families.
@@ -114,11 +113,11 @@ pub struct Registry {
 struct Slot {
     generation: u32,
     family: u32,
-    touched: Seconds,
+    touched: MonotonicSecs,
     /// Seconds; 0 for never.
     ttl: u32,
     /// Second in [`Registry::due`]; 0 when it is not there.
-    due: Seconds,
+    due: MonotonicSecs,
     /// Bytes of the cell, as they were counted.
     bytes: u32,
     serial: u64,
@@ -164,7 +163,7 @@ impl Registry {
     /// Adds to a counter; an amount that is negative or not finite adds nothing. False when the
     /// series has gone; nothing happened then.
     #[inline]
-    pub fn add(&mut self, id: SeriesId, amount: f64, now: Seconds) -> bool {
+    pub fn add(&mut self, id: SeriesId, amount: f64, now: MonotonicSecs) -> bool {
         let Some(slot) = self.touch(id, now) else {
             return false;
         };
@@ -178,7 +177,7 @@ impl Registry {
 
     /// Sets a gauge. False when the series has gone.
     #[inline]
-    pub fn set(&mut self, id: SeriesId, value: f64, now: Seconds) -> bool {
+    pub fn set(&mut self, id: SeriesId, value: f64, now: MonotonicSecs) -> bool {
         let Some(slot) = self.touch(id, now) else {
             return false;
         };
@@ -192,7 +191,7 @@ impl Registry {
 
     /// Shifts a gauge; by a number that is not finite not at all. False when the series has gone.
     #[inline]
-    pub fn shift(&mut self, id: SeriesId, by: f64, now: Seconds) -> bool {
+    pub fn shift(&mut self, id: SeriesId, by: f64, now: MonotonicSecs) -> bool {
         let Some(slot) = self.touch(id, now) else {
             return false;
         };
@@ -207,7 +206,7 @@ impl Registry {
     /// Observes a value `weight` times, because a sampled timer stands for more than one. Values that are not finite,
     /// and weights that are not above zero, are ignored. Returns false if the series has expired.
     #[inline]
-    pub fn observe(&mut self, id: SeriesId, value: f64, weight: f64, now: Seconds) -> bool {
+    pub fn observe(&mut self, id: SeriesId, value: f64, weight: f64, now: MonotonicSecs) -> bool {
         let grow = !self.full;
         let Some(slot) = self.touch(id, now) else {
             return false;
@@ -241,7 +240,7 @@ impl Registry {
     }
 
     /// Puts a member into a set. False when the series has gone.
-    pub fn insert(&mut self, id: SeriesId, member: &[u8], now: Seconds) -> bool {
+    pub fn insert(&mut self, id: SeriesId, member: &[u8], now: MonotonicSecs) -> bool {
         let hash = self.member_hasher.hash_one(member);
         let Some(slot) = self.touch(id, now) else {
             return false;
@@ -281,7 +280,7 @@ impl Registry {
     }
 
     #[inline]
-    fn touch(&mut self, id: SeriesId, now: Seconds) -> Option<&mut Slot> {
+    fn touch(&mut self, id: SeriesId, now: MonotonicSecs) -> Option<&mut Slot> {
         let slot = self.slots.get_mut(id.index as usize)?;
         if slot.generation != id.generation {
             return None;

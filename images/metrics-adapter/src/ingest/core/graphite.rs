@@ -7,7 +7,7 @@ use std::time::Duration;
 use statsd::EventKind;
 use statsd::graphite::{self, Graphite};
 use statsd::mapping::{Action, MetricType};
-use statsd::registry::{GaugeChange, Registry, Seconds, Shape, Spec};
+use statsd::registry::{GaugeChange, MonotonicSecs, Registry, Shape, Spec};
 
 use super::labels::{SeriesLabels, is_replaced};
 use super::{Core, EMPTY_NAME, OVER_LIMIT, Protocol};
@@ -15,7 +15,13 @@ use super::{Core, EMPTY_NAME, OVER_LIMIT, Protocol};
 impl Core {
     /// Adds Graphite lines to the registry. Timestamps are compared with `unix_now`: a sample that is older than the
     /// time to live of its series is dropped.
-    pub fn graphite(&mut self, registry: &mut Registry, bytes: &[u8], now: Seconds, unix_now: u64) {
+    pub fn graphite(
+        &mut self,
+        registry: &mut Registry,
+        bytes: &[u8],
+        now: MonotonicSecs,
+        unix_now: u64,
+    ) {
         for line in bytes.split(|&byte| byte == b'\n') {
             let result = match graphite::parse(line) {
                 Ok(None) => continue,
@@ -37,7 +43,7 @@ impl Core {
         &mut self,
         registry: &mut Registry,
         sample: &Graphite<'_>,
-        now: Seconds,
+        now: MonotonicSecs,
         unix_now: u64,
     ) -> Result<(), &'static str> {
         let counters = &mut self.counters;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use statsd::mapping::Mapping;
-use statsd::registry::{Limits, Overflow, Registry};
+use statsd::registry::{Limits, MonotonicSecs, Overflow, Registry};
 use statsd::{EventKind, Reason};
 
 use super::super::counters::{CONFLICT_NAMES_MAX, CONFLICT_REST, Counters};
@@ -55,7 +55,7 @@ fn taken(datagrams: &[&str]) -> (Vec<String>, Counters) {
     let [with, without] = [1000, 0].map(|cache_size| {
         let (mut core, mut registry) = core(cache_size);
         for datagram in datagrams {
-            core.datagram(&mut registry, datagram.as_bytes(), 1);
+            core.datagram(&mut registry, datagram.as_bytes(), MonotonicSecs(1));
         }
         (
             samples(&registry, 1),
@@ -115,15 +115,15 @@ fn lines_become_series() {
 fn a_new_mapping_reaches_series_that_are_there() {
     let (mut core, mut registry) = core(10);
     let lines = b"buckets.x:5|h\nt:1000|ms\nsame:1000|ms\nc:1|c";
-    core.datagram(&mut registry, lines, 1);
+    core.datagram(&mut registry, lines, MonotonicSecs(1));
     let text = MAPPING.replace("[1, 10]", "[2]")
         + "  - {match: t, name: t, observer_type: histogram, histogram_options: {buckets: [3]}}\n";
     core.remap(
         &mut registry,
         Arc::new(Mapping::parse("map.yml".as_ref(), &text).unwrap()),
     );
-    core.datagram(&mut registry, lines, 1);
-    core.datagram(&mut registry, lines, 1);
+    core.datagram(&mut registry, lines, MonotonicSecs(1));
+    core.datagram(&mut registry, lines, MonotonicSecs(1));
     let page = samples(&registry, 1);
     for line in [
         "buckets_bucket{le=\"2\"} 0",
@@ -139,7 +139,10 @@ fn a_new_mapping_reaches_series_that_are_there() {
         "{page:?}"
     );
     assert_eq!(
-        (core.sweep(&mut registry, 1), core.sweep(&mut registry, 1)),
+        (
+            core.sweep(&mut registry, MonotonicSecs(1)),
+            core.sweep(&mut registry, MonotonicSecs(1))
+        ),
         (2, 0)
     );
 }
@@ -154,10 +157,10 @@ fn conflicting_rules_do_not_reset_a_series_repeatedly() {
     for _ in 0..3 {
         core.remap(&mut registry, mapping());
         for _ in 0..5 {
-            core.datagram(&mut registry, b"a:1|h\nb:1|h", 1);
+            core.datagram(&mut registry, b"a:1|h\nb:1|h", MonotonicSecs(1));
         }
     }
-    assert!(core.sweep(&mut registry, 1) <= 2);
+    assert!(core.sweep(&mut registry, MonotonicSecs(1)) <= 2);
     assert!(
         samples(&registry, 1).contains(&"x_count 10".to_owned()),
         "{:?}",
@@ -205,7 +208,11 @@ fn everything_is_counted_alike_by_cache_and_parser() {
 fn repeated_lines_hit_the_cache() {
     let (mut core, mut registry) = core(10);
     for _ in 0..5 {
-        core.datagram(&mut registry, b"a:1|c\na:1.5|c|#k:v\nb:1|g", 1);
+        core.datagram(
+            &mut registry,
+            b"a:1|c\na:1.5|c|#k:v\nb:1|g",
+            MonotonicSecs(1),
+        );
     }
     let cache = core.counters().cache;
     assert_eq!(
@@ -218,14 +225,14 @@ fn repeated_lines_hit_the_cache() {
 fn an_expired_series_restarts_from_zero() {
     let (mut core, mut registry) = core(10);
     for (now, expected) in [(1, "1"), (2, "2"), (3, "3")] {
-        core.line(&mut registry, b"brief.x:1|c", now);
-        core.sweep(&mut registry, now);
+        core.line(&mut registry, b"brief.x:1|c", MonotonicSecs(now));
+        core.sweep(&mut registry, MonotonicSecs(now));
         assert_eq!(samples(&registry, now), [format!("brief {expected}")]);
     }
-    core.sweep(&mut registry, 10);
+    core.sweep(&mut registry, MonotonicSecs(10));
     assert!(samples(&registry, 10).is_empty());
-    core.line(&mut registry, b"brief.x:1:1|c", 10);
-    core.line(&mut registry, b"brief.x:1|c", 11);
+    core.line(&mut registry, b"brief.x:1:1|c", MonotonicSecs(10));
+    core.line(&mut registry, b"brief.x:1|c", MonotonicSecs(11));
     assert_eq!(samples(&registry, 11), ["brief 3"]);
 }
 
@@ -245,10 +252,10 @@ fn the_time_to_live_does_not_depend_on_the_cache() {
         for cache_size in [0, 10] {
             let mut core = Core::new(DIALECTS, Arc::clone(&mapping), cache_size);
             let mut registry = Registry::new(LIMITS);
-            core.datagram(&mut registry, lines.as_bytes(), 1);
+            core.datagram(&mut registry, lines.as_bytes(), MonotonicSecs(1));
             for (after, there) in [(2, true), (3, lives != Some(2)), (101, lives.is_none())] {
                 let now = 1 + after + u32::from(after == 101);
-                core.sweep(&mut registry, now);
+                core.sweep(&mut registry, MonotonicSecs(now));
                 assert_eq!(
                     !samples(&registry, now).is_empty(),
                     there,
@@ -271,12 +278,12 @@ fn an_overflowed_line_gets_its_own_series_after_others_expire() {
     core.datagram(
         &mut registry,
         b"brief.x:1|c|#k:first\nbrief.x:1|c|#k:other",
-        1,
+        MonotonicSecs(1),
     );
-    core.line(&mut registry, b"brief.x:1|c|#k:late", 3);
+    core.line(&mut registry, b"brief.x:1|c|#k:late", MonotonicSecs(3));
     assert!(samples(&registry, 3).contains(&"brief{overflow=\"true\"} 1".to_owned()));
-    core.sweep(&mut registry, 4);
-    core.line(&mut registry, b"brief.x:1|c|#k:late", 4);
+    core.sweep(&mut registry, MonotonicSecs(4));
+    core.line(&mut registry, b"brief.x:1|c|#k:late", MonotonicSecs(4));
     let page = samples(&registry, 4);
     assert!(page.contains(&"brief{k=\"late\"} 1".to_owned()), "{page:?}");
 }
@@ -291,7 +298,11 @@ fn events_over_the_series_limit_are_counted() {
     let mut core = Core::new(DIALECTS, mapping(), 10);
     let mut registry = Registry::new(limits);
     for _ in 0..3 {
-        core.datagram(&mut registry, b"a:1|c|#k:first\na:1|c|#k:second", 1);
+        core.datagram(
+            &mut registry,
+            b"a:1|c|#k:first\na:1|c|#k:second",
+            MonotonicSecs(1),
+        );
     }
     assert_eq!(samples(&registry, 1), ["a{k=\"first\"} 3"]);
     assert_eq!(core.counters().events_over_limit, 3);
@@ -305,7 +316,7 @@ fn names_of_conflicts_are_bounded() {
         core.datagram(
             &mut registry,
             format!("a{index}:1|c\na{index}:1|g").as_bytes(),
-            1,
+            MonotonicSecs(1),
         );
     }
     let conflicts = core.counters().conflicts;
@@ -325,7 +336,7 @@ fn a_flood_of_names_takes_bounded_memory() {
     let mut registry = Registry::new(limits);
     for index in 0..20_000 {
         let line = format!("name.{index}:1|c\nsame:1|c|#id:{index}");
-        core.datagram(&mut registry, line.as_bytes(), 1);
+        core.datagram(&mut registry, line.as_bytes(), MonotonicSecs(1));
     }
     let counters = core.counters();
     let kept = registry.counters();
@@ -393,8 +404,8 @@ proptest! {
             let mut now = 1;
             for (line, wait) in &lines {
                 now += wait;
-                core.sweep(&mut registry, now);
-                core.datagram(&mut registry, line.as_bytes(), now);
+                core.sweep(&mut registry,MonotonicSecs(now));
+                core.datagram(&mut registry, line.as_bytes(),MonotonicSecs(now));
             }
             let counters = Counters { cache: Default::default(), ..core.counters() };
             taken.push((samples(&registry, now), counters));
@@ -406,8 +417,8 @@ proptest! {
     #[test]
     fn arbitrary_bytes_cause_no_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         let (mut core, mut registry) = core(10);
-        core.datagram(&mut registry, &bytes, 1);
-        core.datagram(&mut registry, &bytes, 1);
+        core.datagram(&mut registry, &bytes,MonotonicSecs(1));
+        core.datagram(&mut registry, &bytes,MonotonicSecs(1));
     }
 }
 
@@ -425,7 +436,7 @@ mappings:
     let mut registry = Registry::new(LIMITS);
     let lines = "servers.a.load 2 1000\nservers.b.load;server=mine 3 1e30\nnoise.x 1\nslow.x 4 945\n\
                  plain-path:x;k=v;bad 5 990\nold 1 989\n\n x\nnan NaN";
-    core.graphite(&mut registry, lines.as_bytes(), 100, 1000);
+    core.graphite(&mut registry, lines.as_bytes(), MonotonicSecs(100), 1000);
     let mut page = samples(&registry, 100);
     page.sort();
     let expected = [
@@ -445,7 +456,7 @@ mappings:
         (1, 1)
     );
     assert_eq!(counters.graphite_tag_errors, 1);
-    core.sweep(&mut registry, 120);
+    core.sweep(&mut registry, MonotonicSecs(120));
     assert_eq!(samples(&registry, 120), ["slow_x 4"]);
 }
 
@@ -453,8 +464,8 @@ mappings:
 fn rejected_lines_are_kept_with_their_reasons() {
     let (mut core, mut registry) = core(1000);
     let lines = b"a:1|c\ndrop.x:1|c\nb=\x1b1\na:x|c\na:-1|c\na:nan|c\na:1|g\na:1|g\na:2|c";
-    core.datagram(&mut registry, lines, 1);
-    core.graphite(&mut registry, b"good 1\nbad\na 1", 1, 0);
+    core.datagram(&mut registry, lines, MonotonicSecs(1));
+    core.graphite(&mut registry, b"good 1\nbad\na 1", MonotonicSecs(1), 0);
 
     let kept = core.rejections.take();
     let kept: Vec<String> = kept
@@ -478,7 +489,11 @@ fn rejected_lines_are_kept_with_their_reasons() {
 fn only_the_start_of_a_few_rejected_lines_is_kept() {
     let (mut core, mut registry) = core(1000);
     for number in 0..100 {
-        core.line(&mut registry, format!("{number:x<999}").as_bytes(), 1);
+        core.line(
+            &mut registry,
+            format!("{number:x<999}").as_bytes(),
+            MonotonicSecs(1),
+        );
     }
 
     let kept = core.rejections.take();

@@ -3,13 +3,13 @@
 
 use hashbrown::HashTable;
 
-use super::Seconds;
+use super::MonotonicSecs;
 
 #[cfg(test)]
 mod tests;
 
 /// Length of a window.
-const WINDOW_SECONDS: Seconds = 60;
+const WINDOW_SECONDS: u32 = 60;
 /// Members that are counted exactly.
 const EXACT_MAX: usize = 256;
 /// Bytes of a set, at most: those of the table that counts exactly.
@@ -24,7 +24,7 @@ const RANK_MAX: usize = 64 - PRECISION as usize + 1;
 #[derive(Debug, Default)]
 pub(super) struct Cardinality {
     /// Number of the current window, and what came in it.
-    window: Seconds,
+    window: u32,
     members: Members,
     /// Number of distinct members in the window before.
     last: f64,
@@ -40,8 +40,8 @@ enum Members {
 
 impl Cardinality {
     /// Takes a member; true when the size may have changed.
-    pub(super) fn insert(&mut self, hash: u64, now: Seconds) -> bool {
-        let window = now / WINDOW_SECONDS;
+    pub(super) fn insert(&mut self, hash: u64, now: MonotonicSecs) -> bool {
+        let window = now.0 / WINDOW_SECONDS;
         let turned = window != self.window;
         if turned {
             let adjacent = self.window.checked_add(1) == Some(window);
@@ -54,8 +54,8 @@ impl Cardinality {
 
     /// Members of the last full window, or of the current one when they are more already: a new set
     /// need not wait for its first minute.
-    pub(super) fn value(&self, now: Seconds) -> f64 {
-        let window = now / WINDOW_SECONDS;
+    pub(super) fn value(&self, now: MonotonicSecs) -> f64 {
+        let window = now.0 / WINDOW_SECONDS;
         if window == self.window {
             self.last.max(self.members.count())
         } else if self.window.checked_add(1) == Some(window) {

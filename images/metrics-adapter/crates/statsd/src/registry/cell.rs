@@ -50,7 +50,7 @@ impl Cell {
     pub(super) fn new(
         shape: Shape<'_>,
         shared: &mut Options,
-        now: super::Seconds,
+        now: super::MonotonicSecs,
         serial: u64,
     ) -> Self {
         match shape {

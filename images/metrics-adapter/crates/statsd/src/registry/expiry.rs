@@ -4,13 +4,13 @@
 //! each series and time to live, and none without a time to live.
 
 use super::cell::Cell;
-use super::{Registry, Seconds};
+use super::{MonotonicSecs, Registry};
 
 impl Registry {
     /// Removes expired series. Should be called about once a second.
     ///
     /// No series expires early, and each at most a second late.
-    pub fn sweep(&mut self, now: Seconds) {
+    pub fn sweep(&mut self, now: MonotonicSecs) {
         let mut families = Vec::new();
         while let Some(&(due, index)) = self.due.first()
             && due <= now
@@ -36,10 +36,14 @@ impl Registry {
     /// Schedules the next expiry check of a series.
     pub(super) fn watch(&mut self, index: u32) {
         let slot = &mut self.slots[index as usize];
-        let goes = if slot.ttl > 0 { slot.expires_at() } else { 0 };
+        let goes = if slot.ttl > 0 {
+            slot.expires_at()
+        } else {
+            MonotonicSecs::ZERO
+        };
         let due = std::mem::replace(&mut slot.due, goes);
         self.due.remove(&(due, index));
-        if goes > 0 {
+        if goes > MonotonicSecs::ZERO {
             self.due.insert((goes, index));
         }
     }
@@ -51,7 +55,7 @@ impl Registry {
         let slot = &mut self.slots[index as usize];
         slot.ttl = ttl;
         self.has_ttl |= ttl > 0;
-        if ttl > 0 && (slot.due == 0 || slot.expires_at() < slot.due) {
+        if ttl > 0 && (slot.due == MonotonicSecs::ZERO || slot.expires_at() < slot.due) {
             self.watch(index);
         }
     }
@@ -72,7 +76,7 @@ impl Registry {
 
 impl super::Slot {
     /// The second in which the series expires, unless it is updated before.
-    fn expires_at(&self) -> Seconds {
-        self.touched.saturating_add(self.ttl).saturating_add(1)
+    fn expires_at(&self) -> MonotonicSecs {
+        self.touched.after_ttl(self.ttl)
     }
 }

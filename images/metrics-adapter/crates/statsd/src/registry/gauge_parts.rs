@@ -2,7 +2,7 @@
 
 use super::cell::Cell;
 use super::gauge_sum::{GaugeChange, GaugeSum, expiry};
-use super::{Refused, Registry, Seconds, SeriesId};
+use super::{MonotonicSecs, Refused, Registry, SeriesId};
 
 impl Registry {
     /// Changes one part of a gauge, whose value is then the sum of its parts. `part` tells the parts apart. Nothing
@@ -16,7 +16,7 @@ impl Registry {
         id: SeriesId,
         part: &str,
         change: GaugeChange,
-        now: Seconds,
+        now: MonotonicSecs,
     ) -> Result<(), Refused> {
         self.remove_expired_parts(id, now);
         let has_room = self.has_room(GaugeSum::bytes_for([part, ""]), 0);
@@ -51,7 +51,7 @@ impl Registry {
         result
     }
 
-    fn remove_expired_parts(&mut self, id: SeriesId, now: Seconds) {
+    fn remove_expired_parts(&mut self, id: SeriesId, now: MonotonicSecs) {
         if let Some(slot) = self.touch(id, now)
             && let Cell::GaugeSum(sum) = &mut slot.cell
             && sum.may_have_expired_parts(now)
@@ -63,7 +63,12 @@ impl Registry {
 
     /// Changes the part of a sum that has no dropped label, for which no limit applies.
     #[cold]
-    pub(super) fn change_unnamed_part(&mut self, id: SeriesId, change: GaugeChange, now: Seconds) {
+    pub(super) fn change_unnamed_part(
+        &mut self,
+        id: SeriesId,
+        change: GaugeChange,
+        now: MonotonicSecs,
+    ) {
         let _ = self.change_part(id, "", change, now);
     }
 }

@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 
 use super::saved_format::{Number, Part as SavedPart};
-use super::{Seconds, saturating_add};
+use super::{MonotonicSecs, saturating_add};
 
 /// Estimated bytes of a part in the map, without its name.
 const PART_BYTES: usize = 80;
 /// Bytes of the first node of the map, which is allocated as a whole.
 const FIRST_NODE_BYTES: usize = 376;
 /// Expiry of a part without a time to live.
-const NEVER: Seconds = Seconds::MAX;
+const NEVER: MonotonicSecs = MonotonicSecs::MAX;
 
 /// A new value of a gauge.
 #[derive(Clone, Copy, Debug)]
@@ -30,28 +30,28 @@ pub(super) struct GaugeSum {
     /// Estimated bytes of all parts.
     part_bytes: usize,
     /// No part expires before this second.
-    next_expiry: Seconds,
+    next_expiry: MonotonicSecs,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Part {
     value: f64,
     /// The first second in which the part does not count.
-    expires_at: Seconds,
+    expires_at: MonotonicSecs,
 }
 
 /// The second in which a part expires. Like a series, it never expires early.
-pub(super) fn expiry(now: Seconds, ttl: Seconds) -> Seconds {
+pub(super) fn expiry(now: MonotonicSecs, ttl: u32) -> MonotonicSecs {
     match ttl {
         0 => NEVER,
-        ttl => now.saturating_add(ttl).saturating_add(1),
+        ttl => now.after_ttl(ttl),
     }
 }
 
 // === impl GaugeSum ===
 
 impl GaugeSum {
-    pub(super) fn restore(parts: &[SavedPart], now: Seconds) -> Self {
+    pub(super) fn restore(parts: &[SavedPart], now: MonotonicSecs) -> Self {
         let mut sum = Self::default();
         for part in parts {
             let expires_at = expiry(now, part.expires_in_seconds);
@@ -61,19 +61,19 @@ impl GaugeSum {
         sum
     }
 
-    pub(super) fn save(&self, now: Seconds) -> Vec<SavedPart> {
+    pub(super) fn save(&self, now: MonotonicSecs) -> Vec<SavedPart> {
         let saved = |(name, part): (&str, &Part)| SavedPart {
             dropped_labels: name.to_owned(),
             value: Number(part.value),
             expires_in_seconds: match part.expires_at {
                 NEVER => 0,
-                expires_at => (expires_at - now - 1).max(1),
+                expires_at => (expires_at.seconds_since(now) - 1).max(1),
             },
         };
         self.live_parts(now).map(saved).collect()
     }
 
-    pub(super) fn value(&self, now: Seconds) -> f64 {
+    pub(super) fn value(&self, now: MonotonicSecs) -> f64 {
         self.live_parts(now)
             .fold(0.0, |sum, (_, part)| sum + part.value)
     }
@@ -86,7 +86,7 @@ impl GaugeSum {
         self.parts.contains_key(name)
     }
 
-    pub(super) fn may_have_expired_parts(&self, now: Seconds) -> bool {
+    pub(super) fn may_have_expired_parts(&self, now: MonotonicSecs) -> bool {
         now >= self.next_expiry
     }
 
@@ -100,14 +100,14 @@ impl GaugeSum {
         size_of::<Self>() + FIRST_NODE_BYTES + names.into_iter().map(part_bytes).sum::<usize>()
     }
 
-    fn live_parts(&self, now: Seconds) -> impl Iterator<Item = (&str, &Part)> {
+    fn live_parts(&self, now: MonotonicSecs) -> impl Iterator<Item = (&str, &Part)> {
         self.parts
             .iter()
             .map(|(name, part)| (&**name, part))
             .filter(move |(_, part)| now < part.expires_at)
     }
 
-    pub(super) fn change(&mut self, name: &str, change: GaugeChange, expires_at: Seconds) {
+    pub(super) fn change(&mut self, name: &str, change: GaugeChange, expires_at: MonotonicSecs) {
         let previous = self.parts.get(name).map_or(0.0, |part| part.value);
         let value = match change {
             GaugeChange::Set(value) => value,
@@ -121,7 +121,7 @@ impl GaugeSum {
         self.next_expiry = self.next_expiry.min(expires_at);
     }
 
-    pub(super) fn remove_expired(&mut self, now: Seconds) {
+    pub(super) fn remove_expired(&mut self, now: MonotonicSecs) {
         self.parts.retain(|_, part| now < part.expires_at);
         self.part_bytes = self.parts.keys().map(|name| part_bytes(name)).sum();
         let expiries = self.parts.values().map(|part| part.expires_at);

@@ -7,7 +7,9 @@ use std::time::Duration;
 use super::cell::{Cell, CellKind, Options};
 use super::families::{Family, Members};
 use super::render::{self, LabelChanges};
-use super::{Overflow, Refused, Registry, Seconds, SeriesId, Shape, Slot, Spec, whole_seconds};
+use super::{
+    MonotonicSecs, Overflow, Refused, Registry, SeriesId, Shape, Slot, Spec, whole_seconds,
+};
 
 /// Labels of the overflow series, which gets the samples of series that exceed a limit.
 const OVERFLOW: &str = "overflow=\"true\"";
@@ -21,7 +23,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`Refused`]; counted.
-    pub fn intern(&mut self, spec: &Spec<'_>, now: Seconds) -> Result<SeriesId, Refused> {
+    pub fn intern(&mut self, spec: &Spec<'_>, now: MonotonicSecs) -> Result<SeriesId, Refused> {
         let stored = CellKind::of(spec.shape);
         let bytes_max = self.limits.label_bytes_max.max(1);
         let mut text = std::mem::take(&mut self.text);
@@ -47,7 +49,7 @@ impl Registry {
         spec: &Spec<'_>,
         stored: CellKind,
         text: &str,
-        now: Seconds,
+        now: MonotonicSecs,
     ) -> Result<SeriesId, Refused> {
         self.forget_outdated(spec.name, stored);
         if self.has_restored {
@@ -146,7 +148,7 @@ impl Registry {
     }
 
     /// Resets a summary or histogram whose options have changed with the mapping.
-    fn renew(&mut self, index: u32, shape: Shape<'_>, now: Seconds) {
+    fn renew(&mut self, index: u32, shape: Shape<'_>, now: MonotonicSecs) {
         let cell = &self.slots[index as usize].cell;
         if cell.is_outdated(shape, self.remapped) && self.reset_cell(index, shape, now) {
             self.counters.renewed += 1;
@@ -154,7 +156,7 @@ impl Registry {
     }
 
     /// Gives a series an empty cell. Returns false, and changes nothing, if the memory limit does not allow the cell.
-    pub(super) fn reset_cell(&mut self, index: u32, shape: Shape<'_>, now: Seconds) -> bool {
+    pub(super) fn reset_cell(&mut self, index: u32, shape: Shape<'_>, now: MonotonicSecs) -> bool {
         let cell = &self.slots[index as usize].cell;
         let growth = Cell::reserved_for(shape).saturating_sub(cell.reserved());
         if growth > 0 && !self.has_room(growth, 0) {
@@ -173,7 +175,7 @@ impl Registry {
     }
 
     /// An existing series counts as updated, and gets the most recently requested time to live.
-    fn revive(&mut self, index: u32, ttl: Duration, now: Seconds) -> SeriesId {
+    fn revive(&mut self, index: u32, ttl: Duration, now: MonotonicSecs) -> SeriesId {
         let slot = &mut self.slots[index as usize];
         slot.touched = now;
         let id = SeriesId {
@@ -229,7 +231,7 @@ impl Registry {
         })
     }
 
-    fn make(&mut self, family: u32, text: &str, spec: &Spec<'_>, now: Seconds) -> SeriesId {
+    fn make(&mut self, family: u32, text: &str, spec: &Spec<'_>, now: MonotonicSecs) -> SeriesId {
         self.serial += 1;
         let index = self.free.pop();
         let owner = self.families.get_mut(family);
@@ -238,7 +240,7 @@ impl Registry {
             family,
             touched: now,
             ttl: whole_seconds(spec.ttl),
-            due: 0,
+            due: MonotonicSecs::ZERO,
             bytes: 0,
             serial: self.serial,
             labels: text.into(),

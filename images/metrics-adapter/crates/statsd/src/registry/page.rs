@@ -7,7 +7,7 @@ use exposition::{Header, Page, Value};
 use super::cell::Cell;
 use super::families::Family;
 use super::summary::Scratch;
-use super::{Registry, Seconds, Slot};
+use super::{MonotonicSecs, Registry, Slot};
 
 /// Where a page that is written in slices goes on.
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ impl Registry {
         page: &mut Page,
         cursor: &mut Cursor,
         series_max: usize,
-        now: Seconds,
+        now: MonotonicSecs,
     ) -> bool {
         let Cursor { place, scratch } = cursor;
         let mut budget = series_max.max(1);
@@ -117,7 +117,7 @@ fn write_series(
     slot: &Slot,
     created: Option<Duration>,
     scratch: &mut Scratch,
-    now: Seconds,
+    now: MonotonicSecs,
 ) {
     let labels = &slot.labels;
     match &slot.cell {

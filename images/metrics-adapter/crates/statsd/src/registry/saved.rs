@@ -10,7 +10,7 @@ use super::families::Family;
 use super::gauge_sum::GaugeSum;
 use super::saved_format::{Native, Number, SavedSeries, Value};
 use super::{
-    HistogramOptions, Overflow, Refused, Registry, Seconds, Shape, Slot, Spec, SummaryOptions,
+    HistogramOptions, MonotonicSecs, Overflow, Refused, Registry, Shape, Slot, Spec, SummaryOptions,
 };
 
 /// The position at which [`Registry::copy`] continues.
@@ -30,7 +30,7 @@ impl Registry {
         &self,
         cursor: &mut CopyCursor,
         series_max: usize,
-        now: Seconds,
+        now: MonotonicSecs,
     ) -> Vec<SavedSeries> {
         let mut copies = Vec::new();
         let mut budget = series_max.max(1);
@@ -62,7 +62,7 @@ impl Registry {
     ///
     /// # Errors
     /// A limit is reached, or a metric that has received values has the name with another type.
-    pub fn restore(&mut self, saved: &SavedSeries, now: Seconds) -> Result<(), Refused> {
+    pub fn restore(&mut self, saved: &SavedSeries, now: MonotonicSecs) -> Result<(), Refused> {
         let shape = match &saved.value {
             Value::Counter(_) => Shape::Counter,
             Value::Gauge(_) => Shape::Gauge,
@@ -104,7 +104,7 @@ impl Registry {
         &mut self,
         saved: &SavedSeries,
         shape: Shape<'_>,
-        now: Seconds,
+        now: MonotonicSecs,
     ) -> Result<(), Refused> {
         let labels: Vec<(&str, &str)> = saved
             .labels
@@ -155,7 +155,7 @@ impl Registry {
     }
 
     /// Puts a saved value into an empty cell of its type.
-    fn fill_cell(&mut self, index: u32, value: &Value, now: Seconds) {
+    fn fill_cell(&mut self, index: u32, value: &Value, now: MonotonicSecs) {
         let may_grow = self.has_room(value.native_bytes_max(), 0);
         match (&mut self.slots[index as usize].cell, value) {
             (Cell::Counter(cell), Value::Counter(value))
@@ -213,10 +213,10 @@ impl Registry {
 // === impl SavedSeries ===
 
 impl SavedSeries {
-    fn of(family: &Family, slot: &Slot, now: Seconds) -> Option<Self> {
+    fn of(family: &Family, slot: &Slot, now: MonotonicSecs) -> Option<Self> {
         let expires_in_seconds = match slot.ttl {
             0 => 0,
-            ttl => ttl.saturating_sub(now.saturating_sub(slot.touched)).max(1),
+            ttl => ttl.saturating_sub(now.seconds_since(slot.touched)).max(1),
         };
         Some(Self {
             name: family.name.to_string(),
@@ -290,7 +290,7 @@ impl SavedSeries {
 // === impl Value ===
 
 impl Value {
-    fn of(cell: &Cell, now: Seconds) -> Option<Self> {
+    fn of(cell: &Cell, now: MonotonicSecs) -> Option<Self> {
         Some(match cell {
             Cell::Free => return None,
             Cell::Counter(value) => Self::Counter(Number(*value)),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::quantiles::{Stream, TUPLES_MAX};
-use super::{Seconds, SummaryOptions, saturating_add, whole};
+use super::{MonotonicSecs, SummaryOptions, saturating_add, whole};
 
 mod buffer;
 #[cfg(test)]
@@ -96,7 +96,7 @@ fn fixed_bytes(buckets: usize) -> usize {
 // === impl Summary ===
 impl Summary {
     /// Creates an empty summary. `options` must come from [`checked`].
-    pub(super) fn new(options: Arc<SummaryOptions>, now: Seconds, serial: u64) -> Self {
+    pub(super) fn new(options: Arc<SummaryOptions>, now: MonotonicSecs, serial: u64) -> Self {
         let head_ends = milliseconds(now) + bucket_millis(&options);
         Self {
             options,
@@ -113,7 +113,13 @@ impl Summary {
 
     /// Records a finite value. Without `grow`, the summary stays within its current or reserved memory. Returns whether
     /// its size may have changed, or would have changed with `grow`.
-    pub(super) fn observe(&mut self, value: f64, weight: f64, now: Seconds, grow: bool) -> bool {
+    pub(super) fn observe(
+        &mut self,
+        value: f64,
+        weight: f64,
+        now: MonotonicSecs,
+        grow: bool,
+    ) -> bool {
         let weight = whole(&mut self.rest, weight);
         if weight == 0.0 {
             return false;
@@ -162,7 +168,11 @@ impl Summary {
     }
 
     /// Returns each quantile with its value, which is NaN if the window has no observations.
-    pub(super) fn quantiles<'a>(&self, now: Seconds, scratch: &'a mut Scratch) -> &'a [(f64, f64)] {
+    pub(super) fn quantiles<'a>(
+        &self,
+        now: MonotonicSecs,
+        scratch: &'a mut Scratch,
+    ) -> &'a [(f64, f64)] {
         let targets = &self.options.quantiles;
         let stream = &mut scratch.stream;
         stream.clear();
@@ -197,7 +207,7 @@ impl Summary {
     }
 
     /// Resets the streams that have expired. Returns whether there were any.
-    fn rotate(&mut self, now: Seconds, grow: bool) -> bool {
+    fn rotate(&mut self, now: MonotonicSecs, grow: bool) -> bool {
         let expired = self.expired_buckets(now);
         if expired == 0 {
             return false;
@@ -219,7 +229,7 @@ impl Summary {
     }
 
     /// Number of age buckets that have expired since the last rotation.
-    fn expired_buckets(&self, now: Seconds) -> u64 {
+    fn expired_buckets(&self, now: MonotonicSecs) -> u64 {
         match milliseconds(now).checked_sub(self.head_ends) {
             Some(over) => over / bucket_millis(&self.options) + 1,
             None => 0,
@@ -251,8 +261,8 @@ impl Summary {
     }
 }
 
-fn milliseconds(now: Seconds) -> u64 {
-    u64::from(now) * 1_000
+fn milliseconds(now: MonotonicSecs) -> u64 {
+    u64::from(now.0) * 1_000
 }
 
 /// Length of one age bucket, in milliseconds.

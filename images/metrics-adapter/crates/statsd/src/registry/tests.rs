@@ -45,22 +45,22 @@ fn spec<'a>(name: &'a str, shape: Shape<'a>, labels: &'a [(&'a str, &'a str)]) -
 }
 
 /// The page, written in slices of a size, and read again: so it is a valid one.
-fn page(registry: &Registry, format: Format, slice: usize, now: Seconds) -> Vec<u8> {
+fn page(registry: &Registry, format: Format, slice: usize, now: u32) -> Vec<u8> {
     let mut page = Page::new(format);
     let mut cursor = Cursor::default();
-    while !registry.write(&mut page, &mut cursor, slice, now) {}
+    while !registry.write(&mut page, &mut cursor, slice, MonotonicSecs(now)) {}
     assert_eq!(page.left_out(), 0);
     let bytes = page.finish();
     read::page(format, &bytes).unwrap();
     bytes
 }
 
-fn text(registry: &Registry, now: Seconds) -> String {
+fn text(registry: &Registry, now: u32) -> String {
     String::from_utf8(page(registry, Format::Text, 1_000, now)).unwrap()
 }
 
 /// The samples, without what stands above them.
-fn samples(registry: &Registry, now: Seconds) -> Vec<String> {
+fn samples(registry: &Registry, now: u32) -> Vec<String> {
     let text = text(registry, now);
     text.lines()
         .filter(|line| !line.starts_with('#'))

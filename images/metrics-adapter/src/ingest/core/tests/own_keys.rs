@@ -16,7 +16,7 @@ fn after(mapping: &str, lines: &[&str]) -> (Vec<String>, Counters) {
     let [cached, uncached] = [1000, 0].map(|cache_size| {
         let mut core = mapped(mapping, cache_size);
         let mut registry = Registry::new(LIMITS);
-        core.datagram(&mut registry, lines.join("\n").as_bytes(), 1);
+        core.datagram(&mut registry, lines.join("\n").as_bytes(), MonotonicSecs(1));
         let mut counters = core.counters();
         counters.cache = Default::default();
         let mut samples = samples(&registry, 1);
@@ -100,8 +100,8 @@ fn a_silent_sender_leaves_the_sum_of_gauges_but_not_a_counter() {
     let mut core = mapped(DROP_HOST, 1000);
     let mut registry = Registry::new(LIMITS);
     let mut send = |lines: &str, now| {
-        core.sweep(&mut registry, now);
-        core.datagram(&mut registry, lines.as_bytes(), now);
+        core.sweep(&mut registry, MonotonicSecs(now));
+        core.datagram(&mut registry, lines.as_bytes(), MonotonicSecs(now));
         samples(&registry, now)
     };
 
@@ -128,15 +128,15 @@ fn parts_of_a_gauge_are_limited_and_expired_ones_make_room() {
         let mut registry = Registry::new(limits);
         for host in 0..1000 {
             let line = format!("g:1|g|#host.name:{host}");
-            core.line(&mut registry, line.as_bytes(), 0);
+            core.line(&mut registry, line.as_bytes(), MonotonicSecs(0));
         }
         let refused = core.counters().events_over_limit;
         assert!((1..1000).contains(&refused), "{refused}");
         assert_eq!(samples(&registry, 0), [format!("g {}", 1000 - refused)]);
         assert!(registry.counters().bytes_reserved <= 20_000);
 
-        core.line(&mut registry, b"g:1|g|#host.name:0", 5);
-        core.line(&mut registry, b"g:7|g|#host.name:new", 12);
+        core.line(&mut registry, b"g:1|g|#host.name:0", MonotonicSecs(5));
+        core.line(&mut registry, b"g:7|g|#host.name:new", MonotonicSecs(12));
         assert_eq!(samples(&registry, 12), ["g 8"]);
     }
 }
@@ -145,12 +145,16 @@ fn parts_of_a_gauge_are_limited_and_expired_ones_make_room() {
 fn a_restored_sum_of_gauges_still_knows_its_parts() {
     let mut core = mapped(DROP_HOST, 0);
     let mut registry = Registry::new(LIMITS);
-    core.datagram(&mut registry, b"g:1|g|#host.name:a\ng:2|g|#host.name:b", 0);
-    let saved = registry.copy(&mut CopyCursor::default(), 100, 4);
+    core.datagram(
+        &mut registry,
+        b"g:1|g|#host.name:a\ng:2|g|#host.name:b",
+        MonotonicSecs(0),
+    );
+    let saved = registry.copy(&mut CopyCursor::default(), 100, MonotonicSecs(4));
 
     let mut registry = Registry::new(LIMITS);
-    registry.restore(&saved[0], 100).unwrap();
-    core.line(&mut registry, b"g:10|g|#host.name:a", 100);
+    registry.restore(&saved[0], MonotonicSecs(100)).unwrap();
+    core.line(&mut registry, b"g:10|g|#host.name:a", MonotonicSecs(100));
     assert_eq!(samples(&registry, 106), ["g 12"]);
     assert_eq!(samples(&registry, 107), ["g 10"]);
 }
@@ -162,6 +166,6 @@ fn graphite_gauges_are_added_up() {
     core.remap_graphite(Arc::new(mapping), Duration::ZERO);
     let mut registry = Registry::new(LIMITS);
     let lines = b"g;host.name=a 1\ng;host.name=b 2\ng;host.name=a 5";
-    core.graphite(&mut registry, lines, 0, 0);
+    core.graphite(&mut registry, lines, MonotonicSecs(0), 0);
     assert_eq!(samples(&registry, 0), ["g 7"]);
 }

@@ -28,7 +28,9 @@ fn numbers() -> impl Iterator<Item = f64> {
 fn fill(registry: &mut Registry, shape: Shape<'_>) -> Vec<SeriesId> {
     let make = |at: usize| {
         let label = at.to_string();
-        registry.intern(&spec("m", shape, &[("l", &label)]), 0).ok()
+        registry
+            .intern(&spec("m", shape, &[("l", &label)]), MonotonicSecs(0))
+            .ok()
     };
     let ids: Vec<SeriesId> = (0..1_000).map_while(make).collect();
     let overflow = registry.counters().overflowed as usize;
@@ -48,7 +50,7 @@ fn long_names_and_helps_are_counted_and_bounded() {
             help: &help,
             ..spec(&name, Shape::Gauge, &[])
         };
-        refused += u64::from(registry.intern(&spec, 0) == Err(Refused::Limit));
+        refused += u64::from(registry.intern(&spec, MonotonicSecs(0)) == Err(Refused::Limit));
     }
     let counters = registry.counters();
     assert!(counters.families > 1_000, "{counters:?}");
@@ -73,7 +75,10 @@ fn past_the_limit_of_bytes_series_overflow() {
     let long = "v".repeat(190);
     let mut make = |name: &str, at: usize| {
         let label = format!("{long}{at}");
-        registry.intern(&spec(name, Shape::Counter, &[("l", &label)]), 0)
+        registry.intern(
+            &spec(name, Shape::Counter, &[("l", &label)]),
+            MonotonicSecs(0),
+        )
     };
     make("other", 0).unwrap();
     let ids: Vec<SeriesId> = (0..9_000).map(|at| make("m", at).unwrap()).collect();
@@ -105,7 +110,7 @@ fn summaries_become_coarser_at_the_memory_limit() {
     let rounds = 600;
     for round in 0..rounds {
         for id in &ids {
-            registry.observe(*id, numbers.next().unwrap(), 1.0, round / 4);
+            registry.observe(*id, numbers.next().unwrap(), 1.0, MonotonicSecs(round / 4));
         }
         let counters = registry.counters();
         assert!(counters.bytes <= counters.bytes_reserved, "{counters:?}");
@@ -149,7 +154,7 @@ fn native_histograms_become_coarser_at_the_memory_limit() {
             } else {
                 1.0
             };
-            registry.observe(*id, sign * value, 1.0, 0);
+            registry.observe(*id, sign * value, 1.0, MonotonicSecs(0));
         }
         let counters = registry.counters();
         assert!(
@@ -181,7 +186,7 @@ fn sets_reserve_their_largest_size() {
     );
     for member in 0..1_000_u32 {
         for id in &ids {
-            registry.insert(*id, &member.to_le_bytes(), 0);
+            registry.insert(*id, &member.to_le_bytes(), MonotonicSecs(0));
         }
         let counters = registry.counters();
         assert!(counters.bytes <= counters.bytes_reserved, "{counters:?}");
@@ -194,13 +199,13 @@ fn memory_of_expired_series_is_reused() {
     let mut registry = limited();
     let options = summary_options();
     let ttl = Duration::from_secs(5);
-    let with = |label: &str, now: Seconds, registry: &mut Registry| {
+    let with = |label: &str, now: u32, registry: &mut Registry| {
         let labels = [("l", label)];
         let spec = Spec {
             ttl,
             ..spec("m", Shape::Summary(&options), &labels)
         };
-        registry.intern(&spec, now)
+        registry.intern(&spec, MonotonicSecs(now))
     };
     for round in 0..3 {
         let now = round * 100;
@@ -210,7 +215,7 @@ fn memory_of_expired_series_is_reused() {
             made += 1;
         }
         assert!(made > 200, "{made} in round {round}");
-        registry.sweep(now + 50);
+        registry.sweep(MonotonicSecs(now + 50));
         assert_eq!(registry.counters().families, 0);
         assert_eq!((registry.reserved_bytes, registry.name_bytes), (0, 0));
     }
@@ -221,13 +226,13 @@ fn weights_near_the_largest_number_take_no_memory_and_no_time() {
     let mut registry = limited();
     let options = summary_options();
     let id = registry
-        .intern(&spec("m", Shape::Summary(&options), &[]), 0)
+        .intern(&spec("m", Shape::Summary(&options), &[]), MonotonicSecs(0))
         .unwrap();
     registry.limits.bytes_max = 1;
     registry.update_full();
     for (at, value) in numbers().take(5_000).enumerate() {
         let weight = [1.0, f64::MAX, f64::MIN_POSITIVE, 1e300][at % 4];
-        registry.observe(id, value, weight, 0);
+        registry.observe(id, value, weight, MonotonicSecs(0));
     }
     let cell = &registry.slots[id.index as usize].cell;
     assert!(

@@ -32,18 +32,18 @@ enum Operation {
 struct Model {
     limits: Limits,
     families: BTreeMap<String, (usize, Vec<Series>)>,
-    now: Seconds,
+    now: u32,
 }
 
 #[derive(Debug)]
 struct Series {
     label: String,
-    touched: Seconds,
+    touched: u32,
     ttl: u64,
     id: SeriesId,
     value: f64,
     observed: Vec<f64>,
-    members: HashSet<(Seconds, i8)>,
+    members: HashSet<(u32, i8)>,
 }
 
 fn operation() -> impl Strategy<Value = Operation> {
@@ -180,7 +180,7 @@ impl Model {
                     line("_sum", label, *value);
                     line("_count", label, count);
                 } else if *kind == 4 {
-                    let window = |back: Seconds| {
+                    let window = |back: u32| {
                         let now = self.now / 60;
                         members.iter().filter(|(at, _)| at + back == now).count()
                     };
@@ -194,7 +194,7 @@ impl Model {
     }
 }
 
-fn apply(series: &mut Series, kind: usize, value: i8, now: Seconds) {
+fn apply(series: &mut Series, kind: usize, value: i8, now: u32) {
     let number = f64::from(value) / 64.0;
     match kind {
         0 if number >= 0.0 => series.value += number,
@@ -212,14 +212,14 @@ fn apply(series: &mut Series, kind: usize, value: i8, now: Seconds) {
 }
 
 /// The same on the real one.
-fn apply_real(registry: &mut Registry, id: SeriesId, kind: usize, value: i8, now: Seconds) -> bool {
+fn apply_real(registry: &mut Registry, id: SeriesId, kind: usize, value: i8, now: u32) -> bool {
     let number = f64::from(value) / 64.0;
     match kind {
-        0 => registry.add(id, number, now),
-        1 if value % 2 == 0 => registry.set(id, number, now),
-        1 => registry.shift(id, number, now),
-        2 | 3 => registry.observe(id, number, 1.0, now),
-        _ => registry.insert(id, &[value as u8], now),
+        0 => registry.add(id, number, MonotonicSecs(now)),
+        1 if value % 2 == 0 => registry.set(id, number, MonotonicSecs(now)),
+        1 => registry.shift(id, number, MonotonicSecs(now)),
+        2 | 3 => registry.observe(id, number, 1.0, MonotonicSecs(now)),
+        _ => registry.insert(id, &[value as u8], MonotonicSecs(now)),
     }
 }
 
@@ -262,7 +262,7 @@ fn run(limits: Limits, operations: Vec<Operation>) {
                     ..spec(name, shape, &labels)
                 };
                 let expected = model.intern(kind, name, &format!("l=\"{text}\""));
-                match (registry.intern(&spec, model.now), expected) {
+                match (registry.intern(&spec, MonotonicSecs(model.now)), expected) {
                     (Ok(id), Ok(label)) => {
                         assert!(apply_real(&mut registry, id, kind, value, model.now));
                         let now = model.now;
@@ -273,9 +273,9 @@ fn run(limits: Limits, operations: Vec<Operation>) {
                 }
             }
             Operation::Wait { seconds } => {
-                model.now += Seconds::from(seconds);
+                model.now += u32::from(seconds);
                 model.sweep();
-                registry.sweep(model.now);
+                registry.sweep(MonotonicSecs(model.now));
             }
             Operation::Late { id, value } => {
                 let Some((id, name, kind)) = ids.get(id) else {

@@ -22,11 +22,13 @@ fn filled() -> Registry {
             ];
             for (name, shape) in shapes {
                 let name = format!("{name}_{number}");
-                let id = registry.intern(&spec(&name, shape, &labels), 0).unwrap();
-                registry.add(id, f64::from(at), 0);
-                registry.set(id, f64::from(at) / 4.0, 0);
-                registry.observe(id, f64::from(at), 2.0, 0);
-                registry.insert(id, value.as_bytes(), 0);
+                let id = registry
+                    .intern(&spec(&name, shape, &labels), MonotonicSecs(0))
+                    .unwrap();
+                registry.add(id, f64::from(at), MonotonicSecs(0));
+                registry.set(id, f64::from(at) / 4.0, MonotonicSecs(0));
+                registry.observe(id, f64::from(at), 2.0, MonotonicSecs(0));
+                registry.insert(id, value.as_bytes(), MonotonicSecs(0));
             }
         }
     }
@@ -47,14 +49,14 @@ fn one_series_of_each_kind() {
     ];
     for (name, shape) in shapes {
         let id = registry
-            .intern(&spec(name, shape, &[("b", "c")]), 0)
+            .intern(&spec(name, shape, &[("b", "c")]), MonotonicSecs(0))
             .unwrap();
-        registry.add(id, 3.0, 0);
-        registry.set(id, 2.0, 0);
-        registry.shift(id, -4.5, 0);
-        registry.observe(id, 0.75, 2.0, 0);
-        registry.observe(id, 4.0, 1.0, 0);
-        registry.insert(id, b"x", 0);
+        registry.add(id, 3.0, MonotonicSecs(0));
+        registry.set(id, 2.0, MonotonicSecs(0));
+        registry.shift(id, -4.5, MonotonicSecs(0));
+        registry.observe(id, 0.75, 2.0, MonotonicSecs(0));
+        registry.observe(id, 4.0, 1.0, MonotonicSecs(0));
+        registry.insert(id, b"x", MonotonicSecs(0));
     }
     expect![[r#"
         # HELP gauge h
@@ -111,14 +113,16 @@ fn sampled_observations_are_whole_in_every_format() {
         } else {
             "h"
         };
-        let id = registry.intern(&spec(name, shape, &[]), 0).unwrap();
+        let id = registry
+            .intern(&spec(name, shape, &[]), MonotonicSecs(0))
+            .unwrap();
         for (weight, count) in [
             (1.0 / 0.3, 3.0),
             (1.0 / 0.3, 6.0),
             (1.0 / 0.3, 10.0),
             (0.5, 10.0),
         ] {
-            registry.observe(id, 2.0, weight, 0);
+            registry.observe(id, 2.0, weight, MonotonicSecs(0));
             for format in [Format::Text, Format::OpenMetrics, Format::Protobuf] {
                 let families = read::page(format, &page(&registry, format, 1_000, 0)).unwrap();
                 let family = families.iter().find(|family| family.name == name).unwrap();
@@ -160,7 +164,7 @@ fn a_slice_is_limited_by_the_cost_of_its_series() {
     let mut cursor = Cursor::default();
     let mut page = Page::new(Format::Text);
     let mut slices = 1;
-    while !registry.write(&mut page, &mut cursor, 100, 0) {
+    while !registry.write(&mut page, &mut cursor, 100, MonotonicSecs(0)) {
         slices += 1;
     }
     // 400 numbers at 1, 200 sets at 10, 200 summaries at 30, 200 histograms at 3: 90 times 100, and
@@ -194,12 +198,12 @@ fn a_page_stays_valid_when_series_come_and_go_between_slices() {
                             ttl,
                             ..spec(name, shape, &labels)
                         },
-                        now,
+                        MonotonicSecs(now),
                     );
                 }
-                registry.sweep(now);
+                registry.sweep(MonotonicSecs(now));
                 now += 1;
-                if registry.write(&mut page, &mut cursor, slice, now) || now == 200 {
+                if registry.write(&mut page, &mut cursor, slice, MonotonicSecs(now)) || now == 200 {
                     break;
                 }
             }

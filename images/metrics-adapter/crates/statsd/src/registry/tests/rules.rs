@@ -40,8 +40,13 @@ fn a_name_has_one_kind_and_so_have_the_names_that_it_implies() {
     ];
     for ((kind, name), (other_kind, other_name), fits) in table {
         let mut registry = Registry::new(LIMITS);
-        registry.intern(&spec(name, shape(kind), &[]), 0).unwrap();
-        let other = registry.intern(&spec(other_name, shape(other_kind), &[("a", "b")]), 0);
+        registry
+            .intern(&spec(name, shape(kind), &[]), MonotonicSecs(0))
+            .unwrap();
+        let other = registry.intern(
+            &spec(other_name, shape(other_kind), &[("a", "b")]),
+            MonotonicSecs(0),
+        );
         let expected = if fits { Ok(()) } else { Err(Refused::Conflict) };
         assert_eq!(
             other.map(|_| ()),
@@ -61,26 +66,30 @@ fn a_name_is_free_again_when_its_series_have_gone() {
         ttl,
         ..spec("a", Shape::Counter, &[])
     };
-    registry.intern(&counter, 0).unwrap();
-    registry.sweep(5);
+    registry.intern(&counter, MonotonicSecs(0)).unwrap();
+    registry.sweep(MonotonicSecs(5));
     assert_eq!(
-        registry.intern(&spec("a", Shape::Gauge, &[]), 5),
+        registry.intern(&spec("a", Shape::Gauge, &[]), MonotonicSecs(5)),
         Err(Refused::Conflict)
     );
-    registry.sweep(6);
-    registry.intern(&spec("a", Shape::Gauge, &[]), 6).unwrap();
+    registry.sweep(MonotonicSecs(6));
+    registry
+        .intern(&spec("a", Shape::Gauge, &[]), MonotonicSecs(6))
+        .unwrap();
     assert_eq!(text(&registry, 6), "# HELP a h\n# TYPE a gauge\na 0\n");
 }
 
 #[test]
 fn the_first_help_stays_and_label_names_may_differ() {
     let mut registry = Registry::new(LIMITS);
-    registry.intern(&spec("a", Shape::Gauge, &[]), 0).unwrap();
+    registry
+        .intern(&spec("a", Shape::Gauge, &[]), MonotonicSecs(0))
+        .unwrap();
     let other = Spec {
         help: "other",
         ..spec("a", Shape::Gauge, &[("b", "c")])
     };
-    registry.intern(&other, 0).unwrap();
+    registry.intern(&other, MonotonicSecs(0)).unwrap();
     assert_eq!(
         text(&registry, 0),
         "# HELP a h\n# TYPE a gauge\na 0\na{b=\"c\"} 0\n"
@@ -162,7 +171,9 @@ fn labels_are_sorted_reserved_ones_renamed_and_the_last_of_two_wins() {
     ];
     for (shape, labels, expected, renamed) in table {
         let mut registry = Registry::new(LIMITS);
-        registry.intern(&spec("m", shape, labels), 0).unwrap();
+        registry
+            .intern(&spec("m", shape, labels), MonotonicSecs(0))
+            .unwrap();
         let line = samples(&registry, 0).pop().unwrap();
         let shown = line.split_once('{').unwrap().1.rsplit_once('}').unwrap().0;
         assert_eq!(shown, expected, "{labels:?}");
@@ -174,9 +185,14 @@ fn labels_are_sorted_reserved_ones_renamed_and_the_last_of_two_wins() {
 #[test]
 fn a_label_with_an_empty_value_is_left_out() {
     let mut registry = Registry::new(LIMITS);
-    let plain = registry.intern(&spec("m", Shape::Counter, &[]), 0).unwrap();
+    let plain = registry
+        .intern(&spec("m", Shape::Counter, &[]), MonotonicSecs(0))
+        .unwrap();
     let empty = registry
-        .intern(&spec("m", Shape::Counter, &[("code", "")]), 0)
+        .intern(
+            &spec("m", Shape::Counter, &[("code", "")]),
+            MonotonicSecs(0),
+        )
         .unwrap();
     assert_eq!(plain, empty);
     assert_eq!(samples(&registry, 0), ["m 0"]);
@@ -188,7 +204,7 @@ fn a_series_with_thousands_of_reserved_labels_is_rendered() {
     let labels: Vec<(&str, &str)> = names.iter().map(|name| (name.as_str(), "v")).collect();
     let mut registry = Registry::new(LIMITS);
     registry
-        .intern(&spec("m", Shape::Gauge, &labels), 0)
+        .intern(&spec("m", Shape::Gauge, &labels), MonotonicSecs(0))
         .unwrap();
     assert_eq!(registry.counters().renamed_labels, 10_000);
     text(&registry, 0);
@@ -202,11 +218,16 @@ fn samples_past_the_limit_of_a_family_go_to_an_overflow_series() {
     });
     for (at, value) in ["x", "y", "z", "w", "x"].into_iter().enumerate() {
         let id = registry
-            .intern(&spec("a", Shape::Counter, &[("l", value)]), 0)
+            .intern(
+                &spec("a", Shape::Counter, &[("l", value)]),
+                MonotonicSecs(0),
+            )
             .unwrap();
-        registry.add(id, 10_f64.powi(at as i32), 0);
+        registry.add(id, 10_f64.powi(at as i32), MonotonicSecs(0));
     }
-    registry.intern(&spec("b", Shape::Counter, &[]), 0).unwrap();
+    registry
+        .intern(&spec("b", Shape::Counter, &[]), MonotonicSecs(0))
+        .unwrap();
     let expected = [
         "a{l=\"x\"} 10001",
         "a{l=\"y\"} 10",
@@ -226,20 +247,20 @@ fn no_family_is_created_past_the_total_limit() {
             ..LIMITS
         });
         registry
-            .intern(&spec("a", Shape::Counter, &[("l", "x")]), 0)
+            .intern(&spec("a", Shape::Counter, &[("l", "x")]), MonotonicSecs(0))
             .unwrap();
         registry
-            .intern(&spec("b", Shape::Counter, &[("l", "x")]), 0)
+            .intern(&spec("b", Shape::Counter, &[("l", "x")]), MonotonicSecs(0))
             .unwrap();
-        let more = registry.intern(&spec("a", Shape::Counter, &[("l", "y")]), 0);
+        let more = registry.intern(&spec("a", Shape::Counter, &[("l", "y")]), MonotonicSecs(0));
         assert_eq!(more.is_ok(), folded);
         for name in ["c", "d", "d"] {
-            let refused = registry.intern(&spec(name, Shape::Counter, &[]), 0);
+            let refused = registry.intern(&spec(name, Shape::Counter, &[]), MonotonicSecs(0));
             assert_eq!(refused, Err(Refused::Limit));
         }
         // An existing series is still found.
         registry
-            .intern(&spec("b", Shape::Counter, &[("l", "x")]), 0)
+            .intern(&spec("b", Shape::Counter, &[("l", "x")]), MonotonicSecs(0))
             .unwrap();
         assert_eq!(registry.counters().overflowed, 4);
         assert_eq!(registry.counters().families, 2);
@@ -268,8 +289,8 @@ fn a_flood_of_unique_names_and_labels_takes_bounded_memory() {
         } else {
             Shape::Summary(&summary)
         };
-        if let Ok(id) = registry.intern(&spec(name, shape, &labels), 0) {
-            registry.observe(id, 1.0, 1.0, 0);
+        if let Ok(id) = registry.intern(&spec(name, shape, &labels), MonotonicSecs(0)) {
+            registry.observe(id, 1.0, 1.0, MonotonicSecs(0));
         }
     }
     let counters = registry.counters();
@@ -292,30 +313,32 @@ fn an_idle_series_expires_after_its_time_to_live() {
                 labels: &[],
                 ..short
             },
-            0,
+            MonotonicSecs(0),
         )
         .unwrap();
-    let id = registry.intern(&short, 0).unwrap();
-    let ever = registry.intern(&spec("b", Shape::Counter, &[]), 0).unwrap();
-    assert!(registry.add(id, 1.0, 7));
-    registry.sweep(10);
+    let id = registry.intern(&short, MonotonicSecs(0)).unwrap();
+    let ever = registry
+        .intern(&spec("b", Shape::Counter, &[]), MonotonicSecs(0))
+        .unwrap();
+    assert!(registry.add(id, 1.0, MonotonicSecs(7)));
+    registry.sweep(MonotonicSecs(10));
     assert!(registry.is_live(idle) && registry.is_live(id));
-    registry.sweep(11);
+    registry.sweep(MonotonicSecs(11));
     assert!(!registry.is_live(idle) && registry.is_live(id));
-    assert!(registry.add(id, 1.0, 17));
-    registry.sweep(27);
+    assert!(registry.add(id, 1.0, MonotonicSecs(17)));
+    registry.sweep(MonotonicSecs(27));
     assert!(registry.is_live(id));
-    registry.sweep(28);
+    registry.sweep(MonotonicSecs(28));
     assert!(!registry.is_live(id));
     assert!(
-        !registry.add(id, 1.0, 28),
+        !registry.add(id, 1.0, MonotonicSecs(28)),
         "nothing is added to what has gone"
     );
     assert_eq!(registry.counters().expired, 2);
     // An expired series comes back empty and with a new id. It may reuse the slot of another expired series.
-    let again = registry.intern(&short, 28).unwrap();
+    let again = registry.intern(&short, MonotonicSecs(28)).unwrap();
     assert!(again != id && again.index == id.index.min(idle.index).max(again.index));
-    registry.sweep(1_000_000);
+    registry.sweep(MonotonicSecs(1_000_000));
     assert!(registry.is_live(ever) && !registry.is_live(again));
     assert_eq!(samples(&registry, 1_000_000), ["b 0"]);
 }
@@ -327,17 +350,17 @@ fn the_latest_time_to_live_applies() {
         ttl: Duration::from_secs(ttl),
         ..spec("a", Shape::Gauge, &[])
     };
-    let id = registry.intern(&with(100), 0).unwrap();
-    assert_eq!(registry.intern(&with(0), 1), Ok(id));
-    registry.sweep(1_000);
+    let id = registry.intern(&with(100), MonotonicSecs(0)).unwrap();
+    assert_eq!(registry.intern(&with(0), MonotonicSecs(1)), Ok(id));
+    registry.sweep(MonotonicSecs(1_000));
     assert!(registry.is_live(id));
-    assert_eq!(registry.intern(&with(1_000), 1_000), Ok(id));
-    assert_eq!(registry.intern(&with(5), 1_000), Ok(id));
-    registry.sweep(1_005);
+    assert_eq!(registry.intern(&with(1_000), MonotonicSecs(1_000)), Ok(id));
+    assert_eq!(registry.intern(&with(5), MonotonicSecs(1_000)), Ok(id));
+    registry.sweep(MonotonicSecs(1_005));
     assert!(registry.is_live(id));
-    registry.sweep(1_006);
+    registry.sweep(MonotonicSecs(1_006));
     assert!(!registry.is_live(id));
-    registry.sweep(3_000);
+    registry.sweep(MonotonicSecs(3_000));
     assert_eq!(registry.counters().expired, 1);
     assert!(registry.due.is_empty());
 }
@@ -349,18 +372,18 @@ fn a_time_to_live_that_changes_all_the_time_takes_no_memory() {
         ttl: Duration::from_secs(ttl),
         ..spec("a", Shape::Gauge, &[])
     };
-    let id = registry.intern(&with(5), 0).unwrap();
+    let id = registry.intern(&with(5), MonotonicSecs(0)).unwrap();
     for now in 0..100 {
         for ttl in [1_000, 5, 0, 3, 500] {
-            assert_eq!(registry.intern(&with(ttl), now), Ok(id));
+            assert_eq!(registry.intern(&with(ttl), MonotonicSecs(now)), Ok(id));
             assert!(registry.due.len() <= 1, "{:?}", registry.due);
         }
-        registry.sweep(now);
+        registry.sweep(MonotonicSecs(now));
     }
     registry.keep(id, 7);
-    registry.sweep(106);
+    registry.sweep(MonotonicSecs(106));
     assert!(registry.is_live(id) && registry.due.len() == 1);
-    registry.sweep(107);
+    registry.sweep(MonotonicSecs(107));
     assert!(!registry.is_live(id) && registry.due.is_empty());
     // Keeping an expired series schedules nothing.
     registry.keep(id, 9);
@@ -372,26 +395,33 @@ fn counters_and_sums_stay_finite() {
     let summary = summary_options();
     let histogram = histogram_options(1.1);
     let mut registry = Registry::new(LIMITS);
-    let counter = registry.intern(&spec("c", Shape::Counter, &[]), 0).unwrap();
-    let gauge = registry.intern(&spec("g", Shape::Gauge, &[]), 0).unwrap();
+    let counter = registry
+        .intern(&spec("c", Shape::Counter, &[]), MonotonicSecs(0))
+        .unwrap();
+    let gauge = registry
+        .intern(&spec("g", Shape::Gauge, &[]), MonotonicSecs(0))
+        .unwrap();
     let time = registry
-        .intern(&spec("t", Shape::Summary(&summary), &[]), 0)
+        .intern(&spec("t", Shape::Summary(&summary), &[]), MonotonicSecs(0))
         .unwrap();
     let size = registry
-        .intern(&spec("z", Shape::Histogram(&histogram), &[]), 0)
+        .intern(
+            &spec("z", Shape::Histogram(&histogram), &[]),
+            MonotonicSecs(0),
+        )
         .unwrap();
     for bad in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY] {
-        registry.add(counter, bad, 0);
-        registry.shift(gauge, bad, 0);
+        registry.add(counter, bad, MonotonicSecs(0));
+        registry.shift(gauge, bad, MonotonicSecs(0));
         for id in [time, size] {
-            registry.observe(id, bad, 1.0, 0);
-            registry.observe(id, 1.0, bad, 0);
+            registry.observe(id, bad, 1.0, MonotonicSecs(0));
+            registry.observe(id, 1.0, bad, MonotonicSecs(0));
         }
     }
-    registry.add(counter, -1.0, 0);
+    registry.add(counter, -1.0, MonotonicSecs(0));
     for id in [time, size] {
-        registry.observe(id, 1.0, 0.0, 0);
-        registry.observe(id, 1.0, -1.0, 0);
+        registry.observe(id, 1.0, 0.0, MonotonicSecs(0));
+        registry.observe(id, 1.0, -1.0, MonotonicSecs(0));
     }
     assert!(
         samples(&registry, 0)
@@ -399,9 +429,9 @@ fn counters_and_sums_stay_finite() {
             .all(|line| line.ends_with(" 0") || line.ends_with("NaN"))
     );
     for id in [counter, counter] {
-        registry.add(id, f64::MAX, 0);
+        registry.add(id, f64::MAX, MonotonicSecs(0));
     }
-    registry.observe(time, -1e300, 1e300, 0);
+    registry.observe(time, -1e300, 1e300, MonotonicSecs(0));
     let shown = samples(&registry, 0).join("\n");
     assert!(shown.contains("c 1.7976931348623157e+308\n"), "{shown}");
     assert!(
@@ -413,19 +443,32 @@ fn counters_and_sums_stay_finite() {
 #[test]
 fn ids_of_another_kind_do_nothing() {
     let mut registry = Registry::new(LIMITS);
-    let counter = registry.intern(&spec("c", Shape::Counter, &[]), 0).unwrap();
-    let set = registry.intern(&spec("s", Shape::Set, &[]), 0).unwrap();
-    assert!(registry.set(counter, 5.0, 0) && registry.shift(counter, 5.0, 0));
-    assert!(registry.observe(counter, 5.0, 1.0, 0) && registry.insert(counter, b"x", 0));
-    assert!(registry.add(set, 5.0, 0));
-    assert!(registry.insert(set, b"x", 0) && registry.insert(set, b"y", 0));
-    assert!(registry.insert(set, b"x", 0));
+    let counter = registry
+        .intern(&spec("c", Shape::Counter, &[]), MonotonicSecs(0))
+        .unwrap();
+    let set = registry
+        .intern(&spec("s", Shape::Set, &[]), MonotonicSecs(0))
+        .unwrap();
+    assert!(
+        registry.set(counter, 5.0, MonotonicSecs(0))
+            && registry.shift(counter, 5.0, MonotonicSecs(0))
+    );
+    assert!(
+        registry.observe(counter, 5.0, 1.0, MonotonicSecs(0))
+            && registry.insert(counter, b"x", MonotonicSecs(0))
+    );
+    assert!(registry.add(set, 5.0, MonotonicSecs(0)));
+    assert!(
+        registry.insert(set, b"x", MonotonicSecs(0))
+            && registry.insert(set, b"y", MonotonicSecs(0))
+    );
+    assert!(registry.insert(set, b"x", MonotonicSecs(0)));
     assert_eq!(samples(&registry, 0), ["c 0", "s 2"]);
     let unknown = SeriesId {
         index: 99,
         generation: 0,
     };
-    assert!(!registry.add(unknown, 1.0, 0) && !registry.is_live(unknown));
+    assert!(!registry.add(unknown, 1.0, MonotonicSecs(0)) && !registry.is_live(unknown));
 }
 
 #[test]
@@ -442,7 +485,7 @@ fn series_are_small() {
         registry
             .intern(
                 &spec("http_server_requests_per_second", Shape::Counter, &labels),
-                0,
+                MonotonicSecs(0),
             )
             .unwrap();
     }

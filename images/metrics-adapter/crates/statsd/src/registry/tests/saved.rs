@@ -2,11 +2,11 @@
 
 use super::*;
 
-fn copy_all(registry: &Registry, slice: usize, now: Seconds) -> Vec<SavedSeries> {
+fn copy_all(registry: &Registry, slice: usize, now: u32) -> Vec<SavedSeries> {
     let mut cursor = CopyCursor::default();
     let mut all = Vec::new();
     loop {
-        let copies = registry.copy(&mut cursor, slice, now);
+        let copies = registry.copy(&mut cursor, slice, MonotonicSecs(now));
         if copies.is_empty() {
             return all;
         }
@@ -18,7 +18,7 @@ fn restored(saved: &[SavedSeries], limits: Limits) -> Registry {
     let mut registry = Registry::new(limits);
     for series in saved {
         assert_eq!(series.check(), Ok(()), "{series:?}");
-        let _ = registry.restore(series, 0);
+        let _ = registry.restore(series, MonotonicSecs(0));
     }
     registry.remap();
     registry
@@ -26,9 +26,9 @@ fn restored(saved: &[SavedSeries], limits: Limits) -> Registry {
 
 fn count(registry: &mut Registry, name: &str, labels: &[(&str, &str)], amount: f64) {
     let id = registry
-        .intern(&spec(name, Shape::Counter, labels), 0)
+        .intern(&spec(name, Shape::Counter, labels), MonotonicSecs(0))
         .unwrap();
-    registry.add(id, amount, 0);
+    registry.add(id, amount, MonotonicSecs(0));
 }
 
 #[test]
@@ -52,11 +52,14 @@ fn native_histograms_of_every_schema_come_back_exactly() {
         let options = histogram_options((1.2 * f64::from(-schema).exp2()).exp2());
         let mut registry = Registry::new(LIMITS);
         let id = registry
-            .intern(&spec("h", Shape::Histogram(&options), &[]), 0)
+            .intern(
+                &spec("h", Shape::Histogram(&options), &[]),
+                MonotonicSecs(0),
+            )
             .unwrap();
         for value in [0.0, 3e-39, 0.3, 0.5, 1.0, 1.001, 7.0, 65536.0, f64::MAX] {
-            registry.observe(id, value, 3.0, 0);
-            registry.observe(id, -value, 1.0, 0);
+            registry.observe(id, value, 3.0, MonotonicSecs(0));
+            registry.observe(id, -value, 1.0, MonotonicSecs(0));
         }
         let saved = copy_all(&registry, 10, 0);
         assert_eq!(copy_all(&restored(&saved, LIMITS), 10, 0), saved);
@@ -87,14 +90,20 @@ fn a_restored_series_expires_after_the_rest_of_its_time_to_live() {
         ttl: Duration::from_secs(60),
         ..spec(name, Shape::Gauge, &[])
     };
-    registry.intern(&expiring("idle"), 100).unwrap();
-    registry.intern(&expiring("used"), 100).unwrap();
+    registry
+        .intern(&expiring("idle"), MonotonicSecs(100))
+        .unwrap();
+    registry
+        .intern(&expiring("used"), MonotonicSecs(100))
+        .unwrap();
 
     let mut registry = restored(&copy_all(&registry, 10, 150), LIMITS);
-    registry.intern(&expiring("used"), 0).unwrap();
-    registry.sweep(10);
+    registry
+        .intern(&expiring("used"), MonotonicSecs(0))
+        .unwrap();
+    registry.sweep(MonotonicSecs(10));
     assert_eq!(samples(&registry, 10), ["idle 0", "used 0"]);
-    registry.sweep(11);
+    registry.sweep(MonotonicSecs(11));
     assert_eq!(samples(&registry, 11), ["used 0"]);
 }
 
@@ -110,12 +119,15 @@ fn the_first_line_decides_the_type_and_the_help_of_a_restored_metric() {
         help: "new",
         ..spec("kept", Shape::Counter, &[])
     };
-    registry.intern(&with_new_help, 0).unwrap();
+    registry.intern(&with_new_help, MonotonicSecs(0)).unwrap();
     registry
-        .intern(&spec("retyped", Shape::Gauge, &[]), 0)
+        .intern(&spec("retyped", Shape::Gauge, &[]), MonotonicSecs(0))
         .unwrap();
     registry
-        .intern(&spec("timer", Shape::Summary(&summary_options()), &[]), 0)
+        .intern(
+            &spec("timer", Shape::Summary(&summary_options()), &[]),
+            MonotonicSecs(0),
+        )
         .unwrap();
     let page = text(&registry, 0);
     for line in ["# HELP kept new", "kept 5", "retyped 0", "timer_count 0"] {
@@ -124,7 +136,7 @@ fn the_first_line_decides_the_type_and_the_help_of_a_restored_metric() {
             "{line} is not in\n{page}"
         );
     }
-    let conflict = registry.intern(&spec("kept", Shape::Gauge, &[]), 0);
+    let conflict = registry.intern(&spec("kept", Shape::Gauge, &[]), MonotonicSecs(0));
     assert_eq!(conflict, Err(Refused::Conflict));
 }
 
@@ -132,8 +144,10 @@ fn the_first_line_decides_the_type_and_the_help_of_a_restored_metric() {
 fn a_saved_summary_does_not_replace_a_live_histogram_after_a_reload() {
     let with_timer = |shape: Shape<'_>| {
         let mut registry = Registry::new(LIMITS);
-        let id = registry.intern(&spec("timer", shape, &[]), 0).unwrap();
-        registry.observe(id, 0.5, 1.0, 0);
+        let id = registry
+            .intern(&spec("timer", shape, &[]), MonotonicSecs(0))
+            .unwrap();
+        registry.observe(id, 0.5, 1.0, MonotonicSecs(0));
         registry
     };
     let saved = copy_all(&with_timer(Shape::Summary(&summary_options())), 10, 0);
@@ -141,6 +155,6 @@ fn a_saved_summary_does_not_replace_a_live_histogram_after_a_reload() {
     live.remap();
     let page = text(&live, 0);
 
-    assert!(live.restore(&saved[0], 0).is_err());
+    assert!(live.restore(&saved[0], MonotonicSecs(0)).is_err());
     assert_eq!(text(&live, 0), page);
 }
