@@ -37,6 +37,8 @@ use self::saved_queue::SavedQueue;
 use self::work::Work;
 use crate::client::Client;
 use crate::config::{self, Args, Config};
+use crate::exec::shim::Shim;
+use crate::exec::{ExecTarget, memory, supervisor};
 use crate::protocol::source::Source;
 use crate::protocol::tokens::Tokens;
 use crate::protocol::traffic::{ApiTraffic, QueueTraffic};
@@ -46,8 +48,6 @@ use crate::server::local::Local;
 use crate::server::metrics;
 use crate::server::pipeline_file::PipelineFile;
 use crate::storage::blobs::{self, Blobs};
-use crate::worker::exec::shim::Shim;
-use crate::worker::exec::{ExecTarget, memory, supervisor};
 use crate::worker::{Machine, Worker};
 use crate::{IMAGE, cli};
 

@@ -5,6 +5,7 @@ mod command;
 mod file;
 #[cfg(test)]
 mod generated;
+mod notify;
 mod redis_args;
 mod scale;
 mod stage;

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use management::duration;
 use parking_lot::Mutex;
 
+use crate::exec::Streams;
 use crate::print;
-use crate::worker::exec::Streams;
 
 const BAR_CHARS: u64 = 20;
 /// Pause between two drawings of the bar.

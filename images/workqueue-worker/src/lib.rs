@@ -7,7 +7,7 @@
 //! commands.
 //!
 //! The binary has four jobs: `server` owns the queue, `worker` runs commands, `cli` has the client commands and `make`,
-//! and `each` is `run --each`. They share `protocol`, `client`, `storage`, `inputs` and `rerun`.
+//! and `each` is `run --each`. They share `protocol`, `client`, `exec`, `storage`, `inputs` and `rerun`.
 //! [`app`] connects them as `config` says.
 
 pub mod app;
@@ -21,6 +21,7 @@ mod worker;
 mod client;
 mod clock;
 mod display;
+mod exec;
 mod failure;
 mod inputs;
 mod print;

@@ -8,7 +8,6 @@
 
 pub(crate) mod attempt;
 mod backoff;
-pub(crate) mod exec;
 mod slots;
 
 use std::collections::BTreeMap;
@@ -38,10 +37,10 @@ use tracing::{info, warn};
 
 use self::attempt::{Attempt, AttemptDir, Executors, Finished, GROUP_SIZE, SyncGroups};
 use self::backoff::Backoff;
-use self::exec::memory::MemoryNote;
-use self::exec::persistent::Persistent;
-use self::exec::{ExecTarget, Stop, end_idle_supervisors, memory, supervisor};
 use self::slots::{Slot, Slots};
+use crate::exec::memory::MemoryNote;
+use crate::exec::persistent::Persistent;
+use crate::exec::{ExecTarget, Stop, end_idle_supervisors, memory, supervisor};
 use crate::protocol::reply::AskError;
 use crate::protocol::source::{RETRY, Source, is_held};
 use crate::protocol::worker_name;

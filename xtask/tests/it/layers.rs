@@ -44,7 +44,7 @@ const IMPURE: [&str; 7] = [
 /// Modules that may read the environment, beside `config`. They pass it on to a child process.
 const READERS: [&str; 2] = [
     "images/container-init/src/environment.rs",
-    "images/workqueue-worker/src/worker/exec.rs",
+    "images/workqueue-worker/src/exec.rs",
 ];
 
 /// Modules that may build a tokio runtime.

@@ -201,7 +201,7 @@ fn notify(when: &str) -> Arg {
     Arg::new("notify")
         .long("notify")
         .value_name("URL|COMMAND")
-        .value_parser(crate::server::notify::read_flag)
+        .value_parser(super::notify::read_flag)
         .help(help)
 }
 

@@ -14,9 +14,9 @@ use queue::pipeline::{Kind, Pipeline, Stage};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::notify::NotifyKeys;
 use super::stage;
 use super::stage::keys::AnyStage;
-use crate::server::notify::NotifyKeys;
 
 const STAGES_MAX: usize = 1000;
 
@@ -117,7 +117,7 @@ impl Config {
         mark_passed_on(&mut stages);
         let mut pipeline = Pipeline::new(&keys.pipeline.0, stages);
         if let Some(notify) = keys.notify {
-            pipeline.notify = crate::server::notify::read(&notify.field(top))?;
+            pipeline.notify = super::notify::read(&notify.field(top))?;
         }
         if let Some(retention) = top.get("retention") {
             retention.finish()?;

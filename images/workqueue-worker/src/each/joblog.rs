@@ -13,8 +13,8 @@ use anyhow::{Context, Result};
 use queue::Outcome;
 use queue::name::hash;
 
+use crate::exec::Exit;
 use crate::worker::attempt::Finished;
-use crate::worker::exec::Exit;
 
 const COLUMNS: &str = "Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand";
 const USAGE_COLUMNS: &str = "\t#\tCpuTime\tMaxMemory";

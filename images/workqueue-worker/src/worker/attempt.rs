@@ -33,14 +33,12 @@ pub(crate) use self::partial::remove_partial;
 pub(crate) use self::publish::same_content;
 pub(crate) use self::sync_group::{GROUP_SIZE, SyncGroups};
 use crate::clock;
+use crate::exec::memory::MemoryNote;
+use crate::exec::persistent::Persistent;
+use crate::exec::push::push;
+use crate::exec::{Ended, ExecTarget, Exit, Log, NotStarted, Record, Spawn, Stop, Streams, Task};
 use crate::protocol::reply::Unavailable;
 use crate::protocol::source::{OutputTaken, Source};
-use crate::worker::exec::memory::MemoryNote;
-use crate::worker::exec::persistent::Persistent;
-use crate::worker::exec::push::push;
-use crate::worker::exec::{
-    Ended, ExecTarget, Exit, Log, NotStarted, Record, Spawn, Stop, Streams, Task,
-};
 
 const LOG_TARGET: &str = "workqueue_worker::attempt";
 /// File that describes the item of an attempt. After a crash it shows which attempt was interrupted.

@@ -13,8 +13,8 @@ use reqwest::Url;
 use retry_policy::RetryPolicy;
 use tracing::{info, warn};
 
+use crate::exec::{Ended, ExecTarget, Record, Spawn, Stop, Task};
 use crate::protocol::reply::{Pending, ReplyReceiver, ReplyTo};
-use crate::worker::exec::{Ended, ExecTarget, Record, Spawn, Stop, Task};
 
 const LOG_TARGET: &str = "workqueue_worker::notify::deliver";
 /// Longest time for a command or a webhook.

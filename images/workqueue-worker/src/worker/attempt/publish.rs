@@ -19,7 +19,7 @@ use super::Attempt;
 use super::partial::partial_name;
 use super::sync_group::Member;
 use crate::clock;
-use crate::worker::exec::is_not_offered;
+use crate::exec::is_not_offered;
 
 /// Attribute of a published file: the name of the submission, a line end, and the name of the submitted file.
 const ORIGIN: &str = "user.workqueue-worker.origin";
