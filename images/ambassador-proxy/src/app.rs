@@ -184,7 +184,7 @@ fn connect_management(handle: &Handle, workers: &Arc<Workers>) {
     handle.set_error_charts(&metrics::ERROR_CHARTS);
     let source = Arc::clone(workers);
     handle.add_status(move |facts| {
-        let now = Duration::from_millis(source.now_ms());
+        let now = source.now().convert();
         status::describe(&source.pools(), now, facts);
     });
     handle.set_network(Arc::<Workers>::clone(workers));

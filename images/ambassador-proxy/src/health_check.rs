@@ -66,9 +66,8 @@ async fn watch_server(workers: Arc<Workers>, pool: ServedPool, index: usize) {
     let server = &pool.health.servers[index];
     let link = &pool.links[index];
     loop {
-        if let Some(until_ms) = server.ejected_until_ms() {
-            let left_ms = until_ms.saturating_sub(workers.now_ms());
-            sleep(Duration::from_millis(left_ms)).await;
+        if let Some(until) = server.ejected_until() {
+            sleep(until.since(workers.now())).await;
             check_ejected(&pool, index, &workers).await;
         } else if server.version().is_none() {
             query_version(&pool, index).await;
@@ -139,7 +138,7 @@ async fn check_ejected(pool: &ServedPool, index: usize, workers: &Workers) {
         }
         Err(error) => {
             pool.links[index].note_error(&error);
-            pool.health.health_check_failed(index, workers.now_ms());
+            pool.health.health_check_failed(index, workers.now());
             debug!(server = %server.label, pool = pool.conf.name, %error, "ejected server failed its health check; retrying later");
         }
     }

@@ -142,7 +142,7 @@ pub(crate) fn read(
         "ambassador_proxy_server_ejected_at_microseconds",
         &["pool", "server"],
         "Alias of `ambassador_proxy_server_ejected_at_seconds`, in microseconds",
-        servers().map(|(pool, index, _, labels)| (labels, pool.links[index].ejected_at_us())),
+        servers().map(|(pool, index, _, labels)| (labels, pool.links[index].ejected_at().ticks())),
     );
 }
 

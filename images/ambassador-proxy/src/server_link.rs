@@ -15,6 +15,7 @@ use resolver::Name;
 use routing::Failure;
 use routing::config::PoolConfig;
 use routing::ejection::{Server, ServerHooks};
+use timestamps::WallUs;
 use tokio::sync::Notify;
 use tracing::{info, warn};
 
@@ -115,9 +116,9 @@ impl ServerLink {
         })
     }
 
-    /// Unix time at which the server was last ejected, in µs. 0 if never.
-    pub(crate) fn ejected_at_us(&self) -> u64 {
-        self.ejected_at_us.load(Relaxed)
+    /// Unix time at which the server was last ejected. [`WallUs::ZERO`] if never.
+    pub(crate) fn ejected_at(&self) -> WallUs {
+        WallUs::new(self.ejected_at_us.load(Relaxed))
     }
 
     /// Notes that the server has stopped being a primary, so that no further connection to it is completed.

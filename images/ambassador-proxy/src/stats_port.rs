@@ -164,7 +164,7 @@ pub(crate) fn pool_values(pool: &ServedPool) -> Vec<u64> {
 pub(crate) fn server_values(pool: &ServedPool, index: usize) -> Vec<u64> {
     let workers = pool.counters.iter();
     let sum = add_up(workers.map(|counters| counters.servers[index].values()));
-    let time_us = pool.links[index].ejected_at_us();
+    let time_us = pool.links[index].ejected_at().ticks();
     with_value(sum, ServerStats::DESCRIPTIONS, "server_ejected_at", time_us)
 }
 

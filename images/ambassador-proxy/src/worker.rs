@@ -33,6 +33,7 @@ use std::time::{Duration, Instant, SystemTime};
 use mio::{Events, Poll, Token};
 use routing::counters::WorkerStats;
 use routing::{Budget, ClientIndex, Core, TableIndex, UpstreamIndex};
+use timestamps::{MonotonicUs, WallUs};
 
 use accept::PoolListener;
 use coalesce::Coalescer;
@@ -48,10 +49,10 @@ const READ_BYTES: usize = 64 * 1024;
 /// Maximum number of reads from one socket in one turn, so that a client or server that sends much does not delay
 /// others.
 const READS_PER_TURN: usize = 4;
-/// How often the gauges of the statistics are updated while there is traffic, in µs.
-const GAUGES_INTERVAL_US: u64 = 100_000;
-/// How often the worker looks for idle clients during a shutdown, in µs.
-const IDLE_CHECK_INTERVAL_US: u64 = 50_000;
+/// How often the gauges of the statistics are updated while there is traffic.
+const GAUGES_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the worker looks for idle clients during a shutdown.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Longest wait for events. `/livez` fails after 10 s without a heartbeat, and each wake-up of an idle worker costs
 /// CPU time.
 const SLEEP_MAX: Duration = Duration::from_secs(5);
@@ -92,16 +93,16 @@ pub(crate) struct Worker {
     spare_clients: Vec<ClientIndex>,
     spare_upstreams: Vec<UpstreamIndex>,
     clock: Instant,
-    /// The time at the start of the turn, in µs since `clock`.
-    now_us: u64,
-    /// When to update the gauges next, in µs.
-    gauges_due_us: u64,
+    /// The time at the start of the turn, counted from `clock`.
+    now: MonotonicUs,
+    /// When to update the gauges next.
+    gauges_due: MonotonicUs,
     /// Whether there was traffic since the gauges were updated.
     gauges_are_old: bool,
-    /// When to look for idle clients next, in µs. Only used during a shutdown.
-    idle_check_us: u64,
-    /// No warning about clients that cannot be accepted is logged before this time, in µs.
-    next_accept_warning_us: u64,
+    /// When to look for idle clients next. Only used during a shutdown.
+    idle_check: MonotonicUs,
+    /// No warning about clients that cannot be accepted is logged before this time.
+    next_accept_warning: MonotonicUs,
     phase: Phase,
     /// When the listeners were last closed.
     drain_started: Instant,
@@ -163,11 +164,11 @@ impl Worker {
             spare_clients: Vec::new(),
             spare_upstreams: Vec::new(),
             clock,
-            now_us: 0,
-            gauges_due_us: 0,
+            now: MonotonicUs::ZERO,
+            gauges_due: MonotonicUs::ZERO,
             gauges_are_old: false,
-            idle_check_us: 0,
-            next_accept_warning_us: 0,
+            idle_check: MonotonicUs::ZERO,
+            next_accept_warning: MonotonicUs::ZERO,
             phase: Phase::Serving,
             drain_started: clock,
             closes_busy_clients: false,
@@ -187,58 +188,56 @@ impl Worker {
         let mut coalescer = Coalescer::default();
         let mut event_count = 0;
         while self.phase != Phase::Stopped {
-            let last_turn_start_us = self.now_us;
-            let last_turn_end_us = self.clock_us();
-            let mut wait = self.time_until_next_task(last_turn_end_us);
+            let last_turn_start = self.now;
+            let last_turn_end = self.read_clock();
+            let mut wait = self.time_until_next_task(last_turn_end);
             let pause = coalescer.pause_length(self.core.active_clients(), event_count);
             if !pause.is_zero() && pause < wait {
                 coalesce::pause(pause);
                 wait -= pause;
             }
 
-            let wait_start_us = self.clock_us();
+            let wait_start = self.read_clock();
             match self.poll.poll(&mut events, Some(wait)) {
                 // A signal or the profiler has interrupted the wait. `events` is empty, and no event is lost.
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 result => result?,
             }
             (self.heartbeat)();
-            self.now_us = self.clock_us();
-            self.core.set_now(self.now_us);
+            self.now = self.read_clock();
+            self.core.set_now(self.now);
 
-            let busy_us = last_turn_end_us - last_turn_start_us;
-            let idle_us = self.now_us - last_turn_end_us;
-            coalescer.observe(busy_us, idle_us, self.now_us - wait_start_us);
+            coalescer.observe_turn(last_turn_start..last_turn_end, wait_start..self.now);
             event_count = events.iter().count();
             self.turn(&events)?;
         }
         Ok(())
     }
 
-    fn clock_us(&self) -> u64 {
-        self.clock.elapsed().as_micros() as u64
+    fn read_clock(&self) -> MonotonicUs {
+        MonotonicUs::after_origin(self.clock.elapsed())
     }
 
     /// How long the worker may wait for events before it has something else to do.
-    fn time_until_next_task(&self, now_us: u64) -> Duration {
+    fn time_until_next_task(&self, now: MonotonicUs) -> Duration {
         if !self.unread_clients.is_empty() || !self.unread_upstreams.is_empty() {
             return Duration::ZERO;
         }
-        let mut next_us = self.core.next_deadline_us();
+        let mut next = self.core.next_deadline();
         if self.is_shutting_down() {
-            next_us = next_us.min(self.now_us + IDLE_CHECK_INTERVAL_US);
+            next = next.min(self.now + IDLE_CHECK_INTERVAL);
         }
         if self.gauges_are_old || !self.waiting_logins.is_empty() {
-            next_us = next_us.min(self.gauges_due_us);
+            next = next.min(self.gauges_due);
         }
         for listener in self.listeners.iter().flatten() {
             if listener.may_have_clients {
-                next_us = next_us.min(listener.retry_at_us);
+                next = next.min(listener.retry_at);
             }
         }
         // The kernel waits for whole milliseconds. Rounding down would make the loop turn without a pause until
         // the task is due.
-        let wait_ms = next_us.saturating_sub(now_us).div_ceil(1000);
+        let wait_ms = next.ticks().saturating_sub(now.ticks()).div_ceil(1000);
         Duration::from_micros(wait_ms.saturating_mul(1000)).min(SLEEP_MAX)
     }
 
@@ -272,13 +271,13 @@ impl Worker {
         }
 
         self.retry_listeners();
-        if self.now_us >= self.core.next_deadline_us() {
+        if self.now >= self.core.next_deadline() {
             self.core.expire();
         }
         if self.is_shutting_down() {
             self.close_idle_clients();
         }
-        let gauges_are_due = self.now_us >= self.gauges_due_us;
+        let gauges_are_due = self.now >= self.gauges_due;
         if gauges_are_due {
             self.retry_logins();
         }
@@ -298,14 +297,13 @@ impl Worker {
     /// Does what has to be done about ten times a second: updates the gauges and the difference to the Unix time,
     /// and closes lingering connections.
     fn refresh_gauges(&mut self) {
-        self.gauges_due_us = self.now_us + GAUGES_INTERVAL_US;
+        self.gauges_due = self.now + GAUGES_INTERVAL;
         self.core.refresh_gauges();
-        self.lingering.expire(self.now_us);
+        self.lingering.expire(self.now);
 
         // The Unix time may have been set since the last time.
         let unix_time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let unix_us = unix_time.as_micros() as u64;
-        self.core.set_wall_offset(unix_us.wrapping_sub(self.now_us));
+        self.core.set_wall_time(WallUs::after_origin(unix_time));
     }
 
     // === Reading ===
@@ -424,7 +422,7 @@ impl Worker {
                 && self.core.client_lingers(index)
             {
                 self.lingering
-                    .take(connection.socket, self.poll.registry(), self.now_us);
+                    .take(connection.socket, self.poll.registry(), self.now);
             }
             self.core.remove_client(index);
         }

@@ -11,6 +11,7 @@ use routing::config::{Listen, PoolConfig};
 use routing::counters::{Counter, PoolCounters, ServerStats};
 use routing::ejection::{PoolHealth, Server};
 use routing::{Budget, PoolPlan};
+use timestamps::MonotonicMs;
 use tokio::sync::watch;
 
 use crate::server_link::ServerLink;
@@ -152,9 +153,9 @@ impl Workers {
         &self.handles
     }
 
-    /// The time on the clock of the process, in ms. [`PoolHealth`] uses this clock.
-    pub(crate) fn now_ms(&self) -> u64 {
-        self.clock.elapsed().as_millis() as u64
+    /// The time on the clock of the process. [`PoolHealth`] uses this clock.
+    pub(crate) fn now(&self) -> MonotonicMs {
+        MonotonicMs::after_origin(self.clock.elapsed())
     }
 
     /// Serves these pools and no others, and waits until all workers do so.

@@ -1,18 +1,18 @@
 //! Describes the pools and the health of their servers, for `ctl status` and the web UI.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use management::facts::{Facts, Level, Table, event_lifetime};
 use routing::ejection::Server;
+use timestamps::MonotonicUs;
 
 use crate::server_link::ServerLink;
 use crate::workers::ServedPool;
 
 /// Adds the facts of these pools. Only counters are read, so no worker is interrupted. `now` is the time on
 /// the clock of the process.
-pub(super) fn describe(pools: &[ServedPool], now: Duration, facts: &mut Facts) {
-    let recent_since = now.saturating_sub(event_lifetime());
+pub(super) fn describe(pools: &[ServedPool], now: MonotonicUs, facts: &mut Facts) {
+    let recent_since = now - event_lifetime();
     let mut servers = Table::new(
         "Servers",
         &["Server", "State", "Pool", "Address"],
@@ -122,7 +122,7 @@ fn describe_pool(pool: &ServedPool) -> String {
     format!("{} ({} at {}{kind})", conf.name, conf.protocol, conf.listen)
 }
 
-fn add_servers(pool: &ServedPool, recent_since: Duration, table: &mut Table) {
+fn add_servers(pool: &ServedPool, recent_since: MonotonicUs, table: &mut Table) {
     for (index, server) in pool.health.servers.iter().enumerate() {
         let total = |counter| pool.server_total(index, counter);
         let (level, state) = health(
@@ -155,7 +155,7 @@ fn health(
     server: &Server,
     link: &ServerLink,
     replies: u64,
-    recent_since: Duration,
+    recent_since: MonotonicUs,
 ) -> (Level, String) {
     if server.address.is_unknown_primary() {
         return (Level::Trouble, "not discovered yet".to_owned());
@@ -181,7 +181,7 @@ fn health(
     match server.failures_in_a_row() {
         0 if replies == 0 => (Level::Ok, "not used yet".to_owned()),
         0 => (Level::Ok, "responding".to_owned()),
-        _ if server.failed_at() < recent_since => {
+        _ if server.failed_at().convert() < recent_since => {
             (Level::Ok, "not used since its last failure".to_owned())
         }
         // A single failure may be a connection that the server has closed.

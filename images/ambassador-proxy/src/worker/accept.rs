@@ -1,19 +1,21 @@
 //! Accepts new clients.
 
 use std::io::{ErrorKind, Write};
+use std::time::Duration;
 
 use mio::{Interest, Token};
 use routing::TableIndex;
+use timestamps::MonotonicUs;
 
 use super::connection::Connection;
 use super::listener::Listener;
 use super::socket::Socket;
 use super::{KIND_CLIENT, Worker};
 
-/// Pause after accepting has failed, for example because the process has too many open files, in µs.
-const ACCEPT_PAUSE_US: u64 = 100_000;
-/// Minimum time between two warnings about clients that cannot be accepted, in µs.
-const WARNING_INTERVAL_US: u64 = 60_000_000;
+/// Pause after accepting has failed, for example because the process has too many open files.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Minimum time between two warnings about clients that cannot be accepted.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A listener with the pool whose clients connect there.
 #[derive(Debug)]
@@ -23,8 +25,8 @@ pub(super) struct PoolListener {
     pub(super) pool: usize,
     /// Whether clients may wait to be accepted. Epoll reports new clients only once.
     pub(super) may_have_clients: bool,
-    /// After a failure, the worker does not accept clients before this time, in µs.
-    pub(super) retry_at_us: u64,
+    /// After a failure, the worker does not accept clients before this time.
+    pub(super) retry_at: MonotonicUs,
 }
 
 impl Worker {
@@ -42,7 +44,7 @@ impl Worker {
             let Some(listener) = &self.listeners[index] else {
                 continue;
             };
-            if listener.may_have_clients && listener.retry_at_us <= self.now_us {
+            if listener.may_have_clients && listener.retry_at <= self.now {
                 self.accept(index);
             }
         }
@@ -70,7 +72,7 @@ impl Worker {
                 }
                 Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
                 Err(error) => {
-                    listener.retry_at_us = self.now_us + ACCEPT_PAUSE_US;
+                    listener.retry_at = self.now + ACCEPT_PAUSE;
                     return self.warn_of_refused_clients(&error);
                 }
             }
@@ -79,8 +81,8 @@ impl Worker {
 
     /// Logs that clients cannot be served, but not for each of them, because there may be very many.
     fn warn_of_refused_clients(&mut self, error: &dyn std::fmt::Display) {
-        if self.now_us >= self.next_accept_warning_us {
-            self.next_accept_warning_us = self.now_us + WARNING_INTERVAL_US;
+        if self.now >= self.next_accept_warning {
+            self.next_accept_warning = self.now + WARNING_INTERVAL;
             tracing::warn!(%error, "failed to accept new clients; they are disconnected or left waiting");
         }
     }
@@ -91,9 +93,7 @@ impl Worker {
             Err(refusal) => {
                 // The send buffer of a new socket is empty, so it has room for one line.
                 let _ = socket.write(refusal);
-                return self
-                    .lingering
-                    .take(socket, self.poll.registry(), self.now_us);
+                return self.lingering.take(socket, self.poll.registry(), self.now);
             }
         };
         let token = Token(id.index.position() << 2 | KIND_CLIENT);

@@ -9,7 +9,10 @@
 //! clients, or many that send little, are never delayed.
 
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::time::Duration;
+
+use timestamps::MonotonicUs;
 
 /// With fewer clients that have sent something in the last millisecond, there is no pause.
 const ACTIVE_CLIENTS_MIN: u32 = 8;
@@ -44,10 +47,20 @@ pub(super) struct Coalescer {
 }
 
 impl Coalescer {
-    /// Takes the times of a turn: how long the worker has worked, how long it has then paused and waited, and the
-    /// part of that in which it has waited for an event.
+    /// Takes the times of a turn: when the worker has worked and when it has waited for an event. Between the two, it
+    /// has paused.
     #[inline]
-    pub(super) fn observe(&mut self, busy_us: u64, idle_us: u64, wait_us: u64) {
+    pub(super) fn observe_turn(&mut self, work: Range<MonotonicUs>, wait: Range<MonotonicUs>) {
+        self.observe(
+            work.end.ticks() - work.start.ticks(),
+            wait.end.ticks() - work.end.ticks(),
+            wait.end.ticks() - wait.start.ticks(),
+        );
+    }
+
+    /// This runs in each turn, so it adds plain numbers, which is cheaper than adding durations.
+    #[inline]
+    fn observe(&mut self, busy_us: u64, idle_us: u64, wait_us: u64) {
         self.last_wait_us = wait_us;
         self.busy_us += busy_us;
         self.idle_us += idle_us;

@@ -9,16 +9,17 @@ use mio::Token;
 use routing::PoolPlan;
 use routing::counters::WorkerStats;
 use routing::ejection::Server;
+use timestamps::MonotonicUs;
 
 use super::accept::PoolListener;
 use super::listener::Listener;
-use super::{IDLE_CHECK_INTERVAL_US, KIND_LISTENER, Phase, Worker};
+use super::{IDLE_CHECK_INTERVAL, KIND_LISTENER, Phase, Worker};
 
-/// During a shutdown, a client that has sent nothing for this long is disconnected, in µs. Most idle connections belong
+/// During a shutdown, a client that has sent nothing for this long is disconnected. Most idle connections belong
 /// to connection pools, which would keep them open until the grace period is over.
-const IDLE_US: u64 = 5_000_000;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 const _: () = assert!(
-    IDLE_US < 9_000_000,
+    IDLE_TIMEOUT.as_secs() < 9,
     "Docker kills a process ten seconds after SIGTERM"
 );
 
@@ -110,7 +111,7 @@ impl Worker {
     fn reload(&mut self, pools: Vec<(PoolPlan, Option<Listener>)>) -> io::Result<()> {
         let (plans, listeners): (Vec<_>, Vec<_>) = pools.into_iter().unzip();
         let is_first = self.pool_indices.is_empty();
-        let seed = self.now_us.wrapping_mul(0x9e37_79b9_7f4a_7c15)
+        let seed = self.now.ticks().wrapping_mul(0x9e37_79b9_7f4a_7c15)
             ^ self.clock.elapsed().as_nanos() as u64;
         self.pool_indices = self.core.reload(plans, seed);
 
@@ -142,24 +143,28 @@ impl Worker {
             listener,
             pool,
             may_have_clients: true,
-            retry_at_us: 0,
+            retry_at: MonotonicUs::ZERO,
         }));
         Ok(())
     }
 
     /// Disconnects idle clients during a shutdown. Stops the worker when no client is left, if it is to stop.
     pub(super) fn close_idle_clients(&mut self) {
-        if self.now_us < self.idle_check_us {
+        if self.now < self.idle_check {
             return;
         }
-        self.idle_check_us = self.now_us + IDLE_CHECK_INTERVAL_US;
+        self.idle_check = self.now + IDLE_CHECK_INTERVAL;
         if self.closes_busy_clients {
             self.core
                 .close_between_requests(self.drain_started.elapsed());
         }
         let is_closing = self.phase == Phase::Closing;
-        let idle_us = if is_closing { 0 } else { IDLE_US };
-        let client_count = self.core.close_idle(idle_us);
+        let idle_time = if is_closing {
+            Duration::ZERO
+        } else {
+            IDLE_TIMEOUT
+        };
+        let client_count = self.core.close_idle(idle_time);
         if is_closing && client_count == 0 {
             self.phase = Phase::Stopped;
         }

@@ -5,28 +5,30 @@
 //! sends until the client closes the connection too.
 
 use std::io::ErrorKind;
+use std::time::Duration;
 
 use mio::{Interest, Registry, Token};
 use slab::Slab;
+use timestamps::MonotonicUs;
 
 use super::socket::Socket;
 use super::{KIND_LINGERING, READS_PER_TURN};
 
-/// Longest wait for a client to close its side, in µs.
-const LINGER_US: u64 = 30_000_000;
+/// Longest wait for a client to close its side.
+const LINGER_MAX: Duration = Duration::from_secs(30);
 /// Maximum number of lingering connections. Further ones are closed at once.
 const LINGERING_MAX: usize = 4096;
 
 /// Connections whose last reply was written, and whose clients have not closed their side.
 #[derive(Debug, Default)]
 pub(super) struct Lingering {
-    /// Each socket with the time at which it is closed in any case, in µs.
-    sockets: Slab<(Socket, u64)>,
+    /// Each socket with the time at which it is closed in any case.
+    sockets: Slab<(Socket, MonotonicUs)>,
 }
 
 impl Lingering {
     /// Closes the proxy's side of a connection, and waits until the client closes its own.
-    pub(super) fn take(&mut self, mut socket: Socket, registry: &Registry, now_us: u64) {
+    pub(super) fn take(&mut self, mut socket: Socket, registry: &Registry, now: MonotonicUs) {
         if self.sockets.len() >= LINGERING_MAX || socket.shut_down_write().is_err() {
             return;
         }
@@ -38,7 +40,7 @@ impl Lingering {
             .register(socket.source(), token, Interest::READABLE)
             .is_ok()
         {
-            entry.insert((socket, now_us + LINGER_US));
+            entry.insert((socket, now + LINGER_MAX));
         }
     }
 
@@ -64,7 +66,7 @@ impl Lingering {
     }
 
     /// Closes the connections that have waited too long for their clients.
-    pub(super) fn expire(&mut self, now_us: u64) {
-        self.sockets.retain(|_, (_, until_us)| now_us < *until_us);
+    pub(super) fn expire(&mut self, now: MonotonicUs) {
+        self.sockets.retain(|_, (_, until)| now < *until);
     }
 }

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 use std::time::Duration;
 
+use timestamps::MonotonicMs;
+
 use crate::config::{Address, Compat, PoolConfig, ServerConfig};
 use crate::cursors::Cursors;
 use crate::databases::DatabaseUse;
@@ -203,11 +205,11 @@ impl Server {
         self.ejected_until_ms.load(Relaxed) == 0
     }
 
-    /// When the ejection may end, in ms of the clock of the process. `None` if the server is not ejected.
-    pub fn ejected_until_ms(&self) -> Option<u64> {
+    /// When the ejection may end, on the clock of the process. `None` if the server is not ejected.
+    pub fn ejected_until(&self) -> Option<MonotonicMs> {
         match self.ejected_until_ms.load(Relaxed) {
             0 => None,
-            until_ms => Some(until_ms),
+            until_ms => Some(MonotonicMs::new(until_ms)),
         }
     }
 
@@ -217,8 +219,8 @@ impl Server {
     }
 
     /// The time of the last failure, on the clock of the process.
-    pub fn failed_at(&self) -> Duration {
-        Duration::from_millis(self.failed_at_ms.load(Relaxed))
+    pub fn failed_at(&self) -> MonotonicMs {
+        MonotonicMs::new(self.failed_at_ms.load(Relaxed))
     }
 
     /// Notes that the server has replied, which resets its count of consecutive failures.
@@ -256,15 +258,15 @@ impl PoolHealth {
         }
         let has_health_checks = pool.compat == Compat::Friendly;
         // Some of these servers may be ejected. Without health checks, they have to be restored later.
-        let next_return_ms = servers
+        let next_return = servers
             .iter()
             .filter(|_| !has_health_checks)
-            .filter_map(|server| server.ejected_until_ms())
+            .filter_map(|server| server.ejected_until())
             .min();
         PoolHealth {
             servers,
             epoch: AtomicU64::new(1),
-            next_return_ms: AtomicU64::new(next_return_ms.unwrap_or(0)),
+            next_return_ms: AtomicU64::new(next_return.map_or(0, MonotonicMs::ticks)),
             rejections: previous.map_or_else(Arc::default, |old| Arc::clone(&old.rejections)),
             ejections: AtomicU64::new(previous.map_or(0, |old| old.ejections.load(Relaxed))),
             clients: previous.map_or_else(Arc::default, |old| Arc::clone(&old.clients)),
@@ -313,19 +315,19 @@ impl PoolHealth {
 
     /// Counts a failure of server `index`, and ejects the server if that is one too many. Returns whether the server
     /// was ejected.
-    pub fn count_failure(&self, index: usize, now_ms: u64) -> bool {
+    pub fn count_failure(&self, index: usize, now: MonotonicMs) -> bool {
         let server = &self.servers[index];
         if !server.is_live() {
             return false;
         }
-        server.failed_at_ms.store(now_ms, Relaxed);
+        server.failed_at_ms.store(now.ticks(), Relaxed);
         // A pool that never ejects counts too, because the status shows the number.
         let failures = server.failures.fetch_add(1, SeqCst).saturating_add(1);
         if !self.auto_eject || failures < self.failure_limit {
             return false;
         }
 
-        let until_ms = self.retry_at_ms(now_ms);
+        let until_ms = self.retry_at_ms(now);
         let ejected = server
             .ejected_until_ms
             .compare_exchange(0, until_ms, SeqCst, SeqCst);
@@ -347,9 +349,8 @@ impl PoolHealth {
 
     /// When a server that fails now gets its next chance, in ms of the clock of the process. Never 0, which means that
     /// a server is not ejected.
-    fn retry_at_ms(&self, now_ms: u64) -> u64 {
-        let pause_ms = self.retry_timeout.as_millis() as u64;
-        now_ms.saturating_add(pause_ms).max(1)
+    fn retry_at_ms(&self, now: MonotonicMs) -> u64 {
+        (now + self.retry_timeout).ticks().max(1)
     }
 
     /// Ends the ejection of server `index`, which gets requests again.
@@ -364,28 +365,28 @@ impl PoolHealth {
     }
 
     /// Ejects server `index` for another `server_retry_timeout`, because it has not passed a health check.
-    pub fn health_check_failed(&self, index: usize, now_ms: u64) {
-        let until_ms = self.retry_at_ms(now_ms);
+    pub fn health_check_failed(&self, index: usize, now: MonotonicMs) {
+        let until_ms = self.retry_at_ms(now);
         self.servers[index].ejected_until_ms.store(until_ms, SeqCst);
     }
 
     /// Restores servers whose ejection is over, if the pool has no health checks. As with nutcracker, the next
     /// request does this.
     #[inline]
-    pub fn restore_due(&self, now_ms: u64) {
+    pub fn restore_due(&self, now: MonotonicMs) {
         let next_ms = self.next_return_ms.load(Relaxed);
-        if next_ms != 0 && now_ms > next_ms {
-            self.restore_all_due(now_ms);
+        if next_ms != 0 && now > MonotonicMs::new(next_ms) {
+            self.restore_all_due(now);
         }
     }
 
     #[cold]
-    fn restore_all_due(&self, now_ms: u64) {
+    fn restore_all_due(&self, now: MonotonicMs) {
         let mut next_ms = 0;
         for (index, server) in self.servers.iter().enumerate() {
-            match server.ejected_until_ms() {
-                Some(until_ms) if until_ms < now_ms => self.restore(index),
-                Some(until_ms) => next_ms = earlier(next_ms, until_ms),
+            match server.ejected_until() {
+                Some(until) if until < now => self.restore(index),
+                Some(until) => next_ms = earlier(next_ms, until.ticks()),
                 None => {}
             }
         }

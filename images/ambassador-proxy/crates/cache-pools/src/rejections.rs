@@ -1,8 +1,7 @@
 //! Remembers the requests that a pool has rejected and that an operator can allow, for the log and the status.
 
-use std::time::Duration;
-
 use parking_lot::{Mutex, MutexGuard};
+use timestamps::MonotonicUs;
 
 use crate::config::{Compat, PoolConfig};
 
@@ -44,7 +43,7 @@ pub struct Rejection {
     /// What would allow the request.
     pub remedy: Remedy,
     /// When it was last rejected, on the clock of the process.
-    pub at: Duration,
+    pub at: MonotonicUs,
 }
 
 /// The rejections of one pool. Requests that are served never take this lock.
@@ -98,7 +97,7 @@ impl Remedy {
 
 impl Rejections {
     /// Notes a rejection. Returns whether it is the first of its kind, and should be logged.
-    pub fn note(&self, request: &str, remedy: Remedy, at: Duration) -> bool {
+    pub fn note(&self, request: &str, remedy: Remedy, at: MonotonicUs) -> bool {
         let mut all = self.lock();
         let same = all
             .iter_mut()
@@ -123,7 +122,7 @@ impl Rejections {
     }
 
     /// The rejections since `start` that this configuration would repeat.
-    pub fn since(&self, start: Duration, pool: &PoolConfig) -> Vec<Rejection> {
+    pub fn since(&self, start: MonotonicUs, pool: &PoolConfig) -> Vec<Rejection> {
         let all = self.lock();
         all.iter()
             .filter(|it| it.at >= start && !it.remedy.is_applied(pool))

@@ -8,6 +8,7 @@ pub(crate) mod session;
 use std::time::Duration;
 
 use cache_protocol::{Protocol, Span, memcache, resp};
+use timestamps::MonotonicUs;
 
 use self::backlog::Backlog;
 use self::flow::FlowControl;
@@ -63,13 +64,13 @@ pub(crate) struct Client {
 // === impl Client ===
 
 impl Client {
-    pub(crate) fn new(id: ClientId, pool: usize, protocol: Protocol, now_us: u64) -> Client {
+    pub(crate) fn new(id: ClientId, pool: usize, protocol: Protocol, now: MonotonicUs) -> Client {
         Client {
             id,
             pool,
             protocol,
             replies: ReplyQueue::default(),
-            flow: FlowControl::new(now_us),
+            flow: FlowControl::new(now),
             session: Session::default(),
             continuity: Continuity::default(),
             passthrough: None,
@@ -109,11 +110,11 @@ impl Client {
     }
 
     /// For how long the client has left its replies unread.
-    pub(crate) fn stalled_for(&self, now_us: u64) -> Duration {
+    pub(crate) fn stalled_for(&self, now: MonotonicUs) -> Duration {
         if self.replies.output().is_empty() {
             return Duration::ZERO;
         }
-        Duration::from_micros(now_us.saturating_sub(self.flow.last_output_us()))
+        now.since(self.flow.last_output())
     }
 
     /// The connection that gets all bytes of the client unchanged.

@@ -30,16 +30,20 @@ pub mod simulation;
 mod tests;
 
 use std::sync::Arc;
+use std::time::Duration;
+
+use timestamps::{MonotonicMs, MonotonicUs, WallUs};
 
 use self::clients::unblock_upstreams;
 use crate::client::Client;
 use crate::client::replies::CloseState;
 use crate::connection::upstreams::Upstreams;
 use crate::counters::WorkerStats;
-use crate::limits::{BLOCK_US_MAX, NEVER};
+use crate::limits::{BLOCK_TIME_MAX, NEVER};
 use crate::memory::budget::Budget;
 use crate::pool::{Pool, PoolPlan};
 use crate::table::{ClientIndex, Table, TableIndex};
+use crate::time::{WallClock, millisecond_of};
 
 /// The clients of a worker, and its connections to servers.
 #[derive(Debug)]
@@ -53,21 +57,21 @@ pub struct Core {
     /// The generation of the client that has connected last, see [`ClientId`].
     generation: u32,
     /// The present millisecond of the worker's clock.
-    current_ms: u64,
+    current_millisecond: MonotonicMs,
     /// How many clients have sent something in the present millisecond.
     active_clients_now: u32,
     /// How many clients have sent something in the millisecond before the present one.
     active_clients: u32,
-    /// When to look for clients that delay others by not reading their replies, in µs.
-    slow_client_check_us: u64,
-    /// When to look for clients that write and do not read, in µs.
-    writer_check_us: u64,
-    /// When the next request that a node of a cluster has refused is sent again, in µs.
-    next_retry_us: u64,
+    /// When to look for clients that delay others by not reading their replies.
+    slow_client_check: MonotonicUs,
+    /// When to look for clients that write and do not read.
+    writer_check: MonotonicUs,
+    /// When the next request that a node of a cluster has refused is sent again.
+    next_retry: MonotonicUs,
     /// Whether the proxy is paused, so that the requests of all clients are held.
     holds_requests: bool,
-    /// No warning about the memory limit is logged before this time, in µs.
-    next_memory_warning_us: u64,
+    /// No warning about the memory limit is logged before this time.
+    next_memory_warning: MonotonicUs,
     stats: Arc<WorkerStats>,
 }
 
@@ -87,9 +91,9 @@ impl Core {
                 connections: Table::new(),
                 to_flush: Vec::new(),
                 to_resume: Vec::new(),
-                now_us: 0,
-                wall_offset_us: 0,
-                next_deadline_us: NEVER,
+                now: MonotonicUs::ZERO,
+                wall_clock: WallClock::default(),
+                next_deadline: NEVER,
                 budget,
                 stats: Arc::clone(&stats),
                 spare_plan: Default::default(),
@@ -99,14 +103,14 @@ impl Core {
             clients_to_flush: Vec::new(),
             clients_to_resume: Vec::new(),
             generation: 0,
-            current_ms: 0,
+            current_millisecond: MonotonicMs::ZERO,
             active_clients_now: 0,
             active_clients: 0,
-            slow_client_check_us: NEVER,
-            writer_check_us: NEVER,
-            next_retry_us: NEVER,
+            slow_client_check: NEVER,
+            writer_check: NEVER,
+            next_retry: NEVER,
             holds_requests: false,
-            next_memory_warning_us: 0,
+            next_memory_warning: MonotonicUs::ZERO,
             stats,
         }
     }
@@ -123,27 +127,23 @@ impl Core {
 
     // === Time ===
 
-    /// Sets the time, in µs of a clock that never goes back.
+    /// Sets the time.
     #[inline]
-    pub fn set_now(&mut self, now_us: u64) {
-        self.upstreams.now_us = now_us;
-        let now_ms = now_us / 1_000;
-        if now_ms != self.current_ms {
-            let is_next_ms = now_ms == self.current_ms + 1;
-            self.active_clients = if is_next_ms {
-                self.active_clients_now
-            } else {
-                0
-            };
+    pub fn set_now(&mut self, now: MonotonicUs) {
+        self.upstreams.now = now;
+        let millisecond = millisecond_of(now);
+        if millisecond != self.current_millisecond {
+            let is_next = millisecond == self.current_millisecond + Duration::from_millis(1);
+            self.active_clients = if is_next { self.active_clients_now } else { 0 };
             self.active_clients_now = 0;
-            self.current_ms = now_ms;
+            self.current_millisecond = millisecond;
             self.check_ejections();
         }
     }
 
-    /// Sets the difference between the Unix time and the time of [`Core::set_now`], in µs.
-    pub fn set_wall_offset(&mut self, offset_us: u64) {
-        self.upstreams.wall_offset_us = offset_us;
+    /// Sets the Unix time that corresponds to the time of [`Core::set_now`].
+    pub fn set_wall_time(&mut self, wall: WallUs) {
+        self.upstreams.wall_clock = WallClock::new(wall, self.upstreams.now);
     }
 
     /// How many clients have sent something in the last full millisecond.
@@ -152,36 +152,36 @@ impl Core {
         self.active_clients
     }
 
-    /// When to call [`Core::expire`], in µs. `u64::MAX` means never.
+    /// When to call [`Core::expire`]. [`MonotonicUs::NEVER`] if nothing is due.
     #[inline]
-    pub fn next_deadline_us(&self) -> u64 {
+    pub fn next_deadline(&self) -> MonotonicUs {
         self.upstreams
-            .next_deadline_us
-            .min(self.slow_client_check_us)
-            .min(self.writer_check_us)
-            .min(self.next_retry_us)
+            .next_deadline
+            .min(self.slow_client_check)
+            .min(self.writer_check)
+            .min(self.next_retry)
     }
 
     /// Handles all timeouts that are due.
     pub fn expire(&mut self) {
-        let now_us = self.upstreams.now_us;
-        if now_us >= self.upstreams.next_deadline_us {
+        let now = self.upstreams.now;
+        if now >= self.upstreams.next_deadline {
             self.expire_requests();
         }
-        if now_us >= self.next_retry_us {
+        if now >= self.next_retry {
             self.follow_redirects();
         }
-        if now_us >= self.slow_client_check_us {
-            self.disconnect_slow_clients(now_us);
+        if now >= self.slow_client_check {
+            self.disconnect_slow_clients(now);
         }
-        if now_us >= self.writer_check_us {
+        if now >= self.writer_check {
             self.check_writers();
         }
     }
 
     /// Disconnects clients that delay other clients for too long by not reading their replies.
-    fn disconnect_slow_clients(&mut self, now_us: u64) {
-        self.slow_client_check_us = NEVER;
+    fn disconnect_slow_clients(&mut self, now: MonotonicUs) {
+        self.slow_client_check = NEVER;
         for (index, client) in self.clients.iter_mut() {
             if client.flow.blocked_upstreams().is_empty()
                 || client.replies.ending() == CloseState::Now
@@ -189,13 +189,13 @@ impl Core {
                 continue;
             }
 
-            let mut first_limit_us = NEVER;
+            let mut first_limit = NEVER;
             let mut delays_others = false;
             for &upstream in client.flow.blocked_upstreams() {
                 let up = &self.upstreams.connections[upstream];
-                let limit_us = client.flow.blocking_since_us() + up.block_timeout_us();
-                first_limit_us = first_limit_us.min(limit_us);
-                delays_others |= now_us >= limit_us && up.others_wait(client.id);
+                let limit = client.flow.blocking_since() + up.block_timeout();
+                first_limit = first_limit.min(limit);
+                delays_others |= now >= limit && up.others_wait(client.id);
             }
 
             if delays_others && (client.is_in_long_pipeline() || client.flow.has_written_ahead()) {
@@ -215,12 +215,12 @@ impl Core {
                 );
                 continue;
             }
-            let next_check_us = if now_us < first_limit_us {
-                first_limit_us
+            let next_check = if now < first_limit {
+                first_limit
             } else {
-                now_us + BLOCK_US_MAX / 8
+                now + BLOCK_TIME_MAX / 8
             };
-            self.slow_client_check_us = self.slow_client_check_us.min(next_check_us);
+            self.slow_client_check = self.slow_client_check.min(next_check);
         }
     }
 }

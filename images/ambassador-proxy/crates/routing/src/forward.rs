@@ -22,10 +22,10 @@ pub(crate) fn note_rejection(
     request: &str,
     remedy: Remedy,
 ) {
-    let now_us = upstreams.now_us;
+    let now = upstreams.now;
     upstreams
         .pool(client.pool)
-        .note_rejection(request, remedy, now_us);
+        .note_rejection(request, remedy, now);
 }
 
 /// Describes the client of a request to [`Upstreams::send`].

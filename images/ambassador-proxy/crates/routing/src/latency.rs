@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use prometheus::Histogram;
+use timestamps::MonotonicUs;
 
 /// One in this many requests is timed. A prime does not keep hitting the same command of a repeated sequence.
 const INTERVAL: u64 = 31;
@@ -24,17 +25,17 @@ pub(crate) struct TimedRequests(VecDeque<TimedRequest>);
 #[derive(Debug)]
 struct TimedRequest {
     seq: u64,
-    received_us: u64,
+    received: MonotonicUs,
 }
 
 impl TimedRequests {
     /// Starts to time those of the requests with the numbers `seqs` that `sampler` chooses.
     #[inline]
-    pub(crate) fn start(&mut self, sampler: &mut Sampler, seqs: Range<u64>, received_us: u64) {
+    pub(crate) fn start(&mut self, sampler: &mut Sampler, seqs: Range<u64>, received: MonotonicUs) {
         let count = seqs.end.saturating_sub(seqs.start);
         while sampler.to_skip < count {
             let seq = seqs.start + sampler.to_skip;
-            self.0.push_back(TimedRequest { seq, received_us });
+            self.0.push_back(TimedRequest { seq, received });
             sampler.to_skip += INTERVAL;
         }
         sampler.to_skip -= count;
@@ -46,10 +47,10 @@ impl TimedRequests {
     }
 
     /// Records the latency of the requests whose numbers are below `end_seq`.
-    pub(crate) fn finish(&mut self, end_seq: u64, now_us: u64, histogram: Option<&Histogram>) {
+    pub(crate) fn finish(&mut self, end_seq: u64, now: MonotonicUs, histogram: Option<&Histogram>) {
         while let Some(request) = self.0.pop_front_if(|request| request.seq < end_seq) {
             if let Some(histogram) = histogram {
-                histogram.observe((now_us - request.received_us) as f64 / 1e6);
+                histogram.observe((now.ticks() - request.received.ticks()) as f64 / 1e6);
             }
         }
     }

@@ -14,7 +14,7 @@
 //!
 //! | modules | job |
 //! | --- | --- |
-//! | `limits`, `failure`, `refusal`, `latency`, `memory`, `table` | constants, errors, buffers and indices |
+//! | `limits`, `failure`, `refusal`, `latency`, `memory`, `table`, `time` | constants and basic types |
 //! | `pool` | the way from a key to a server |
 //! | `state` | transactions, subscriptions, redirects and split requests that are in progress |
 //! | `client` | one client: its reply queue, flow control and Redis session |
@@ -42,6 +42,7 @@ mod requests;
 mod state;
 mod streaming;
 mod table;
+mod time;
 
 pub use cache_pools::{config, counters, ejection, placement, slots};
 pub use connection::upstream::ConnectionState;

@@ -1,5 +1,9 @@
 //! The limits for requests, replies and waiting.
 
+use std::time::Duration;
+
+use timestamps::MonotonicUs;
+
 /// Maximum number of in-flight requests per client. Then the client is not read until replies were sent.
 pub(crate) const IN_FLIGHT_MAX: usize = 1024;
 /// A client with more bytes of unsent replies is not read, and neither are the servers that send more
@@ -19,12 +23,12 @@ pub(crate) const STREAMING_BYTES: usize = 256 * 1024;
 pub(crate) const STREAMING_BYTES_HIGH: usize = 256 * 1024;
 /// A longer reply is passed on to its client while it arrives.
 pub(crate) const REPLY_PIECE_BYTES: usize = 64 * 1024;
-/// How long a client that does not read its replies may delay other clients of the same server, in µs.
+/// How long a client that does not read its replies may delay other clients of the same server.
 /// Half the timeout of the pool is the limit if that is less, so that their requests do not time out.
-pub(crate) const BLOCK_US_MAX: u64 = 5_000_000;
+pub(crate) const BLOCK_TIME_MAX: Duration = Duration::from_secs(5);
 /// Maximum memory that the empty buffers of a client keep for later requests, in bytes.
 pub(crate) const SPARE_BYTES_MAX: usize = 32 * 1024;
 /// Longest name of a command that is looked up on a server, in bytes.
 pub(crate) const COMMAND_NAME_BYTES_MAX: usize = 64;
-/// Deadline in µs that means "no deadline".
-pub(crate) const NEVER: u64 = u64::MAX;
+/// The deadline that means "no deadline".
+pub(crate) const NEVER: MonotonicUs = MonotonicUs::NEVER;

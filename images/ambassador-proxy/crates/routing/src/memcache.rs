@@ -149,10 +149,10 @@ fn forward(
 ) {
     let seq = (!noreply).then(|| client.replies.expect_reply());
     client.sends_noreply |= noreply;
-    let now_us = upstreams.now_us;
+    let now = upstreams.now;
     let server = upstreams
         .check_memory_budget()
-        .and_then(|()| upstreams.pool(client.pool).locate(key, now_us));
+        .and_then(|()| upstreams.pool(client.pool).locate(key, now));
     let sent = server.and_then(|server| {
         if matches!(kind, ReplyKind::Meta | ReplyKind::MetaQuiet) {
             let is_set = frame.starts_with(b"ms");

@@ -3,6 +3,8 @@
 //! The proxy finds the end of each request only to count it, to shut down between two requests, and to notice `QUIT`
 //! and `RESET`. The server decides what is valid.
 
+use std::time::Duration;
+
 use cache_protocol::commands::{Keyless, Route, lookup};
 use cache_protocol::keys::Layout;
 use cache_protocol::resp::{RequestTail, push_request};
@@ -23,8 +25,8 @@ use crate::state::passthrough::{Passthrough, RoleCheck};
 use crate::state::request::Sender;
 use crate::state::scanner::Scanner;
 
-/// How long a server may stay silent while its connection is closing, in µs.
-pub(crate) const CLOSING_US_MAX: u64 = 30_000_000;
+/// How long a server may stay silent while its connection is closing.
+pub(crate) const CLOSING_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// A command after which no further request is passed on.
 #[derive(Clone, Copy)]
@@ -47,8 +49,8 @@ pub(crate) fn open(client: &mut Client, upstreams: &mut Upstreams) {
         return;
     };
 
-    let now_us = upstreams.now_us;
-    let server = upstreams.pool(client.pool).locate(PLACEHOLDER, now_us);
+    let now = upstreams.now;
+    let server = upstreams.pool(client.pool).locate(PLACEHOLDER, now);
     match server.and_then(|server| upstreams.open_dedicated(sender, server, Purpose::Passthrough)) {
         Ok(upstream) => {
             state.upstream = Some(upstream);
@@ -246,8 +248,8 @@ pub(crate) fn finish(client: &mut Client, upstreams: &mut Upstreams) {
     client.replies.end(CloseState::AfterReplies);
 
     let up = &mut upstreams.connections[upstream];
-    up.idle_until_us = up.idle_until_us.min(upstreams.now_us + CLOSING_US_MAX);
-    upstreams.next_deadline_us = upstreams.next_deadline_us.min(up.idle_until_us);
+    up.idle_until = up.idle_until.min(upstreams.now + CLOSING_TIME_MAX);
+    upstreams.next_deadline = upstreams.next_deadline.min(up.idle_until);
 
     // At the end of the stream, Redis drops all that it has not sent. That is only right if a reply may never come.
     let may_hang = client

@@ -8,6 +8,7 @@ use cache_pools::rejections::Remedy;
 use cache_protocol::Protocol;
 use cache_protocol::description::Description;
 use retry_policy::RetryPolicy;
+use timestamps::MonotonicUs;
 
 use crate::config::{Compat, EjectMode, PoolConfig};
 use crate::counters::PoolCounters;
@@ -17,6 +18,7 @@ use crate::latency::Sampler;
 use crate::placement::{Distribution, Placement};
 use crate::slots::{SlotTable, slot_of};
 use crate::table::{ClientIndex, TableIndex, UpstreamIndex};
+use crate::time::{Timeout, millisecond_of};
 
 /// Pauses after failed attempts to connect to a server.
 const RECONNECT: RetryPolicy = RetryPolicy {
@@ -56,10 +58,10 @@ pub(crate) struct ServerConnections {
     /// Idle connections that are kept for clients that need a dedicated one, for RESP2 and for RESP3.
     idle: [Vec<UpstreamIndex>; 2],
     pub(crate) generation: Generation,
-    /// `READONLY` replaces no connection before this time, in µs.
-    pub(crate) reconnect_at_us: u64,
-    /// The worker does not try to connect before this time, in µs.
-    retry_at_us: u64,
+    /// `READONLY` replaces no connection before this time.
+    pub(crate) reconnect_at: MonotonicUs,
+    /// The worker does not try to connect before this time.
+    retry_at: MonotonicUs,
     /// How often connecting has failed since it last succeeded.
     failed_attempts: u32,
     /// Why the last attempt to connect failed. `None` after it succeeded.
@@ -82,7 +84,7 @@ pub(crate) struct Pool {
     pub(crate) protocol: Protocol,
     /// Whether the pool has `compat: strict`, so that it behaves as nutcracker does.
     pub(crate) strict: bool,
-    pub(crate) timeout_us: Option<u64>,
+    pub(crate) timeout: Option<Timeout>,
     /// Clients of this worker.
     pub(crate) clients: u32,
     /// The connections to each server, in the order of the configuration.
@@ -142,7 +144,7 @@ impl Pool {
             has_replicas: !conf.replica_of.is_empty(),
             protocol: conf.protocol,
             strict: conf.compat == Compat::Strict,
-            timeout_us: conf.timeout.map(|timeout| timeout.as_micros() as u64),
+            timeout: conf.timeout.map(Timeout::new),
             clients: 0,
             connections: conf.servers.iter().map(|_| Default::default()).collect(),
             is_removed: false,
@@ -167,12 +169,12 @@ impl Pool {
 
     /// The server from which a client reads the keys of `primary`. A client keeps its replica while that works, so that
     /// it does not see a value go back.
-    pub(crate) fn reader(&self, primary: usize, client: u32, now_us: u64) -> usize {
+    pub(crate) fn reader(&self, primary: usize, client: u32, now: MonotonicUs) -> usize {
         let replicas = &self.replicas[primary];
         let (before, from_own) = replicas.split_at(client as usize % replicas.len().max(1));
         let works = |&replica: &usize| {
             !self.plan.health.servers[replica].is_bypassed()
-                && self.may_connect(replica, now_us).is_ok()
+                && self.may_connect(replica, now).is_ok()
         };
         from_own
             .iter()
@@ -219,8 +221,7 @@ impl Pool {
 
     /// Notes a rejected request for the status, and logs the first of its kind. Applications often hide the error reply.
     #[cold]
-    pub(crate) fn note_rejection(&self, request: &str, remedy: Remedy, now_us: u64) {
-        let now = Duration::from_micros(now_us);
+    pub(crate) fn note_rejection(&self, request: &str, remedy: Remedy, now: MonotonicUs) {
         if !self.plan.health.rejections.note(request, remedy, now) {
             return;
         }
@@ -291,12 +292,12 @@ impl Pool {
     /// Finds the server that has `key`. Ejected servers have no keys, unless the pool has
     /// `eject_mode: fail_fast`.
     #[inline]
-    pub(crate) fn locate(&mut self, key: &[u8], now_us: u64) -> Result<usize, Failure> {
+    pub(crate) fn locate(&mut self, key: &[u8], now: MonotonicUs) -> Result<usize, Failure> {
         if let Some(slots) = &self.slots {
             return Ok(slots.server(slot_of(key)));
         }
         let health = &self.plan.health;
-        health.restore_due(now_us / 1000);
+        health.restore_due(millisecond_of(now));
         if health.epoch() != self.epoch {
             self.update_placement();
         }
@@ -422,18 +423,18 @@ impl Pool {
     ///
     /// # Errors
     /// Why the last attempt failed, if the pause after it is not over.
-    pub(crate) fn may_connect(&self, server: usize, now_us: u64) -> Result<(), Failure> {
+    pub(crate) fn may_connect(&self, server: usize, now: MonotonicUs) -> Result<(), Failure> {
         let connections = &self.connections[server];
         match connections.last_failure {
-            Some(failure) if now_us < connections.retry_at_us => Err(failure),
+            Some(failure) if now < connections.retry_at => Err(failure),
             _ => Ok(()),
         }
     }
 
     /// Counts a failure of a server. Too many failures in a row eject the server.
-    pub(crate) fn count_failure(&self, server: usize, now_us: u64) {
+    pub(crate) fn count_failure(&self, server: usize, now: MonotonicUs) {
         let health = &self.plan.health;
-        if health.count_failure(server, now_us / 1000) {
+        if health.count_failure(server, millisecond_of(now)) {
             let server = &health.servers[server].label;
             tracing::warn!(target: "ambassador_proxy::routing::pool", %server, "server ejected after repeated failures; it gets no requests until it recovers");
         }
@@ -450,17 +451,17 @@ impl Pool {
     ///
     /// The pause doubles with each failure. A random part keeps many proxies from connecting at the
     /// same moment. Strict pools make no pause, as nutcracker.
-    pub(crate) fn connect_failed(&mut self, server: usize, failure: Failure, now_us: u64) {
+    pub(crate) fn connect_failed(&mut self, server: usize, failure: Failure, now: MonotonicUs) {
         // Clients that are disconnected decide when to try again. They expect that once one connection works, all do.
         let disconnects = self.disconnects_after(failure) && !self.plan.conf.is_replica(server);
         if self.strict || self.plan.conf.passthrough || disconnects {
             return;
         }
-        let jitter = u64::from(next_random(&mut self.random)) % 512 + 512;
+        let jitter = next_random(&mut self.random) % 512 + 512;
         let connections = &mut self.connections[server];
-        let pause_us = RECONNECT.pause_us(connections.failed_attempts);
+        let pause = RECONNECT.pause(connections.failed_attempts);
         connections.failed_attempts += 1;
-        connections.retry_at_us = now_us + pause_us * jitter / 1024;
+        connections.retry_at = now + pause * jitter / 1024;
         connections.last_failure = Some(failure);
     }
 }

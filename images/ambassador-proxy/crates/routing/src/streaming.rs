@@ -114,9 +114,9 @@ fn read_memcache(
     } else {
         match (line.verb, scanner.keys.first()) {
             (Verb::Store | Verb::Meta { quiet: false }, Some(&key)) if can_stream => {
-                let now_us = upstreams.now_us;
+                let now = upstreams.now;
                 Destination::Server {
-                    server: upstreams.pool(client.pool).locate(key.of(bytes), now_us),
+                    server: upstreams.pool(client.pool).locate(key.of(bytes), now),
                     kind: reply_kind(line.verb),
                 }
             }
@@ -152,15 +152,15 @@ fn read_redis(
         // A node of a cluster may refuse the request, so the proxy needs all of it to send it again.
         Ok(_) if upstreams.pool(client.pool).is_cluster() => return None,
         Ok(command) => {
-            let now_us = upstreams.now_us;
+            let now = upstreams.now;
             let pool = upstreams.pool(client.pool);
             match command.route {
                 Route::Key(at) => {
                     let key = scanner.args.get(usize::from(at))?;
-                    Ok(pool.locate(key.of(bytes), now_us))
+                    Ok(pool.locate(key.of(bytes), now))
                 }
                 Route::Keys(layout) if layout.has_all_keys(args) => {
-                    locate_command(pool, command, layout, args, now_us)
+                    locate_command(pool, command, layout, args, now)
                 }
                 _ => return None,
             }
@@ -202,7 +202,7 @@ fn open(
         kind,
         replay_bytes: 0,
         // `update_streaming_deadline` and `complete` set the deadline.
-        deadline_us: NEVER,
+        deadline: NEVER,
     });
     up.stats.requests.add(1);
     Ok(upstream)
@@ -264,13 +264,13 @@ fn complete(client: &mut Client, upstreams: &mut Upstreams) {
     };
 
     let up = &mut upstreams.connections[upstream];
-    let deadline_us = up.request_deadline_us(upstreams.now_us);
+    let deadline = up.request_deadline(upstreams.now);
     match up.pending_replies.back_mut() {
         // The request has timed out before. It must not get another deadline.
         Some(pending) if pending.target == ReplyTarget::Discarded => {}
-        Some(pending) => pending.deadline_us = deadline_us,
+        Some(pending) => pending.deadline = deadline,
         // The server has replied before the request was complete.
         None => up.release_when_sent = true,
     }
-    upstreams.next_deadline_us = upstreams.next_deadline_us.min(deadline_us);
+    upstreams.next_deadline = upstreams.next_deadline.min(deadline);
 }

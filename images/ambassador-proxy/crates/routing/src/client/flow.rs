@@ -1,5 +1,7 @@
 //! Flow control: decides when a client's next request is handled, and which servers wait for the client to read.
 
+use timestamps::MonotonicUs;
+
 use crate::limits::IN_FLIGHT_MAX;
 use crate::table::UpstreamIndex;
 
@@ -30,22 +32,22 @@ pub(crate) struct FlowControl {
     /// Connections to servers that are not read, because this client does not read its replies fast
     /// enough.
     blocked_upstreams: Vec<UpstreamIndex>,
-    /// Since when `blocked_upstreams` has an entry, in µs.
-    blocking_since_us: u64,
-    /// When the client last sent something, in µs.
-    last_input_us: u64,
-    /// When something was last written to the client, in µs.
-    last_output_us: u64,
+    /// Since when `blocked_upstreams` has an entry.
+    blocking_since: MonotonicUs,
+    /// When the client last sent something.
+    last_input: MonotonicUs,
+    /// When something was last written to the client.
+    last_output: MonotonicUs,
 }
 
 // === Requests ===
 
 impl FlowControl {
-    pub(crate) fn new(now_us: u64) -> FlowControl {
+    pub(crate) fn new(now: MonotonicUs) -> FlowControl {
         FlowControl {
             in_flight_max: IN_FLIGHT_MAX,
-            last_input_us: now_us,
-            last_output_us: now_us,
+            last_input: now,
+            last_output: now,
             ..FlowControl::default()
         }
     }
@@ -151,27 +153,27 @@ impl FlowControl {
     }
 
     #[inline]
-    pub(crate) fn note_input(&mut self, now_us: u64) {
-        self.last_input_us = now_us;
+    pub(crate) fn note_input(&mut self, now: MonotonicUs) {
+        self.last_input = now;
     }
 
     #[inline]
-    pub(crate) fn note_output(&mut self, now_us: u64) {
-        self.last_output_us = now_us;
+    pub(crate) fn note_output(&mut self, now: MonotonicUs) {
+        self.last_output = now;
     }
 
     #[inline]
-    pub(crate) fn last_input_us(&self) -> u64 {
-        self.last_input_us
+    pub(crate) fn last_input(&self) -> MonotonicUs {
+        self.last_input
     }
 
-    pub(crate) fn last_output_us(&self) -> u64 {
-        self.last_output_us
+    pub(crate) fn last_output(&self) -> MonotonicUs {
+        self.last_output
     }
 
-    /// When the client last sent or read something, in µs.
-    pub(crate) fn last_progress_us(&self) -> u64 {
-        self.last_input_us.max(self.last_output_us)
+    /// When the client last sent or read something.
+    pub(crate) fn last_progress(&self) -> MonotonicUs {
+        self.last_input.max(self.last_output)
     }
 }
 
@@ -184,18 +186,18 @@ impl FlowControl {
     }
 
     #[inline]
-    pub(crate) fn blocking_since_us(&self) -> u64 {
-        self.blocking_since_us
+    pub(crate) fn blocking_since(&self) -> MonotonicUs {
+        self.blocking_since
     }
 
     /// Notes that a connection is not read because of this client. Returns false if that is known, or if
     /// the connection need not wait.
-    pub(crate) fn block_upstream(&mut self, upstream: UpstreamIndex, now_us: u64) -> bool {
+    pub(crate) fn block_upstream(&mut self, upstream: UpstreamIndex, now: MonotonicUs) -> bool {
         if self.stores_replies || self.blocked_upstreams.contains(&upstream) {
             return false;
         }
         if self.blocked_upstreams.is_empty() {
-            self.blocking_since_us = now_us;
+            self.blocking_since = now;
         }
         self.blocked_upstreams.push(upstream);
         true

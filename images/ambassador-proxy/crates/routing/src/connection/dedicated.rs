@@ -8,6 +8,7 @@
 //! Otherwise it is closed, which ends a blocking command, a `WATCH` and all subscriptions.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cache_protocol::memcache::ReplyKind;
 use cache_protocol::resp::push_request;
@@ -21,8 +22,8 @@ use crate::state::ownership::{Owner, Permit, PinnedConnection, Purpose};
 use crate::state::request::{ExpectedReply, Sender};
 use crate::table::UpstreamIndex;
 
-/// How long a connection is kept for the next client that needs a dedicated one, in µs.
-const IDLE_US_MAX: u64 = 5_000_000;
+/// How long a connection is kept for the next client that needs a dedicated one.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl PinnedConnection {
     /// Whether the connection leads to the server that has the keys at present.
@@ -30,12 +31,12 @@ impl PinnedConnection {
         let Some(server) = upstreams.server_of(self.upstream) else {
             return false;
         };
-        let now_us = upstreams.now_us;
+        let now = upstreams.now;
         let pool = upstreams.pool(upstreams.connections[self.upstream].pool);
         // A cluster node sends a redirect when it loses a slot.
         pool.ignores_keys()
             || pool.is_cluster()
-            || (self.keys.iter()).all(|key| pool.locate(key, now_us) == Ok(server))
+            || (self.keys.iter()).all(|key| pool.locate(key, now) == Ok(server))
     }
 }
 
@@ -56,16 +57,16 @@ impl Upstreams {
         purpose: Purpose,
     ) -> Result<UpstreamIndex, Failure> {
         self.check_memory_budget()?;
-        let now_us = self.now_us;
+        let now = self.now;
         let pool = self.pool(sender.pool);
-        let permit = Permit::take(pool, now_us)?;
+        let permit = Permit::take(pool, now)?;
         let upstream = match pool.take_idle(server, sender.resp3) {
             Some(upstream) => upstream,
             None => self.open(sender, server)?,
         };
 
         let up = &mut self.connections[upstream];
-        up.idle_until_us = NEVER;
+        up.idle_until = NEVER;
         up.owner = Some(Owner {
             client: sender.id,
             purpose,
@@ -104,19 +105,19 @@ impl Upstreams {
         targets: impl IntoIterator<Item = ReplyTarget>,
     ) {
         let up = &mut self.connections[upstream];
-        let deadline_us = up.request_deadline_us(self.now_us);
+        let deadline = up.request_deadline(self.now);
         for target in targets {
             up.pending_replies.push_back(PendingReply {
                 target,
                 kind: ReplyKind::Line,
                 replay_bytes: 0,
-                deadline_us,
+                deadline,
             });
         }
         if let Some(last) = up.pending_replies.back_mut() {
             last.replay_bytes += up.replay.take_new_length();
         }
-        self.next_deadline_us = self.next_deadline_us.min(deadline_us);
+        self.next_deadline = self.next_deadline.min(deadline);
         self.account_upstream(upstream);
     }
 
@@ -153,9 +154,9 @@ impl Upstreams {
         if !server.is_some_and(|server| self.pool(pool).keep_idle(server, resp3, upstream)) {
             return self.close_dedicated(upstream);
         }
-        let idle_until_us = self.now_us + IDLE_US_MAX;
-        self.connections[upstream].idle_until_us = idle_until_us;
-        self.next_deadline_us = self.next_deadline_us.min(idle_until_us);
+        let idle_until = self.now + IDLE_TIME_MAX;
+        self.connections[upstream].idle_until = idle_until;
+        self.next_deadline = self.next_deadline.min(idle_until);
     }
 
     /// Closes a dedicated connection. Commands that were not written are discarded, and no client gets an error.

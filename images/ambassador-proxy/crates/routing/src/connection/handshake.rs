@@ -2,6 +2,7 @@
 
 use cache_protocol::memcache::ReplyKind;
 use cache_protocol::resp;
+use timestamps::MonotonicUs;
 
 use super::upstream::{PendingReply, ReplyTarget, ServerKind, Upstream};
 use super::upstreams::Upstreams;
@@ -11,7 +12,7 @@ use crate::table::UpstreamIndex;
 impl Upstream {
     /// Adds the commands with which a connection to a Redis server begins: password, then protocol,
     /// then database. Requests wait for the replies, so that none runs in the wrong database.
-    pub(crate) fn queue_handshake(&mut self, conf: &PoolConfig, now_us: u64) {
+    pub(crate) fn queue_handshake(&mut self, conf: &PoolConfig, now: MonotonicUs) {
         // With `server_password_file`, the caller of the core authenticates.
         if let Some(password) = &conf.redis_auth
             && conf.server_password_file.is_none()
@@ -19,34 +20,34 @@ impl Upstream {
             let mut command = vec![&b"AUTH"[..]];
             command.extend(conf.redis_user.as_deref().map(str::as_bytes));
             command.push(password.expose().as_bytes());
-            self.queue_for(ReplyTarget::Handshake, &command, now_us);
+            self.queue_for(ReplyTarget::Handshake, &command, now);
         }
         if self.resp3 {
-            self.queue_for(ReplyTarget::Handshake, &[b"HELLO", b"3"], now_us);
+            self.queue_for(ReplyTarget::Handshake, &[b"HELLO", b"3"], now);
         }
         if conf.redis_db > 0 {
             let database = conf.redis_db.to_string();
             let command = [b"SELECT", database.as_bytes()];
-            self.queue_for(ReplyTarget::Handshake, &command, now_us);
+            self.queue_for(ReplyTarget::Handshake, &command, now);
         }
         if self.kind == ServerKind::Replica {
             if conf.cluster {
-                self.queue_for(ReplyTarget::Handshake, &[b"READONLY"], now_us);
+                self.queue_for(ReplyTarget::Handshake, &[b"READONLY"], now);
             }
-            self.queue_for(ReplyTarget::Role, &[b"INFO", b"replication"], now_us);
+            self.queue_for(ReplyTarget::Role, &[b"INFO", b"replication"], now);
         } else if conf.has_sentinels() {
-            self.queue_for(ReplyTarget::Role, &[b"ROLE"], now_us);
+            self.queue_for(ReplyTarget::Role, &[b"ROLE"], now);
         }
         self.handshake_bytes = self.out.len();
     }
 
-    fn queue_for(&mut self, target: ReplyTarget, args: &[&[u8]], now_us: u64) {
+    fn queue_for(&mut self, target: ReplyTarget, args: &[&[u8]], now: MonotonicUs) {
         resp::push_request(self.out.tail(), args);
         self.pending_replies.push_back(PendingReply {
             target,
             kind: ReplyKind::Line,
             replay_bytes: 0,
-            deadline_us: self.request_deadline_us(now_us),
+            deadline: self.request_deadline(now),
         });
         self.handshake_replies += 1;
     }
@@ -56,9 +57,9 @@ impl Upstreams {
     /// Sends `ROLE` on a connection that owes no reply. Later requests wait for the result, as in a handshake.
     pub(crate) fn repeat_role_check(&mut self, upstream: UpstreamIndex) {
         let up = &mut self.connections[upstream];
-        up.queue_for(ReplyTarget::Role, &[b"ROLE"], self.now_us);
+        up.queue_for(ReplyTarget::Role, &[b"ROLE"], self.now);
         up.handshake_bytes = up.out.len();
-        self.next_deadline_us = self.next_deadline_us.min(up.next_deadline_us());
+        self.next_deadline = self.next_deadline.min(up.next_deadline());
         self.list_for_flush(upstream);
     }
 }

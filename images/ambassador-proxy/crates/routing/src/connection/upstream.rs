@@ -2,24 +2,27 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cache_protocol::Protocol;
 use cache_protocol::memcache::ReplyKind;
 use cache_protocol::replies::ReplyScanner;
+use timestamps::MonotonicUs;
 
 use crate::counters::ServerStats;
 use crate::ejection::Server;
 use crate::failure::Failure;
-use crate::limits::{BLOCK_US_MAX, NEVER};
+use crate::limits::{BLOCK_TIME_MAX, NEVER};
 use crate::memory::buffer::Buffer;
 use crate::pool::Pool;
 use crate::state::continuity::RunId;
 use crate::state::ownership::{Owner, Purpose};
 use crate::state::replay_buffer::ReplayBuffer;
 use crate::state::request::{ClientId, ExpectedReply};
+use crate::time::Timeout;
 
-/// Longest time to connect to a server if the pool has no timeout, in µs.
-const CONNECT_US_MAX: u64 = 5_000_000;
+/// Longest time to connect to a server if the pool has no timeout.
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 /// Memory for each request that waits for its reply, in bytes: its entries in the lists of server and client.
 const PENDING_REPLY_BYTES: usize = 80;
 /// Capacity that an empty `Upstream::pending_replies` may keep, in entries.
@@ -57,8 +60,8 @@ pub(crate) struct PendingReply {
     pub(crate) kind: ReplyKind,
     /// Length of the request in `Upstream::replay`, in bytes. 0 if it was not kept.
     pub(crate) replay_bytes: u32,
-    /// The request times out if the reply has not arrived by then, in µs. [`NEVER`] means no limit.
-    pub(crate) deadline_us: u64,
+    /// The request times out if the reply has not arrived by then. [`NEVER`] means no limit.
+    pub(crate) deadline: MonotonicUs,
 }
 
 /// State of the connection to a server.
@@ -133,8 +136,8 @@ pub(crate) struct Upstream {
     pub(crate) streaming_client: Option<ClientId>,
     /// The client to which this connection is dedicated.
     pub(crate) owner: Option<Owner>,
-    /// When the connection is closed unless it is dedicated to a client again, in µs.
-    pub(crate) idle_until_us: u64,
+    /// When the connection is closed unless it is dedicated to a client again.
+    pub(crate) idle_until: MonotonicUs,
     /// The first error among the [`ReplyTarget::Unread`] replies to the present request, or the error with which the
     /// server has rejected the connection.
     pub(crate) unread_error: Option<Vec<u8>>,
@@ -151,10 +154,10 @@ pub(crate) struct Upstream {
     pub(crate) is_closed: bool,
     /// How many bytes in `Upstreams::budget` belong to this connection.
     pub(crate) accounted_bytes: usize,
-    /// Timeout of the pool, in µs.
-    pub(crate) timeout_us: Option<u64>,
-    /// Connecting fails if it takes longer than until then, in µs.
-    pub(crate) connect_deadline_us: u64,
+    /// Timeout of the pool.
+    pub(crate) timeout: Option<Timeout>,
+    /// Connecting fails if it takes longer than until then.
+    pub(crate) connect_deadline: MonotonicUs,
     /// The error that clients get if connecting times out.
     pub(crate) connect_failure: Failure,
 }
@@ -180,7 +183,7 @@ impl Upstream {
         pool_index: usize,
         server_index: usize,
         resp3: bool,
-        now_us: u64,
+        now: MonotonicUs,
     ) -> Upstream {
         let mut up = Upstream {
             pool: pool_index,
@@ -211,7 +214,7 @@ impl Upstream {
             blocking_clients: 0,
             streaming_client: None,
             owner: None,
-            idle_until_us: NEVER,
+            idle_until: NEVER,
             unread_error: None,
             release_when_sent: false,
             unsent_requests: 0,
@@ -219,12 +222,12 @@ impl Upstream {
             needs_resume: false,
             is_closed: false,
             accounted_bytes: 0,
-            timeout_us: pool.timeout_us,
-            connect_deadline_us: now_us + pool.timeout_us.unwrap_or(CONNECT_US_MAX),
+            timeout: pool.timeout,
+            connect_deadline: now + pool.timeout.map_or(CONNECT_TIME_MAX, Timeout::duration),
             connect_failure: Failure::TimedOut,
         };
         if pool.protocol == Protocol::Redis {
-            up.queue_handshake(&pool.plan.conf, now_us);
+            up.queue_handshake(&pool.plan.conf, now);
         }
         up
     }
@@ -248,10 +251,10 @@ impl Upstream {
         self.kind != ServerKind::Standalone && !self.owner.as_ref().is_some_and(is_subscribing)
     }
 
-    /// When a request times out that is sent now, in µs.
+    /// When a request times out that is sent now.
     #[inline]
-    pub(crate) fn request_deadline_us(&self, now_us: u64) -> u64 {
-        self.timeout_us.map_or(NEVER, |timeout| now_us + timeout)
+    pub(crate) fn request_deadline(&self, now: MonotonicUs) -> MonotonicUs {
+        self.timeout.map_or(NEVER, |timeout| now + timeout)
     }
 
     /// The bytes that can be written to the server now. During the handshake, requests wait.
@@ -275,57 +278,56 @@ impl Upstream {
         }
     }
 
-    /// When the next timeout of this connection is due, in µs.
-    pub(crate) fn next_deadline_us(&self) -> u64 {
+    /// When the next timeout of this connection is due.
+    pub(crate) fn next_deadline(&self) -> MonotonicUs {
         if self.is_closed {
             return NEVER;
         }
-        let connect_us = match self.state {
-            ConnectionState::Connecting => self.connect_deadline_us,
+        let connect = match self.state {
+            ConnectionState::Connecting => self.connect_deadline,
             ConnectionState::Down | ConnectionState::Up => NEVER,
         };
         if self.blocking_clients > 0 {
             // The proxy does not read the replies, so they cannot be late.
             // `restart_timeouts` sets new deadlines when the proxy reads again.
-            return connect_us;
+            return connect;
         }
 
-        let next_request_us = self
+        let next_request = self
             .pending_replies
             .get(self.timed_out_replies)
-            .map_or(NEVER, |pending| pending.deadline_us);
+            .map_or(NEVER, |pending| pending.deadline);
         // After a first timeout, the server has the same time once more before its connection is
         // closed.
-        let close_us = match (self.pending_replies.front(), self.timeout_us) {
-            (Some(first), Some(timeout)) if self.timed_out_replies > 0 => {
-                first.deadline_us.saturating_add(timeout)
-            }
+        let close = match (self.pending_replies.front(), self.timeout) {
+            (Some(first), Some(timeout)) if self.timed_out_replies > 0 => first.deadline + timeout,
             _ => NEVER,
         };
-        let request_us = next_request_us.min(close_us);
-        connect_us.min(request_us).min(self.idle_until_us)
+        let request = next_request.min(close);
+        connect.min(request).min(self.idle_until)
     }
 
     /// How long a client that does not read its replies may keep this connection from being read
-    /// for other clients, in µs.
-    pub(crate) fn block_timeout_us(&self) -> u64 {
-        self.timeout_us
-            .map_or(BLOCK_US_MAX, |timeout| BLOCK_US_MAX.min(timeout / 2))
+    /// for other clients.
+    pub(crate) fn block_timeout(&self) -> Duration {
+        self.timeout.map_or(BLOCK_TIME_MAX, |timeout| {
+            BLOCK_TIME_MAX.min(timeout.duration() / 2)
+        })
     }
 
     /// Gives all pending requests their full timeout again, and returns the next deadline.
     ///
     /// Called when the proxy reads from the server again after a slow client has prevented that.
     /// The delay was not the fault of the server.
-    pub(crate) fn restart_timeouts(&mut self, now_us: u64) -> u64 {
-        if let Some(timeout) = self.timeout_us {
+    pub(crate) fn restart_timeouts(&mut self, now: MonotonicUs) -> MonotonicUs {
+        if let Some(timeout) = self.timeout {
             for pending in &mut self.pending_replies {
-                if pending.deadline_us != NEVER {
-                    pending.deadline_us = pending.deadline_us.max(now_us + timeout);
+                if pending.deadline != NEVER {
+                    pending.deadline = pending.deadline.max(now + timeout);
                 }
             }
         }
-        self.next_deadline_us()
+        self.next_deadline()
     }
 
     /// Whether clients other than `client` wait for a reply.

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use timestamps::{MonotonicUs, WallUs};
+
 use super::upstream::{PendingReply, ReplyTarget, Upstream};
 use crate::client::Client;
 use crate::client::replies::CloseState;
@@ -15,6 +17,7 @@ use crate::state::request::{ClientId, ExpectedReply, Sender};
 use crate::state::split::SplitPlan;
 use crate::state::transaction::push_transaction;
 use crate::table::{ClientIndex, Table, TableIndex, UpstreamIndex};
+use crate::time::WallClock;
 
 /// A connection that holds at most this many bytes gets requests even if other queues have used up their memory.
 const SHORT_QUEUE_BYTES: usize = 64 * 1024;
@@ -30,12 +33,11 @@ pub(crate) struct Upstreams {
     pub(crate) to_flush: Vec<UpstreamIndex>,
     /// Connections that the worker may read again. Each is listed once.
     pub(crate) to_resume: Vec<UpstreamIndex>,
-    /// The time of the worker's clock, in µs.
-    pub(crate) now_us: u64,
-    /// The difference between the Unix time and `now_us`, in µs.
-    pub(crate) wall_offset_us: u64,
+    /// The time of the worker's clock.
+    pub(crate) now: MonotonicUs,
+    pub(crate) wall_clock: WallClock,
     /// No deadline of a connection is earlier than this.
-    pub(crate) next_deadline_us: u64,
+    pub(crate) next_deadline: MonotonicUs,
     /// The memory that all clients and connections of the worker hold, and its limit.
     pub(crate) budget: Budget,
     pub(crate) stats: Arc<WorkerStats>,
@@ -116,9 +118,9 @@ impl Upstreams {
         Ok(())
     }
 
-    /// The Unix time in µs.
-    pub(crate) fn wall_us(&self) -> u64 {
-        self.wall_offset_us.wrapping_add(self.now_us)
+    /// The Unix time.
+    pub(crate) fn wall_time(&self) -> WallUs {
+        self.wall_clock.at(self.now)
     }
 
     /// Adds a connection to the list of those that the worker has to open, write to or close.
@@ -172,7 +174,7 @@ impl Upstreams {
         expected: Option<ExpectedReply>,
         write: impl FnOnce(&mut Vec<u8>),
     ) {
-        let now_us = self.now_us;
+        let now = self.now;
         let up = &mut self.connections[upstream];
         let previous_bytes = up.out.len();
         write(up.out.tail());
@@ -182,14 +184,14 @@ impl Upstreams {
         }
 
         if let Some(expected) = expected {
-            let deadline_us = up.request_deadline_us(now_us);
+            let deadline = up.request_deadline(now);
             up.pending_replies.push_back(PendingReply {
                 target: ReplyTarget::client(sender.id, expected),
                 kind: expected.kind,
                 replay_bytes: up.replay.take_new_length(),
-                deadline_us,
+                deadline,
             });
-            self.next_deadline_us = self.next_deadline_us.min(deadline_us);
+            self.next_deadline = self.next_deadline.min(deadline);
         }
 
         up.unsent_requests += 1;
@@ -234,8 +236,8 @@ impl Upstreams {
     ) -> SplitPlan {
         let mut plan = std::mem::take(&mut self.spare_plan);
         plan.clear();
-        let now_us = self.now_us;
-        plan.place(self.pool(pool), keys, now_us);
+        let now = self.now;
+        plan.place(self.pool(pool), keys, now);
         plan
     }
 
@@ -273,17 +275,17 @@ impl Upstreams {
 
     /// Adds a new connection to a server, for which the worker will open a socket.
     pub(crate) fn open(&mut self, sender: Sender, server: usize) -> Result<UpstreamIndex, Failure> {
-        let now_us = self.now_us;
+        let now = self.now;
         let pool = self.pool(sender.pool);
-        if let Err(failure) = pool.may_connect(server, now_us) {
+        if let Err(failure) = pool.may_connect(server, now) {
             // Also during the pause between two attempts to connect, each request that fails counts
             // as a failure. Otherwise clients would get more errors until the server is ejected.
-            pool.count_failure(server, now_us);
+            pool.count_failure(server, now);
             return Err(failure);
         }
 
-        let up = Upstream::new(pool, sender.pool, server, sender.resp3, now_us);
-        self.next_deadline_us = self.next_deadline_us.min(up.connect_deadline_us);
+        let up = Upstream::new(pool, sender.pool, server, sender.resp3, now);
+        self.next_deadline = self.next_deadline.min(up.connect_deadline);
         let upstream = self.connections.insert(up);
         self.list_for_flush(upstream);
         Ok(upstream)
@@ -396,9 +398,9 @@ impl Upstreams {
     /// The timeout runs while bytes wait for the server, and begins again when the server takes
     /// some of them (`progress`). There is no deadline while the proxy waits for the client.
     pub(crate) fn update_streaming_deadline(&mut self, upstream: UpstreamIndex, progress: bool) {
-        let now_us = self.now_us;
+        let now = self.now;
         let up = &mut self.connections[upstream];
-        let Some(timeout) = up.timeout_us else {
+        let Some(timeout) = up.timeout else {
             return;
         };
         if up.timed_out_replies > 0 {
@@ -410,10 +412,10 @@ impl Upstreams {
         };
 
         if !server_is_busy {
-            pending.deadline_us = NEVER;
-        } else if progress || pending.deadline_us == NEVER {
-            pending.deadline_us = now_us + timeout;
-            self.next_deadline_us = self.next_deadline_us.min(pending.deadline_us);
+            pending.deadline = NEVER;
+        } else if progress || pending.deadline == NEVER {
+            pending.deadline = now + timeout;
+            self.next_deadline = self.next_deadline.min(pending.deadline);
         }
     }
 
@@ -421,8 +423,8 @@ impl Upstreams {
 
     /// Finds the earliest deadline of all connections again.
     pub(crate) fn refresh_deadline(&mut self) {
-        let deadlines = self.connections.iter().map(|(_, up)| up.next_deadline_us());
-        self.next_deadline_us = deadlines.min().unwrap_or(NEVER);
+        let deadlines = self.connections.iter().map(|(_, up)| up.next_deadline());
+        self.next_deadline = deadlines.min().unwrap_or(NEVER);
     }
 
     /// Updates the number of bytes that a client holds in memory, after its stored requests have changed.

@@ -18,6 +18,7 @@ use crate::refusal::TOO_MANY_CLIENTS;
 use crate::requests::{handle_remainder, handle_requests};
 use crate::state::request::ClientId;
 use crate::table::ClientIndex;
+use crate::time::millisecond_of;
 
 impl Core {
     /// Adds a client that has connected to the pool with the index `pool`.
@@ -25,7 +26,7 @@ impl Core {
     /// # Errors
     /// The pool has as many clients as it may have, or was removed. The bytes are for the client.
     pub fn accept(&mut self, pool: usize) -> Result<ClientId, &'static [u8]> {
-        let now_us = self.upstreams.now_us;
+        let now = self.upstreams.now;
         let served = self.upstreams.pools[pool].as_mut().ok_or(&b""[..])?;
         let clients_max = served.plan.conf.client_connections;
         let all_clients = &served.plan.health.clients;
@@ -45,7 +46,7 @@ impl Core {
             index: self.clients.next_index(),
             generation: self.generation,
         };
-        let mut client = Client::new(id, pool, served.protocol, now_us);
+        let mut client = Client::new(id, pool, served.protocol, now);
         client
             .session
             .set_authenticated(served.plan.conf.redis_auth.is_none());
@@ -97,10 +98,10 @@ impl Core {
     #[inline]
     pub(super) fn handle_input(&mut self, index: ClientIndex, bytes: &[u8]) {
         let client = &mut self.clients[index];
-        if client.flow.last_input_us() / 1_000 != self.current_ms {
+        if millisecond_of(client.flow.last_input()) != self.current_millisecond {
             self.active_clients_now += 1;
         }
-        client.flow.note_input(self.upstreams.now_us);
+        client.flow.note_input(self.upstreams.now);
         let first_new_seq = client.replies.next_seq();
         if client.remainder.is_empty() {
             let used = handle_requests(client, &mut self.upstreams, bytes);
@@ -143,7 +144,7 @@ impl Core {
         let sampler = &mut self.upstreams.pool(client.pool).sampler;
         client
             .timed
-            .start(sampler, first_new_seq..end_seq, client.flow.last_input_us());
+            .start(sampler, first_new_seq..end_seq, client.flow.last_input());
 
         self.upstreams.account_requests(client);
         // A pipeline that arrives faster than the servers work waits in the buffers of the kernel.
@@ -213,7 +214,7 @@ impl Core {
         if is_crowded {
             client.free_spare_room();
         }
-        client.flow.note_output(self.upstreams.now_us);
+        client.flow.note_output(self.upstreams.now);
         record_latency(client, client.replies.first_seq(), &mut self.upstreams);
         client.account(&mut self.upstreams.budget);
         if client.replies.output().len() < OUT_BYTES_LOW {
@@ -309,9 +310,9 @@ fn record_latency(client: &mut Client, end_seq: u64, upstreams: &mut Upstreams) 
     if client.timed.is_empty() {
         return;
     }
-    let now_us = upstreams.now_us;
+    let now = upstreams.now;
     let histogram = upstreams.pool(client.pool).plan.latency.as_ref();
-    client.timed.finish(end_seq, now_us, histogram);
+    client.timed.finish(end_seq, now, histogram);
 }
 
 /// Lets the worker read again from the servers that had to wait for this client.
@@ -324,8 +325,8 @@ pub(super) fn unblock_upstreams(client: &mut Client, upstreams: &mut Upstreams) 
         if up.blocking_clients > 0 {
             continue;
         }
-        let deadline_us = up.restart_timeouts(upstreams.now_us);
-        upstreams.next_deadline_us = upstreams.next_deadline_us.min(deadline_us);
+        let deadline = up.restart_timeouts(upstreams.now);
+        upstreams.next_deadline = upstreams.next_deadline.min(deadline);
         if !up.needs_resume {
             up.needs_resume = true;
             upstreams.to_resume.push(upstream);

@@ -32,7 +32,7 @@ impl Core {
         id: ClientId,
         bytes: &[u8],
     ) -> Result<usize, Failure> {
-        let now_us = self.upstreams.now_us;
+        let now = self.upstreams.now;
         let up = &mut self.upstreams.connections[upstream];
         let is_message =
             up.streams_reply || (MESSAGE_PREFIXES.iter()).any(|prefix| bytes.starts_with(prefix));
@@ -57,9 +57,9 @@ impl Core {
 
         if is_message {
             // A reply that waits behind many messages is not late.
-            let deadline_us = up.request_deadline_us(now_us);
+            let deadline = up.request_deadline(now);
             if let Some(pending) = up.pending_replies.front_mut() {
-                pending.deadline_us = deadline_us;
+                pending.deadline = deadline;
             }
             pass_message(&mut self.clients[id.index], upstream, piece, is_last);
             self.after_reply(upstream, id.index);
@@ -74,7 +74,7 @@ impl Core {
             return Err(Failure::Invalid);
         };
         if let Some(next) = up.pending_replies.front_mut() {
-            next.deadline_us = next.deadline_us.max(completed.deadline_us);
+            next.deadline = next.deadline.max(completed.deadline);
         }
         self.update_client(id, |client, upstreams| {
             subscriptions::take_reply(client, upstreams, piece);

@@ -11,7 +11,7 @@ use crate::connection::dedicated::close_all;
 use crate::connection::upstream::{HalfClose, Upstream};
 use crate::connection::upstreams::Upstreams;
 use crate::failure::{Failure, is_demotion};
-use crate::passthrough::{self, CLOSING_US_MAX};
+use crate::passthrough::{self, CLOSING_TIME_MAX};
 use crate::state::passthrough::{Passthrough, RoleCheck};
 use crate::state::request::ClientId;
 use crate::table::UpstreamIndex;
@@ -60,7 +60,7 @@ impl Core {
         up.server.note_reply();
         let is_closing = client.replies.ending() != CloseState::Open;
         if is_closing && has_progress {
-            up.idle_until_us = self.upstreams.now_us + CLOSING_US_MAX;
+            up.idle_until = self.upstreams.now + CLOSING_TIME_MAX;
         }
 
         let replies = &bytes[..used];

@@ -25,7 +25,7 @@ impl Core {
     /// only when there is much of it, which would make a slow reader look stalled.
     pub fn client_needs_write_probe(&self, index: ClientIndex) -> bool {
         let client = &self.clients[index];
-        client.flow.has_unread_input() && client.stalled_for(self.upstreams.now_us) >= STEP
+        client.flow.has_unread_input() && client.stalled_for(self.upstreams.now) >= STEP
     }
 
     /// Whether the worker may read from a client whose input cannot be handled now.
@@ -34,8 +34,7 @@ impl Core {
         if client.flow.has_eof() || client.backlog.as_ref().is_some_and(|it| it.has_eof) {
             return false;
         }
-        let is_allowed =
-            client.backlog_bytes() < allowance(client.stalled_for(self.upstreams.now_us));
+        let is_allowed = client.backlog_bytes() < allowance(client.stalled_for(self.upstreams.now));
         if is_allowed && has_memory(client, &mut self.upstreams.budget) {
             client.backlog.get_or_insert_default();
             client.flow.set_paused(true);
@@ -52,7 +51,7 @@ impl Core {
         let client = &mut self.clients[index];
         client.flow.note_read_ahead();
         if client.accepts_input() {
-            client.flow.note_input(self.upstreams.now_us);
+            client.flow.note_input(self.upstreams.now);
             client.backlog.get_or_insert_default().push(bytes);
             self.upstreams.account_requests(client);
         }
@@ -75,14 +74,14 @@ impl Core {
 
     /// Lets the worker read more from stalled clients, and disconnects those that need too much memory.
     pub(super) fn check_writers(&mut self) {
-        self.writer_check_us = NEVER;
+        self.writer_check = NEVER;
         let mut has_writers = false;
         for (_, client) in self.clients.iter_mut() {
             if !client.flow.has_unread_input() {
                 continue;
             }
             has_writers = true;
-            let stalled_for = client.stalled_for(self.upstreams.now_us);
+            let stalled_for = client.stalled_for(self.upstreams.now);
             if stalled_for < STEP {
                 continue;
             }
@@ -100,8 +99,8 @@ impl Core {
     }
 
     fn schedule_writer_check(&mut self) {
-        let due_us = self.upstreams.now_us + STEP.as_micros() as u64;
-        self.writer_check_us = self.writer_check_us.min(due_us);
+        let due = self.upstreams.now + STEP;
+        self.writer_check = self.writer_check.min(due);
     }
 }
 

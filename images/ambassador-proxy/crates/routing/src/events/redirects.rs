@@ -141,7 +141,7 @@ impl Core {
     /// Sends the refused requests of all clients that are ready for another attempt.
     #[cold]
     pub(super) fn follow_redirects(&mut self) {
-        self.next_retry_us = NEVER;
+        self.next_retry = NEVER;
         for id in std::mem::take(&mut self.upstreams.redirected_clients) {
             let client = self.clients.get_mut(id.index);
             let Some(client) = client.filter(|client| client.id == id) else {
@@ -152,8 +152,8 @@ impl Core {
                 && !redirects.refused.is_empty()
             {
                 self.upstreams.redirected_clients.push(id);
-                let retry_at_us = redirects.retry_at_us.unwrap_or(NEVER);
-                self.next_retry_us = self.next_retry_us.min(retry_at_us);
+                let retry_at = redirects.retry_at.unwrap_or(NEVER);
+                self.next_retry = self.next_retry.min(retry_at);
             }
             if has_changed {
                 self.upstreams.account_requests(client);

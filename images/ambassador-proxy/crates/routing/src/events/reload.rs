@@ -77,7 +77,7 @@ impl Core {
             .collect();
         let mut pool = Pool::new(plan, seed);
         pool.clients = old_pool.clients;
-        let timeout_us = pool.timeout_us;
+        let timeout = pool.timeout;
 
         let mut abandoned = Vec::new();
         for (connections, server) in old_connections.into_iter().zip(&old_servers) {
@@ -89,7 +89,7 @@ impl Core {
             for upstream in connections.all() {
                 let up = &mut self.upstreams.connections[upstream];
                 up.server_index = Some(new_index);
-                up.timeout_us = timeout_us;
+                up.timeout = timeout;
                 let stats = Arc::clone(&pool.plan.counters.servers[new_index]);
                 if up.state == ConnectionState::Up {
                     move_open_connection(&up.stats, &stats);

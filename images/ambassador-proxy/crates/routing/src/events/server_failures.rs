@@ -1,5 +1,7 @@
 //! Handles failures and timeouts of connections to servers. The clients that wait get an error or are disconnected.
 
+use timestamps::MonotonicUs;
+
 use super::{Core, list_for_resume};
 use crate::connection::dedicated::disconnect;
 use crate::connection::upstream::{ConnectionState, PendingReply, ReplyTarget, ServerKind};
@@ -13,9 +15,9 @@ use crate::table::{ClientIndex, TableIndex, UpstreamIndex};
 impl Core {
     /// Counts a failure of a server, unless a reload has removed it from the pool.
     pub(super) fn count_failure(&mut self, pool: usize, server: Option<usize>) {
-        let now_us = self.upstreams.now_us;
+        let now = self.upstreams.now;
         if let Some(server) = server {
-            self.upstreams.pool(pool).count_failure(server, now_us);
+            self.upstreams.pool(pool).count_failure(server, now);
         }
     }
 
@@ -88,13 +90,13 @@ impl Core {
         }
         up.server.hooks.connection_lost();
 
-        let now_us = self.upstreams.now_us;
+        let now = self.upstreams.now;
         let pool = self.upstreams.pool(up.pool);
         if (!was_up && failure != Failure::Rejected) || failure == Failure::NotPrimary {
-            pool.connect_failed(server, failure, now_us);
+            pool.connect_failed(server, failure, now);
         }
         if !was_idle || pool.strict {
-            pool.count_failure(server, now_us);
+            pool.count_failure(server, now);
         }
     }
 
@@ -215,27 +217,27 @@ impl Core {
 
     /// Handles the timeouts of all connections that are due.
     pub(super) fn expire_requests(&mut self) {
-        let now_us = self.upstreams.now_us;
+        let now = self.upstreams.now;
         let mut due = Vec::new();
         for (index, up) in self.upstreams.connections.iter() {
-            if !up.is_closed && up.next_deadline_us() <= now_us {
+            if !up.is_closed && up.next_deadline() <= now {
                 due.push(index);
             }
         }
         for upstream in due {
-            self.expire_upstream(upstream, now_us);
+            self.expire_upstream(upstream, now);
         }
         self.upstreams.refresh_deadline();
     }
 
     /// Closes a connection that has timed out, or only fails its late requests.
-    fn expire_upstream(&mut self, upstream: UpstreamIndex, now_us: u64) {
+    fn expire_upstream(&mut self, upstream: UpstreamIndex, now: MonotonicUs) {
         let up = &mut self.upstreams.connections[upstream];
         if up.is_closed {
             // The timeout of another connection has ended all subscriptions of the client.
             return;
         }
-        if up.idle_until_us <= now_us && up.owner.is_none() {
+        if up.idle_until <= now && up.owner.is_none() {
             return self.upstreams.close_upstream(upstream);
         }
         // After a timeout, the state of a dedicated connection is unknown.
@@ -247,14 +249,14 @@ impl Core {
             return self.upstream_failed(upstream, failure);
         }
         let is_connecting = up.handshake_replies > 0;
-        let first_deadline_us = up
+        let first_deadline = up
             .pending_replies
             .front()
-            .map_or(NEVER, |pending| pending.deadline_us);
+            .map_or(NEVER, |pending| pending.deadline);
         // The first request has waited for twice the timeout.
         let is_silent = up
-            .timeout_us
-            .is_none_or(|timeout| first_deadline_us.saturating_add(timeout) <= now_us);
+            .timeout
+            .is_none_or(|timeout| first_deadline + timeout <= now);
         let is_replica = up.kind == ServerKind::Replica;
         // nutcracker closes the connection when the first reply is late.
         if is_connecting
@@ -270,7 +272,7 @@ impl Core {
         let mut late = Vec::new();
         let up = &mut self.upstreams.connections[upstream];
         while let Some(pending) = up.pending_replies.get_mut(up.timed_out_replies) {
-            if pending.deadline_us > now_us {
+            if pending.deadline > now {
                 break;
             }
             late.push(*pending);

@@ -1,6 +1,7 @@
 //! Reacts to replies that describe the server itself: it is overloaded, has become a replica, or is another process.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cache_pools::rejections::Remedy;
 
@@ -11,8 +12,8 @@ use crate::state::continuity::RunId;
 use crate::state::request::ClientId;
 use crate::table::UpstreamIndex;
 
-/// Minimum time between two reconnections after `READONLY`, in µs. The address may lead to a replica for a long time.
-const RECONNECT_INTERVAL_US: u64 = 100_000;
+/// Minimum time between two reconnections after `READONLY`. The address may lead to a replica for a long time.
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Core {
     /// Checks the beginning of a reply.
@@ -54,14 +55,14 @@ impl Core {
             return self.leave_replica(upstream, error);
         }
         if error.starts_with(b"-NOAUTH ") {
-            let now_us = self.upstreams.now_us;
+            let now = self.upstreams.now;
             let pool = self.upstreams.pool(up.pool);
             // With `passthrough`, the client has to send the password.
             if !pool.plan.conf.passthrough {
                 pool.note_rejection(
                     "a request whose server demands a password",
                     Remedy::Password,
-                    now_us,
+                    now,
                 );
             }
         }
@@ -70,7 +71,7 @@ impl Core {
 
     /// Stops using a server that has become a replica. A new connection to its address may reach the new primary.
     fn leave_replica(&mut self, upstream: UpstreamIndex, error: &[u8]) -> Result<(), Failure> {
-        let now_us = self.upstreams.now_us;
+        let now = self.upstreams.now;
         let up = &self.upstreams.connections[upstream];
         let server = Arc::clone(&up.server);
         let server_index = up.server_index;
@@ -82,9 +83,9 @@ impl Core {
         }
 
         if let Some(index) = server_index
-            && now_us >= pool.connections[index].reconnect_at_us
+            && now >= pool.connections[index].reconnect_at
         {
-            pool.connections[index].reconnect_at_us = now_us + RECONNECT_INTERVAL_US;
+            pool.connections[index].reconnect_at = now + RECONNECT_INTERVAL;
             server.hooks.connection_lost();
             self.retire_connections(&server, |_| true);
         }

@@ -123,8 +123,7 @@ impl Core {
     pub fn upstream_connecting(&mut self, upstream: UpstreamIndex) {
         let up = &mut self.upstreams.connections[upstream];
         up.state = ConnectionState::Connecting;
-        self.upstreams.next_deadline_us =
-            self.upstreams.next_deadline_us.min(up.connect_deadline_us);
+        self.upstreams.next_deadline = self.upstreams.next_deadline.min(up.connect_deadline);
     }
 
     /// Sets the error that clients get if connecting times out. The worker knows at which step it waits, such as the
@@ -328,7 +327,7 @@ impl Core {
         pending: PendingReply,
         bytes: &[u8],
     ) -> Result<usize, Failure> {
-        let now_us = self.upstreams.now_us;
+        let now = self.upstreams.now;
         let up = &mut self.upstreams.connections[upstream];
         let length = up.scanner.passable(bytes.len());
         if length == 0 {
@@ -339,11 +338,11 @@ impl Core {
         up.streams_reply = true;
         up.stats.response_bytes.add(length as u64);
         if up.timed_out_replies == 0
-            && let Some(timeout) = up.timeout_us
+            && let Some(timeout) = up.timeout
             && let Some(front) = up.pending_replies.front_mut()
         {
             // The server is replying, so the timeout begins again with each piece.
-            front.deadline_us = now_us + timeout;
+            front.deadline = now + timeout;
         }
 
         let piece = Piece {
@@ -485,12 +484,12 @@ impl Core {
         // A passthrough client must stay readable, so that it can finish writing a long pipeline.
         if output_bytes > OUT_BYTES_LOW
             && (output_bytes > OUT_BYTES_HIGH || client.passthrough.is_some())
-            && client.flow.block_upstream(upstream, self.upstreams.now_us)
+            && client.flow.block_upstream(upstream, self.upstreams.now)
         {
             let up = &mut self.upstreams.connections[upstream];
             up.blocking_clients += 1;
-            let limit_us = client.flow.blocking_since_us() + up.block_timeout_us();
-            self.slow_client_check_us = self.slow_client_check_us.min(limit_us);
+            let limit = client.flow.blocking_since() + up.block_timeout();
+            self.slow_client_check = self.slow_client_check.min(limit);
         }
         if !client.replies.output().is_empty() || client.is_finished() {
             list_for_flush(client, &mut self.clients_to_flush);

@@ -13,8 +13,10 @@
 //! | bytes that pass through | the connection is closed |
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
 use cache_protocol::{Scan, resp};
+use timestamps::MonotonicUs;
 
 use super::{Core, list_for_flush, list_for_resume};
 use crate::client::Client;
@@ -35,10 +37,10 @@ const KEPT_BYTES: usize = 512;
 const SHORT_REQUEST_BYTES: usize = 128;
 /// Clients that hold at most this many bytes lose their memory last.
 const SMALL_BYTES: usize = 64 * 1024;
-/// A client that has neither sent nor read anything for this long loses its memory first, in µs.
-const STALLED_US: u64 = 1_000_000;
-/// Minimum time between two warnings about the memory limit, in µs.
-const WARNING_INTERVAL_US: u64 = 60_000_000;
+/// A client that has neither sent nor read anything for this long loses its memory first.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
+/// Minimum time between two warnings about the memory limit.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The order in which clients lose their memory. Each variant has the number of bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,10 +73,10 @@ impl Core {
 
     #[cold]
     fn shed(&mut self) {
-        let now_us = self.upstreams.now_us;
+        let now = self.upstreams.now;
         let mut order = Vec::new();
         for (index, client) in self.clients.iter() {
-            if let Some(rank) = rank(client, holding(client, &self.upstreams), now_us) {
+            if let Some(rank) = rank(client, holding(client, &self.upstreams), now) {
                 order.push((rank, index));
             }
         }
@@ -89,8 +91,8 @@ impl Core {
         }
         self.upstreams.budget.finish_shedding();
 
-        if now_us >= self.next_memory_warning_us {
-            self.next_memory_warning_us = now_us + WARNING_INTERVAL_US;
+        if now >= self.next_memory_warning {
+            self.next_memory_warning = now + WARNING_INTERVAL;
             tracing::warn!(
                 target: "ambassador_proxy::routing::shedding",
                 "the memory limit for requests and replies was reached, so large requests fail and slow clients \
@@ -144,14 +146,14 @@ fn holding(client: &Client, upstreams: &Upstreams) -> ReclaimableBytes {
 }
 
 /// When a client loses its memory. `None` if the client keeps it.
-fn rank(client: &Client, holding: ReclaimableBytes, now_us: u64) -> Option<Rank> {
+fn rank(client: &Client, holding: ReclaimableBytes, now: MonotonicUs) -> Option<Rank> {
     let bytes = holding.requests + holding.replies;
-    let last_progress_us = client.flow.last_progress_us();
+    let last_progress = client.flow.last_progress();
     if bytes <= KEPT_BYTES {
         None
     } else if bytes <= SMALL_BYTES {
         Some(Rank::Small(Reverse(bytes)))
-    } else if now_us >= last_progress_us + STALLED_US {
+    } else if now >= last_progress + STALLED_AFTER {
         Some(Rank::Stalled(Reverse(bytes)))
     } else if holding.replies > holding.requests {
         Some(Rank::Reading(Reverse(bytes)))

@@ -15,22 +15,21 @@ const SERVED_FOR: Duration = Duration::from_millis(500);
 const COMPLETED_WITHIN: Duration = Duration::from_millis(1200);
 
 impl Core {
-    /// Disconnects clients that have sent nothing for `idle_us`, and wait for no reply or are blocked. Returns how
+    /// Disconnects clients that have sent nothing for `idle_time`, and wait for no reply or are blocked. Returns how
     /// many clients are left. Called while the proxy shuts down.
-    pub fn close_idle(&mut self, idle_us: u64) -> usize {
-        let now_us = self.upstreams.now_us;
+    pub fn close_idle(&mut self, idle_time: Duration) -> usize {
+        let now = self.upstreams.now;
         for (_, client) in self.clients.iter_mut() {
-            let wait_us = idle_us.max(blocking::SHUTDOWN_WAIT_US_MIN);
-            if client.session.blocked().is_some() && now_us >= client.flow.last_input_us() + wait_us
-            {
+            let wait_time = idle_time.max(blocking::SHUTDOWN_WAIT_MIN);
+            if client.session.blocked().is_some() && now >= client.flow.last_input() + wait_time {
                 disconnect(client, &mut self.upstreams);
                 self.upstreams.account_requests(client);
                 list_for_flush(client, &mut self.clients_to_flush);
             }
 
-            let last_progress_us = client.flow.last_progress_us();
+            let last_progress = client.flow.last_progress();
             let has_stalled =
-                !client.replies.output().is_empty() && now_us >= last_progress_us + wait_us;
+                !client.replies.output().is_empty() && now >= last_progress + wait_time;
             let gets_messages =
                 client.session.subscriber().is_some() || client.passthrough.is_some();
             if gets_messages && has_stalled {
@@ -40,14 +39,14 @@ impl Core {
             }
 
             if client.passthrough.is_some() {
-                let deadline_us = if crate::passthrough::is_idle(client, &self.upstreams) {
-                    client.flow.last_input_us() + idle_us
+                let deadline = if crate::passthrough::is_idle(client, &self.upstreams) {
+                    client.flow.last_input() + idle_time
                 } else if client.replies.output().is_empty() {
-                    client.flow.last_input_us() + wait_us
+                    client.flow.last_input() + wait_time
                 } else {
                     NEVER
                 };
-                if now_us >= deadline_us {
+                if now >= deadline {
                     crate::passthrough::finish(client, &mut self.upstreams);
                     list_for_flush(client, &mut self.clients_to_flush);
                 }
@@ -59,7 +58,7 @@ impl Core {
                 && client.remainder.is_empty()
                 && client.backlog_bytes() == 0
                 && client.streaming.is_none()
-                && now_us >= client.flow.last_input_us() + idle_us;
+                && now >= client.flow.last_input() + idle_time;
             if is_idle {
                 client.replies.end(CloseState::AfterReplies);
                 list_for_flush(client, &mut self.clients_to_flush);
@@ -75,7 +74,7 @@ impl Core {
             return;
         }
         let is_overdue = elapsed >= COMPLETED_WITHIN;
-        let now_us = self.upstreams.now_us;
+        let now = self.upstreams.now;
         for pool in 0..self.upstreams.pools.len() {
             self.disconnect_clients(pool, |client| {
                 client.replies.ending() == CloseState::Open
@@ -84,8 +83,7 @@ impl Core {
             });
         }
         for (_, client) in self.clients.iter_mut() {
-            let silence =
-                Duration::from_micros(now_us.saturating_sub(client.flow.last_progress_us()));
+            let silence = now.since(client.flow.last_progress());
             if client.session.blocked().is_some() {
                 // An element may be on its way, and would be lost if the connection were closed at once.
                 client.replies.end(CloseState::AfterReplies);

@@ -30,6 +30,7 @@ use cache_protocol::Protocol;
 use dedicated_clients::DedicatedClients;
 use server::{Mode, Server, Session};
 use testing::cache::{Client, Setting};
+use timestamps::MonotonicUs;
 use transactions::TransactionClient;
 
 /// Number of turns before the faults are repaired.
@@ -144,7 +145,7 @@ struct ServerConnection {
 struct World {
     rng: Rng,
     core: Core,
-    now_us: u64,
+    now: MonotonicUs,
     /// Whether servers and clients may fail.
     faults: bool,
     /// Whether clients send large requests.
@@ -222,7 +223,7 @@ impl World {
         let mut world = World {
             rng,
             core,
-            now_us: 1_000_000,
+            now: MonotonicUs::new(1_000_000),
             faults,
             big,
             bytes_max,
@@ -240,7 +241,7 @@ impl World {
             summary: Summary::default(),
             is_ending: false,
         };
-        world.core.set_now(world.now_us);
+        world.core.set_now(world.now);
         let pools = (0..=world.rng.below(2))
             .map(|number| world.make_pool(number))
             .collect();
@@ -400,18 +401,18 @@ impl World {
         // Even without a timeout in its pool, connecting fails after some seconds.
         let may_take_long =
             self.faults || self.connections.values().all(|connection| connection.is_up);
-        self.now_us += match self.rng.below(40) {
-            0 if self.faults && !self.is_ending => 45_000,
-            1 if self.rng.once_in(4) && may_take_long => 3_000_000,
-            _ => self.rng.below(300) as u64,
+        self.now += match self.rng.below(40) {
+            0 if self.faults && !self.is_ending => Duration::from_millis(45),
+            1 if self.rng.once_in(4) && may_take_long => Duration::from_secs(3),
+            _ => Duration::from_micros(self.rng.below(300) as u64),
         };
-        self.core.set_now(self.now_us);
+        self.core.set_now(self.now);
         for _ in 0..=self.rng.below(6) {
             self.event();
         }
         self.run_transaction_clients();
         self.run_dedicated_clients();
-        if self.now_us >= self.core.next_deadline_us() {
+        if self.now >= self.core.next_deadline() {
             self.core.expire();
         }
         self.flush();
@@ -601,8 +602,8 @@ impl World {
     fn state(&self) -> String {
         let mut text = format!(
             "\nnow {} next {}\n",
-            self.now_us,
-            self.core.next_deadline_us()
+            self.now.ticks(),
+            self.core.next_deadline().ticks()
         );
         for (index, client) in self.core.clients.iter() {
             text += &format!(
@@ -645,7 +646,7 @@ impl World {
     fn settle(&mut self) {
         for _ in 0..100_000 {
             let before = self.activity;
-            self.core.set_now(self.now_us);
+            self.core.set_now(self.now);
             for index in self.peers.keys().copied().collect::<Vec<_>>() {
                 self.read_client(index);
                 self.client_reads(index);
@@ -656,18 +657,18 @@ impl World {
                 self.server_works(index);
                 self.read_upstream(index);
             }
-            if self.now_us >= self.core.next_deadline_us() {
+            if self.now >= self.core.next_deadline() {
                 self.core.expire();
             }
             self.flush();
             self.check_invariants();
             if self.activity != before {
-                self.now_us += 10;
+                self.now += Duration::from_micros(10);
                 continue;
             }
-            match self.core.next_deadline_us() {
+            match self.core.next_deadline() {
                 NEVER => return,
-                next_us => self.now_us = self.now_us.max(next_us),
+                next => self.now = self.now.max(next),
             }
         }
         panic!("something goes on for ever: {}", self.state());

@@ -3,6 +3,8 @@
 //! The timeout of the pool does not apply to their replies. The proxy keeps reading from a blocked client, to notice
 //! at once when it disconnects: the server must not take an element from a list for a client that is gone.
 
+use std::time::Duration;
+
 use cache_protocol::keys::Key;
 
 use super::continuity;
@@ -18,9 +20,9 @@ use crate::limits::NEVER;
 use crate::state::ownership::{PinnedConnection, Purpose};
 use crate::state::redirects::{Attempt, Refused};
 
-/// During a shutdown, a blocking command has at least this time for its reply, in µs. A command that finds an element
+/// During a shutdown, a blocking command has at least this time for its reply. A command that finds an element
 /// replies at once, and the element would be lost if its client were disconnected then.
-pub(crate) const SHUTDOWN_WAIT_US_MIN: u64 = 500_000;
+pub(crate) const SHUTDOWN_WAIT_MIN: Duration = Duration::from_millis(500);
 
 /// Sends a blocking command to the `server` of its `keys`, which are parts of `frame`.
 pub(super) fn send(
@@ -135,7 +137,7 @@ pub(super) fn send_again(
 fn block(client: &mut Client, upstreams: &mut Upstreams, claim: Box<PinnedConnection>) {
     let up = &mut upstreams.connections[claim.upstream];
     if let Some(pending) = up.pending_replies.back_mut() {
-        pending.deadline_us = NEVER;
+        pending.deadline = NEVER;
     }
     client.session.block(claim);
     client.flow.await_replies();

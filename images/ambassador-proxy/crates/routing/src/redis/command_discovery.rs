@@ -67,12 +67,12 @@ pub(super) fn handle(
         return Handled::Done;
     }
 
-    let now_us = upstreams.now_us;
+    let now = upstreams.now;
     let pool = upstreams.pool(client.pool);
     if pool.is_cluster() && busy_slots::delays_keys(client, args.frame, &keys) {
         return Handled::Later;
     }
-    match locate_keys(pool, args.frame, keys.iter().copied(), now_us) {
+    match locate_keys(pool, args.frame, keys.iter().copied(), now) {
         Ok(server) if blocks => {
             return blocking::send(client, upstreams, server, args.frame, &keys);
         }
@@ -186,10 +186,10 @@ fn send_query(
 
     // The first argument is usually the key, so the request does not depend on a server that it will not need.
     let likely_key = args.words(1).next().unwrap_or(PLACEHOLDER);
-    let now_us = upstreams.now_us;
+    let now = upstreams.now;
     let sender = sender(client, args.frame.len());
     let sent = upstreams.check_memory_budget().and_then(|()| {
-        let server = upstreams.pool(sender.pool).locate(likely_key, now_us)?;
+        let server = upstreams.pool(sender.pool).locate(likely_key, now)?;
         upstreams.send(sender, server, None, |out| push_request(out, &query))
     });
     match sent {

@@ -196,11 +196,11 @@ fn forward(
     key: &[u8],
     frame: &[u8],
 ) {
-    let now_us = upstreams.now_us;
+    let now = upstreams.now;
     let pool = upstreams.pool(client.pool);
     let server = pool
-        .locate(key, now_us)
-        .map(|primary| reader.server(pool, primary, now_us));
+        .locate(key, now)
+        .map(|primary| reader.server(pool, primary, now));
     forward_to(client, upstreams, server, frame, ReplyKind::Line);
 }
 
@@ -215,14 +215,14 @@ fn forward_by_keys(
 ) -> Handled {
     let blocks = matches!(command.route, Route::Blocking(_))
         || (layout == Layout::Streams && args.stream_options().blocks);
-    let now_us = upstreams.now_us;
-    match locate_command(upstreams.pool(client.pool), command, layout, args, now_us) {
+    let now = upstreams.now;
+    match locate_command(upstreams.pool(client.pool), command, layout, args, now) {
         Ok(server) if blocks => {
             return blocking::send(client, upstreams, server, args.frame, &layout.keys(args));
         }
         Ok(server) => {
             let server =
-                server.map(|primary| reader.server(upstreams.pool(client.pool), primary, now_us));
+                server.map(|primary| reader.server(upstreams.pool(client.pool), primary, now));
             forward_to(client, upstreams, server, args.frame, ReplyKind::Line);
         }
         Err(refusal) => refuse(client, upstreams, &refusal),
@@ -245,12 +245,12 @@ fn split(
     let keys = args[1..].iter().step_by(step).map(|span| span.of(frame));
     let mut plan = upstreams.split(client.pool, keys);
     if reader != Reader::Primary {
-        let now_us = upstreams.now_us;
+        let now = upstreams.now;
         let pool = upstreams.pool(client.pool);
         for target in &mut plan.fragments {
             target.server = target
                 .server
-                .map(|primary| reader.server(pool, primary, now_us));
+                .map(|primary| reader.server(pool, primary, now));
         }
     }
     if let Some(only) = plan.only(strict) {

@@ -82,7 +82,7 @@ pub(super) fn handle(
     keyless: Keyless,
     args: Arguments<'_>,
 ) -> Handled {
-    let now_us = upstreams.now_us;
+    let now = upstreams.now;
     let pool = upstreams.pool(client.pool);
     if let Err(reason) = check(pool, keyless, args) {
         refuse(client, upstreams, command.name, reason);
@@ -96,11 +96,11 @@ pub(super) fn handle(
     match merge_of(keyless, args).filter(|_| !pool.has_one_server()) {
         Some(merge) => send_to_all(client, upstreams, merge, args.frame),
         None if keyless == Keyless::Wait => {
-            let server = pool.locate(PLACEHOLDER, now_us);
+            let server = pool.locate(PLACEHOLDER, now);
             return blocking::send_wait(client, upstreams, server, args.frame);
         }
         // The arguments of `PUBSUB NUMSUB` are channels. The other commands need no particular server.
-        None => match locate_keys(pool, args.frame, Layout::From(2).keys(args), now_us) {
+        None => match locate_keys(pool, args.frame, Layout::From(2).keys(args), now) {
             Ok(server) => forward_to(client, upstreams, server, args.frame, ReplyKind::Line),
             Err(spread) => refuse_unsupported(client, command.name, spread.reason()),
         },

@@ -138,7 +138,7 @@ fn reply(client: &mut Client, upstreams: &mut Upstreams, local: Local, args: Arg
         }
         Local::Info => push_bulk(&mut out, info(upstreams, client.pool).as_bytes()),
         Local::Time => {
-            let micros = upstreams.wall_us();
+            let micros = upstreams.wall_time().ticks();
             push_header(&mut out, b'*', 2);
             push_bulk(&mut out, (micros / 1_000_000).to_string().as_bytes());
             push_bulk(&mut out, (micros % 1_000_000).to_string().as_bytes());

@@ -7,6 +7,7 @@
 use cache_pools::rejections::Remedy;
 use cache_protocol::commands::Command;
 use cache_protocol::keys::{Arguments, Key, Layout};
+use timestamps::MonotonicUs;
 
 use crate::failure::Failure;
 use crate::pool::{PLACEHOLDER, Pool};
@@ -66,7 +67,7 @@ pub(crate) fn locate_command(
     command: &Command,
     layout: Layout,
     args: Arguments<'_>,
-    now_us: u64,
+    now: MonotonicUs,
 ) -> Result<Server, Refusal> {
     if let Layout::Counted(at) = layout
         && (pool.strict || !pool.has_one_server())
@@ -83,9 +84,9 @@ pub(crate) fn locate_command(
     if is_script && pool.strict {
         keys.truncate(1);
     }
-    locate_keys(pool, args.frame, keys, now_us).map_err(|error| match error {
+    locate_keys(pool, args.frame, keys, now).map_err(|error| match error {
         MultiKeyError::SeveralServers if is_script => {
-            pool.note_rejection(command.name, Remedy::Strict, now_us);
+            pool.note_rejection(command.name, Remedy::Strict, now);
             Refusal::unsupported(command.name, SPREAD_SCRIPT)
         }
         _ => Refusal::unsupported(command.name, error.reason()),
@@ -100,10 +101,10 @@ pub(super) fn locate_keys(
     pool: &mut Pool,
     bytes: &[u8],
     keys: impl IntoIterator<Item = Key>,
-    now_us: u64,
+    now: MonotonicUs,
 ) -> Result<Server, MultiKeyError> {
     if pool.ignores_keys() {
-        return Ok(pool.locate(PLACEHOLDER, now_us));
+        return Ok(pool.locate(PLACEHOLDER, now));
     }
 
     let mut first_server = None;
@@ -113,7 +114,7 @@ pub(super) fn locate_keys(
         if key.is_prefix && !pool.has_hash_tag(name) {
             return Err(MultiKeyError::UnknownKeys);
         }
-        let server = match pool.locate(name, now_us) {
+        let server = match pool.locate(name, now) {
             Ok(server) => server,
             Err(failure) => return Ok(Err(failure)),
         };
@@ -125,5 +126,5 @@ pub(super) fn locate_keys(
             return Err(MultiKeyError::SeveralServers);
         }
     }
-    Ok(first_server.map_or_else(|| pool.locate(PLACEHOLDER, now_us), Ok))
+    Ok(first_server.map_or_else(|| pool.locate(PLACEHOLDER, now), Ok))
 }

@@ -4,6 +4,7 @@
 //! waits for the replies to earlier reads, which could otherwise see it.
 
 use cache_protocol::commands::{Command, Route};
+use timestamps::MonotonicUs;
 
 use crate::client::Client;
 use crate::pool::Pool;
@@ -59,10 +60,10 @@ impl Reader {
     }
 
     #[inline]
-    pub(super) fn server(self, pool: &Pool, primary: usize, now_us: u64) -> usize {
+    pub(super) fn server(self, pool: &Pool, primary: usize, now: MonotonicUs) -> usize {
         match self {
             Reader::Primary => primary,
-            Reader::Replica(choice) => pool.reader(primary, choice, now_us),
+            Reader::Replica(choice) => pool.reader(primary, choice, now),
         }
     }
 }

@@ -1,8 +1,11 @@
 //! Sends a request that a node of a Redis Cluster or a replica has not served to its next server.
 
+use std::time::Duration;
+
 use cache_protocol::commands::lookup;
 use cache_protocol::redirect::Redirect;
 use cache_protocol::resp::push_request;
+use timestamps::MonotonicUs;
 
 use super::split_transaction::splitting;
 use super::{blocking, subscriptions, watch};
@@ -16,9 +19,10 @@ use crate::state::ownership::Purpose;
 use crate::state::redirects::{Attempt, Refused};
 use crate::state::replay_buffer::ReplayRequest;
 use crate::state::request::ExpectedReply;
+use crate::time::Timeout;
 
-/// How long redirects are followed in a pool without a timeout, in µs.
-const FOLLOW_US_MAX: u64 = 30_000_000;
+/// How long redirects are followed in a pool without a timeout.
+const FOLLOW_TIME_MAX: Duration = Duration::from_secs(30);
 
 impl Refused {
     /// One request for each key of a command such as `MGET` whose keys are on two nodes, so that it need not wait until
@@ -59,8 +63,8 @@ impl Refused {
     }
 
     fn send(self, client: &mut Client, upstreams: &mut Upstreams) {
-        let now_us = upstreams.now_us;
-        let attempt = match self.next_attempt(upstreams.pool(client.pool), now_us) {
+        let now = upstreams.now;
+        let attempt = match self.next_attempt(upstreams.pool(client.pool), now) {
             Ok(attempt) => attempt,
             Err(failure) => return self.fail(client, upstreams, failure),
         };
@@ -79,14 +83,14 @@ impl Refused {
         }
     }
 
-    fn next_attempt(&self, pool: &mut Pool, now_us: u64) -> Result<Attempt, Failure> {
+    fn next_attempt(&self, pool: &mut Pool, now: MonotonicUs) -> Result<Attempt, Failure> {
         if let Some(attempt) = self.redirected_attempt(pool) {
             return Ok(attempt);
         }
         let server = if pool.is_cluster() {
             pool.server_of_slot(self.slot())
         } else {
-            let mut owners = self.request.keys().map(|key| pool.locate(key, now_us));
+            let mut owners = self.request.keys().map(|key| pool.locate(key, now));
             let first = owners.next().unwrap_or(Ok(0));
             // A reload may have spread the keys over several shards.
             if owners.any(|owner| owner != first) && !pool.ignores_keys() {
@@ -126,7 +130,7 @@ impl Refused {
 
 /// Makes the next attempt for the refused requests of a client, if it is due. Returns whether the client has changed.
 pub(crate) fn follow(client: &mut Client, upstreams: &mut Upstreams) -> bool {
-    let now_us = upstreams.now_us;
+    let now = upstreams.now;
     let missing_replies = client.replies.missing_replies();
     let redirects = client.redirects.as_mut();
     let Some(redirects) = redirects.filter(|redirects| !redirects.refused.is_empty()) else {
@@ -141,11 +145,11 @@ pub(crate) fn follow(client: &mut Client, upstreams: &mut Upstreams) -> bool {
     }
     let count = redirects.refused.len();
     let pool = upstreams.pool(client.pool);
-    if count == 0 || missing_replies > count || !redirects.is_due(pool, now_us) {
+    if count == 0 || missing_replies > count || !redirects.is_due(pool, now) {
         return count < previous_count;
     }
 
-    let is_late = redirects.waited_us > pool.timeout_us.unwrap_or(FOLLOW_US_MAX);
+    let is_late = redirects.waited > pool.timeout.map_or(FOLLOW_TIME_MAX, Timeout::duration);
     // Replies that will never be sent have lost their places.
     let is_closing = missing_replies < redirects.refused.len();
     if is_late || is_closing {
@@ -153,7 +157,7 @@ pub(crate) fn follow(client: &mut Client, upstreams: &mut Upstreams) -> bool {
             refused.fail(client, upstreams, Failure::SlotIsMoving);
         }
     } else {
-        for refused in redirects.take_next(now_us) {
+        for refused in redirects.take_next(now) {
             refused.send(client, upstreams);
         }
     }

@@ -80,9 +80,9 @@ fn scan_from(
 pub(super) fn scan_key(client: &mut Client, upstreams: &mut Upstreams, args: Arguments<'_>) {
     let key = args.spans[1].of(args.frame);
     let is_continued = args.words(2).next() != Some(b"0");
-    let now_us = upstreams.now_us;
+    let now = upstreams.now;
     let pool = upstreams.pool(client.pool);
-    let server = pool.locate(key, now_us);
+    let server = pool.locate(key, now);
     if !pool.strict {
         if server.is_ok_and(|it| continuity::note_key_scan(client, pool, it, key)) && is_continued {
             return fail_by_closing(client, upstreams, client.replies.next_seq());

@@ -127,9 +127,9 @@ fn locate(
     if let ([], Some(first)) = (keys, parts.all.first()) {
         return Ok((first.server, first.slot));
     }
-    let now_us = upstreams.now_us;
+    let now = upstreams.now;
     let pool = upstreams.pool(pool);
-    let server = locate_keys(pool, transaction.bytes(), keys.iter().copied(), now_us)?;
+    let server = locate_keys(pool, transaction.bytes(), keys.iter().copied(), now)?;
     let first_key = keys.first().map(|key| key.span.of(transaction.bytes()));
     Ok((server, pool.slot(first_key.unwrap_or(PLACEHOLDER))))
 }

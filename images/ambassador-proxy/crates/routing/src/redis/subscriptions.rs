@@ -11,6 +11,7 @@ use cache_protocol::commands::Channels;
 use cache_protocol::memcache::ReplyKind;
 use cache_protocol::redirect::Redirect;
 use cache_protocol::resp::{push_bulk, push_header, push_request};
+use timestamps::MonotonicUs;
 
 use super::redirects;
 use crate::client::Client;
@@ -78,11 +79,11 @@ impl Subscriber {
         names: &[&[u8]],
     ) -> Result<Vec<LinkedName>, Failure> {
         upstreams.check_memory_to_queue(names.len() * SUBSCRIPTION_BYTES)?;
-        let now_us = upstreams.now_us;
+        let now = upstreams.now;
         let mut linked = Vec::new();
         for name in names {
             let mut connections = Vec::new();
-            for server in servers_of(upstreams.pool(sender.pool), kind, name, now_us)? {
+            for server in servers_of(upstreams.pool(sender.pool), kind, name, now)? {
                 connections.push(self.link_to(upstreams, sender, server)?);
             }
             linked.push((name.to_vec(), connections));
@@ -96,13 +97,13 @@ fn servers_of(
     pool: &mut Pool,
     kind: Channels,
     name: &[u8],
-    now_us: u64,
+    now: MonotonicUs,
 ) -> Result<Vec<usize>, Failure> {
     let needs_all = kind == Channels::Patterns || is_notification(name) || pool.ignores_keys();
     if needs_all && !is_on_every_node(pool, kind, name) {
         return pool.live_servers();
     }
-    Ok(vec![pool.locate(name, now_us)?])
+    Ok(vec![pool.locate(name, now)?])
 }
 
 fn is_notification(name: &[u8]) -> bool {
@@ -463,12 +464,12 @@ pub(crate) fn obsolete_connections(
     let Some(subscriber) = client.session.subscriber() else {
         return Vec::new();
     };
-    let now_us = upstreams.now_us;
+    let now = upstreams.now;
     let mut has_moved = |kind: Channels, name: &[u8], connections: &[UpstreamIndex]| {
         if is_on_every_node(upstreams.pool(client.pool), kind, name) {
             return (connections.iter()).any(|&up| upstreams.server_of(up).is_none());
         }
-        let Ok(servers) = servers_of(upstreams.pool(client.pool), kind, name, now_us) else {
+        let Ok(servers) = servers_of(upstreams.pool(client.pool), kind, name, now) else {
             return true;
         };
         let mut used = connections.iter().map(|&up| upstreams.server_of(up));

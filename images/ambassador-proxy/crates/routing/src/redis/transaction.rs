@@ -153,13 +153,13 @@ fn check_command(
         return Err("the transaction has too many commands");
     }
 
-    let now_us = upstreams.now_us;
+    let now = upstreams.now;
     let pool = upstreams.pool(client.pool);
     let may_split = pool_splits && client.session.watch().is_none();
     if keys.is_empty() || pool.ignores_keys() || (may_split && can_be_split) {
         return Ok(());
     }
-    let server = match locate_keys(pool, frame, keys.iter().copied(), now_us) {
+    let server = match locate_keys(pool, frame, keys.iter().copied(), now) {
         Ok(Ok(server)) if !may_split => server,
         // If the server has failed, `EXEC` gets the error.
         Ok(_) => return Ok(()),
@@ -176,7 +176,7 @@ fn check_command(
         return Err(IN_OTHER_SLOT);
     }
     if let Some(first) = earlier_key {
-        let first_server = pool.locate(first, now_us);
+        let first_server = pool.locate(first, now);
         if first_server.is_ok_and(|first_server| first_server != server)
             && client.session.watch().is_none()
         {
@@ -242,11 +242,11 @@ fn execute(client: &mut Client, upstreams: &mut Upstreams) {
         return client.replies.reply_locally(b"*0\r\n");
     }
 
-    let now_us = upstreams.now_us;
+    let now = upstreams.now;
     let pool = upstreams.pool(client.pool);
     let may_split = pool.plan.conf.split_transactions;
     let keys = transaction.keys().iter().copied();
-    let located = locate_keys(pool, transaction.bytes(), keys, now_us);
+    let located = locate_keys(pool, transaction.bytes(), keys, now);
     match located {
         _ if client.session.watch().is_some() => {
             execute_watched(client, upstreams, &transaction, located)

@@ -32,11 +32,11 @@ pub(super) fn watch(
     }
 
     let keys = command.keys(args);
-    let now_us = upstreams.now_us;
+    let now = upstreams.now;
     let pool = upstreams.pool(client.pool);
     let reason = MultiKeyError::spread_in(pool).reason();
     let key = args.spans[1].of(args.frame);
-    let server = match locate_keys(pool, args.frame, keys.iter().copied(), now_us) {
+    let server = match locate_keys(pool, args.frame, keys.iter().copied(), now) {
         Ok(Ok(server)) if !is_with_watched_keys(client, upstreams, server, key) => None,
         located => located.ok(),
     };

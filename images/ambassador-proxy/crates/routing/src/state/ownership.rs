@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use cache_pools::rejections::Remedy;
 use cache_protocol::keys::Key;
+use timestamps::MonotonicUs;
 
 use super::request::ClientId;
 use crate::failure::Failure;
@@ -50,7 +51,7 @@ pub(crate) struct PinnedConnection {
 // === impl Permit ===
 
 impl Permit {
-    pub(crate) fn take(pool: &Pool, now_us: u64) -> Result<Permit, Failure> {
+    pub(crate) fn take(pool: &Pool, now: MonotonicUs) -> Result<Permit, Failure> {
         let count = &pool.plan.health.own_connections;
         let count_max = pool.plan.conf.own_connections;
         let add_one = |count| (count < count_max).then_some(count + 1);
@@ -58,7 +59,7 @@ impl Permit {
             Ok(_) => Ok(Permit(Arc::clone(count))),
             Err(_) => {
                 let remedy = Remedy::OwnConnections(count_max);
-                pool.note_rejection("a request for a dedicated connection", remedy, now_us);
+                pool.note_rejection("a request for a dedicated connection", remedy, now);
                 Err(Failure::DedicatedLimit)
             }
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cache_protocol::redirect::Redirect;
 use retry_policy::RetryPolicy;
+use timestamps::MonotonicUs;
 
 use super::ownership::Purpose;
 use super::replay_buffer::ReplayRequest;
@@ -20,8 +21,8 @@ const RETRY: RetryPolicy = RetryPolicy {
 };
 /// This many consecutive redirects are followed without a pause, such as `MOVED` and then `ASK`.
 const QUICK_ATTEMPTS: u32 = 2;
-/// A request that a node refuses after this time was accepted at first, as a blocking command is. In µs.
-const ACCEPTED_US_MIN: u64 = 1_000_000;
+/// A request that a node refuses after this time was accepted at first, as a blocking command is.
+const ACCEPTED_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// For each slot, the number of the client's last request with several keys in it.
 pub(crate) type BusySlots = HashMap<u16, u64>;
@@ -34,12 +35,12 @@ pub(crate) struct Redirects {
     previous: (usize, u64),
     /// Number of attempts since one of the requests was served.
     attempts: u32,
-    /// Sum of the pauses between these attempts, in µs.
-    pub(crate) waited_us: u64,
-    /// When the last attempt was made, in µs.
-    attempt_us: u64,
-    /// When the pause before the next attempt ends, in µs. `None` if no pause has begun.
-    pub(crate) retry_at_us: Option<u64>,
+    /// Sum of the pauses between these attempts.
+    pub(crate) waited: Duration,
+    /// When the last attempt was made.
+    attempted_at: MonotonicUs,
+    /// When the pause before the next attempt ends. `None` if no pause has begun.
+    pub(crate) retry_at: Option<MonotonicUs>,
 }
 
 /// A request, or a fragment of one, that a node has not executed.
@@ -69,17 +70,17 @@ impl Redirects {
     }
 
     /// Whether the next attempt is due. Begins the pause before it, if it needs one.
-    pub(crate) fn is_due(&mut self, pool: &Pool, now_us: u64) -> bool {
-        if let Some(retry_at_us) = self.retry_at_us {
-            return now_us >= retry_at_us;
+    pub(crate) fn is_due(&mut self, pool: &Pool, now: MonotonicUs) -> bool {
+        if let Some(retry_at) = self.retry_at {
+            return now >= retry_at;
         }
         self.refused
             .sort_by_key(|each| (each.expected.seq, each.expected.fragment));
         let current = (self.refused.len(), self.refused[0].expected.seq);
         let has_progress = std::mem::replace(&mut self.previous, current) != current;
-        if has_progress || now_us > self.attempt_us + ACCEPTED_US_MIN {
+        if has_progress || now > self.attempted_at + ACCEPTED_TIME_MIN {
             self.attempts = 0;
-            self.waited_us = 0;
+            self.waited = Duration::ZERO;
         }
 
         let has_destination = |each: &Refused| each.redirected_attempt(pool).is_some();
@@ -87,17 +88,17 @@ impl Redirects {
         if is_quick || has_progress {
             return true;
         }
-        let pause_us = RETRY.pause_us(self.attempts);
-        self.waited_us += pause_us;
-        self.retry_at_us = Some(now_us + pause_us);
+        let pause = RETRY.pause(self.attempts);
+        self.waited += pause;
+        self.retry_at = Some(now + pause);
         false
     }
 
     /// Takes the first request for each slot.
-    pub(crate) fn take_next(&mut self, now_us: u64) -> Vec<Refused> {
-        self.attempt_us = now_us;
+    pub(crate) fn take_next(&mut self, now: MonotonicUs) -> Vec<Refused> {
+        self.attempted_at = now;
         self.attempts += 1;
-        self.retry_at_us = None;
+        self.retry_at = None;
 
         let mut slots = HashSet::new();
         let is_first = |each: &mut Refused| slots.insert(each.slot());

@@ -1,6 +1,8 @@
 //! Splits a request with several keys: each server gets a fragment with its keys. In a cluster, each
 //! slot does.
 
+use timestamps::MonotonicUs;
+
 use crate::failure::Failure;
 use crate::pool::Pool;
 use crate::table::UpstreamIndex;
@@ -47,11 +49,11 @@ impl SplitPlan {
         &mut self,
         pool: &mut Pool,
         keys: impl Iterator<Item = &'a [u8]>,
-        now_us: u64,
+        now: MonotonicUs,
     ) {
         let server_count = pool.server_count();
         for key in keys {
-            let server = pool.locate(key, now_us);
+            let server = pool.locate(key, now);
             let group = if pool.is_cluster() {
                 usize::from(pool.slot(key))
             } else {

@@ -7,10 +7,12 @@ mod nodes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use cache_protocol::Scan;
 use cache_protocol::resp::{ReplyScan, push_request};
 use testing::rng::Rng;
+use timestamps::MonotonicUs;
 
 use super::pools::{pool_config, server_config};
 use crate::config::SlotRange;
@@ -48,7 +50,7 @@ struct Peer {
 struct World {
     rng: Rng,
     core: Core,
-    now_us: u64,
+    now: MonotonicUs,
     plan: Option<PoolPlan>,
     cluster: Cluster,
     /// Whether each node has a replica, which redirects reads as the node does.
@@ -89,7 +91,7 @@ impl World {
         let mut world = World {
             rng: Rng::new(seed),
             core: Core::new(Vec::new(), budget, 1, Arc::default()),
-            now_us: 1_000_000,
+            now: MonotonicUs::new(1_000_000),
             plan: None,
             cluster: Cluster::default(),
             has_replicas: seed.is_multiple_of(3),
@@ -121,7 +123,7 @@ impl World {
     fn play(mut self) -> BTreeMap<String, u64> {
         for _ in 0..TURNS {
             self.event();
-            self.pass_time(200);
+            self.pass_time(Duration::from_micros(200));
         }
         self.finish_migration();
         self.discover();
@@ -156,7 +158,7 @@ impl World {
                 self.serve(index, usize::MAX);
                 self.read_upstream(index, usize::MAX);
             }
-            self.pass_time(1_000);
+            self.pass_time(Duration::from_micros(1_000));
             if self.peers.iter().all(|peer| peer.expected.is_empty()) {
                 return;
             }
@@ -391,10 +393,10 @@ impl World {
     }
 
     /// Ends a turn of the worker: handles the timeouts, and writes all output.
-    fn pass_time(&mut self, duration_us: u64) {
-        self.now_us += duration_us;
-        self.core.set_now(self.now_us);
-        if self.now_us >= self.core.next_deadline_us() {
+    fn pass_time(&mut self, duration: Duration) {
+        self.now += duration;
+        self.core.set_now(self.now);
+        if self.now >= self.core.next_deadline() {
             self.core.expire();
         }
 

@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus::{Histogram, HistogramOpts};
+use timestamps::MonotonicUs;
 
 use super::pools::pool_config;
 use crate::counters::{PoolCounters, WorkerStats};
@@ -57,7 +58,7 @@ struct ServerConnection {
 
 pub(super) struct Harness {
     core: Core,
-    now_us: u64,
+    now: MonotonicUs,
     plan: Option<PoolPlan>,
     keys: BTreeMap<(String, usize), String>,
     stats: Arc<WorkerStats>,
@@ -114,7 +115,7 @@ impl Harness {
         let budget = Budget::divide(bytes_max, 1).remove(0);
         Harness {
             core: Core::new(Vec::new(), budget, 1, Arc::clone(&stats)),
-            now_us: 1_000_000,
+            now: MonotonicUs::new(1_000_000),
             plan: None,
             keys: BTreeMap::new(),
             stats,
@@ -128,13 +129,16 @@ impl Harness {
     }
 
     fn run_line(&mut self, line: &str) -> Result<(), String> {
-        self.core.set_now(self.now_us);
+        self.core.set_now(self.now);
         let (who, what) = line.split_once(' ').unwrap_or((line, ""));
         match who {
             "pool" | "reload" => self.configure(what),
             "wait" => self.wait(what.parse().unwrap()),
             "pause" => self.core.hold_requests(),
-            "drain" => drop(self.core.close_idle(what.parse::<u64>().unwrap() * 1000)),
+            "drain" => drop(
+                self.core
+                    .close_idle(Duration::from_millis(what.parse::<u64>().unwrap())),
+            ),
             "shutdown" => {
                 let elapsed = Duration::from_millis(what.parse().unwrap());
                 self.core.close_between_requests(elapsed);
@@ -198,21 +202,21 @@ impl Harness {
     }
 
     fn wait(&mut self, ms: u64) {
-        let until = self.now_us + ms * 1000;
+        let until = self.now + Duration::from_millis(ms);
         loop {
-            let next = self.core.next_deadline_us();
+            let next = self.core.next_deadline();
             if next > until {
                 break;
             }
-            self.now_us = next.max(self.now_us);
-            self.core.set_now(self.now_us);
+            self.now = next.max(self.now);
+            self.core.set_now(self.now);
             // The worker reads the deadline again in the same way. The core must not have moved it into the future.
-            if self.now_us >= self.core.next_deadline_us() {
+            if self.now >= self.core.next_deadline() {
                 self.core.expire();
             }
             self.run();
         }
-        self.now_us = until;
+        self.now = until;
         self.core.set_now(until);
     }
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use timestamps::MonotonicUs;
+
 use super::World;
 use super::nodes::{Connection, Mode, Role};
 use crate::config::Address;
@@ -15,8 +17,8 @@ const INBOX_BYTES: usize = 500_000;
 impl World {
     pub(super) fn turn(&mut self) {
         self.now += Duration::from_micros(10);
-        self.core.set_now(self.now.as_micros() as u64);
-        if self.now >= Duration::from_micros(self.core.next_deadline_us()) {
+        self.core.set_now(MonotonicUs::after_origin(self.now));
+        if self.now >= self.core.next_deadline().since(MonotonicUs::ZERO) {
             self.core.expire();
         }
         self.move_bytes(true);
@@ -24,7 +26,7 @@ impl World {
             self.move_bytes(false);
         }
         if self.last_progress < self.now {
-            let deadline = Duration::from_micros(self.core.next_deadline_us());
+            let deadline = self.core.next_deadline().since(MonotonicUs::ZERO);
             self.now = deadline.clamp(self.now, self.now + Duration::from_millis(200));
         }
     }
