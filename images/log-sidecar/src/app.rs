@@ -158,7 +158,7 @@ fn open(config: Config, runtime: tokio::runtime::Handle) -> Result<(Tailer, Know
         );
     }
 
-    let now = Duration::from_millis(clock::wall_ms());
+    let now = clock::wall_time();
     let known = KnownFiles::new(&recorded).ignoring_older(config.policy.ignore_older, now);
     let disk = Local::new(config.logs.clone()).with_writers();
     let url = config.store.id();
@@ -257,7 +257,7 @@ fn keeps_up(snapshot: &Snapshot, tailer: &Tailer) -> Result<(), String> {
         });
     }
 
-    let overdue = Duration::from_millis(snapshot.overdue_without_pauses_ms);
+    let overdue = snapshot.overdue_without_pauses;
     if overdue <= tailer.config.spare.max_lag {
         return Ok(());
     }

@@ -2,11 +2,11 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use management::duration::millis;
+use timestamps::WallMs;
 
-/// The current time in milliseconds since the epoch.
+/// The current time by the wall clock.
 #[must_use]
-pub(crate) fn wall_ms() -> u64 {
+pub(crate) fn wall_time() -> WallMs {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
-    millis(since_epoch.unwrap_or_default())
+    WallMs::after_origin(since_epoch.unwrap_or_default())
 }

@@ -24,14 +24,13 @@ use anyhow::Result;
 use clap::ArgMatches;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use management::Progress;
-use management::duration::millis;
 use object_storage::Counters;
 use serde_json::json;
 use tailing::archive::{self, GenerationKey, Objects, REQUESTS, Saved};
 use tailing::journal::JournalState;
 use tailing::store::Failure;
 
-use crate::clock::wall_ms;
+use crate::clock::wall_time;
 use crate::config::Config;
 use crate::journal::StateDir;
 use crate::store::remote::Remote;
@@ -164,15 +163,14 @@ impl StoreCommand<'_> {
             .get_one::<Duration>("keep")
             .copied()
             .unwrap_or(Duration::MAX);
-        let age_ms = |saved: &Saved| {
-            let stored_ms = saved.objects.iter().map(|object| object.listed.stored_ms);
-            wall_ms().saturating_sub(stored_ms.max().unwrap_or_default())
+        let age = |saved: &Saved| {
+            let stored_at = saved.objects.iter().map(|object| object.listed.stored_at);
+            wall_time().since(stored_at.max().unwrap_or_default())
         };
         // A log without a seal may still grow, unless no process has sealed it for a long time.
-        let dead_ms = 2 * self.config.policy.idle_ms;
-        let is_expired = |saved: &Saved| {
-            age_ms(saved) > millis(keep) && (saved.sealed || age_ms(saved) > dead_ms)
-        };
+        let dead_after = 2 * self.config.policy.idle;
+        let is_expired =
+            |saved: &Saved| age(saved) > keep && (saved.sealed || age(saved) > dead_after);
         let (generations, _) = self.saved().await?;
         let expired: Vec<Saved> = generations.into_iter().filter(is_expired).collect();
 

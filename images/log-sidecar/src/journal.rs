@@ -10,6 +10,7 @@ use management::{LoggedReasons, NamedMutex};
 use parking_lot::{Mutex, MutexGuard};
 use rustix::fs::{FallocateFlags, fallocate};
 use tailing::journal::{FORMAT, JournalState, Medium, RESERVED_BYTES, UploadLines, WriteLock};
+use timestamps::WallNs;
 
 /// Name of the journal file in the state directory.
 const JOURNAL: &str = "journal";
@@ -73,7 +74,9 @@ impl StateDir {
             file => file?,
         };
         let written = file.metadata()?.modified()?.duration_since(UNIX_EPOCH).ok();
-        recorded.written_ns = written.and_then(|time| time.as_nanos().try_into().ok());
+        recorded.written_at = written
+            .and_then(|time| time.as_nanos().try_into().ok())
+            .map(WallNs::new);
         for line in BufReader::new(file).split(b'\n') {
             recorded.add(&line?);
         }

@@ -1,7 +1,5 @@
 //! The image's own metrics.
 
-use std::time::Duration;
-
 use management::{Chart, Families, Metric};
 use redaction::Redaction;
 use tailing::tail::Incident;
@@ -42,8 +40,11 @@ pub(crate) fn read(
     let help = "Log bytes waiting to be uploaded";
     families.gauge("log_sidecar_unsaved_bytes", help, lag.unsaved_bytes);
     let help = "How much longer than `cut.age` the oldest unsaved line has waited";
-    let overdue = Duration::from_millis(lag.overdue_ms);
-    families.gauge("log_sidecar_overdue_seconds", help, overdue.as_secs_f64());
+    families.gauge(
+        "log_sidecar_overdue_seconds",
+        help,
+        lag.overdue.as_secs_f64(),
+    );
     let help = "Disk space of deleted log files that stay open until they are uploaded";
     families.gauge("log_sidecar_pinned_bytes", help, lag.pinned_bytes);
     let help = "Disk space of deleted, fully uploaded log files that stay open because they may still have a writer";

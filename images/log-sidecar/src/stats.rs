@@ -27,8 +27,8 @@ pub(crate) struct Counters {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Snapshot {
     pub(crate) lag: Lag,
-    /// [`Lag::overdue_ms`] without the time in which uploads were paused.
-    pub(crate) overdue_without_pauses_ms: u64,
+    /// [`Lag::overdue`] without the time in which uploads were paused.
+    pub(crate) overdue_without_pauses: Duration,
     pub(crate) pauses: Pauses,
     /// Files and directories that cannot be read, with the reason.
     pub(crate) unread: BTreeMap<PathBuf, String>,

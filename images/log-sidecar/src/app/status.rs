@@ -62,17 +62,17 @@ pub(super) fn describe(tailer: &Tailer, facts: &mut Facts) {
 }
 
 fn add_lag(snapshot: &Snapshot, max_lag: Duration, facts: &mut Facts) {
-    let overdue = Duration::from_millis(snapshot.overdue_without_pauses_ms);
+    let overdue = snapshot.overdue_without_pauses;
     let level = if overdue > max_lag {
         Level::Trouble
     } else {
         Level::Warning.when(overdue > LAG_USUAL_MAX)
     };
     let unsaved = rough_size(snapshot.lag.unsaved_bytes);
-    let lag = match snapshot.lag.overdue_ms {
-        0 => format!("{unsaved} not saved yet"),
-        overdue_ms => {
-            let time = rough_duration(Duration::from_millis(overdue_ms));
+    let lag = match snapshot.lag.overdue {
+        Duration::ZERO => format!("{unsaved} not saved yet"),
+        overdue => {
+            let time = rough_duration(overdue);
             format!("{unsaved} not saved yet, overdue by {time}")
         }
     };
@@ -179,7 +179,7 @@ mod tests {
             (61_000, Level::Trouble),
         ] {
             let snapshot = Snapshot {
-                overdue_without_pauses_ms: overdue_ms,
+                overdue_without_pauses: Duration::from_millis(overdue_ms),
                 ..Snapshot::default()
             };
             let mut facts = Facts::default();

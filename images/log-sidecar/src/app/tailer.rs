@@ -7,9 +7,8 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use management::duration::millis;
 use management::{Drain, Handle, Loaded, LoggedReasons, NamedMutex, Reloaded};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustix::event::{EventfdFlags, eventfd};
@@ -17,8 +16,9 @@ use serde_json::json;
 use tailing::generation::Cause;
 use tailing::journal::{Journal, JournalState};
 use tailing::tail::{Now, Policy, Tail};
+use timestamps::MonotonicMs;
 
-use crate::clock::wall_ms;
+use crate::clock::wall_time;
 use crate::config::{Args, Config};
 use crate::cpu_priority::RateLimiter;
 use crate::disk::local::Local;
@@ -26,7 +26,7 @@ use crate::stats::{Counters, Snapshot};
 use crate::store::remote::Remote;
 
 /// After a request to stop, the process exits when no log has grown for this long.
-const QUIET_MS: u64 = 1000;
+const QUIET_AFTER: Duration = Duration::from_secs(1);
 
 pub(crate) struct Tailer {
     pub(crate) config: Config,
@@ -161,7 +161,7 @@ impl Tailer {
         let lag = tail.lag(now);
         let mut snapshot = self.snapshot.lock();
         snapshot.lag = lag;
-        snapshot.overdue_without_pauses_ms = snapshot.pauses.subtract_from(lag.overdue_ms, now.ms);
+        snapshot.overdue_without_pauses = snapshot.pauses.subtract_from(lag.overdue, now.monotonic);
         snapshot.set_losses(lost.into(), tail.incidents());
         if tail.disk().has_matches() {
             snapshot.unmatched_since = None;
@@ -255,19 +255,19 @@ impl Tailer {
 
 impl Drain for Tailer {
     fn load(&self) -> management::Load {
-        let draining_ms = self.draining_ms.load(Ordering::Relaxed);
-        if draining_ms == 0 {
+        let draining_since = MonotonicMs::new(self.draining_ms.load(Ordering::Relaxed));
+        if draining_since == MonotonicMs::ZERO {
             return management::Load::default();
         }
         let snapshot = self.snapshot.lock();
         let lag = snapshot.lag;
         // An application that stops at the same time writes its last lines now.
-        let quiet_ms = self.now().ms.saturating_sub(draining_ms.max(lag.grown_ms));
+        let quiet_for = self.now().monotonic.since(draining_since.max(lag.grown_at));
         let needs_search =
             !snapshot.has_searched || snapshot.is_search_postponed || lag.is_search_incomplete;
         // Without a journal, only the store knows whether an ignored file is partly saved.
         let needs_recovery = lag.ignored_files > 0 && !self.is_recovered.load(Ordering::Relaxed);
-        let is_waiting = needs_search || needs_recovery || !lag.draining || quiet_ms < QUIET_MS;
+        let is_waiting = needs_search || needs_recovery || !lag.draining || quiet_for < QUIET_AFTER;
         let bytes_left = lag.unsaved_bytes - lag.unfinished_bytes;
         management::Load {
             // Without the record of a loss, `verify` would call the store complete.
@@ -277,17 +277,18 @@ impl Drain for Tailer {
     }
 
     fn stop_accepting(&self) {
-        self.draining_ms.store(self.now().ms, Ordering::Relaxed);
+        self.draining_ms
+            .store(self.now().monotonic.ticks(), Ordering::Relaxed);
         self.store.set_draining(true);
         self.wake();
     }
 
     fn pause(&self) {
-        self.snapshot.lock().pauses.begin(self.now().ms);
+        self.snapshot.lock().pauses.begin(self.now().monotonic);
     }
 
     fn resume(&self) {
-        self.snapshot.lock().pauses.end(self.now().ms);
+        self.snapshot.lock().pauses.end(self.now().monotonic);
         // The thread that looks at files wakes the upload threads if lines are due.
         self.wake();
     }
@@ -323,7 +324,7 @@ pub(super) fn unread_size(path: &Path) -> u64 {
 fn now(started: Instant) -> Now {
     Now {
         // The clock starts at one day, so that it can express times before the start of the process.
-        ms: millis(started.elapsed()) + 86_400_000,
-        wall_ms: wall_ms(),
+        monotonic: MonotonicMs::after_origin(started.elapsed()) + Duration::from_hours(24),
+        wall: wall_time(),
     }
 }

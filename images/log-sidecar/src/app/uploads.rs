@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use jiff::tz::TimeZone;
 use tailing::object::Encoder;
@@ -28,7 +28,7 @@ impl Tailer {
         let lag = self.snapshot.lock().lag;
         let has_work = lag.unsaved_bytes > 0 || lag.unrecorded_losses > 0;
         let is_stopping = self.is_draining() && has_work;
-        let is_late = Duration::from_millis(lag.overdue_ms) > self.config.spare.max_lag;
+        let is_late = lag.overdue > self.config.spare.max_lag;
         let needs_priority = is_stopping || is_late;
         if has_priority(self.upload_group.load(Ordering::Relaxed)) == needs_priority {
             return;
@@ -95,7 +95,7 @@ impl Tailer {
             };
             drop(tail);
             let started = Instant::now();
-            let outcome = saver.save(&job.part, self.now().wall_ms);
+            let outcome = saver.save(&job.part, self.now().wall);
             if let Outcome::Saved(new) = &outcome {
                 let old = &job.part.generation;
                 self.counters.add_upload(
@@ -136,7 +136,7 @@ impl Tailer {
             warn!(reason = %failure, "uploading to the store failed; trying again. No line is lost while its log file exists");
         }
 
-        let pause = Pause::after(attempt, failure, self.now().wall_ms);
+        let pause = Pause::after(attempt, failure, self.now().wall);
         let started = Instant::now();
         while !self.is_exiting() {
             match pause.next_step(started.elapsed(), self.is_draining()) {

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use management::Heartbeat;
-use management::duration::millis;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use tailing::tail::Tail;
+use timestamps::MonotonicMs;
 use tracing::{info, warn};
 
 use super::tailer::Tailer;
@@ -35,15 +35,15 @@ impl Tailer {
         let mut watches = BTreeSet::new();
         let mut last_search: Option<Instant> = None;
         let mut has_event = true;
-        let mut next_look_ms = 0;
-        let mut postponed_ms = None;
+        let mut next_look = MonotonicMs::ZERO;
+        let mut postponed_until = None;
         let mut has_reported_shortage = false;
         while !self.is_exiting() {
             heartbeat.beat();
             self.lock().disk().read_events();
-            let is_search_due = postponed_ms.is_none()
+            let is_search_due = postponed_until.is_none()
                 && last_search.is_none_or(|searched_at| searched_at.elapsed() >= SCAN_INTERVAL);
-            if !has_event && !is_search_due && self.now().ms < next_look_ms {
+            if !has_event && !is_search_due && self.now().monotonic < next_look {
                 has_event = self.wait_for_events(events.as_ref(), Duration::ZERO, POLL_INTERVAL);
                 continue;
             }
@@ -56,10 +56,10 @@ impl Tailer {
             } else {
                 tail.undrain();
             }
-            next_look_ms = 0;
+            next_look = MonotonicMs::ZERO;
             let mut wants_search = has_event || is_search_due || tail.wants_scan(self.now());
             if !wants_search {
-                next_look_ms = tail.look(self.now());
+                next_look = tail.look(self.now());
                 // Some changes can only be explained by a search, and the lines may be gone a second later.
                 wants_search = tail.wants_scan(self.now());
             }
@@ -89,9 +89,9 @@ impl Tailer {
                     "there are more logs than file descriptors, so files wait for their turn; raise the limit (`ulimit -n`, or `--ulimit nofile=65536` with docker run)"
                 );
             }
-            postponed_ms = self.postponed_search(&mut tail);
-            next_look_ms = postponed_ms.unwrap_or(next_look_ms);
-            self.snapshot.lock().is_search_postponed = postponed_ms.is_some();
+            postponed_until = self.postponed_search(&mut tail);
+            next_look = postponed_until.unwrap_or(next_look);
+            self.snapshot.lock().is_search_postponed = postponed_until.is_some();
             if self.may_upload() && tail.is_due(self.now()) {
                 self.changed.notify_all();
             }
@@ -108,12 +108,12 @@ impl Tailer {
     }
 
     /// The time until which a drain of many files leaves the CPU to its uploads. The last upload ends that time.
-    fn postponed_search(&self, tail: &mut Tail<Local>) -> Option<u64> {
+    fn postponed_search(&self, tail: &mut Tail<Local>) -> Option<MonotonicMs> {
         let now = self.now();
         let lag = tail.lag(now);
         let delay = DRAIN_SEARCH_PER_FILE * u32::try_from(lag.files).unwrap_or(u32::MAX);
         let is_postponed = lag.draining && delay > DRAIN_POLL_INTERVAL && tail.is_due(now);
-        is_postponed.then(|| now.ms + millis(delay))
+        is_postponed.then(|| now.monotonic + delay)
     }
 
     /// Waits up to `interval` for a change in a directory. During the initial `pause`, only [`Tailer::wake`] ends

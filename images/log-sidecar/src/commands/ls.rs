@@ -1,7 +1,7 @@
 //! `ls`: lists the objects in the store. The output has stable columns for scripts, or is a table on a terminal.
 
 use std::io::{self, IsTerminal, Write};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use anyhow::Result;
 use management::ctl::{row, table};
@@ -9,6 +9,7 @@ use management::rfc3339;
 use serde_json::json;
 use tailing::archive::{Object, Saved, by_file};
 use tailing::generation::unescaped;
+use timestamps::WallMs;
 
 use super::StoreCommand;
 use super::read::names;
@@ -82,5 +83,5 @@ fn rows(saved: &[Saved]) -> Vec<Vec<String>> {
 }
 
 fn uploaded(object: &Object) -> String {
-    rfc3339(UNIX_EPOCH + Duration::from_millis(object.listed.stored_ms))
+    rfc3339(UNIX_EPOCH + object.listed.stored_at.since(WallMs::ZERO))
 }

@@ -183,7 +183,7 @@ pub(super) fn report_missing(all: &[&Saved], unreadable_prefixes: &[String]) -> 
 
 /// When an object was uploaded, by the clock of the store.
 pub(super) fn stored(object: &Object) -> Timestamp {
-    let milliseconds = i64::try_from(object.listed.stored_ms).unwrap_or(i64::MAX);
+    let milliseconds = i64::try_from(object.listed.stored_at.ticks()).unwrap_or(i64::MAX);
     Timestamp::from_millisecond(milliseconds).unwrap_or(Timestamp::MAX)
 }
 
@@ -233,7 +233,7 @@ impl<'p> Part<'p> {
 
     /// Time of the last write to the file before the object was made. No line in the object is newer.
     pub(super) fn written(&self) -> Timestamp {
-        let nanoseconds = i128::from(self.label.modified_ns);
+        let nanoseconds = i128::from(self.label.modified_at.ticks());
         Timestamp::from_nanosecond(nanoseconds).unwrap_or(Timestamp::MAX)
     }
 }

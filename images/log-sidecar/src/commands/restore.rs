@@ -4,12 +4,13 @@ use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, BufWriter};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result, ensure};
 use flate2::write::GzEncoder;
 use futures_util::StreamExt;
 use management::Progress;
+use timestamps::WallNs;
 
 use super::cat::{Notes, Printer};
 use super::read::{Part, take_objects};
@@ -50,7 +51,7 @@ impl StoreCommand<'_> {
                 .and_then(|()| printer.finish())
                 .with_context(|| format!("cannot write {}", path.display()))?;
             printer.add_notes(&log.name.display().to_string(), &mut notes);
-            file.set_modified(UNIX_EPOCH + Duration::from_nanos(log.modified_ns))?;
+            file.set_modified(UNIX_EPOCH + log.modified_at.since(WallNs::ZERO))?;
             progress.step(1);
 
             let unfinished = unfinished(&path);

@@ -13,10 +13,11 @@ use tailing::disk::Disk;
 use tailing::generation::Cause;
 use tailing::journal::{Journal, NullMedium};
 use tailing::tail::{Now, Tail};
+use timestamps::MonotonicMs;
 
 use super::streams::{local_streams, require_one_of};
 use super::{missing_store_dir, print_note, read_journal};
-use crate::clock::wall_ms;
+use crate::clock::wall_time;
 use crate::config::Config;
 use crate::disk::local::Local;
 
@@ -47,8 +48,9 @@ pub(super) async fn status(matches: &ArgMatches, config: &Config) -> Result<bool
     let disk = Local::new(config.logs.clone()).only(stream);
     let discarding_journal = Arc::new(Journal::new(Box::new(NullMedium), std::iter::empty()));
     let now = || Now {
-        ms: wall_ms(),
-        wall_ms: wall_ms(),
+        // Any origin will do that lies before the last write to each file.
+        monotonic: MonotonicMs::new(wall_time().ticks()),
+        wall: wall_time(),
     };
     let mut tail = Tail::new(disk, config.policy, discarding_journal, recorded, now());
     tail.scan(now());

@@ -13,6 +13,7 @@ use jiff::{SignedDuration, Timestamp};
 use tailing::archive::{Object, Objects, Saved, by_file};
 use tailing::generation::Origin;
 use tailing::store::Reader as _;
+use timestamps::WallNs;
 
 use super::keys::KeyPattern;
 use super::read::{Part, names, objects, report_missing, stored};
@@ -43,8 +44,8 @@ pub(super) struct PlannedFile<'s> {
     /// The name under which the file is restored.
     pub(super) name: PathBuf,
     pub(super) origin: &'s Origin,
-    /// Time of the last write to the file, in nanoseconds since the epoch.
-    pub(super) modified_ns: u64,
+    /// Time of the last write to the file.
+    pub(super) modified_at: WallNs,
     pub(super) objects: Vec<&'s Object>,
 }
 
@@ -89,7 +90,7 @@ impl StoreCommand<'_> {
                 planned_files.push(PlannedFile {
                     name,
                     origin: &first.seal.origin,
-                    modified_ns: last.seal.modified_ns,
+                    modified_at: last.seal.modified_at,
                     objects,
                 });
             }

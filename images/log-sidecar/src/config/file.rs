@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use management::settings::values::{Deferred, Time};
 use management::settings::yaml::{Node, Value, read_file};
@@ -98,11 +99,11 @@ pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config,
     let has_daily_prefixes = has_date || keys.roll.0 || keys.cut.roll.0;
     let policy = Policy {
         raw: keys.cut.raw.0,
-        age_ms: keys.cut.age.millis(),
-        idle_ms: keys.cut.idle.millis(),
+        age: whole_millis(keys.cut.age),
+        idle: whole_millis(keys.cut.idle),
         daily: has_daily_prefixes && date_from == DateFrom::Upload,
         ignore_older,
-        delete_ms: keys.delete_after.map(Time::millis),
+        delete_after: keys.delete_after.map(whole_millis),
         pinned_max: keys.max_pinned.map(|bytes| bytes.0),
         // A user who sets the size or the age of objects gets no smaller ones.
         uploads_early: top
@@ -283,6 +284,11 @@ fn refuse_foreign_notation(field: &Field<'_>) -> Result<(), ConfigError> {
     };
     let found = format!("`{}`", found[0].trim_end_matches('/'));
     Err(field.unexpected(found, expected))
+}
+
+/// Rounds a setting to the resolution of the clocks.
+fn whole_millis(time: Time) -> Duration {
+    Duration::from_millis(time.millis())
 }
 
 /// Reads `exclude`: patterns of files, or names of owners such as pods.

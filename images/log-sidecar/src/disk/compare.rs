@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tailing::disk::{Beginning, Inode, Stat};
 use tailing::prefix::Prefix;
+use timestamps::WallNs;
 
 use crate::cpu_priority;
 
@@ -49,7 +50,7 @@ struct CachedResult {
 struct Task {
     key: Key,
     /// The file's modification time from before the read.
-    modified_ns: u64,
+    modified_at: WallNs,
     /// All bytes of the file, decompressed if it is compressed.
     content: Box<dyn Read + Send>,
 }
@@ -66,11 +67,11 @@ impl Comparisons {
         open: impl FnOnce() -> io::Result<Box<dyn Read + Send>>,
     ) -> io::Result<Option<Beginning>> {
         let key = (stat.inode, end);
-        let modified_ns = stat.modified_ns;
+        let modified_at = stat.modified_at;
         let task = || {
             open().map(|content| Task {
                 key,
-                modified_ns,
+                modified_at,
                 content,
             })
         };
@@ -86,7 +87,7 @@ impl Comparisons {
                     }
                     return Ok(None);
                 }
-                Some(Ok(beginning)) if beginning.modified_ns == modified_ns => {
+                Some(Ok(beginning)) if beginning.modified_at == modified_at => {
                     cached.at = Instant::now();
                     return Ok(Some(beginning.clone()));
                 }
@@ -150,7 +151,7 @@ impl Comparisons {
         let prefix = Prefix::read(task.content, end);
         let beginning = prefix.map(|prefix| Beginning {
             prefix,
-            modified_ns: task.modified_ns,
+            modified_at: task.modified_at,
         });
         let cached = CachedResult {
             beginning: Some(beginning),

@@ -11,6 +11,7 @@ use flate2::read::MultiGzDecoder;
 use parking_lot::Mutex;
 use tailing::disk::{Inode, Stat, WINDOW_BYTES, Window};
 use tailing::object::PIECE_BYTES;
+use timestamps::WallNs;
 
 use super::archive_format::Format;
 use super::hole;
@@ -55,7 +56,7 @@ struct State {
 }
 
 /// A compressed file after its last write: the file, its compressed size, and the time of the write.
-type Version = (Inode, u64, u64);
+type Version = (Inode, u64, WallNs);
 
 struct Entry {
     /// `None` until the file was read.
@@ -89,7 +90,7 @@ struct Reading {
 
 /// Whether a file was written so recently that the program that compresses it may not have finished.
 pub(super) fn may_be_incomplete(stat: &Stat) -> bool {
-    let modified = UNIX_EPOCH + Duration::from_nanos(stat.modified_ns);
+    let modified = UNIX_EPOCH + stat.modified_at.since(WallNs::ZERO);
     modified.elapsed().is_ok_and(|age| age < COMPLETE_AFTER)
 }
 
@@ -156,7 +157,7 @@ impl Compressed {
         if !is_quiet {
             return None;
         }
-        let version = (compressed.inode, compressed.size, compressed.modified_ns);
+        let version = (compressed.inode, compressed.size, compressed.modified_at);
         self.contents.find(version, &self.file, self.format)
     }
 

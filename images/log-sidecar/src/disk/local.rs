@@ -562,7 +562,7 @@ impl File for LocalFile {
 
         let mut text_end = self.text_end.lock();
         let previous = *text_end;
-        let end = text_end.find(&self.file, raw_stat.size, raw_stat.modified_ns)?;
+        let end = text_end.find(&self.file, raw_stat.size, raw_stat.modified_at)?;
         let mut hole = self.hole.lock();
         if *text_end != previous || hole.is_stale(&self.contents.holes) {
             hole.update(&self.file, end, &self.contents.holes)?;

@@ -10,6 +10,7 @@ use std::os::unix::fs::FileExt;
 
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
+use timestamps::WallNs;
 
 /// Bytes that are read at a time.
 const PIECE_BYTES: u64 = 64 * 1024;
@@ -20,7 +21,7 @@ const WIDE_ZEROS: u64 = 3;
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct TextEnd {
     /// Size of the file, and time of its last write.
-    written: (u64, u64),
+    written: (u64, WallNs),
     end: u64,
 }
 
@@ -29,8 +30,8 @@ impl TextEnd {
     ///
     /// # Errors
     /// The file cannot be read.
-    pub(super) fn find(&mut self, file: &File, size: u64, modified_ns: u64) -> io::Result<u64> {
-        let is_as_written = self.written == (size, modified_ns);
+    pub(super) fn find(&mut self, file: &File, size: u64, modified_at: WallNs) -> io::Result<u64> {
+        let is_as_written = self.written == (size, modified_at);
         // Writing to mapped memory does not always change the time of the file.
         if is_as_written && (self.end == size || is_zero_at(file, self.end)?) {
             return Ok(self.end);
@@ -40,7 +41,7 @@ impl TextEnd {
         } else {
             size
         };
-        self.written = (size, modified_ns);
+        self.written = (size, modified_at);
         Ok(self.end)
     }
 }
@@ -122,7 +123,9 @@ mod tests {
             file.write_all(part).unwrap();
         }
         let size = file.metadata().unwrap().len();
-        TextEnd::default().find(&file, size, 1).unwrap()
+        TextEnd::default()
+            .find(&file, size, WallNs::new(1))
+            .unwrap()
     }
 
     #[test]
@@ -147,10 +150,10 @@ mod tests {
         let file = tempfile::tempfile().unwrap();
         file.set_len(1 << 40).unwrap();
         let mut end = TextEnd::default();
-        assert_eq!(end.find(&file, 1 << 40, 1).unwrap(), 0);
+        assert_eq!(end.find(&file, 1 << 40, WallNs::new(1)).unwrap(), 0);
         FileExt::write_at(&file, b"one\n", 0).unwrap();
-        assert_eq!(end.find(&file, 1 << 40, 1).unwrap(), 4);
+        assert_eq!(end.find(&file, 1 << 40, WallNs::new(1)).unwrap(), 4);
         FileExt::write_at(&file, b"two\n", 4).unwrap();
-        assert_eq!(end.find(&file, 1 << 40, 1).unwrap(), 8);
+        assert_eq!(end.find(&file, 1 << 40, WallNs::new(1)).unwrap(), 8);
     }
 }

@@ -1,42 +1,45 @@
 //! Remembers when uploads were paused, so that the health check `saving` does not count this time as a delay.
 
 use std::ops::Range;
+use std::time::Duration;
 
-/// The pauses of the process. All times are milliseconds of the monotonic clock.
+use timestamps::MonotonicMs;
+
+/// The pauses of the process.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pauses {
     /// When the current pause began; `None` if uploads are not paused.
-    since_ms: Option<u64>,
+    since: Option<MonotonicMs>,
     /// Pauses that have ended. Each one is kept until the lines that it has delayed are saved.
-    ended: Vec<Range<u64>>,
+    ended: Vec<Range<MonotonicMs>>,
 }
 
 impl Pauses {
     pub(crate) fn is_paused(&self) -> bool {
-        self.since_ms.is_some()
+        self.since.is_some()
     }
 
-    pub(crate) fn begin(&mut self, now_ms: u64) {
-        self.since_ms.get_or_insert(now_ms);
+    pub(crate) fn begin(&mut self, now: MonotonicMs) {
+        self.since.get_or_insert(now);
     }
 
-    pub(crate) fn end(&mut self, now_ms: u64) {
-        if let Some(since_ms) = self.since_ms.take() {
-            self.ended.push(since_ms..now_ms);
+    pub(crate) fn end(&mut self, now: MonotonicMs) {
+        if let Some(since) = self.since.take() {
+            self.ended.push(since..now);
         }
     }
 
-    /// Returns how much of the last `overdue_ms` was outside of pauses. Forgets the pauses before that time.
-    pub(crate) fn subtract_from(&mut self, overdue_ms: u64, now_ms: u64) -> u64 {
-        let due_ms = now_ms.saturating_sub(overdue_ms);
-        self.ended.retain(|pause| pause.end > due_ms);
+    /// Returns how much of the last `overdue` was outside of pauses. Forgets the pauses before that time.
+    pub(crate) fn subtract_from(&mut self, overdue: Duration, now: MonotonicMs) -> Duration {
+        let due_at = now - overdue;
+        self.ended.retain(|pause| pause.end > due_at);
 
-        let current = self.since_ms.map(|since_ms| since_ms..now_ms);
-        let mut paused_ms = 0;
+        let current = self.since.map(|since| since..now);
+        let mut paused = Duration::ZERO;
         for pause in self.ended.iter().chain(&current) {
-            paused_ms += pause.end.saturating_sub(pause.start.max(due_ms));
+            paused += pause.end.since(pause.start.max(due_at));
         }
-        overdue_ms.saturating_sub(paused_ms)
+        overdue.saturating_sub(paused)
     }
 }
 
@@ -46,17 +49,19 @@ mod tests {
 
     #[test]
     fn only_the_time_outside_of_pauses_counts() {
+        let at = MonotonicMs::new;
+        let millis = Duration::from_millis;
         let mut pauses = Pauses::default();
-        pauses.begin(100);
-        assert_eq!(pauses.subtract_from(50, 200), 0);
-        assert_eq!(pauses.subtract_from(130, 200), 30);
+        pauses.begin(at(100));
+        assert_eq!(pauses.subtract_from(millis(50), at(200)), millis(0));
+        assert_eq!(pauses.subtract_from(millis(130), at(200)), millis(30));
 
-        pauses.end(200);
-        pauses.begin(210);
-        pauses.end(300);
-        assert_eq!(pauses.subtract_from(155, 305), 15);
+        pauses.end(at(200));
+        pauses.begin(at(210));
+        pauses.end(at(300));
+        assert_eq!(pauses.subtract_from(millis(155), at(305)), millis(15));
 
-        assert_eq!(pauses.subtract_from(20, 400), 20);
+        assert_eq!(pauses.subtract_from(millis(20), at(400)), millis(20));
         assert!(pauses.ended.is_empty());
     }
 }

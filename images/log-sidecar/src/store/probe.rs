@@ -6,7 +6,7 @@ use object_store::PutMode;
 use tailing::store::{Failure, Fencing, Store};
 
 use super::remote::Remote;
-use crate::clock::wall_ms;
+use crate::clock::wall_time;
 
 /// Number of concurrent requests that create the same object, to test whether only one succeeds.
 const CONCURRENT_REQUESTS: usize = 8;
@@ -19,7 +19,11 @@ impl Remote {
     /// The store does not respond, or refuses objects.
     pub(crate) async fn probe(&self) -> Result<Fencing, Failure> {
         let root = self.root();
-        let name = format!("{root}/.probe/{}-{}", wall_ms(), std::process::id());
+        let name = format!(
+            "{root}/.probe/{}-{}",
+            wall_time().ticks(),
+            std::process::id()
+        );
         let key = name.trim_start_matches('/');
         let fencing = self.race(key).await;
         if !self.is_write_only() && !matches!(fencing, Err(Failure::Timeout { .. })) {

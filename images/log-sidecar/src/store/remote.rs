@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tailing::object::{LABEL_BYTES_MAX, Label};
 use tailing::store::pause::Pause;
 use tailing::store::{Failure, Fencing, Listed, Reader, Store, Stored};
+use timestamps::WallMs;
 use tokio::runtime::Handle;
 use tracing::info;
 
@@ -210,7 +211,8 @@ impl Remote {
             let objects = self.inner.list(Some(&prefix)).map_ok(|meta| Listed {
                 key: meta.location.to_string(),
                 bytes: meta.size,
-                stored_ms: u64::try_from(meta.last_modified.timestamp_millis()).unwrap_or_default(),
+                stored_at: u64::try_from(meta.last_modified.timestamp_millis())
+                    .map_or(WallMs::ZERO, WallMs::new),
             });
             let objects = objects.try_filter(|object| std::future::ready(is_wanted(&object.key)));
             objects

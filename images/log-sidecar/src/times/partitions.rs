@@ -5,12 +5,13 @@ use std::collections::HashSet;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use tailing::period::{LineClock, Timestamps};
+use timestamps::{WallMs, WallNs};
 
 use super::{LineTimes, TimeFormat};
 use crate::container::Entry;
 
-/// The last day that the name of a prefix can have, 9999-12-30, in milliseconds since the epoch.
-const LATEST_MS: u64 = 253_402_128_000_000;
+/// The last day that the name of a prefix can have, 9999-12-30.
+const LATEST: WallMs = WallMs::new(253_402_128_000_000);
 
 /// Reads timestamps as `cat --times auto` does.
 pub(crate) struct PartitionTimes {
@@ -19,10 +20,10 @@ pub(crate) struct PartitionTimes {
 }
 
 impl Timestamps for PartitionTimes {
-    fn clock(&self, first_lines: &[u8], modified_ns: u64) -> LineClock {
-        let written = Timestamp::from_nanosecond(modified_ns.into())
+    fn clock(&self, first_lines: &[u8], modified_at: WallNs) -> LineClock {
+        let written = Timestamp::from_nanosecond(modified_at.ticks().into())
             .ok()
-            .filter(|_| (1..u64::MAX).contains(&modified_ns));
+            .filter(|_| !matches!(modified_at, WallNs::ZERO | WallNs::NEVER));
         let mut times = LineTimes::new(TimeFormat::Auto, self.zone.clone());
         // Reading from memory cannot fail.
         let _ = times.begin_part(first_lines, written.unwrap_or_else(Timestamp::now));
@@ -42,8 +43,8 @@ impl Timestamps for PartitionTimes {
 
             let time = times.own_time(line)?;
             times.last = Some(time);
-            let time_ms = u64::try_from(time.as_millisecond()).ok()?;
-            (time_ms <= LATEST_MS).then_some(time_ms)
+            let time = WallMs::new(u64::try_from(time.as_millisecond()).ok()?);
+            (time <= LATEST).then_some(time)
         })
     }
 }

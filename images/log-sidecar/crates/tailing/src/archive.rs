@@ -188,7 +188,7 @@ fn so_far(label: Label, start: u64, bytes: u64) -> Seal {
         objects: label.number + 1,
         stored: label.stored + bytes,
         chain: label.chain,
-        modified_ns: label.modified_ns,
+        modified_at: label.modified_at,
         gaps: Vec::new(),
     }
 }

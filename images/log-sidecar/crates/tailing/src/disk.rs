@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use timestamps::WallNs;
 
 use self::chunks::Chunks;
 use crate::digest::Digest;
@@ -32,8 +33,9 @@ pub struct Inode {
     pub device: u64,
     /// Inode number, which is unique among the existing files of the device.
     pub number: u64,
-    /// Time of birth in nanoseconds since the epoch, or 0 if the file system has none.
-    pub born_ns: u64,
+    /// Time of birth, or 0 if the file system has none.
+    #[serde(rename = "born_ns")]
+    pub born_at: WallNs,
 }
 
 /// Size, times and number of a file.
@@ -43,10 +45,10 @@ pub struct Stat {
     pub inode: Inode,
     /// Size in bytes. For a compressed file, this is the uncompressed size.
     pub size: u64,
-    /// Time of the last write, in nanoseconds since the epoch.
-    pub modified_ns: u64,
-    /// Time of the last write, rename or change of permissions, in nanoseconds since the epoch.
-    pub changed_ns: u64,
+    /// Time of the last write.
+    pub modified_at: WallNs,
+    /// Time of the last write, rename or change of permissions.
+    pub changed_at: WallNs,
     /// Number of hard links, which is 0 for a deleted file.
     pub links: u32,
     /// Whether a compressed file is still being written, or was not read yet. Its content is unknown, and `size` is 0.
@@ -133,11 +135,11 @@ pub trait File: Send + Sync {
 /// The system call fails.
 pub fn beginning_now<F: File + ?Sized>(file: &F, end: u64) -> io::Result<Beginning> {
     // The time is read before the content, so lines that are written meanwhile have a later time.
-    let modified_ns = file.stat()?.modified_ns;
+    let modified_at = file.stat()?.modified_at;
     let prefix = Prefix::read(FileReader { file, at: 0 }, end)?;
     Ok(Beginning {
         prefix,
-        modified_ns,
+        modified_at,
     })
 }
 
@@ -154,8 +156,8 @@ pub fn has_compressed_extension(name: &[u8]) -> bool {
 pub struct Beginning {
     /// The fingerprint of the bytes; `None` if the file is shorter than requested.
     pub prefix: Option<Prefix>,
-    /// Time of the last write to the file before it was read, nanoseconds since the epoch.
-    pub modified_ns: u64,
+    /// Time of the last write to the file before it was read.
+    pub modified_at: WallNs,
 }
 
 /// A file in the same directory as another, or near it.
@@ -309,7 +311,7 @@ pub enum Source<F> {
 impl Inode {
     /// Whether both describe one file, although its device may have got another number.
     pub(crate) fn is_same_file(self, other: Self) -> bool {
-        (self.number, self.born_ns) == (other.number, other.born_ns)
+        (self.number, self.born_at) == (other.number, other.born_at)
     }
 }
 
@@ -319,13 +321,13 @@ impl Stat {
     /// Whether the file had the same size and the same time of the last write at both looks.
     #[must_use]
     pub(crate) fn is_as_written(&self, other: &Self) -> bool {
-        (self.size, self.modified_ns) == (other.size, other.modified_ns)
+        (self.size, self.modified_at) == (other.size, other.modified_at)
     }
 
     /// Whether the file is younger than its last write: a program has copied it and kept the time.
     #[must_use]
     pub(crate) fn has_kept_time(&self) -> bool {
-        self.modified_ns < self.inode.born_ns
+        self.modified_at < self.inode.born_at
     }
 }
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use jiff::SignedDuration;
 use jiff::civil::Date;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use timestamps::{WallMs, WallNs};
 
 use crate::digest::Digest;
 use crate::disk::{Inode, Window};
@@ -20,7 +21,7 @@ use crate::prefix::{Fingerprint, Prefix};
 
 /// Recorded instead of the modification time if a file may differ from the saved content. No file has this
 /// time, so the next look at the file compares the content.
-pub(crate) const UNCERTAIN_NS: u64 = u64::MAX;
+pub(crate) const UNCERTAIN_TIME: WallNs = WallNs::NEVER;
 
 /// The placeholders that a directory in the store may have: the time at which the generation began, in UTC, and
 /// the name of its file.
@@ -35,8 +36,8 @@ const EPOCH: Date = Date::constant(1970, 1, 1);
 pub struct GenerationId {
     /// Inode number of the first file.
     pub file: u64,
-    /// Time of birth of the first file, in nanoseconds since the epoch.
-    pub born_ns: u64,
+    /// Time of birth of the first file.
+    pub born_at: WallNs,
     /// Number of generations that this file had before.
     pub round: u32,
 }
@@ -112,13 +113,13 @@ pub struct Generation {
     /// `None` if an earlier version has written the journal, which did not record it.
     #[serde(default, rename = "prefix")]
     pub content: Option<Prefix>,
-    /// Time of the last write to the file when it had this content, in nanoseconds since the epoch.
-    #[serde(default)]
-    pub modified_ns: u64,
+    /// Time of the last write to the file when it had this content.
+    #[serde(default, rename = "modified_ns")]
+    pub modified_at: WallNs,
     /// Time of the last write to the file when its last writer was seen to close it. After a restart, only this record
     /// shows that `delete-after` may delete the file.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub closed_ns: Option<u64>,
+    #[serde(default, rename = "closed_ns", skip_serializing_if = "Option::is_none")]
+    pub closed_at: Option<WallNs>,
     /// Number of objects in the store.
     pub objects: u32,
     /// Total size in bytes of the generation's objects.
@@ -152,8 +153,9 @@ pub enum Phase {
 pub struct Intent {
     /// Position in the file at which the object ends.
     pub end: u64,
-    /// Time at which the lines were read, in milliseconds since the epoch.
-    pub at_ms: u64,
+    /// Time at which the lines were read.
+    #[serde(rename = "at_ms")]
+    pub read_at: WallMs,
     /// How the object is compressed.
     pub compression: Compression,
     /// The window before the end of the object in the file.
@@ -210,7 +212,7 @@ impl GenerationId {
         let mut parts = text.split('-');
         let id = Self {
             file: parts.next()?.parse().ok()?,
-            born_ns: u64::from_str_radix(parts.next()?, 16).ok()?,
+            born_at: WallNs::new(u64::from_str_radix(parts.next()?, 16).ok()?),
             round: parts.next()?.parse().ok()?,
         };
 
@@ -221,7 +223,7 @@ impl GenerationId {
 
 impl fmt::Display for GenerationId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{:x}-{}", self.file, self.born_ns, self.round)
+        write!(f, "{}-{:x}-{}", self.file, self.born_at.ticks(), self.round)
     }
 }
 

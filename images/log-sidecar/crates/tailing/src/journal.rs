@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use flate2::Crc;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
+use timestamps::WallNs;
 
 use crate::generation::{Cause, Generation, GenerationId};
 use crate::store::Fencing;
@@ -66,8 +67,8 @@ pub struct JournalState {
     pub damaged_lines: usize,
     /// Format of the lines; 0 for the first format.
     pub format: u32,
-    /// Time of the last write to the journal in nanoseconds since the epoch, if it is known.
-    pub written_ns: Option<u64>,
+    /// Time of the last write to the journal, if it is known.
+    pub written_at: Option<WallNs>,
 }
 
 /// The storage to which journal lines are written. The simulation has its own implementation.

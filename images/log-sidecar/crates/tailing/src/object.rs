@@ -9,6 +9,7 @@ use flate2::write::GzEncoder;
 use memchr::{memchr, memrchr};
 use redaction::{CONTEXT_BYTES, Context, Redaction};
 use serde::{Deserialize, Serialize};
+use timestamps::{WallMs, WallNs};
 
 use crate::digest::{Digest, Sha256};
 use crate::disk::{File, Source};
@@ -49,10 +50,12 @@ pub struct Label {
     pub sha256: Digest,
     /// Digest of all lines of the generation up to here, see [`Digest::chained`].
     pub chain: Digest,
-    /// Time when the object was made, in milliseconds since the epoch.
-    pub saved_ms: u64,
-    /// Time of the last write to the log file, in nanoseconds since the epoch.
-    pub modified_ns: u64,
+    /// Time when the object was made.
+    #[serde(rename = "saved_ms")]
+    pub saved_at: WallMs,
+    /// Time of the last write to the log file.
+    #[serde(rename = "modified_ns")]
+    pub modified_at: WallNs,
     /// Whether the object ends in the middle of a line.
     #[serde(default)]
     pub split: bool,
@@ -78,8 +81,9 @@ pub struct Seal {
     pub stored: u64,
     /// Digest of all lines of the generation, see [`Digest::chained`].
     pub chain: Digest,
-    /// Time of the last write to the log file, in nanoseconds since the epoch.
-    pub modified_ns: u64,
+    /// Time of the last write to the log file.
+    #[serde(rename = "modified_ns")]
+    pub modified_at: WallNs,
     /// Losses that were noticed after `end`.
     pub gaps: Vec<Gap>,
 }

@@ -4,6 +4,7 @@
 use std::io;
 
 use memchr::{memchr_iter, memrchr};
+use timestamps::{WallMs, WallNs};
 
 use crate::disk::{File, Source};
 use crate::generation::Generation;
@@ -21,13 +22,13 @@ pub struct Period {
     pub(crate) hour: u8,
 }
 
-/// Is called with consecutive lines. Returns the time that a line names, in milliseconds since the epoch.
-pub type LineClock = Box<dyn FnMut(&[u8]) -> Option<u64>>;
+/// Is called with consecutive lines. Returns the time that a line names.
+pub type LineClock = Box<dyn FnMut(&[u8]) -> Option<WallMs>>;
 
 /// Reads the timestamps of log lines.
 pub trait Timestamps: Sync {
-    /// Returns a reader for a part of a log that begins with `first_lines`, and was last written to at `modified_ns`.
-    fn clock(&self, first_lines: &[u8], modified_ns: u64) -> LineClock;
+    /// Returns a reader for a part of a log that begins with `first_lines`, and was last written to at `modified_at`.
+    fn clock(&self, first_lines: &[u8], modified_at: WallNs) -> LineClock;
 }
 
 /// The part of a log that is uploaded next.
@@ -38,8 +39,8 @@ pub(crate) struct Unsaved<'a, F> {
     pub(crate) to: u64,
     /// Whether a last line without a line end is uploaded as well.
     pub(crate) whole: bool,
-    /// Time of the last write to the file, in nanoseconds since the epoch.
-    pub(crate) modified_ns: u64,
+    /// Time of the last write to the file.
+    pub(crate) modified_at: WallNs,
 }
 
 /// Which lines at the beginning of a part belong into the directory of its generation.
@@ -61,11 +62,11 @@ struct Step {
 // === impl Period ===
 
 impl Period {
-    /// The day and the hour of a time in milliseconds since the epoch.
-    pub(crate) fn at(wall_ms: u64) -> Self {
+    /// The day and the hour of a time.
+    pub(crate) fn at(time: WallMs) -> Self {
         Self {
-            day: u32::try_from(wall_ms / 86_400_000).unwrap_or(u32::MAX),
-            hour: u8::try_from(wall_ms / 3_600_000 % 24).unwrap_or_default(),
+            day: u32::try_from(time.ticks() / 86_400_000).unwrap_or(u32::MAX),
+            hour: u8::try_from(time.ticks() / 3_600_000 % 24).unwrap_or_default(),
         }
     }
 
@@ -102,7 +103,7 @@ pub(crate) fn first_run<F: File>(
         if piece.is_empty() {
             break;
         }
-        let clock = clock.get_or_insert_with(|| timestamps.clock(piece, part.modified_ns));
+        let clock = clock.get_or_insert_with(|| timestamps.clock(piece, part.modified_at));
         let mut period_of = |line: &[u8]| Some(Period::at(clock(line)?).rounded(has_hours));
         let steps = steps(piece, offset, is_within_line, &mut period_of);
 
@@ -127,8 +128,8 @@ pub(crate) fn first_run<F: File>(
 
     let has_lines = offset > generation.saved;
     // Without a time of the last write, as for lines in memory after some rotations, the lines stay where they are.
-    let has_write_time = (1..u64::MAX).contains(&part.modified_ns);
-    let written = Period::at(part.modified_ns / 1_000_000).rounded(has_hours);
+    let has_write_time = !matches!(part.modified_at, WallNs::ZERO | WallNs::NEVER);
+    let written = Period::at(part.modified_at.convert()).rounded(has_hours);
     let is_begun_line = generation.objects > 0 && self::is_within_line(part);
     if has_lines && !has_time && has_write_time && !is_begun_line && written != current {
         return Ok(Run::BeginsIn(written));

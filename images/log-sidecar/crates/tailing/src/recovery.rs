@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use redaction::Redaction;
+use timestamps::WallNs;
 
 use crate::archive::{GenerationKey, Saved};
 use crate::disk::{Disk, File, Found, Inode, Source, WINDOW_BYTES};
@@ -122,7 +123,7 @@ pub async fn recover<'a>(
             known.needs_search(it) && !recovery.decided_inodes.contains(&it.stat.inode)
         });
         // Empty files only need the sequence numbers of their streams, so the others choose where to search.
-        files.sort_unstable_by_key(|it| (it.stat.size == 0, Reverse(it.stat.modified_ns)));
+        files.sort_unstable_by_key(|it| (it.stat.size == 0, Reverse(it.stat.modified_at)));
         for found in &files {
             let may_be_saved = known.is_journal_lost && found.stat.size > 0;
             recovery.add_stream(found, pod_prefix(found).filter(|_| may_be_saved));
@@ -142,7 +143,7 @@ pub async fn recover<'a>(
 }
 
 fn file_id(found: &Found) -> FileId {
-    (found.stat.inode.number, found.stat.inode.born_ns)
+    (found.stat.inode.number, found.stat.inode.born_at)
 }
 
 /// Opens a file that was found, unless another has its name by now. Returns each view of the file that may have been
@@ -308,7 +309,7 @@ impl<R: Reader> Recovery<'_, R> {
     /// Finds the number of the last generation in each stream.
     async fn read_sequences(&mut self) -> Result<(), Failure> {
         for catalog in self.catalogs.values_mut() {
-            let youngest = catalog.born_before(u64::MAX).take(NUMBERED);
+            let youngest = catalog.born_before(WallNs::NEVER).take(NUMBERED);
             let latest = catalog.saved_before(Hour::UNKNOWN).take(NUMBERED);
             let emptied = catalog.emptied().take(NUMBERED);
             let keys: Vec<GenerationKey> = youngest.chain(latest).chain(emptied).cloned().collect();
@@ -350,8 +351,8 @@ fn generation(found: &Found, file: &Source<impl File>, common: Common) -> Option
         head: window(common.end.min(WINDOW_BYTES))?,
         tail: window(common.end)?,
         content: common.content,
-        modified_ns: found.stat.modified_ns,
-        closed_ns: None,
+        modified_at: found.stat.modified_at,
+        closed_at: None,
         objects: seal.objects,
         stored: seal.stored,
         chain: seal.chain,

@@ -10,9 +10,10 @@
 //!    digest. If it cannot be read, the lines are saved under another key and counted.
 
 use bytes::Bytes;
+use timestamps::{WallMs, WallNs};
 
 use crate::disk::{self, File, Source, WINDOW_BYTES, Window};
-use crate::generation::{Compression, Generation, Intent, Phase, UNCERTAIN_NS};
+use crate::generation::{Compression, Generation, Intent, Phase, UNCERTAIN_TIME};
 use crate::journal::{Entry, Journal};
 use crate::object::{Content, Encoder, Label, Range, Seal};
 use crate::period::{self, Period, Run, Timestamps, Unsaved};
@@ -43,8 +44,8 @@ pub struct Part<F> {
     /// The first unsaved bytes, as far as the last check kept them. The upload requires them to be unchanged
     /// too, because a rewritten file may have the same end.
     pub recent: Vec<u8>,
-    /// Time of the last write to the file, in nanoseconds since the epoch.
-    pub modified_ns: u64,
+    /// Time of the last write to the file.
+    pub modified_at: WallNs,
 }
 
 /// Result of an upload.
@@ -117,9 +118,9 @@ struct Upload {
 
 impl<S: Store> Saver<'_, S> {
     /// Uploads a part, or seals the log.
-    pub fn save<F: File>(&mut self, part: &Part<F>, now_ms: u64) -> Outcome {
+    pub fn save<F: File>(&mut self, part: &Part<F>, now: WallMs) -> Outcome {
         let result = match (part.generation.phase, &part.generation.intent) {
-            (Phase::Open, None) => self.upload_new(part, now_ms),
+            (Phase::Open, None) => self.upload_new(part, now),
             (Phase::Open, Some(intent)) => self.upload_again(part, **intent),
             (Phase::Ending, _) => self.seal(part),
             (Phase::Sealed, _) => self.find_seal(part),
@@ -132,7 +133,7 @@ impl<S: Store> Saver<'_, S> {
     }
 
     /// Uploads lines for the first time.
-    fn upload_new<F: File>(&mut self, part: &Part<F>, now_ms: u64) -> Result<Outcome, Abandoned> {
+    fn upload_new<F: File>(&mut self, part: &Part<F>, now: WallMs) -> Result<Outcome, Abandoned> {
         let generation = &part.generation;
         if !has_saved_content(part) {
             // The file may have been emptied just now. The next check will show that.
@@ -147,7 +148,7 @@ impl<S: Store> Saver<'_, S> {
             source: &part.source,
             to: part.to,
             whole: part.whole,
-            modified_ns: part.modified_ns,
+            modified_at: part.modified_at,
         };
         let run = match self.timestamps {
             Some(timestamps) => period::first_run(&unsaved, timestamps, &mut self.encoder.piece),
@@ -173,7 +174,7 @@ impl<S: Store> Saver<'_, S> {
         if lines.content.end == generation.saved {
             return Ok(Outcome::Nothing);
         }
-        let upload = self.prepare(part, lines, self.compression, now_ms);
+        let upload = self.prepare(part, lines, self.compression, now);
 
         part.source.sync();
         let generation_with_intent = Generation {
@@ -236,7 +237,7 @@ impl<S: Store> Saver<'_, S> {
                 return self.confirm(part);
             }
         }
-        let upload = self.prepare(part, lines, intent.compression, intent.at_ms);
+        let upload = self.prepare(part, lines, intent.compression, intent.read_at);
         self.upload(part, upload)
     }
 
@@ -267,13 +268,13 @@ impl<S: Store> Saver<'_, S> {
         })
     }
 
-    /// Makes an object of lines. `at_ms` is when they were read for the first time.
+    /// Makes an object of lines. `read_at` is when they were read for the first time.
     fn prepare<F>(
         &self,
         part: &Part<F>,
         lines: Lines,
         compression: Compression,
-        at_ms: u64,
+        read_at: WallMs,
     ) -> Upload {
         let Lines { content, windows } = lines;
         let mut generation = part.generation.clone();
@@ -283,7 +284,7 @@ impl<S: Store> Saver<'_, S> {
         }
         generation.intent = Some(Box::new(Intent {
             end: content.end,
-            at_ms,
+            read_at,
             compression,
             tail: windows.unwrap_or_default().1,
             content: content.original.as_ref().map(|original| original.state),
@@ -298,13 +299,13 @@ impl<S: Store> Saver<'_, S> {
             chain: generation
                 .chain
                 .chained(content.sha256, generation.saved, content.end),
-            saved_ms: at_ms,
-            modified_ns: part.modified_ns,
+            saved_at: read_at,
+            modified_at: part.modified_at,
             split: content.split,
             redaction: self.encoder.redaction.fingerprint(),
         };
         generation.content = content.original;
-        generation.modified_ns = part.modified_ns;
+        generation.modified_at = part.modified_at;
 
         let mut object = content.compressed;
         label.append(&mut object, compression);
@@ -346,7 +347,7 @@ impl<S: Store> Saver<'_, S> {
         let is_content_known = part.generation.sent_content().is_some();
         if !is_content_known && existing_label.redaction == label.redaction {
             generation.content = Some(Prefix::unlike_any_file(existing_label.end));
-            generation.modified_ns = UNCERTAIN_NS;
+            generation.modified_at = UNCERTAIN_TIME;
         }
         Ok(acknowledged(generation, &existing_label, existing.bytes))
     }
@@ -378,7 +379,7 @@ impl<S: Store> Saver<'_, S> {
             generation.tail = intent.tail;
         }
         // If there is a file, it has other content, and is compared next.
-        generation.modified_ns = UNCERTAIN_NS;
+        generation.modified_at = UNCERTAIN_TIME;
 
         let Some(existing) = self.retry(|| self.find(&generation.key()))? else {
             return Ok(Outcome::Lost);
@@ -434,7 +435,7 @@ impl<S: Store> Saver<'_, S> {
             objects: generation.objects,
             stored: generation.stored,
             chain: generation.chain,
-            modified_ns: part.modified_ns,
+            modified_at: part.modified_at,
             gaps: generation.gaps.clone(),
         };
 
@@ -541,7 +542,7 @@ fn acknowledged(generation: Generation, label: &Label, bytes: u64) -> Outcome {
 impl Intent {
     /// Whether an object was made from this intent, even if other redaction rules were used.
     fn is_of(&self, label: &Label) -> bool {
-        (self.end, self.at_ms) == (label.end, label.saved_ms)
+        (self.end, self.read_at) == (label.end, label.saved_at)
     }
 }
 

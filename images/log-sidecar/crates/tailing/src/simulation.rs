@@ -15,10 +15,12 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use redaction::Redaction;
 use testing::rng::{amount, seeds};
+use timestamps::{MonotonicMs, WallMs};
 
 use crate::generation::Compression;
 use crate::journal::{Journal, JournalState};
@@ -155,7 +157,7 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
     let journal = Arc::new(Journal::new(medium, recorded.entries()));
     let mut policy = random_policy(world);
     if life.extra == Some(Extra::Workers) {
-        policy.delete_ms = Some(2_000);
+        policy.delete_after = Some(Duration::from_secs(2));
     }
     let has_dates = life.extra == Some(Extra::Dates);
     policy.daily &= !has_dates;
@@ -177,7 +179,7 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
     };
     let wait = |attempt, failure: &Failure| {
         assert!(attempt < 1_000, "the store always fails: {failure}");
-        world.pause(Pause::after(attempt, failure, world.now_ms()));
+        world.pause(Pause::after(attempt, failure, now(world).wall));
         !world.has_crashed()
     };
     let mut saver = Saver {
@@ -297,18 +299,18 @@ fn random_action(world: &World, uploads: usize) -> Action {
 
 fn now(world: &World) -> Now {
     Now {
-        ms: world.now_ms(),
-        wall_ms: world.now_ms(),
+        monotonic: MonotonicMs::new(world.now_ms()),
+        wall: WallMs::new(world.now_ms()),
     }
 }
 
 fn random_policy(world: &World) -> Policy {
     Policy {
         raw: 2048,
-        age_ms: 5_000,
-        idle_ms: [5_000, 60_000][world.below(2)],
+        age: Duration::from_secs(5),
+        idle: Duration::from_secs([5, 60][world.below(2)]),
         daily: world.below(3) == 0,
-        delete_ms: (world.below(3) == 0).then_some(2_000),
+        delete_after: (world.below(3) == 0).then_some(Duration::from_secs(2)),
         pinned_max: None,
         ignore_older: None,
         uploads_early: true,
@@ -328,7 +330,7 @@ fn save(
     job: &Job<SimFile>,
 ) {
     world.set_saving(true);
-    let outcome = saver.save(&job.part, now(world).wall_ms);
+    let outcome = saver.save(&job.part, now(world).wall);
     world.set_saving(false);
 
     world.print(|| {

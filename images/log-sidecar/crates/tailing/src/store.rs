@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use timestamps::WallMs;
 
 use crate::object::Label;
 
@@ -40,8 +41,8 @@ pub struct Listed {
     pub key: String,
     /// Length of the object.
     pub bytes: u64,
-    /// Time of the upload in milliseconds since the epoch, by the clock of the store.
-    pub stored_ms: u64,
+    /// Time of the upload, by the clock of the store.
+    pub stored_at: WallMs,
 }
 
 /// Why a request to a store failed.

@@ -40,6 +40,7 @@ mod restart;
 mod rotation;
 mod scan;
 mod schedule;
+mod slot;
 mod streams;
 mod unidentified;
 
@@ -48,14 +49,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use timestamps::{MonotonicMs, WallMs, WallNs};
+
 use crate::disk::{Disk, File, Found, Inode, Stat, Writers};
-use crate::generation::{Cause, Generation, Phase, UNCERTAIN_NS};
+use crate::generation::{Cause, Generation, Phase, UNCERTAIN_TIME};
 use crate::journal::{self, Entry, Journal, JournalState};
 use crate::period::Period;
 use crate::save::{Outcome, Part};
 use crate::store::Fencing;
-use buffer::{BUFFER_BYTES, SAVED_BYTES_MAX, SAVED_MS};
-use copies::ROTATION_MS;
+use buffer::{BUFFER_BYTES, SAVED_BYTES_MAX, SAVED_RETENTION};
+use copies::ROTATION_TIMEOUT;
 pub(crate) use identity::{may_be_copy, may_take_over};
 use ignored::Ignored;
 pub use incidents::Incident;
@@ -66,21 +69,22 @@ pub use names::unrotated_paths;
 use observe::{Observation, Seen};
 use recent::Recent;
 use repeats::Repeats;
+pub use slot::Slot;
 use unidentified::UnidentifiedFile;
 
 /// The name by which users of log-sidecar select the log lines of this module.
 const LOG_TARGET: &str = "log_sidecar::tail";
 
 /// A file that has not changed for this long is looked at less often.
-const QUIET_MS: u64 = 30_000;
+const QUIET_AFTER: Duration = Duration::from_secs(30);
 /// Time between two looks at a file that does not change. A line is in the buffer before it is 5 seconds old.
-const QUIET_LOOK_MS: u64 = 3_000;
+const QUIET_LOOK_INTERVAL: Duration = Duration::from_secs(3);
 /// During a drain, a file that has not changed for this long counts as complete.
-const STILL_MS: u64 = 1000;
+const STILL_AFTER: Duration = Duration::from_secs(1);
 /// Delay before an upload is retried after its file changed during the read or could not be read.
-const RETRY_MS: u64 = 1000;
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Delay before the missing seal of a log that is to be deleted is looked up again.
-const PROOF_MS: u64 = 3_600_000;
+const PROOF_DELAY: Duration = Duration::from_hours(1);
 
 /// The settings that decide when lines are uploaded, logs are sealed and files are deleted.
 #[derive(Clone, Copy, Debug)]
@@ -88,19 +92,19 @@ pub struct Policy {
     /// An object is uploaded as soon as a log has this many unsaved bytes.
     pub raw: u64,
     /// An object is uploaded as soon as the oldest unsaved line is this old.
-    pub age_ms: u64,
+    pub age: Duration,
     /// A log that has not grown for this long is sealed, with its incomplete last line.
-    pub idle_ms: u64,
+    pub idle: Duration,
     /// Whether each day has generations of its own.
     pub daily: bool,
     /// Age from which a file that continues no known log is not saved.
     pub ignore_older: Option<Duration>,
     /// Age at which a rotated file is deleted, if all of it is saved.
-    pub delete_ms: Option<u64>,
+    pub delete_after: Option<Duration>,
     /// Limit on the unsaved bytes of deleted files, which use disk space only because this process has them
     /// open.
     pub pinned_max: Option<u64>,
-    /// Whether lines are uploaded before `raw` or `age_ms` is reached, if they would overflow the buffer.
+    /// Whether lines are uploaded before `raw` or `age` is reached, if they would overflow the buffer.
     pub uploads_early: bool,
     /// When a last line without a line end is uploaded as it is.
     pub partial_line: PartialLine,
@@ -109,28 +113,28 @@ pub struct Policy {
 /// When a last line without a line end is uploaded as it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartialLine {
-    /// After [`Policy::age_ms`] of silence, so that the line is not lost with its node.
+    /// After [`Policy::age`] of silence, so that the line is not lost with its node.
     AfterAge,
-    /// At a drain or rotation, or after [`Policy::idle_ms`] of silence. Query engines read each object alone, and an
+    /// At a drain or rotation, or after [`Policy::idle`] of silence. Query engines read each object alone, and an
     /// application that writes through a buffer sends the rest of the line with its next lines, however late.
     AtEndOfLog,
-    /// Only after [`Policy::idle_ms`] of silence, because redaction cannot recognise half a secret.
+    /// Only after [`Policy::idle`] of silence, because redaction cannot recognise half a secret.
     AfterIdle,
 }
 
 /// The current time, by two clocks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Now {
-    /// Monotonic time in milliseconds from an arbitrary start. Uploads and checks are scheduled by this clock.
-    pub ms: u64,
-    /// Wall-clock time in milliseconds since the epoch. This clock may be wrong or jump.
-    pub wall_ms: u64,
+    /// Uploads and checks are scheduled by this clock.
+    pub monotonic: MonotonicMs,
+    /// The time that files and objects carry. This clock may be wrong or jump.
+    pub wall: WallMs,
 }
 
 /// A part of a log that is to be saved.
 pub struct Job<F> {
-    /// Number of the log, for [`Tail::finished`].
-    pub slot: usize,
+    /// Identifies the log, for [`Tail::finished`].
+    pub slot: Slot,
     /// The source and the byte range to upload.
     pub part: Part<F>,
 }
@@ -148,8 +152,8 @@ pub struct Lag {
     pub unsaved_bytes: u64,
     /// Unsaved bytes of incomplete lines, whose upload waits for the line end.
     pub unfinished_bytes: u64,
-    /// How long the upload of the oldest unsaved bytes has been overdue, in milliseconds.
-    pub overdue_ms: u64,
+    /// How long the upload of the oldest unsaved bytes has been overdue.
+    pub overdue: Duration,
     /// Unsaved bytes of deleted files.
     pub pinned_bytes: u64,
     /// Size of deleted files that are saved, and stay open because a program may still write to them.
@@ -157,7 +161,7 @@ pub struct Lag {
     /// Number of logs that have lost lines, and whose record of that loss is not in the store yet.
     pub unrecorded_losses: u64,
     /// The last time at which any file was seen to have grown.
-    pub grown_ms: u64,
+    pub grown_at: MonotonicMs,
     /// Whether the last search could not yet determine whether a rotated copy has further lines of a log.
     pub is_search_incomplete: bool,
     /// Whether a drain is in progress, during which all lines are saved without delay.
@@ -170,10 +174,10 @@ pub struct Tail<D: Disk> {
     policy: Policy,
     journal: Arc<Journal>,
     /// The logs by slot, in the order in which they were found.
-    logs: Indexed<usize, Log<D::File>>,
-    next_slot: usize,
+    logs: Indexed<Slot, Log<D::File>>,
+    next_slot: Slot,
     /// The slot of the log that each file belongs to.
-    owners: BTreeMap<Inode, usize>,
+    owners: BTreeMap<Inode, Slot>,
     /// Files that are not assigned to a log yet.
     unidentified_files: Indexed<Inode, UnidentifiedFile<D::File>>,
     /// Files that `ignore-older` skips.
@@ -183,8 +187,8 @@ pub struct Tail<D: Disk> {
     name_lengths: BTreeSet<usize>,
     /// The files in and below some directories by their inode numbers; see [`Tail::path_beside`].
     paths_beside: BTreeMap<PathBuf, BTreeMap<u64, PathBuf>>,
-    /// See [`Lag::grown_ms`].
-    grown_ms: u64,
+    /// See [`Lag::grown_at`].
+    grown_at: MonotonicMs,
     /// The last sequence number assigned in each stream.
     sequences: BTreeMap<String, u32>,
     /// The last sequence number of each stream that the journal knew at the start.
@@ -204,7 +208,7 @@ pub struct Tail<D: Disk> {
     /// Whether any file waits for a descriptor.
     lacks_descriptors: bool,
     /// When the drain began, if one is in progress.
-    draining: Option<u64>,
+    draining: Option<MonotonicMs>,
     /// Whether files have changed in a way that only a scan can explain.
     rescan: bool,
     /// See [`Lag::is_search_incomplete`].
@@ -232,14 +236,14 @@ impl<D: Disk> Tail<D> {
             policy,
             journal,
             logs: Indexed::new(),
-            next_slot: 0,
+            next_slot: Slot::default(),
             owners: BTreeMap::new(),
             unidentified_files: Indexed::new(),
             ignored: BTreeMap::new(),
             repeats: Repeats::default(),
             name_lengths: BTreeSet::new(),
             paths_beside: BTreeMap::new(),
-            grown_ms: 0,
+            grown_at: MonotonicMs::ZERO,
             sequences: recorded.sequences,
             recalled_sequences: BTreeMap::new(),
             stores: recorded.stores,
@@ -283,7 +287,7 @@ impl<D: Disk> Tail<D> {
     /// stopped changing.
     pub fn drain(&mut self, now: Now) {
         if self.draining.is_none() {
-            self.draining = Some(now.ms);
+            self.draining = Some(now.monotonic);
             self.outdate_lists();
         }
         self.rescan = true;
@@ -323,8 +327,8 @@ impl<D: Disk> Tail<D> {
     pub fn overdue_bytes(&self, now: Now) -> u64 {
         let mut bytes = 0;
         for log in self.logs.values() {
-            let since_ms = log.due_since.unwrap_or(now.ms);
-            if since_ms + self.policy.age_ms <= now.ms {
+            let since = log.due_since.unwrap_or(now.monotonic);
+            if since + self.policy.age <= now.monotonic {
                 bytes += log.unsaved();
             }
         }
@@ -351,19 +355,23 @@ impl<D: Disk> Tail<D> {
 
     /// Checks files for changes: recently changed files on each call, quiet files less often. Returns when the
     /// next check is due.
-    pub fn look(&mut self, now: Now) -> u64 {
+    pub fn look(&mut self, now: Now) -> MonotonicMs {
         self.look_at_due(now);
         self.plan_uploads(now);
 
         self.update_lists(now);
-        let log_ms = self.logs.first(List::Look).map(|(ms, _)| ms);
-        let file_ms = self.unidentified_files.first(List::Look).map(|(ms, _)| ms);
-        log_ms.into_iter().chain(file_ms).min().unwrap_or(u64::MAX)
+        let next_log = self.logs.earliest(List::Look);
+        let next_file = self.unidentified_files.earliest(List::Look);
+        next_log
+            .into_iter()
+            .chain(next_file)
+            .min()
+            .unwrap_or(MonotonicMs::NEVER)
     }
 
     fn look_at_due(&mut self, now: Now) {
         self.open_waiting(now);
-        for slot in self.logs.up_to(List::Look, now.ms) {
+        for slot in self.logs.due(List::Look, now.monotonic) {
             self.look_at(slot, now);
             self.settle(slot, now);
         }
@@ -436,7 +444,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Checks the file of a log for changes and updates the log's state.
-    fn look_at(&mut self, slot: usize, now: Now) {
+    fn look_at(&mut self, slot: Slot, now: Now) {
         let log = self.logs.get(&slot);
         // New lines would keep the file open after its upload.
         let is_read = |log: &Log<_>| log.is_uploading() && log.closing_rank().is_some();
@@ -458,7 +466,7 @@ impl<D: Disk> Tail<D> {
         let stat = file.stat().ok();
         let observation = match (&stat, log.state.followed()) {
             (Some(stat), Some(followed)) if !stat.unclear => {
-                log.observe(followed, &file, stat, budget_bytes, now.ms)
+                log.observe(followed, &file, stat, budget_bytes, now.monotonic)
             }
             _ => Observation::Unclear,
         };
@@ -468,24 +476,26 @@ impl<D: Disk> Tail<D> {
         if is_newly_deleted {
             // Only a search shows whether rotation has replaced the file.
             self.rescan = true;
-            log.apply(Event::Unlinked, now.ms, self.scans);
+            log.apply(Event::Unlinked, now.monotonic, self.scans);
         }
         let Some(followed) = log.state.followed_mut() else {
             return;
         };
 
         let stat = stat.unwrap_or_default();
-        let looked_ms = std::mem::replace(&mut followed.looked_ms, now.ms);
+        let looked_at = std::mem::replace(&mut followed.looked_at, now.monotonic);
         followed.stat.unclear = stat.unclear;
         match observation {
             Observation::Unclear | Observation::Unchanged => {}
             Observation::Comparing => followed.trust = Trust::Comparing,
             Observation::WrittenAgain => {
-                followed.trust = Trust::WrittenAgain { since_ms: now.ms };
+                followed.trust = Trust::WrittenAgain {
+                    since: now.monotonic,
+                };
                 followed.stat = stat;
             }
-            Observation::Shorter { since_ms } => followed.trust = Trust::Shorter { since_ms },
-            Observation::Known(seen) => self.take_look(slot, stat, *seen, looked_ms, now),
+            Observation::Shorter { since } => followed.trust = Trust::Shorter { since },
+            Observation::Known(seen) => self.take_look(slot, stat, *seen, looked_at, now),
             Observation::Replaced => self.replace(slot, file, stat, now),
         }
         let has_grown_deleted = stat.links == 0 && stat.size > previously_seen;
@@ -495,7 +505,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Writes to the journal how much of a lost file is unsaved, so that the loss is counted after a crash.
-    fn record_seen(&mut self, slot: usize) {
+    fn record_seen(&mut self, slot: Slot) {
         let generation = self.logs.get(&slot).map(|log| &log.generation);
         if generation.is_some_and(|it| it.seen > it.saved) {
             self.write(slot);
@@ -503,15 +513,22 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Records a check that found the file as it was, so that the next one can wait.
-    fn note_look(&mut self, slot: usize, now: Now) {
+    fn note_look(&mut self, slot: Slot, now: Now) {
         let log = self.logs.get_mut(&slot);
         if let Some(followed) = log.and_then(|log| log.state.followed_mut()) {
-            followed.looked_ms = now.ms;
+            followed.looked_at = now.monotonic;
         }
     }
 
     /// Records a check that found the known content in the file, and perhaps new lines after it.
-    fn take_look(&mut self, slot: usize, mut stat: Stat, seen: Seen, looked_ms: u64, now: Now) {
+    fn take_look(
+        &mut self,
+        slot: Slot,
+        mut stat: Stat,
+        seen: Seen,
+        looked_at: MonotonicMs,
+        now: Now,
+    ) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
@@ -526,12 +543,12 @@ impl<D: Disk> Tail<D> {
         followed.trust = Trust::Known;
         let is_compared = seen.compared.is_some();
         followed.has_vague_time = stat.has_padding || seen.has_changed;
-        if let Some((content, modified_ns)) = seen.compared {
+        if let Some((content, modified_at)) = seen.compared {
             log.generation.content = Some(content);
-            log.generation.modified_ns = modified_ns;
+            log.generation.modified_at = modified_at;
             // Bytes that were written while the file was read are compared next time.
-            followed.has_vague_time |= modified_ns != stat.modified_ns;
-            stat.modified_ns = modified_ns;
+            followed.has_vague_time |= modified_at != stat.modified_at;
+            stat.modified_at = modified_at;
         } else if is_first_look && let Some(file) = followed.file() {
             log.generation.resume_content(file.as_ref());
         }
@@ -547,7 +564,7 @@ impl<D: Disk> Tail<D> {
         self.repeats.add_seen(seen.head);
         self.repeats.add_seen(seen.edge);
         if stat.size > previous_size {
-            log.grown_ms = now.ms;
+            log.grown_at = now.monotonic;
             if log.upload.unfinished == previous_size {
                 // The time in which a line waited for its end is no delay of the upload.
                 log.due_since = None;
@@ -555,12 +572,12 @@ impl<D: Disk> Tail<D> {
             // The file may have grown just after the previous check, so the age of the new lines counts from
             // then.
             // Lines that a first look finds are due at once at most, and are not overdue yet.
-            let earliest_ms = if is_first_look {
-                now.ms.saturating_sub(self.policy.age_ms)
+            let earliest = if is_first_look {
+                now.monotonic - self.policy.age
             } else {
-                0
+                MonotonicMs::ZERO
             };
-            log.due_since.get_or_insert(looked_ms.max(earliest_ms));
+            log.due_since.get_or_insert(looked_at.max(earliest));
             // A file that was empty may have been filled, copied and emptied since.
             log.upload.awaits_search |= previous_size == 0 && !is_first_look;
         }
@@ -580,7 +597,7 @@ impl<D: Disk> Tail<D> {
 
     /// Begins a new log in a file whose content was replaced, unless the new content may be a copy of another log.
     /// The unsaved rest of the old log may be in memory or in a copy.
-    fn replace(&mut self, slot: usize, file: Arc<D::File>, stat: Stat, now: Now) {
+    fn replace(&mut self, slot: Slot, file: Arc<D::File>, stat: Stat, now: Now) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
@@ -597,7 +614,7 @@ impl<D: Disk> Tail<D> {
             dir: Arc::clone(destination.map_or(&generation.place, |it| &it.dir)),
         };
         let was_rotated = log.is_rotated();
-        log.apply(Event::Replaced, now.ms, self.scans);
+        log.apply(Event::Replaced, now.monotonic, self.scans);
         self.disown(slot);
         self.record_seen(slot);
         self.rescan = true;
@@ -614,13 +631,13 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Ends a log that can receive no further lines, and forgets or deletes it once it is sealed.
-    fn settle(&mut self, slot: usize, now: Now) {
+    fn settle(&mut self, slot: Slot, now: Now) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
         // Only the bytes in memory can identify a shorter copy of a file that was truncated.
         let is_truncated = matches!(log.state, State::Replaced(_));
-        let is_expired = |recent: &Recent| recent.saved_ms + SAVED_MS <= now.ms;
+        let is_expired = |recent: &Recent| recent.saved_at + SAVED_RETENTION <= now.monotonic;
         if !is_truncated && log.recent.as_deref().is_some_and(is_expired) {
             log.forget_saved(0);
         }
@@ -637,7 +654,7 @@ impl<D: Disk> Tail<D> {
             return;
         };
         let generation = &log.generation;
-        let is_idle = log.grown_ms + self.policy.idle_ms <= now.ms && generation.objects > 0;
+        let is_idle = log.grown_at + self.policy.idle <= now.monotonic && generation.objects > 0;
         match (&log.state, generation.phase) {
             (_, Phase::Ending) | (State::Excluded, _) => {}
             (State::Succeeded, Phase::Open) => self.end(slot),
@@ -680,7 +697,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Whether the search for a file that continues this log can stop.
-    fn is_over(&self, slot: usize, log: &Log<D::File>, now: Now) -> bool {
+    fn is_over(&self, slot: Slot, log: &Log<D::File>, now: Now) -> bool {
         let Some(ended) = log.state.ended() else {
             return false;
         };
@@ -705,30 +722,31 @@ impl<D: Disk> Tail<D> {
 
     /// Whether a log has lost its file long ago, and that file has not grown since.
     fn is_quiet_for_long(&self, log: &Log<D::File>, now: Now) -> bool {
-        let since_ms = log.state.ended().map_or(now.ms, |ended| ended.since_ms);
-        log.grown_ms.max(since_ms) + self.policy.age_ms.clamp(ROTATION_MS, QUIET_MS) <= now.ms
+        let since = log.state.ended().map_or(now.monotonic, |ended| ended.since);
+        log.grown_at.max(since) + self.policy.age.clamp(ROTATION_TIMEOUT, QUIET_AFTER)
+            <= now.monotonic
     }
 
     /// Records the outcome of an upload that [`Tail::next`] returned.
-    pub fn finished(&mut self, slot: usize, outcome: Outcome, now: Now) {
+    pub fn finished(&mut self, slot: Slot, outcome: Outcome, now: Now) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
-        let begun_ms = log.upload.running.take().unwrap_or(now.ms);
+        let begun_at = log.upload.running.take().unwrap_or(now.monotonic);
         match outcome {
-            Outcome::Saved(generation) => self.saved(slot, *generation, begun_ms, now),
+            Outcome::Saved(generation) => self.saved(slot, *generation, begun_at, now),
             Outcome::Nothing => log.upload.unfinished = log.upload.tried,
             Outcome::PeriodEnded(period) => self.succeed_in(slot, period, 0, now),
-            Outcome::Changed => log.upload.retry_ms = now.ms + RETRY_MS,
+            Outcome::Changed => log.upload.retry_at = now.monotonic + RETRY_DELAY,
             Outcome::Rewritten => {
                 log.doubt();
-                log.upload.retry_ms = now.ms + RETRY_MS;
+                log.upload.retry_at = now.monotonic + RETRY_DELAY;
             }
             // The object may still arrive, and the journal knows about it.
             Outcome::Stopped => return,
             Outcome::Lost if log.proof == Proof::Wanted => {
                 log.proof = Proof::Unchecked;
-                log.upload.retry_ms = now.ms + PROOF_MS;
+                log.upload.retry_at = now.monotonic + PROOF_DELAY;
                 let path = log.generation.path.display();
                 tracing::error!(target: LOG_TARGET, %path, "keeping a log that should be deleted: its objects are missing in the store");
             }
@@ -753,8 +771,9 @@ impl<D: Disk> Tail<D> {
                 let path = log.generation.path.clone();
                 self.report_unverified(inode, saved, &path);
                 // The store cannot tell which rounds are used, so the time gives an unused one.
-                let round_min = u32::try_from(now.wall_ms / 1000).unwrap_or_default();
-                self.succeed_in(slot, Period::at(now.wall_ms), round_min, now);
+                let round_min =
+                    u32::try_from(now.wall.since(WallMs::ZERO).as_secs()).unwrap_or_default();
+                self.succeed_in(slot, Period::at(now.wall), round_min, now);
             }
         }
 
@@ -772,7 +791,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Records that a part of a log is in the store.
-    fn saved(&mut self, slot: usize, saved: Generation, begun_ms: u64, now: Now) {
+    fn saved(&mut self, slot: Slot, saved: Generation, begun_at: MonotonicMs, now: Now) {
         self.update_lists(now);
         let buffered_bytes = self.logs.sum(List::Buffered);
         let Some(log) = self.logs.get_mut(&slot) else {
@@ -793,13 +812,13 @@ impl<D: Disk> Tail<D> {
             gaps: std::mem::take(&mut current.gaps),
             ..saved
         };
-        let is_uncertain = generation.modified_ns == UNCERTAIN_NS;
+        let is_uncertain = generation.modified_at == UNCERTAIN_TIME;
         self.repeats.add_saved(&generation);
         log.generation = generation;
         if let Some(followed) = log.state.followed()
             && followed.has_vague_time
         {
-            log.generation.modified_ns = 0;
+            log.generation.modified_at = WallNs::ZERO;
         }
 
         if is_uncertain {
@@ -809,7 +828,7 @@ impl<D: Disk> Tail<D> {
         } else if log.generation.saved > previous_end
             && let Some(recent) = &mut log.recent
         {
-            recent.saved_ms = now.ms;
+            recent.saved_at = now.monotonic;
         }
 
         // Saved bytes are kept only while there is room for those that are not saved. Beside other logs, the last
@@ -822,19 +841,19 @@ impl<D: Disk> Tail<D> {
             log.forget_saved(0);
         }
 
-        log.due_since = (log.unsaved() > 0).then_some(begun_ms);
+        log.due_since = (log.unsaved() > 0).then_some(begun_at);
         log.wait_for_search(self.scans);
         self.write(slot);
     }
 
     /// Begins a new log for the lines that the file gets from here on. If nothing was saved of the old one,
     /// the new one takes its place.
-    fn succeed(&mut self, slot: usize, now: Now) {
-        self.succeed_in(slot, Period::at(now.wall_ms), 0, now);
+    fn succeed(&mut self, slot: Slot, now: Now) {
+        self.succeed_in(slot, Period::at(now.wall), 0, now);
     }
 
     /// Begins a new log as [`Tail::succeed`] does, in the directory of this day or hour.
-    fn succeed_in(&mut self, slot: usize, period: Period, round_min: u32, now: Now) {
+    fn succeed_in(&mut self, slot: Slot, period: Period, round_min: u32, now: Now) {
         let Some(old_log) = self.logs.get_mut(&slot) else {
             return;
         };
@@ -864,7 +883,7 @@ impl<D: Disk> Tail<D> {
 
         let recent = old_log.recent.take();
         let due_since = old_log.due_since;
-        let grown_ms = old_log.grown_ms;
+        let grown_at = old_log.grown_at;
         let opening = old_log.opening;
         let is_unwatched = std::mem::take(&mut old_log.is_unwatched);
         let state = old_log.state.hand_over();
@@ -877,7 +896,7 @@ impl<D: Disk> Tail<D> {
         if let Some(log) = self.logs.get_mut(&successor) {
             log.recent = recent;
             log.due_since = due_since;
-            log.grown_ms = grown_ms;
+            log.grown_at = grown_at;
             log.opening = opening;
             log.is_unwatched = is_unwatched;
             log.wait_for_search(self.scans);
@@ -907,7 +926,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Ends a log. The log is sealed next, or forgotten if it has no objects, gaps or pending upload.
-    fn end(&mut self, slot: usize) {
+    fn end(&mut self, slot: Slot) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
@@ -920,7 +939,7 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    fn forget(&mut self, slot: usize) {
+    fn forget(&mut self, slot: Slot) {
         self.report_unknown_writers(slot);
         self.disown(slot);
         let Some(log) = self.logs.remove(&slot) else {
@@ -931,7 +950,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Removes the record that the log owns its file.
-    fn disown(&mut self, slot: usize) {
+    fn disown(&mut self, slot: Slot) {
         let Some(log) = self.logs.get(&slot) else {
             return;
         };
@@ -942,7 +961,7 @@ impl<D: Disk> Tail<D> {
 
     /// Writes the state of a log to the journal. During an upload, the journal has a newer state than this one,
     /// so the write is postponed until the upload ends.
-    fn write(&mut self, slot: usize) {
+    fn write(&mut self, slot: Slot) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
@@ -953,10 +972,10 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    fn add(&mut self, generation: Generation, state: State<D::File>, now: Now) -> usize {
+    fn add(&mut self, generation: Generation, state: State<D::File>, now: Now) -> Slot {
         let slot = self.next_slot;
-        self.next_slot += 1;
-        let log = Log::new(generation, state, now.ms);
+        self.next_slot = slot.next();
+        let log = Log::new(generation, state, now.monotonic);
         self.logs.insert(slot, log);
         slot
     }
@@ -972,10 +991,10 @@ impl<D: Disk> Tail<D> {
     }
 
     /// How long a file must stay unchanged before it counts as complete.
-    fn quiet_timeout_ms(&self) -> u64 {
+    fn quiet_timeout(&self) -> Duration {
         match self.draining {
-            Some(_) => self.policy.age_ms.min(STILL_MS),
-            None => self.policy.age_ms,
+            Some(_) => self.policy.age.min(STILL_AFTER),
+            None => self.policy.age,
         }
     }
 }
@@ -1009,12 +1028,12 @@ fn is_random(file: &impl File) -> bool {
     controls * 20 > length && std::str::from_utf8(head).is_err()
 }
 
-/// Returns when to check a file that last changed at `since_ms`.
-fn next_look(since_ms: u64, looked_ms: u64, now: Now) -> u64 {
-    if now.ms < since_ms + QUIET_MS {
-        0
+/// Returns when to check a file that last changed at `since`.
+fn next_look(since: MonotonicMs, looked_at: MonotonicMs, now: Now) -> MonotonicMs {
+    if now.monotonic < since + QUIET_AFTER {
+        MonotonicMs::ZERO
     } else {
-        looked_ms + QUIET_LOOK_MS
+        looked_at + QUIET_LOOK_INTERVAL
     }
 }
 

@@ -15,14 +15,15 @@ use tailing::save::Saver;
 use tailing::seal::Layout;
 use tailing::tail::{Incident, Lag, Now, Tail};
 use tempfile::TempDir;
+use timestamps::MonotonicMs;
 
 use super::objects::Objects;
-use crate::clock::wall_ms;
+use crate::clock::wall_time;
 use crate::config::Config;
 use crate::disk::local::Local;
 use crate::journal::StateDir;
 
-const DAY_MS: u64 = 86_400_000;
+const DAY: Duration = Duration::from_hours(24);
 
 /// The test plays the application, whose process the core cannot see.
 pub(super) struct Volume {
@@ -32,7 +33,7 @@ pub(super) struct Volume {
     process: Option<Process>,
     store: Objects,
     /// Simulated time that has passed.
-    passed_ms: u64,
+    passed: Duration,
 }
 
 /// The state of a running log-sidecar.
@@ -62,7 +63,7 @@ impl Volume {
             dir,
             process: None,
             store: Objects::default(),
-            passed_ms: 0,
+            passed: Duration::ZERO,
         }
     }
 
@@ -133,8 +134,8 @@ impl Volume {
 
     fn now(&self) -> Now {
         Now {
-            ms: DAY_MS + self.passed_ms,
-            wall_ms: wall_ms() + self.passed_ms,
+            monotonic: MonotonicMs::after_origin(DAY + self.passed),
+            wall: wall_time() + self.passed,
         }
     }
 
@@ -150,7 +151,7 @@ impl Volume {
     pub(super) fn run(&mut self, seconds: u64) {
         let mut process = self.process.take().unwrap_or_else(|| self.start());
         for _ in 0..seconds {
-            self.passed_ms += 1000;
+            self.passed += Duration::from_secs(1);
             process.tail.scan(self.now());
             self.upload(&mut process);
         }
@@ -186,7 +187,7 @@ impl Volume {
             wait: &|_, _| false,
         };
         while let Some(job) = process.tail.next(now) {
-            let outcome = saver.save(&job.part, now.wall_ms);
+            let outcome = saver.save(&job.part, now.wall);
             process.tail.finished(job.slot, outcome, now);
         }
     }
@@ -216,8 +217,8 @@ impl Volume {
         &self.process.as_ref().unwrap().tail
     }
 
-    pub(super) fn skip_days(&mut self, days: u64) {
-        self.passed_ms += days * DAY_MS;
+    pub(super) fn skip_days(&mut self, days: u32) {
+        self.passed += days * DAY;
     }
 
     pub(super) fn lag(&mut self) -> Lag {

@@ -10,8 +10,9 @@ use std::time::{Duration, Instant};
 use rustix::fs::{AtFlags, CWD, StatxFlags, fstatfs, statx};
 use rustix::time::{ClockId, clock_gettime};
 use tailing::disk::{Stat, Writers};
+use timestamps::WallMs;
 
-use crate::clock::wall_ms;
+use crate::clock::wall_time;
 use crate::disk::metadata::device;
 
 /// A list is used for at least this long.
@@ -37,8 +38,8 @@ pub(super) struct Processes {
     written_files: BTreeMap<(u64, u64), PathBuf>,
     /// Whether the list covers all processes of the machine.
     is_complete: bool,
-    /// When the list was begun, in milliseconds since the epoch.
-    listed_ms: u64,
+    /// When the list was begun.
+    listed_at: WallMs,
     expires: Option<Instant>,
 }
 
@@ -53,7 +54,7 @@ impl Processes {
             return Writers::Present;
         }
 
-        let is_older_than_list = stat.changed_ns / 1_000_000 < self.listed_ms;
+        let is_older_than_list = stat.changed_at.convert() < self.listed_at;
         // A file with zeros at its end may be written to through a memory mapping, which needs no descriptor.
         if self.is_complete && is_older_than_list && !stat.has_padding && is_local(file) {
             Writers::Gone
@@ -70,7 +71,7 @@ impl Processes {
 
     fn list(&mut self) {
         let started = cpu_time();
-        self.listed_ms = wall_ms();
+        self.listed_at = wall_time();
         self.written_files.clear();
 
         // With the mount option `hidepid`, PID 1 and those of other users are missing.

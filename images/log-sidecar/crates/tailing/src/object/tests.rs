@@ -11,7 +11,7 @@ fn label() -> Label {
             stream: "web".to_owned(),
             generation: GenerationId {
                 file: 1,
-                born_ns: 2,
+                born_at: WallNs::new(2),
                 round: 3,
             },
             sequence: 4,
@@ -24,8 +24,8 @@ fn label() -> Label {
         end: 8,
         sha256: Digest([9; 32]),
         chain: Digest([10; 32]),
-        saved_ms: 11,
-        modified_ns: 12,
+        saved_at: WallMs::new(11),
+        modified_at: WallNs::new(12),
         split: false,
         redaction: None,
     }

@@ -2,8 +2,10 @@
 //! far as the caller needs them. Objects are not listed for that.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
+use timestamps::WallNs;
 use tracing::warn;
 
 use super::OLDER_DIRS;
@@ -24,7 +26,7 @@ const TIMELESS_MAX: usize = 1024;
 const ANY_NOTATION: &str = "/";
 
 /// Inode number and time of birth of a file.
-pub(super) type FileId = (u64, u64);
+pub(super) type FileId = (u64, WallNs);
 
 /// The generations of a stream that were found so far.
 #[derive(Default)]
@@ -36,8 +38,8 @@ pub(super) struct Catalog {
     generations: BTreeMap<GenerationKey, Dir>,
     /// The generations that were not found in any file yet, in two orders. The time of an upload may stand in for an
     /// unknown time of birth.
-    by_birth: BTreeSet<(u64, GenerationKey)>,
-    by_hour: BTreeSet<(Hour, u64, GenerationKey)>,
+    by_birth: BTreeSet<(WallNs, GenerationKey)>,
+    by_hour: BTreeSet<(Hour, WallNs, GenerationKey)>,
     /// The generations of existing files, each preceded by the number of later rounds of its file.
     emptied: BTreeSet<(usize, GenerationKey)>,
     claimed: BTreeSet<GenerationKey>,
@@ -103,7 +105,7 @@ impl Catalog {
     ) -> Result<(), Failure> {
         while self.list_next(store, since).await? {}
         while self.listed.iter().filter(|hour| **hour < since).count() < older
-            && self.list_next(store, Hour::at(0)).await?
+            && self.list_next(store, Hour::at(WallNs::ZERO)).await?
         {}
         Ok(())
     }
@@ -147,7 +149,7 @@ impl Catalog {
         {
             let is_own = dir.owner == Owner::ThisPod;
             // Without a time of birth, an inode number does not identify the volume that the file is on.
-            if matches!(dir.owner, Owner::Pod(_)) && id.born_ns == 0 {
+            if matches!(dir.owner, Owner::Pod(_)) && id.born_at == WallNs::ZERO {
                 continue;
             }
             let key = (self.stream.clone(), id, format!("{}/{id}", dir.path));
@@ -160,14 +162,14 @@ impl Catalog {
     /// The unclaimed generations that began in a file, in the order of their rounds.
     pub(super) fn of_file(
         &self,
-        (file, born_ns): FileId,
+        (file, born_at): FileId,
     ) -> impl DoubleEndedIterator<Item = &GenerationKey> {
         let bound = |round| {
             (
                 self.stream.clone(),
                 GenerationId {
                     file,
-                    born_ns,
+                    born_at,
                     round,
                 },
                 String::new(),
@@ -184,7 +186,7 @@ impl Catalog {
         self.generations
             .range(key.clone()..)
             .nth(1)
-            .is_some_and(|((_, id, _), _)| (id.file, id.born_ns) == (key.1.file, key.1.born_ns))
+            .is_some_and(|((_, id, _), _)| (id.file, id.born_at) == (key.1.file, key.1.born_at))
     }
 
     /// The time that the directory of a generation names.
@@ -199,7 +201,7 @@ impl Catalog {
         self.generations
             .iter()
             .filter_map(|((_, id, _), dir)| match &dir.owner {
-                Owner::Pod(name) if files.contains(&(id.file, id.born_ns)) => Some(name.clone()),
+                Owner::Pod(name) if files.contains(&(id.file, id.born_at)) => Some(name.clone()),
                 _ => None,
             })
     }
@@ -213,7 +215,7 @@ impl Catalog {
         existing_files: &BTreeSet<FileId>,
     ) -> Result<(), Failure> {
         let is_timeless =
-            |key: &&GenerationKey| key.1.born_ns == 0 && self.hour(key) == Hour::UNKNOWN;
+            |key: &&GenerationKey| key.1.born_at == WallNs::ZERO && self.hour(key) == Hour::UNKNOWN;
         let timeless: Vec<_> = self
             .generations
             .keys()
@@ -227,7 +229,7 @@ impl Catalog {
         let mut files: BTreeSet<FileId> = self
             .generations
             .keys()
-            .map(|(_, id, _)| (id.file, id.born_ns))
+            .map(|(_, id, _)| (id.file, id.born_at))
             .collect();
         files.retain(|file| existing_files.contains(file));
         let rounds = files
@@ -242,24 +244,24 @@ impl Catalog {
             if is_foreign || self.claimed.contains(key) {
                 continue;
             }
-            let born_ns = match self.sample(key) {
-                Sample::Object(object) if key.1.born_ns == 0 => {
-                    object.1.saved_ms.saturating_mul(1_000_000)
+            let born_at = match self.sample(key) {
+                Sample::Object(object) if key.1.born_at == WallNs::ZERO => {
+                    object.1.saved_at.convert()
                 }
-                _ => key.1.born_ns,
+                _ => key.1.born_at,
             };
-            self.by_birth.insert((born_ns, key.clone()));
+            self.by_birth.insert((born_at, key.clone()));
             if dir.hour != Hour::UNKNOWN {
-                self.by_hour.insert((dir.hour, born_ns, key.clone()));
+                self.by_hour.insert((dir.hour, born_at, key.clone()));
             }
         }
         Ok(())
     }
 
     /// The unclaimed generations whose first files existed at a time, beginning with the youngest.
-    pub(super) fn born_before(&self, ns: u64) -> impl Iterator<Item = &GenerationKey> {
+    pub(super) fn born_before(&self, time: WallNs) -> impl Iterator<Item = &GenerationKey> {
         self.by_birth
-            .range(..(ns.saturating_add(1), lowest_key()))
+            .range(..(time + Duration::from_nanos(1), lowest_key()))
             .rev()
             .map(|(_, key)| key)
     }
@@ -267,7 +269,7 @@ impl Catalog {
     /// The unclaimed generations in the directories up to this hour, beginning with the latest.
     pub(super) fn saved_before(&self, hour: Hour) -> impl Iterator<Item = &GenerationKey> {
         self.by_hour
-            .range(..(hour, u64::MAX, lowest_key()))
+            .range(..(hour, WallNs::NEVER, lowest_key()))
             .rev()
             .map(|(_, _, key)| key)
     }
@@ -287,13 +289,11 @@ impl Catalog {
 
     /// Notes that a generation was found in a file, so that no other file is compared with it.
     pub(super) fn claim(&mut self, key: GenerationKey) {
-        let uploaded_ns = self
-            .label(&key)
-            .map(|label| label.saved_ms.saturating_mul(1_000_000));
-        for born_ns in uploaded_ns.into_iter().chain([key.1.born_ns]) {
-            self.by_birth.remove(&(born_ns, key.clone()));
+        let uploaded_at = self.label(&key).map(|label| label.saved_at.convert());
+        for born_at in uploaded_at.into_iter().chain([key.1.born_at]) {
+            self.by_birth.remove(&(born_at, key.clone()));
             self.by_hour
-                .remove(&(self.hour(&key), born_ns, key.clone()));
+                .remove(&(self.hour(&key), born_at, key.clone()));
         }
         self.claimed.insert(key);
     }
@@ -337,7 +337,7 @@ impl Catalog {
 fn lowest_key() -> GenerationKey {
     let id = GenerationId {
         file: 0,
-        born_ns: 0,
+        born_at: WallNs::ZERO,
         round: 0,
     };
     (String::new(), id, String::new())

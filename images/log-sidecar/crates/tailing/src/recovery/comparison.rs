@@ -170,7 +170,7 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
         let keys = loop {
             let keys: Vec<_> = self
                 .catalog
-                .of_file((id.file, id.born_ns))
+                .of_file((id.file, id.born_at))
                 .filter(|key| key.1 == id)
                 .cloned()
                 .collect();

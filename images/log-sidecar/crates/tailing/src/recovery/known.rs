@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use timestamps::{WallMs, WallNs};
+
 use crate::disk::{Found, Inode};
 use crate::generation::Generation;
 use crate::journal::JournalState;
@@ -12,9 +14,9 @@ pub struct KnownFiles {
     /// Whether the journal may lack logs that this sidecar has saved.
     pub(super) is_journal_lost: bool,
     inodes: BTreeSet<Inode>,
-    journal_written_ns: Option<u64>,
+    journal_written_at: Option<WallNs>,
     /// Files that were last written before this time are saved only if they continue a log.
-    ignored_before: Duration,
+    ignored_before: WallNs,
 }
 
 impl KnownFiles {
@@ -31,15 +33,15 @@ impl KnownFiles {
             inodes: decided
                 .map(|generation| lasting(generation.inode))
                 .collect(),
-            journal_written_ns: recorded.written_ns,
-            ignored_before: Duration::ZERO,
+            journal_written_at: recorded.written_at,
+            ignored_before: WallNs::ZERO,
         }
     }
 
-    /// Applies `ignore-older`. `now` is the time since the epoch.
+    /// Applies `ignore-older`.
     #[must_use]
-    pub fn ignoring_older(self, age: Option<Duration>, now: Duration) -> Self {
-        let ignored_before = age.map_or(Duration::ZERO, |age| now.saturating_sub(age));
+    pub fn ignoring_older(self, age: Option<Duration>, now: WallMs) -> Self {
+        let ignored_before = age.map_or(WallNs::ZERO, |age| now.convert() - age);
         Self {
             ignored_before,
             ..self
@@ -48,7 +50,7 @@ impl KnownFiles {
 
     /// Whether a file has lines that are saved unless the store is found to have them.
     pub(super) fn would_save(&self, found: &Found) -> bool {
-        found.stat.size > 0 && Duration::from_nanos(found.stat.modified_ns) >= self.ignored_before
+        found.stat.size > 0 && found.stat.modified_at >= self.ignored_before
     }
 
     /// Whether the store may know more about a file or its stream than the journal does.
@@ -59,8 +61,8 @@ impl KnownFiles {
         }
         // The journal is written before each upload, so a younger file has no objects.
         let is_new = self
-            .journal_written_ns
-            .is_some_and(|written_ns| inode.born_ns >= written_ns);
+            .journal_written_at
+            .is_some_and(|written_at| inode.born_at >= written_at);
         // An upload finds existing objects by itself, unless the directory has a placeholder such as the date.
         self.is_journal_lost || found.dir.contains('{') && self.would_save(found) && !is_new
     }
@@ -68,6 +70,10 @@ impl KnownFiles {
 
 /// Leaves out the number of the device, which changes between mounts, if the time of birth identifies the file.
 fn lasting(inode: Inode) -> Inode {
-    let device = if inode.born_ns > 0 { 0 } else { inode.device };
+    let device = if inode.born_at > WallNs::ZERO {
+        0
+    } else {
+        inode.device
+    };
     Inode { device, ..inode }
 }

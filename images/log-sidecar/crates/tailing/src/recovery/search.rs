@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::collections::btree_map::Entry;
+use std::time::Duration;
+
+use timestamps::{WallMs, WallNs};
 
 use super::catalog::{Catalog, FileId, SAMPLED_AT_ONCE, Sample};
 use super::comparison::{Common, Comparison};
@@ -9,7 +12,7 @@ use super::content::{end_within, opening};
 use super::template::Hour;
 use super::{OLDER_DIRS, file_id, same_content};
 use crate::archive::GenerationKey;
-use crate::disk::{File, Found, Source, Stat};
+use crate::disk::{File, Found, Source};
 use crate::generation::unescaped;
 use crate::object::{Encoder, Label};
 use crate::period::Timestamps;
@@ -23,7 +26,7 @@ const COMPARED_MAX: usize = 256;
 /// How many other rounds of a file may lie between a generation and its successor.
 const ROUNDS_BETWEEN_MAX: usize = 4;
 /// How far the clock of a file system may be ahead of that of the process.
-const CLOCK_SKEW_NS: u64 = 3600 * 1_000_000_000;
+const CLOCK_SKEW: Duration = Duration::from_hours(1);
 /// Bytes at the beginning of a file in which the earliest timestamp is sought.
 const DATED_BYTES: usize = 256 * 1024;
 
@@ -45,9 +48,9 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
     /// [`Search::as_copy`] needs.
     pub(super) async fn as_original(&mut self) -> Result<Option<Common>, Failure> {
         let id = file_id(self.found);
-        let born_ns = self.found.stat.inode.born_ns;
-        let since = self.earliest_hour(born_ns);
-        if self.timestamps.is_some() || born_ns == 0 {
+        let born_at = self.found.stat.inode.born_at;
+        let since = self.earliest_hour(born_at);
+        if self.timestamps.is_some() || born_at == WallNs::ZERO {
             self.catalog
                 .list_since(self.store, since, OLDER_DIRS)
                 .await?;
@@ -129,17 +132,17 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
         } else {
             0
         };
-        let written_ns = self.found.stat.modified_ns;
-        let day = Hour::at(written_ns).end_of_day();
+        let written_at = self.found.stat.modified_at;
+        let day = Hour::at(written_at).end_of_day();
 
         let mut keys: Vec<_> = self
             .catalog
-            .born_before(written_ns)
+            .born_before(written_at)
             .take(count_by_time)
             .collect();
         keys.extend(self.catalog.emptied().take(count));
         keys.extend(self.catalog.saved_before(day).take(count_by_time));
-        keys.extend(self.catalog.born_before(u64::MAX).take(count_by_time));
+        keys.extend(self.catalog.born_before(WallNs::NEVER).take(count_by_time));
         let mut seen = BTreeSet::new();
         keys.into_iter()
             .filter(|key| seen.insert(*key))
@@ -196,7 +199,7 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
 
     /// Whether a generation is of another file, which may have been truncated after it was copied to this one.
     fn may_end_early(&self, key: &GenerationKey) -> bool {
-        let original = (key.1.file, key.1.born_ns);
+        let original = (key.1.file, key.1.born_at);
         let may_be_emptied =
             self.existing_files.contains(&original) || self.catalog.has_later_round(key);
         original != file_id(self.found) && may_be_emptied
@@ -207,13 +210,11 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
         let stat = self.file.stat().unwrap_or_default();
         let path = &self.found.path;
         // If the file of a generation still exists and has other content, it was emptied.
-        let is_emptied = self.existing_files.contains(&(key.1.file, key.1.born_ns));
+        let is_emptied = self.existing_files.contains(&(key.1.file, key.1.born_at));
         let is_related = |label: &Label| {
             // The size of a compressed file may not be known yet.
-            let stat = Stat {
-                size: stat.size.max(label.end),
-                ..stat
-            };
+            let mut stat = stat;
+            stat.size = stat.size.max(label.end);
             let name = unescaped(&label.origin.name);
             may_be_copy(&name, path, &stat)
                 && (is_emptied || may_take_over(&name, path, &stat, false))
@@ -232,7 +233,7 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
     ) -> Result<Vec<GenerationKey>, Failure> {
         let later: Vec<_> = self
             .catalog
-            .of_file((first.1.file, first.1.born_ns))
+            .of_file((first.1.file, first.1.born_at))
             .filter(|key| key.1 > first.1)
             .cloned()
             .collect();
@@ -265,7 +266,7 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
         key: &GenerationKey,
         is_related: &dyn Fn(&Label) -> bool,
     ) -> Result<Option<Common>, Failure> {
-        let since = self.earliest_hour(key.1.born_ns);
+        let since = self.earliest_hour(key.1.born_at);
         let mut comparison = Comparison {
             may_end_early: self.may_end_early(key),
             store: self.store,
@@ -296,26 +297,26 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
         result
     }
 
-    /// The earliest directory in which lines of the file are expected, if its log began in a file born at `born_ns`.
-    fn earliest_hour(&self, born_ns: u64) -> Hour {
-        let written_ns = self.found.stat.modified_ns;
-        let earliest_ns = Some(born_ns)
-            .filter(|ns| *ns > 0)
+    /// The earliest directory in which lines of the file are expected, if its log began in a file born at `born_at`.
+    fn earliest_hour(&self, born_at: WallNs) -> Hour {
+        let written_at = self.found.stat.modified_at;
+        let earliest = Some(born_at)
+            .filter(|time| *time > WallNs::ZERO)
             .into_iter()
-            .chain(self.earliest_line_ns())
-            .fold(written_ns, u64::min);
-        Hour::at(earliest_ns.saturating_sub(CLOCK_SKEW_NS))
+            .chain(self.earliest_line_time())
+            .fold(written_at, WallNs::min);
+        Hour::at(earliest - CLOCK_SKEW)
     }
 
-    fn earliest_line_ns(&self) -> Option<u64> {
+    fn earliest_line_time(&self) -> Option<WallNs> {
         let timestamps = self.timestamps?;
         let mut text = vec![0; DATED_BYTES];
         let length = self.file.read_at(&mut text, 0).ok()?;
         text.truncate(length);
-        let clock = timestamps.clock(&text, self.found.stat.modified_ns);
+        let clock = timestamps.clock(&text, self.found.stat.modified_at);
         text.split_inclusive(|byte| *byte == b'\n')
             .filter_map(clock)
-            .min()?
-            .checked_mul(1_000_000)
+            .min()
+            .map(WallMs::convert)
     }
 }

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use jiff::Timestamp;
 use jiff::tz::Offset;
+use timestamps::WallNs;
 
 /// Year, month, day and hour in UTC. A field that a directory does not name has the highest value, so the directory
 /// sorts at the end of the time that it may cover.
@@ -16,10 +17,10 @@ const FIELDS: [(&str, usize); 4] = [("{year}", 4), ("{month}", 2), ("{day}", 2),
 impl Hour {
     pub(super) const UNKNOWN: Self = Self([i16::MAX; 4]);
 
-    /// The hour of a time in nanoseconds since the epoch.
-    pub(super) fn at(ns: u64) -> Self {
-        let time =
-            Offset::UTC.to_datetime(Timestamp::from_nanosecond(ns.into()).unwrap_or_default());
+    /// The hour of a time.
+    pub(super) fn at(time: WallNs) -> Self {
+        let time = Offset::UTC
+            .to_datetime(Timestamp::from_nanosecond(time.ticks().into()).unwrap_or_default());
         Self([
             time.year(),
             time.month().into(),
@@ -98,7 +99,7 @@ mod tests {
 
     #[test]
     fn dates_are_read_from_names_that_match() {
-        let hour = Hour::at(1_700_000_000_000_000_000);
+        let hour = Hour::at(WallNs::new(1_700_000_000_000_000_000));
         for (segment, name, expected) in [
             ("dt={date}", "dt=2023-11-14", Some(hour.end_of_day())),
             ("{file}-{date}T{hour}", "a-1.log-2023-11-14T22", Some(hour)),

@@ -2,6 +2,8 @@
 
 use std::io::Read;
 
+use timestamps::{WallMs, WallNs};
+
 use super::world::World;
 use crate::generation::{Compression, date};
 use crate::period::{LineClock, Timestamps};
@@ -10,8 +12,8 @@ use crate::period::{LineClock, Timestamps};
 pub(super) struct Numbers;
 
 impl Timestamps for Numbers {
-    fn clock(&self, _: &[u8], _: u64) -> LineClock {
-        Box::new(|line| Some(u64::from(day(line)?) * 86_400_000))
+    fn clock(&self, _: &[u8], _: WallNs) -> LineClock {
+        Box::new(|line| Some(WallMs::new(u64::from(day(line)?) * 86_400_000)))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use retry_policy::RetryPolicy;
+use timestamps::WallMs;
 
 use super::Failure;
 
@@ -25,17 +26,17 @@ impl Pause {
         Self(length)
     }
 
-    /// The pause after this many earlier failures, with exponential backoff. The last digits of `wall_ms` serve as
+    /// The pause after this many earlier failures, with exponential backoff. The last digits of `now` serve as
     /// jitter, which keeps sidecars from retrying at the same moment.
     #[must_use]
-    pub fn after(attempt: u32, failure: &Failure, wall_ms: u64) -> Self {
+    pub fn after(attempt: u32, failure: &Failure, now: WallMs) -> Self {
         let length = match failure {
             Failure::Unavailable {
                 after: Some(after), ..
             } => *after,
             _ => RETRY.pause(attempt),
         };
-        let jitter = (wall_ms % 100) as f64 / 200.0;
+        let jitter = (now.ticks() % 100) as f64 / 200.0;
         Self(length.min(RETRY.pause_max).mul_f64(0.75 + jitter))
     }
 

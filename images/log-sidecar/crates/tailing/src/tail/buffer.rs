@@ -1,7 +1,9 @@
 //! Keeps unsaved lines in one bounded buffer for all logs, so that they survive a truncation of their file, and
 //! uploads them early when the buffer would overflow.
 
-use super::copies::ROTATION_MS;
+use std::time::Duration;
+
+use super::copies::ROTATION_TIMEOUT;
 use super::indexed::List;
 use super::log::Log;
 use super::lookup::Key;
@@ -16,7 +18,7 @@ pub(super) const BUFFER_BYTES: u64 = 16 * 1024 * 1024;
 /// Maximum number of saved bytes of a log that stay in the buffer, to recognise a copy that lacks the last lines.
 pub(super) const SAVED_BYTES_MAX: u64 = BUFFER_BYTES / 4;
 /// Saved bytes are kept for this long.
-pub(super) const SAVED_MS: u64 = 60_000;
+pub(super) const SAVED_RETENTION: Duration = Duration::from_mins(1);
 
 impl<D: Disk> Tail<D> {
     /// Makes the logs due whose lines are not in the buffer, and the largest ones while the buffer is half full.
@@ -47,7 +49,8 @@ impl<D: Disk> Tail<D> {
         let key = Key::Unsaved(&log.generation.stream);
         !self.lacks_descriptors
             && self.unidentified_with(&key).any(|copy| {
-                let is_fresh = !copy.stat.is_compressed && now.ms < copy.since_ms + ROTATION_MS;
+                let is_fresh =
+                    !copy.stat.is_compressed && now.monotonic < copy.since + ROTATION_TIMEOUT;
                 is_fresh && is_copy_name(name, file_name(&copy.found.path), false)
             })
     }

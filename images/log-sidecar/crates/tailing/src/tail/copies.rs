@@ -5,6 +5,10 @@
 //! is emptied, or deleted in favour of an archive. A file whose original stays as it is gets saved, unless it is a
 //! snapshot as the directive `copy` of logrotate and `cp -p` make them.
 
+use std::time::Duration;
+
+use timestamps::WallNs;
+
 use super::identity::PROOF_BYTES;
 use super::log::{Log, State};
 use super::names::{file_name, numbered_original};
@@ -13,7 +17,7 @@ use super::{Now, Tail};
 use crate::disk::{Disk, File, Stat, Writers};
 
 /// How long after the last write to a copy its original may be emptied or deleted.
-pub(super) const ROTATION_MS: u64 = 10_000;
+pub(super) const ROTATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl<D: Disk> Tail<D> {
     /// Whether a file may be left out if all its bytes are in this log, whose own file can still be read.
@@ -34,11 +38,11 @@ impl<D: Disk> Tail<D> {
 
     /// Whether a file is so new that its original may be emptied or deleted in a moment.
     fn awaits_rotation(&self, unidentified: &UnidentifiedFile<D::File>, now: Now) -> bool {
-        let wait_ms = match self.draining {
-            Some(_) => super::STILL_MS,
-            None => ROTATION_MS,
+        let wait = match self.draining {
+            Some(_) => super::STILL_AFTER,
+            None => ROTATION_TIMEOUT,
         };
-        now.ms < unidentified.since_ms + wait_ms
+        now.monotonic < unidentified.since + wait
     }
 }
 
@@ -62,13 +66,14 @@ pub(super) fn is_snapshot<F: File>(unidentified: &UnidentifiedFile<F>, log: &Log
     let original_name = file_name(&log.generation.path);
     let copy_name = file_name(&unidentified.found.path);
     let has_snapshot_name = numbered_original(copy_name).any(|name| name == original_name);
-    let is_born_later = original.inode.born_ns == 0 || copy.inode.born_ns > original.inode.born_ns;
+    let is_born_later =
+        original.inode.born_at == WallNs::ZERO || copy.inode.born_at > original.inode.born_at;
     // If the original got the last of these bytes after the other file, it cannot be their source.
     let was_written_later = original.size == copy.size
-        && original.modified_ns > copy.modified_ns
+        && original.modified_at > copy.modified_at
         && !original.is_touched;
     // Two short logs are often equal. Saving a short copy twice costs little.
-    let has_outgrown_copy = original.size > copy.size && original.modified_ns >= copy.modified_ns;
+    let has_outgrown_copy = original.size > copy.size && original.modified_at >= copy.modified_at;
     let has_enough_bytes = copy.size >= PROOF_BYTES || has_outgrown_copy;
     has_snapshot_name
         && is_born_later
@@ -79,5 +84,5 @@ pub(super) fn is_snapshot<F: File>(unidentified: &UnidentifiedFile<F>, log: &Log
 
 /// Whether a program has given the copy the time at which the original was really written.
 fn has_time_of(copy: &Stat, original: &Stat) -> bool {
-    copy.modified_ns == original.modified_ns && copy.has_kept_time() && !original.has_kept_time()
+    copy.modified_at == original.modified_at && copy.has_kept_time() && !original.has_kept_time()
 }

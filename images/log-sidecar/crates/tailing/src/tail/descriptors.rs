@@ -11,18 +11,21 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
+
+use timestamps::WallNs;
 
 use super::incidents::Incident;
 use super::indexed::List;
 use super::log::{Descriptor, Event, Log, Proof, State, Trust};
 use super::names::{dir_of, file_name, is_rotated_name};
 use super::unidentified::UnidentifiedFile;
-use super::{Now, Tail};
+use super::{Now, Slot, Tail};
 use crate::disk::{Disk, File, Inode, Stat};
 use crate::generation::Cause;
 
 /// A rotated file stays open for this long after its last line, because its writer may not have moved on yet.
-const ROTATED_OPEN_MS: u64 = 10_000;
+const ROTATED_OPEN_FOR: Duration = Duration::from_secs(10);
 
 /// Files are closed in the order of their last growth. This number is added for deleted files, which come last.
 const DELETED_AND_SAVED: u64 = 1 << 60;
@@ -61,7 +64,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Returns the file of a log, which is opened again if it was closed.
-    pub(super) fn reopen(&mut self, slot: usize, now: Now) -> Option<Arc<D::File>> {
+    pub(super) fn reopen(&mut self, slot: Slot, now: Now) -> Option<Arc<D::File>> {
         let log = self.logs.get(&slot)?;
         let followed = log.state.followed()?;
         if let Some(file) = followed.file() {
@@ -113,7 +116,7 @@ impl<D: Disk> Tail<D> {
         self.disk.stat(path).is_ok_and(|stat| {
             // The known size of a compressed file is that of its text.
             let has_same_size = stat.size == known.size || known.is_compressed;
-            stat.inode == known.inode && stat.modified_ns == known.modified_ns && has_same_size
+            stat.inode == known.inode && stat.modified_at == known.modified_at && has_same_size
         })
     }
 
@@ -142,7 +145,7 @@ impl<D: Disk> Tail<D> {
         let Some(unidentified) = self.unidentified_files.get_mut(&inode) else {
             return false;
         };
-        unidentified.looked_ms = now.ms;
+        unidentified.looked_at = now.monotonic;
         unidentified.ticket = ticket;
         if !is_unchanged && file.is_some() {
             // Another file may have got the number of the copy.
@@ -186,7 +189,8 @@ impl<D: Disk> Tail<D> {
                     self.look_at(slot, now);
                     self.settle(slot, now);
                     // A new log in an overwritten file keeps the descriptor until its first look.
-                    (first_new_slot..self.next_slot).for_each(|slot| self.look_at(slot, now));
+                    Slot::each(first_new_slot..self.next_slot)
+                        .for_each(|slot| self.look_at(slot, now));
                 }
                 _ => return,
             }
@@ -212,7 +216,10 @@ impl<D: Disk> Tail<D> {
                 return true;
             }
 
-            let (log_rank, slot) = self.logs.first(List::Open).unwrap_or((NEVER, 0));
+            let (log_rank, slot) = self
+                .logs
+                .first(List::Open)
+                .unwrap_or((NEVER, Slot::default()));
             match self.unidentified_files.first(List::Open) {
                 Some((rank, inode)) if rank < log_rank => self.close_unidentified(inode, rank, now),
                 _ if log_rank < NEVER => self.close_log(slot, log_rank, now),
@@ -223,7 +230,7 @@ impl<D: Disk> Tail<D> {
 
     /// Closes the file of a log for lack of descriptors, unless a last look gives it another rank. A file that is
     /// written all the time gets no last look, or it would never make room for others.
-    fn close_log(&mut self, slot: usize, rank: u64, now: Now) {
+    fn close_log(&mut self, slot: Slot, rank: u64, now: Now) {
         let file = self
             .logs
             .get(&slot)
@@ -267,16 +274,16 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Closes the file of a saved log if no more lines are expected there.
-    pub(super) fn close_if_rotated(&mut self, slot: usize, now: Now) {
+    pub(super) fn close_if_rotated(&mut self, slot: Slot, now: Now) {
         let Some(log) = self.logs.get(&slot) else {
             return;
         };
         // A file that `delete-after` is about to delete must stay open for late lines.
         let may_close = log.state.followed().is_some_and(|it| it.file().is_some())
             && log.proof == Proof::Unchecked
-            && log.grown_ms + ROTATED_OPEN_MS <= now.ms;
+            && log.grown_at + ROTATED_OPEN_FOR <= now.monotonic;
         // An empty file without a birth time could not be told from the next file with its inode number.
-        let is_recognisable = log.generation.inode.born_ns > 0 || log.end() > 0;
+        let is_recognisable = log.generation.inode.born_at > WallNs::ZERO || log.end() > 0;
         if !may_close || !is_recognisable || !self.needs_no_descriptor(log, now) {
             return;
         }
@@ -292,7 +299,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Finds the closed file of a log that the search has not found, or else notes that the log has lost its file.
-    pub(super) fn locate_closed(&mut self, slot: usize, now: Now) {
+    pub(super) fn locate_closed(&mut self, slot: Slot, now: Now) {
         let Some(log) = self.logs.get(&slot) else {
             return;
         };
@@ -303,7 +310,7 @@ impl<D: Disk> Tail<D> {
         }
 
         // Without a time of birth, another file may have the number by now.
-        let new_path = (inode.born_ns > 0).then(|| self.path_beside(&path, inode));
+        let new_path = (inode.born_at > WallNs::ZERO).then(|| self.path_beside(&path, inode));
         match new_path.flatten().zip(self.logs.get_mut(&slot)) {
             Some((new_path, log)) => {
                 log.generation.path = new_path;
@@ -325,7 +332,7 @@ impl<D: Disk> Tail<D> {
 
         // Without a time of birth, an unrelated file may have the number by now.
         let is_same_file = |new_path: &PathBuf| {
-            inode.born_ns > 0 || is_rotated_name(file_name(&path), file_name(new_path))
+            inode.born_at > WallNs::ZERO || is_rotated_name(file_name(&path), file_name(new_path))
         };
         if let Some(new_path) = self.path_beside(&path, inode).filter(is_same_file) {
             if let Some(unidentified) = self.unidentified_files.get_mut(&inode) {
@@ -343,13 +350,13 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Leaves a log without its file, whose inode number is free for other files from now on.
-    pub(super) fn release(&mut self, slot: usize, event: Event<D::File>, now: Now) {
+    pub(super) fn release(&mut self, slot: Slot, event: Event<D::File>, now: Now) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
         log.recent = None;
-        log.apply(event, now.ms, self.scans);
-        if log.generation.inode.born_ns == 0 {
+        log.apply(event, now.monotonic, self.scans);
+        if log.generation.inode.born_at == WallNs::ZERO {
             self.disown(slot);
         }
         // After a crash, the journal must know how much was seen.
@@ -386,9 +393,9 @@ impl<F> Log<F> {
         Some(if is_being_read || !is_saved || self.is_unseen() {
             NEVER
         } else if is_deleted {
-            DELETED_AND_SAVED + self.grown_ms
+            DELETED_AND_SAVED + self.grown_at.ticks()
         } else {
-            self.grown_ms
+            self.grown_at.ticks()
         })
     }
 
@@ -402,7 +409,9 @@ impl<F> Log<F> {
 
     fn close(&mut self, now: Now) {
         if let Some(followed) = self.state.followed_mut() {
-            followed.descriptor = Descriptor::Closed { since_ms: now.ms };
+            followed.descriptor = Descriptor::Closed {
+                since: now.monotonic,
+            };
         }
     }
 }
@@ -417,9 +426,9 @@ impl<F> UnidentifiedFile<F> {
         Some(if self.unsaved() > 0 || is_deleted && self.has_content() {
             NEVER
         } else if is_deleted {
-            DELETED_AND_SAVED + self.since_ms
+            DELETED_AND_SAVED + self.since.ticks()
         } else {
-            self.since_ms
+            self.since.ticks()
         })
     }
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
+use timestamps::{WallMs, WallNs};
 use tracing::debug;
 
 use super::copies::{is_archived, is_snapshot};
@@ -14,7 +16,7 @@ use super::log::{Followed, Log, State};
 use super::names::file_name;
 use super::opening::read_opening;
 use super::unidentified::UnidentifiedFile;
-use super::{Now, Tail, is_random};
+use super::{Now, Slot, Tail, is_random};
 use crate::disk::{Disk, File, Found, Inode, Stat, Window};
 use crate::generation::{Generation, GenerationId, Phase, escaped};
 use crate::period::Period;
@@ -24,9 +26,9 @@ use crate::prefix::Prefix;
 const LOG_TARGET: &str = "log_sidecar::tail::strangers";
 
 /// Time within which a program like `shred` is expected to overwrite a file and delete it.
-const WIPED_MS: u64 = 5_000;
+const WIPED_TIMEOUT: Duration = Duration::from_secs(5);
 /// A file whose comparison with a log has not ended after this time is saved as a new log.
-const COMPARISON_TIMEOUT_MS: u64 = 3_600_000;
+const COMPARISON_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// The log that a file belongs to.
 #[derive(Debug)]
@@ -34,9 +36,9 @@ enum Identity {
     /// A new log.
     New,
     /// The file in which this log continues.
-    Continues(usize),
+    Continues(Slot),
     /// A copy of the file of this log. Nothing of it is saved while the log has its file.
-    CopyOf(usize),
+    CopyOf(Slot),
     /// The file is still empty, being decompressed, or being compared.
     Unknown,
 }
@@ -78,9 +80,9 @@ impl<D: Disk> Tail<D> {
     /// Checks the unidentified files that may have changed.
     pub(super) fn check_unidentified(&mut self, now: Now) {
         self.update_lists(now);
-        let mut inodes = self.unidentified_files.up_to(List::Look, now.ms);
+        let mut inodes = self.unidentified_files.due(List::Look, now.monotonic);
         // An original must be known before its copies, which were found later.
-        inodes.sort_by_cached_key(|inode| self.unidentified_files.get(inode).map(|it| it.found_ms));
+        inodes.sort_by_cached_key(|inode| self.unidentified_files.get(inode).map(|it| it.found_at));
         for inode in inodes {
             self.decide(inode, now);
         }
@@ -107,11 +109,11 @@ impl<D: Disk> Tail<D> {
             }
         };
         if stat.size != unidentified.stat.size {
-            unidentified.since_ms = now.ms;
+            unidentified.since = now.monotonic;
             unidentified.is_proven_copy = false;
         }
         unidentified.stat = stat;
-        unidentified.looked_ms = now.ms;
+        unidentified.looked_at = now.monotonic;
         if stat.links == 0 && stat.size > 0 && is_random(file.as_ref()) {
             // A program like `shred` has overwritten the file and deleted it.
             return;
@@ -153,7 +155,7 @@ impl<D: Disk> Tail<D> {
                 let scans = self.scans;
                 let original = self.logs.get_mut(&slot);
                 if let Some(ended) = original.and_then(|log| log.state.ended_mut()) {
-                    ended.since_ms = now.ms;
+                    ended.since = now.monotonic;
                     ended.scans = scans;
                 }
             }
@@ -166,7 +168,7 @@ impl<D: Disk> Tail<D> {
     /// Whether a program may still write to an empty file that was deleted, or has a name that no pattern matches.
     pub(super) fn may_be_filled(&self, unidentified: &UnidentifiedFile<D::File>, now: Now) -> bool {
         let writers = unidentified.writers();
-        self.may_get_lines(writers, &unidentified.stat, unidentified.since_ms, now)
+        self.may_get_lines(writers, &unidentified.stat, unidentified.since, now)
     }
 
     /// Whether the log of which this file is a copy has all its lines.
@@ -239,7 +241,7 @@ impl<D: Disk> Tail<D> {
                     is_comparing = true;
                     if log.is_busy() || log.unsaved() > 0 {
                         // The timeout must not turn an outage of the store into duplicates.
-                        unidentified.since_ms = now.ms;
+                        unidentified.since = now.monotonic;
                     }
                 }
                 Verdict::AfterUpload => {
@@ -250,7 +252,7 @@ impl<D: Disk> Tail<D> {
                 Verdict::No => {}
             }
         }
-        let may_wait = now.ms < unidentified.since_ms + COMPARISON_TIMEOUT_MS;
+        let may_wait = now.monotonic < unidentified.since + COMPARISON_TIMEOUT;
         if is_comparing && may_wait {
             return Identity::Unknown;
         }
@@ -308,7 +310,7 @@ impl<D: Disk> Tail<D> {
         stream: &Arc<str>,
         unidentified: &UnidentifiedFile<D::File>,
         file: &D::File,
-        related_slots: &BTreeSet<usize>,
+        related_slots: &BTreeSet<Slot>,
         now: Now,
     ) -> Identity {
         let UnidentifiedFile { found, stat, .. } = unidentified;
@@ -363,7 +365,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Whether a log has everything that a copy of this size has.
-    pub(super) fn has_content_of(&self, slot: usize, copy: &D::File, size: u64) -> Verdict {
+    pub(super) fn has_content_of(&self, slot: Slot, copy: &D::File, size: u64) -> Verdict {
         let Some(log) = self.logs.get(&slot) else {
             return Verdict::No;
         };
@@ -424,7 +426,7 @@ impl<D: Disk> Tail<D> {
         file: Arc<D::File>,
         sequence: Option<u32>,
         now: Now,
-    ) -> usize {
+    ) -> Slot {
         let empty_window = Window::nothing();
         let inode = found.stat.inode;
         let sequence = sequence.unwrap_or_else(|| self.next_sequence(&found.stream));
@@ -434,11 +436,11 @@ impl<D: Disk> Tail<D> {
             self.report(Incident::SavedAgain, &found.path);
         }
 
-        let Period { day, hour } = Period::at(now.wall_ms);
+        let Period { day, hour } = Period::at(now.wall);
         let mut generation = Generation {
             id: GenerationId {
                 file: inode.number,
-                born_ns: inode.born_ns,
+                born_at: inode.born_at,
                 round: 0,
             },
             sequence,
@@ -457,8 +459,8 @@ impl<D: Disk> Tail<D> {
             head: empty_window,
             tail: empty_window,
             content: Some(Prefix::default()),
-            modified_ns: 0,
-            closed_ns: None,
+            modified_at: WallNs::ZERO,
+            closed_at: None,
             objects: 0,
             stored: 0,
             chain: Default::default(),
@@ -481,9 +483,9 @@ impl<D: Disk> Tail<D> {
             .and_then(|log| log.state.followed_mut())
         {
             // Lines that were written long ago are due at once.
-            let written_ms = found.stat.modified_ns / 1_000_000;
-            let age_ms = now.wall_ms.saturating_sub(written_ms);
-            followed.looked_ms = now.ms.saturating_sub(age_ms.min(self.policy.age_ms));
+            let written_at: WallMs = found.stat.modified_at.convert();
+            let age = now.wall.since(written_at);
+            followed.looked_at = now.monotonic - age.min(self.policy.age);
         }
         self.owners.insert(inode, slot);
         self.write(slot);
@@ -494,5 +496,5 @@ impl<D: Disk> Tail<D> {
 /// Whether a program like `shred` is probably overwriting this file before it deletes it. Other files with
 /// random bytes are saved when they have not changed for a while.
 fn is_being_wiped(file: &impl File, stat: &Stat, now: Now) -> bool {
-    stat.modified_ns / 1_000_000 + WIPED_MS > now.wall_ms && is_random(file)
+    stat.modified_at.convert() + WIPED_TIMEOUT > now.wall && is_random(file)
 }

@@ -11,6 +11,8 @@
 
 use std::path::Path;
 
+use timestamps::WallNs;
+
 use super::log::{Log, State};
 use super::names::{file_name, is_copy_name, is_rotated_name, numbered_original};
 use crate::disk::{File, Stat, Window, has_compressed_extension};
@@ -182,8 +184,8 @@ impl<F: File> Log<F> {
     pub(super) fn may_be_copied_to(&self, path: &Path, stat: &Stat) -> bool {
         let generation = &self.generation;
         // A file that was complete before the log began cannot be its copy.
-        let completed_ns = stat.modified_ns.max(stat.inode.born_ns);
-        if (1..generation.id.born_ns).contains(&completed_ns) {
+        let completed_at = stat.modified_at.max(stat.inode.born_at);
+        if WallNs::ZERO < completed_at && completed_at < generation.id.born_at {
             return false;
         }
         // A deleted log may have had the path before this one.
@@ -194,9 +196,9 @@ impl<F: File> Log<F> {
 
         // Earlier versions did not record the time of the last write.
         let is_unwritten =
-            generation.modified_ns == 0 || stat.modified_ns <= generation.modified_ns;
-        let is_restored = match stat.inode.born_ns {
-            0 => is_unwritten,
+            generation.modified_at == WallNs::ZERO || stat.modified_at <= generation.modified_at;
+        let is_restored = match stat.inode.born_at {
+            WallNs::ZERO => is_unwritten,
             _ => stat.has_kept_time() && (is_unwritten || stat.size > generation.saved),
         };
         let may_be_restored = stat.is_compressed || matches!(self.state, State::Missing(_));
@@ -208,7 +210,7 @@ impl<F: File> Log<F> {
         // Without times of birth, an emptied file cannot be distinguished from a missing one after a restart.
         let is_emptied = match self.state {
             State::Replaced(_) => true,
-            State::Missing(_) => self.generation.inode.born_ns == 0,
+            State::Missing(_) => self.generation.inode.born_at == WallNs::ZERO,
             _ => false,
         };
         let common = Stat {

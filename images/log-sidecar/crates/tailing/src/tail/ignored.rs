@@ -3,7 +3,7 @@
 //! Only files that would begin a new log are skipped. A known log is saved to its end, even from an old archive. A
 //! skipped file belongs to no log, so it is never deleted.
 
-use std::time::Duration;
+use timestamps::WallMs;
 
 use super::unidentified::UnidentifiedFile;
 use super::{LOG_TARGET, Now, Tail};
@@ -20,9 +20,8 @@ pub(super) enum Ignored {
 
 impl<D: Disk> Tail<D> {
     /// Whether a file had content and was older than `ignore-older` at this time.
-    pub(super) fn is_old(&self, stat: &Stat, wall_ms: u64) -> bool {
-        let modified = Duration::from_nanos(stat.modified_ns);
-        let age = Duration::from_millis(wall_ms).saturating_sub(modified);
+    pub(super) fn is_old(&self, stat: &Stat, now: WallMs) -> bool {
+        let age = now.convert().since(stat.modified_at);
         let may_be_partly_saved = self.unverified.contains(&(stat.inode, 0));
         stat.size > 0
             && self.policy.ignore_older.is_some_and(|limit| age > limit)
@@ -31,8 +30,8 @@ impl<D: Disk> Tail<D> {
 
     /// Whether a file was old when it was found. The time that it has waited for its identification does not count.
     pub(super) fn was_found_old(&self, file: &UnidentifiedFile<D::File>, now: Now) -> bool {
-        let waited_ms = now.ms.saturating_sub(file.found_ms);
-        self.is_old(&file.stat, now.wall_ms.saturating_sub(waited_ms))
+        let waited = now.monotonic.since(file.found_at);
+        self.is_old(&file.stat, now.wall - waited)
     }
 
     /// Skips the old files that a search has found, but first identifies those that may have the rest of a log.
@@ -41,19 +40,19 @@ impl<D: Disk> Tail<D> {
         if old_files.is_empty() {
             return;
         }
-        let first_birth_ns = self
+        let first_birth = self
             .logs
             .values()
             .filter(|log| log.state.is_searched())
-            .map(|log| log.generation.id.born_ns)
+            .map(|log| log.generation.id.born_at)
             .min();
 
         for found in old_files {
             let inode = found.stat.inode;
             let state = earlier.get(&inode).copied();
             // A file that was complete before a log began cannot be its copy.
-            let completed_ns = found.stat.modified_ns.max(inode.born_ns);
-            let may_take_over = first_birth_ns.is_some_and(|born_ns| born_ns <= completed_ns);
+            let completed_at = found.stat.modified_at.max(inode.born_at);
+            let may_take_over = first_birth.is_some_and(|born_at| born_at <= completed_at);
             if may_take_over && state != Some(Ignored::Compared) {
                 self.add_unidentified(found, None, now);
                 continue;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tracing::{error, info, warn};
 
-use super::{LOG_TARGET, Tail};
+use super::{LOG_TARGET, Slot, Tail};
 use crate::disk::{Disk, Inode};
 use crate::generation::{Cause, Gap};
 use crate::journal::Entry;
@@ -59,7 +59,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Records that some bytes of a log are lost and can never be saved.
-    pub(super) fn lose(&mut self, slot: usize, cause: Cause, bytes: u64) {
+    pub(super) fn lose(&mut self, slot: Slot, cause: Cause, bytes: u64) {
         if bytes == 0 {
             return;
         }

@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use timestamps::MonotonicMs;
+
 /// The lists in which an item may be indexed. Each entry has a number, by which its list is sorted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum List {
@@ -145,10 +147,10 @@ impl<K: Copy + Default + Ord, V> Indexed<K, V> {
     }
 
     /// Returns an item that must be indexed again, because it has changed or its entries have expired.
-    pub(super) fn next_outdated(&mut self, now_ms: u64) -> Option<K> {
+    pub(super) fn next_outdated(&mut self, now: MonotonicMs) -> Option<K> {
         self.changed.pop_first().or_else(|| {
-            let (outdated_ms, key) = self.first(List::Outdated)?;
-            (outdated_ms <= now_ms).then_some(key)
+            let (ticks, key) = self.first(List::Outdated)?;
+            (MonotonicMs::new(ticks) <= now).then_some(key)
         })
     }
 
@@ -199,7 +201,7 @@ impl<K: Copy + Default + Ord, V> Indexed<K, V> {
     }
 
     /// The items whose number in a list is at most `limit`, in the order of their keys.
-    pub(super) fn up_to(&self, list: List, limit: u64) -> Vec<K> {
+    fn up_to(&self, list: List, limit: u64) -> Vec<K> {
         let mut keys: Vec<K> = self
             .list(list)
             .iter()
@@ -208,6 +210,16 @@ impl<K: Copy + Default + Ord, V> Indexed<K, V> {
             .collect();
         keys.sort_unstable();
         keys
+    }
+
+    /// The earliest time in a list that is sorted by time.
+    pub(super) fn earliest(&self, list: List) -> Option<MonotonicMs> {
+        self.first(list).map(|(ticks, _)| MonotonicMs::new(ticks))
+    }
+
+    /// The items whose time has come in a list that is sorted by time, in the order of their keys.
+    pub(super) fn due(&self, list: List, now: MonotonicMs) -> Vec<K> {
+        self.up_to(list, now.ticks())
     }
 
     /// All items of a list, in the order of their keys.

@@ -1,5 +1,7 @@
 //! Assigns each log and each unidentified file to the sorted lists, and reads the totals from these lists.
 
+use timestamps::MonotonicMs;
+
 use super::indexed::{Entry, List};
 use super::log::Log;
 use super::unidentified::UnidentifiedFile;
@@ -12,7 +14,7 @@ impl<D: Disk> Tail<D> {
     pub fn lag(&mut self, now: Now) -> Lag {
         self.update_lists(now);
         let logs = &self.logs;
-        let oldest_ms = logs.first(List::Waiting).map_or(now.ms, |(ms, _)| ms);
+        let oldest = logs.earliest(List::Waiting).unwrap_or(now.monotonic);
         let waiting_new_files = self.unidentified_files.count(List::AwaitsDescriptor);
         Lag {
             files: self.owners.len() + waiting_new_files,
@@ -20,11 +22,11 @@ impl<D: Disk> Tail<D> {
             waiting_files: logs.count(List::AwaitsDescriptor) + waiting_new_files,
             unsaved_bytes: logs.sum(List::Unsaved) + self.unidentified_files.sum(List::Unsaved),
             unfinished_bytes: logs.sum(List::Unfinished),
-            overdue_ms: now.ms.saturating_sub(oldest_ms + self.policy.age_ms),
+            overdue: now.monotonic.since(oldest + self.policy.age),
             pinned_bytes: logs.sum(List::Pinned),
             held_bytes: logs.sum(List::Held),
             unrecorded_losses: logs.count(List::UnrecordedLoss) as u64,
-            grown_ms: self.grown_ms,
+            grown_at: self.grown_at,
             is_search_incomplete: self.is_search_incomplete,
             draining: self.draining.is_some(),
         }
@@ -33,17 +35,17 @@ impl<D: Disk> Tail<D> {
     /// Brings the lists up to date. That takes time only for the logs and files that have changed.
     pub(super) fn update_lists(&mut self, now: Now) {
         let mut entries = Vec::new();
-        while let Some(slot) = self.logs.next_outdated(now.ms) {
+        while let Some(slot) = self.logs.next_outdated(now.monotonic) {
             entries.clear();
             if let Some(log) = self.logs.get(&slot) {
-                self.grown_ms = self.grown_ms.max(log.grown_ms);
+                self.grown_at = self.grown_at.max(log.grown_at);
                 self.add_log_entries(log, now, &mut entries);
                 log.add_keys(&mut self.name_lengths, &mut entries);
             }
             self.logs.enter(slot, &entries);
         }
 
-        while let Some(inode) = self.unidentified_files.next_outdated(now.ms) {
+        while let Some(inode) = self.unidentified_files.next_outdated(now.monotonic) {
             entries.clear();
             if let Some(unidentified) = self.unidentified_files.get(&inode) {
                 self.add_file_entries(unidentified, now, &mut entries);
@@ -66,21 +68,30 @@ impl<D: Disk> Tail<D> {
         let is_unfinished = unsaved > 0 && self.lacks_line_end(log, now);
         let nonzero = |bytes: u64| (bytes > 0).then_some(bytes);
 
-        let looked_ms = log.state.followed().map_or(0, |it| it.looked_ms);
+        let looked_at = log
+            .state
+            .followed()
+            .map_or(MonotonicMs::ZERO, |it| it.looked_at);
         let is_waiting = has_lines || log.is_unseen() || log.state.is_searched();
-        let look_ms = if is_waiting || self.draining.is_some() {
-            0
+        let look_at = if is_waiting || self.draining.is_some() {
+            MonotonicMs::ZERO
         } else {
-            next_look(log.grown_ms, looked_ms, now)
+            next_look(log.grown_at, looked_at, now)
         };
 
         let ticket = log.ticket();
         let numbers = [
-            (List::Outdated, self.next_deadline(log, now)),
-            (List::Look, ticket.is_none().then_some(look_ms)),
+            (
+                List::Outdated,
+                self.next_deadline(log, now).map(MonotonicMs::ticks),
+            ),
+            (List::Look, ticket.is_none().then_some(look_at.ticks())),
             (List::AwaitsDescriptor, ticket),
             (List::Upload, self.urgency(log, now).map(u64::from)),
-            (List::Waiting, log.due_since.filter(|_| has_lines)),
+            (
+                List::Waiting,
+                log.due_since.filter(|_| has_lines).map(MonotonicMs::ticks),
+            ),
             (
                 List::Unseen,
                 (log.is_unseen() && ticket.is_none()).then_some(0),
@@ -105,14 +116,14 @@ impl<D: Disk> Tail<D> {
         entries: &mut Vec<Entry>,
     ) {
         let unsaved = unidentified.unsaved();
-        let look_ms = if unsaved > 0 || self.draining.is_some() {
-            0
+        let look_at = if unsaved > 0 || self.draining.is_some() {
+            MonotonicMs::ZERO
         } else {
-            next_look(unidentified.since_ms, unidentified.looked_ms, now)
+            next_look(unidentified.since, unidentified.looked_at, now)
         };
         entries.push(match unidentified.ticket {
             Some(ticket) => (List::AwaitsDescriptor, ticket),
-            None => (List::Look, look_ms),
+            None => (List::Look, look_at.ticks()),
         });
         if unsaved > 0 {
             entries.push((List::Unsaved, unsaved));

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use timestamps::MonotonicMs;
+
 use super::names::file_name;
 use super::opening::Opening;
 use super::recent::Recent;
 use crate::disk::{Destination, Source, Stat, Window};
-use crate::generation::{Cause, Generation, Phase, UNCERTAIN_NS, unescaped};
+use crate::generation::{Cause, Generation, Phase, UNCERTAIN_TIME, unescaped};
 use crate::prefix::Prefix;
 
 /// Maximum number of unsaved bytes that are compared with the file at each check.
@@ -25,9 +27,9 @@ pub(super) struct Log<F> {
     /// Whether the file was closed for lack of descriptors, although it may get more lines.
     pub(super) is_unwatched: bool,
     /// The last time at which the file was seen to have grown.
-    pub(super) grown_ms: u64,
+    pub(super) grown_at: MonotonicMs,
     /// Since when the oldest unsaved bytes have been waiting.
-    pub(super) due_since: Option<u64>,
+    pub(super) due_since: Option<MonotonicMs>,
     /// Whether a change during an upload still has to be written to the journal.
     pub(super) is_unwritten: bool,
     /// Progress of the check that the log is complete in the store, which precedes deleting the file.
@@ -35,7 +37,7 @@ pub(super) struct Log<F> {
     /// How rotation has replaced the log, according to the last search.
     pub(super) rotation: Rotation,
     /// When a search first found that the log is rotated.
-    pub(super) rotated_ms: Option<u64>,
+    pub(super) rotated_at: Option<MonotonicMs>,
     /// Whether `delete-after` has spared the file, because a program may write to it.
     pub(super) is_kept: bool,
     /// The destination of further lines, if the log was saved to another one so far. That happens when a new pod takes
@@ -94,7 +96,7 @@ pub(super) enum Event<F> {
 pub(super) enum Descriptor<F> {
     Open(Arc<F>),
     Closed {
-        since_ms: u64,
+        since: MonotonicMs,
     },
     /// The file is closed and must be read, but no descriptor is free. Lower tickets get one first.
     Waiting {
@@ -112,7 +114,7 @@ pub(super) struct Followed<F> {
     pub(super) stat: Stat,
     /// The window at the end of the file at the last check.
     pub(super) edge: Window,
-    pub(super) looked_ms: u64,
+    pub(super) looked_at: MonotonicMs,
     pub(super) trust: Trust,
     /// Whether a later modification time proves nothing: the file was written to while it was compared, or its
     /// application truncates the preallocated zeros when it exits.
@@ -130,13 +132,13 @@ pub(super) enum Trust {
     /// the same lines were written again, which is a new log.
     WrittenAgain {
         /// When a check first found the file in this state.
-        since_ms: u64,
+        since: MonotonicMs,
     },
     /// The file is shorter than before, and has the same lines up to its end. On network file systems, the rest
     /// is back a moment later.
     Shorter {
         /// When a check first found the file in this state.
-        since_ms: u64,
+        since: MonotonicMs,
     },
     /// The file has all of the saved content.
     Known,
@@ -145,7 +147,7 @@ pub(super) enum Trust {
 /// When and how a log has lost its file.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct Ended {
-    pub(super) since_ms: u64,
+    pub(super) since: MonotonicMs,
     /// The number of scans when the file was lost, or when the last unsaved byte was saved.
     pub(super) scans: u64,
     /// The cause of the loss, if unsaved lines are found nowhere.
@@ -156,9 +158,9 @@ pub(super) struct Ended {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Upload {
     /// When the running upload began, if there is one.
-    pub(super) running: Option<u64>,
+    pub(super) running: Option<MonotonicMs>,
     /// After a failure, the next upload does not begin before this time.
-    pub(super) retry_ms: u64,
+    pub(super) retry_at: MonotonicMs,
     /// End offset of the part that was tried last.
     pub(super) tried: u64,
     /// Whether the file had been quiet for a while when the last part was tried.
@@ -193,9 +195,9 @@ impl<F> State<F> {
     /// | `Replaced` | `Followed` | | | | | |
     /// | `Excluded` | `Followed` | | | | | |
     /// | `Succeeded` | | | | | | |
-    pub(super) fn next(self, event: Event<F>, now_ms: u64, scans: u64) -> Self {
+    pub(super) fn next(self, event: Event<F>, now: MonotonicMs, scans: u64) -> Self {
         let ended = |cause| Ended {
-            since_ms: now_ms,
+            since: now,
             scans,
             cause,
         };
@@ -270,10 +272,15 @@ impl<F> Followed<F> {
             ..Stat::default()
         };
         Self {
-            descriptor: file.map_or(Descriptor::Closed { since_ms: 0 }, Descriptor::Open),
+            descriptor: file.map_or(
+                Descriptor::Closed {
+                    since: MonotonicMs::ZERO,
+                },
+                Descriptor::Open,
+            ),
             stat,
             edge,
-            looked_ms: 0,
+            looked_at: MonotonicMs::ZERO,
             trust: Trust::Unseen,
             has_vague_time: false,
         }
@@ -291,7 +298,7 @@ impl<F> Followed<F> {
 // === impl Log ===
 
 impl<F> Log<F> {
-    pub(super) fn new(generation: Generation, state: State<F>, now_ms: u64) -> Self {
+    pub(super) fn new(generation: Generation, state: State<F>, now: MonotonicMs) -> Self {
         Self {
             generation,
             state,
@@ -299,12 +306,12 @@ impl<F> Log<F> {
             opening: Opening::new(&[]),
             upload: Upload::default(),
             is_unwatched: false,
-            grown_ms: now_ms,
+            grown_at: now,
             due_since: None,
             is_unwritten: false,
             proof: Proof::Unchecked,
             rotation: Rotation::None,
-            rotated_ms: None,
+            rotated_at: None,
             is_kept: false,
             new_destination: None,
         }
@@ -317,13 +324,13 @@ impl<F> Log<F> {
             .map_or(&self.generation.stream, |it| &it.stream)
     }
 
-    pub(super) fn apply(&mut self, event: Event<F>, now_ms: u64, scans: u64) {
+    pub(super) fn apply(&mut self, event: Event<F>, now: MonotonicMs, scans: u64) {
         if matches!(event, Event::Found(_)) {
             // A copy may be shorter than the log, and go on with other lines.
             self.opening = Opening::new(&[]);
             self.is_unwatched = false;
         }
-        self.state = self.state.hand_over().next(event, now_ms, scans);
+        self.state = self.state.hand_over().next(event, now, scans);
     }
 
     /// Restarts the count of scans that must pass before a log without a file is abandoned.
@@ -463,8 +470,8 @@ impl<F> Log<F> {
         }
         if let Some(followed) = self.state.followed_mut() {
             followed.trust = Trust::Comparing;
-            followed.stat.modified_ns = UNCERTAIN_NS;
-            self.generation.modified_ns = UNCERTAIN_NS;
+            followed.stat.modified_at = UNCERTAIN_TIME;
+            self.generation.modified_at = UNCERTAIN_TIME;
         }
     }
 
@@ -499,7 +506,7 @@ mod tests {
 
     fn ended(cause: Cause) -> Ended {
         Ended {
-            since_ms: 1,
+            since: MonotonicMs::new(1),
             scans: 1,
             cause,
         }
@@ -529,8 +536,9 @@ mod tests {
 
     #[test]
     fn each_event_leads_from_each_state_to_one_other() {
-        let after =
-            |event: fn() -> Event<()>| states().map(|(_, state)| name(&state.next(event(), 2, 2)));
+        let after = |event: fn() -> Event<()>| {
+            states().map(|(_, state)| name(&state.next(event(), MonotonicMs::new(2), 2)))
+        };
         assert_eq!(
             after(|| Event::Found(followed())),
             [
@@ -601,11 +609,11 @@ mod tests {
 
     #[test]
     fn a_loss_has_the_cause_for_which_its_file_is_missing() {
-        let deleted = State::Followed(followed()).next(Event::Unlinked, 5, 3);
+        let deleted = State::Followed(followed()).next(Event::Unlinked, MonotonicMs::new(5), 3);
         assert_eq!(deleted.ended().unwrap().cause, Cause::Gone);
-        let abandoned = deleted.next(Event::Abandoned, 9, 9);
+        let abandoned = deleted.next(Event::Abandoned, MonotonicMs::new(9), 9);
         let expected = Ended {
-            since_ms: 5,
+            since: MonotonicMs::new(5),
             scans: 3,
             cause: Cause::Pinned,
         };

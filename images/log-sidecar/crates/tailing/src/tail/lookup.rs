@@ -8,12 +8,14 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-use super::Tail;
+use timestamps::WallNs;
+
 use super::indexed::{Entry, List};
 use super::log::{Log, State};
 use super::names::{archived_paths, dir_of, file_name};
 use super::opening::{OPENING_BYTES, Opening, hashed};
 use super::unidentified::UnidentifiedFile;
+use super::{Slot, Tail};
 use crate::disk::{Disk, Found, Stat};
 use crate::generation::{Generation, unescaped};
 
@@ -31,7 +33,7 @@ pub(super) enum Key<'k> {
     /// The [`Opening::hash`] of a log.
     Opening(&'k str, u32),
     /// Number and time of birth of the file in which a log began.
-    FirstFile(&'k str, u64, u64),
+    FirstFile(&'k str, u64, WallNs),
     /// The last path of a log. Unidentified archives have the paths of their possible originals.
     Path(&'k Path),
     /// The last path of a log that has lost its file.
@@ -43,7 +45,7 @@ pub(super) enum Key<'k> {
     /// Unidentified files with bytes that may have to be saved.
     Unsaved(&'k str),
     /// Unidentified files that are copies of the log in this slot.
-    CopyOf(usize),
+    CopyOf(Slot),
 }
 
 // === impl Tail ===
@@ -57,7 +59,7 @@ impl<D: Disk> Tail<D> {
         path: &Path,
         stat: &Stat,
         first_bytes: impl FnOnce() -> io::Result<Vec<u8>>,
-    ) -> BTreeSet<usize> {
+    ) -> BTreeSet<Slot> {
         // An archive may have any name, and so may the archive of a deleted file.
         let is_name_unreliable = stat.is_compressed || stat.links == 0;
         let name = file_name(path);
@@ -98,7 +100,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Some logs that begin with the same bytes as a file, whatever their names are.
-    pub(super) fn logs_that_begin_with(&self, stream: &str, first_bytes: &[u8]) -> Vec<usize> {
+    pub(super) fn logs_that_begin_with(&self, stream: &str, first_bytes: &[u8]) -> Vec<Slot> {
         let openings = opening_keys(stream, first_bytes, 1);
         self.logs.with_hashes(&openings).take(FEW_LOGS).collect()
     }
@@ -168,7 +170,7 @@ impl<'k> Key<'k> {
     /// The key of all logs that began in the same file as this one.
     pub(super) fn first_file(generation: &'k Generation) -> Self {
         let id = generation.id;
-        Self::FirstFile(&generation.stream, id.file, id.born_ns)
+        Self::FirstFile(&generation.stream, id.file, id.born_at)
     }
 
     pub(super) fn hashed(&self) -> u64 {
@@ -188,7 +190,7 @@ impl<F> Log<F> {
             add(Key::FirstFile(
                 self.stream(),
                 generation.id.file,
-                generation.id.born_ns,
+                generation.id.born_at,
             ));
         }
         add(Key::Path(&generation.path));

@@ -1,17 +1,21 @@
 //! Checks the file of a log, and determines how it has changed.
 
+use std::time::Duration;
+
+use timestamps::{MonotonicMs, WallNs};
+
 use super::log::{Followed, Log, Trust};
 use super::opening::{Opening, read_opening};
 use crate::disk::chunks::Chunks;
 use crate::disk::{File, Stat, WINDOW_BYTES, Window};
-use crate::generation::{Generation, UNCERTAIN_NS};
+use crate::generation::{Generation, UNCERTAIN_TIME};
 use crate::prefix::Prefix;
 
 /// A file that was written to without growing counts as rewritten if it stays unchanged for this long. The
 /// delay is needed because an append changes the time first and the length a moment later.
-const WRITTEN_AGAIN_MS: u64 = 500;
+const WRITTEN_AGAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long to wait for a file that has become shorter to get the same lines back.
-const SHORTER_MS: u64 = 3_000;
+const SHORTER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Result of a look at a file.
 pub(super) enum Observation {
@@ -26,7 +30,7 @@ pub(super) enum Observation {
     /// The file has the known content, and was written to without getting longer.
     WrittenAgain,
     /// The file has lacked its last lines since this time. They may come back.
-    Shorter { since_ms: u64 },
+    Shorter { since: MonotonicMs },
     /// The file has other content.
     Replaced,
 }
@@ -42,7 +46,7 @@ pub(super) struct Seen {
     /// The bytes that are neither saved nor in memory, if there is room for them.
     pub(super) added: Option<Chunks>,
     /// If the saved content was read again: its fingerprint, and the modification time before the read.
-    pub(super) compared: Option<(Prefix, u64)>,
+    pub(super) compared: Option<(Prefix, WallNs)>,
     /// Whether the file was written to while it was read, so that the time of the last write may be older than
     /// the content.
     pub(super) has_changed: bool,
@@ -57,13 +61,13 @@ impl<F: File> Log<F> {
         file: &F,
         stat: &Stat,
         budget_bytes: u64,
-        now_ms: u64,
+        now: MonotonicMs,
     ) -> Observation {
         let is_as_written = stat.is_as_written(&followed.stat);
         match followed.trust {
             Trust::Known if is_as_written => return Observation::Unchanged,
-            Trust::WrittenAgain { since_ms } if is_as_written => {
-                return if since_ms + WRITTEN_AGAIN_MS <= now_ms {
+            Trust::WrittenAgain { since } if is_as_written => {
+                return if since + WRITTEN_AGAIN_TIMEOUT <= now {
                     Observation::Replaced
                 } else {
                     Observation::Unclear
@@ -72,12 +76,12 @@ impl<F: File> Log<F> {
             _ => {}
         }
         if stat.size < followed.stat.size {
-            let since_ms = match followed.trust {
-                Trust::Shorter { since_ms } => since_ms,
-                _ => now_ms,
+            let since = match followed.trust {
+                Trust::Shorter { since } => since,
+                _ => now,
             };
-            return if now_ms < since_ms + SHORTER_MS && self.begins_with(file, stat.size) {
-                Observation::Shorter { since_ms }
+            return if now < since + SHORTER_TIMEOUT && self.begins_with(file, stat.size) {
+                Observation::Shorter { since }
             } else {
                 Observation::Replaced
             };
@@ -119,7 +123,7 @@ impl<F: File> Log<F> {
 
         let has_changed = file
             .stat()
-            .is_ok_and(|later_stat| later_stat.modified_ns != stat.modified_ns);
+            .is_ok_and(|later_stat| later_stat.modified_at != stat.modified_at);
         Observation::Known(Box::new(Seen {
             head,
             opening,
@@ -164,14 +168,14 @@ impl<F: File> Log<F> {
         let Generation {
             saved,
             content,
-            modified_ns,
+            modified_at,
             ..
         } = &self.generation;
         if *saved == 0 || content.is_none() {
             return false;
         }
         match followed.trust {
-            Trust::Unseen | Trust::Comparing => stat.modified_ns != *modified_ns,
+            Trust::Unseen | Trust::Comparing => stat.modified_at != *modified_at,
             Trust::Known | Trust::WrittenAgain { .. } | Trust::Shorter { .. } => {
                 stat.size == followed.stat.size
             }
@@ -182,17 +186,17 @@ impl<F: File> Log<F> {
     /// time without writing. File systems that know no time of birth are mostly those of networks, whose
     /// times change by themselves.
     fn is_written_again(&self, followed: &Followed<F>, stat: &Stat) -> bool {
-        let previous_modified_ns = match followed.trust {
-            Trust::Unseen => self.generation.modified_ns,
-            _ => followed.stat.modified_ns,
+        let previous_modified_at = match followed.trust {
+            Trust::Unseen => self.generation.modified_at,
+            _ => followed.stat.modified_at,
         };
-        let has_reliable_time = previous_modified_ns > 0
-            && previous_modified_ns != UNCERTAIN_NS
-            && stat.inode.born_ns > 0;
+        let has_reliable_time = previous_modified_at > WallNs::ZERO
+            && previous_modified_at != UNCERTAIN_TIME
+            && stat.inode.born_at > WallNs::ZERO;
         has_reliable_time
             && self.generation.objects > 0
             && stat.size == followed.stat.size
-            && stat.modified_ns > previous_modified_ns
+            && stat.modified_at > previous_modified_at
             && !stat.is_touched
             && !stat.has_padding
             && !followed.has_vague_time
@@ -200,7 +204,7 @@ impl<F: File> Log<F> {
 
     /// Compares a file with all saved content. Returns its fingerprint and the time of the last write before it was
     /// read, or else the result of this look.
-    fn compare(&self, followed: &Followed<F>, file: &F) -> Result<(Prefix, u64), Observation> {
+    fn compare(&self, followed: &Followed<F>, file: &F) -> Result<(Prefix, WallNs), Observation> {
         self.check_known(followed, file)?;
         let Generation { content, tail, .. } = &self.generation;
         let content = content.as_ref().ok_or(Observation::Replaced)?;
@@ -211,7 +215,7 @@ impl<F: File> Log<F> {
         // After a restart, the last bytes of the content are known by the window alone.
         let has_tail = tail.end != content.end || tail.is_in(file).or(Err(Observation::Unclear))?;
         match beginning.prefix {
-            Some(found) if has_tail && found.is_same(content) => Ok((found, beginning.modified_ns)),
+            Some(found) if has_tail && found.is_same(content) => Ok((found, beginning.modified_at)),
             _ => Err(Observation::Replaced),
         }
     }

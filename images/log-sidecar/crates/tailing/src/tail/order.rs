@@ -7,7 +7,7 @@
 use super::log::{Log, State};
 use super::names::{file_name, is_copy_name};
 use super::unidentified::UnidentifiedFile;
-use super::{Now, Tail};
+use super::{Now, Slot, Tail};
 use crate::disk::{Disk, File, Found, Stat};
 
 impl<D: Disk> Tail<D> {
@@ -29,7 +29,7 @@ impl<D: Disk> Tail<D> {
 
     /// Lets a new log wait for another search if its file has changed since the last one. The file may have been copied
     /// and emptied meanwhile.
-    pub(super) fn await_search_if_changed(&mut self, slot: usize, searched_stat: &Stat) {
+    pub(super) fn await_search_if_changed(&mut self, slot: Slot, searched_stat: &Stat) {
         if let Some(log) = self.logs.get_mut(&slot)
             && let Some(followed) = log.state.followed()
         {
@@ -98,5 +98,5 @@ impl<D: Disk> Tail<D> {
 /// Whether the lines of a file are not older than those of the copy. The time of an empty file is unreliable: Linux
 /// changes it only a moment after the length, and a file that could not be read yet has none.
 fn has_later_lines(original: &Stat, copy: &Found) -> bool {
-    original.size == 0 || original.modified_ns >= copy.stat.modified_ns
+    original.size == 0 || original.modified_at >= copy.stat.modified_at
 }

@@ -1,6 +1,8 @@
 //! The last bytes of a log, kept in memory: they are saved from here if the file is overwritten, and a
 //! copy that lacks the last lines is recognised by them.
 
+use timestamps::MonotonicMs;
+
 use crate::disk::chunks::Chunks;
 use crate::prefix::Prefix;
 
@@ -12,7 +14,7 @@ pub(super) struct Recent {
     /// content.
     before: Option<Prefix>,
     /// The last time at which some of these bytes were saved.
-    pub(super) saved_ms: u64,
+    pub(super) saved_at: MonotonicMs,
 }
 
 impl Recent {
@@ -20,7 +22,7 @@ impl Recent {
         Self {
             before: before.filter(|prefix| prefix.end == bytes.start && prefix.is_resumed()),
             bytes,
-            saved_ms: 0,
+            saved_at: MonotonicMs::ZERO,
         }
     }
 

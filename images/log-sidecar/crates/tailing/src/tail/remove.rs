@@ -1,22 +1,23 @@
 //! Deletes rotated logs whose content is in the store.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::log::{Descriptor, Proof, Rotation, State};
-use super::{Now, Tail};
+use super::{Now, Slot, Tail};
 use crate::disk::{Disk, File};
 
 /// The name by which users of log-sidecar select the log lines of this module.
 const LOG_TARGET: &str = "log_sidecar::tail::remove";
 
 /// A closed file that was kept for its writer is opened again after this time, to see whether the writer has left.
-const KEPT_CLOSED_MS: u64 = 600_000;
+const KEPT_CLOSED_FOR: Duration = Duration::from_mins(10);
 
 impl<D: Disk> Tail<D> {
     /// Seals a saved log and deletes its file if `delete-after` is set, the application has moved to another file,
     /// and the whole file is known to be in the store. Each call takes one of these steps.
-    pub(super) fn remove(&mut self, slot: usize, now: Now) {
-        let Some(delete_ms) = self.policy.delete_ms else {
+    pub(super) fn remove(&mut self, slot: Slot, now: Now) {
+        let Some(delete_after) = self.policy.delete_after else {
             return;
         };
         self.note_closing(slot);
@@ -27,13 +28,13 @@ impl<D: Disk> Tail<D> {
             return;
         };
 
-        let is_old = followed.stat.modified_ns / 1_000_000 + delete_ms <= now.wall_ms;
+        let is_old = followed.stat.modified_at.convert() + delete_after <= now.wall;
         if !is_old || log.rotation == Rotation::None || log.generation.objects == 0 {
             return;
         }
-        if let Descriptor::Closed { since_ms } = followed.descriptor
+        if let Descriptor::Closed { since } = followed.descriptor
             && log.is_kept
-            && now.ms < since_ms + KEPT_CLOSED_MS
+            && now.monotonic < since + KEPT_CLOSED_FOR
         {
             return;
         }
@@ -43,7 +44,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Takes the next step for a rotated log that is old enough to be deleted.
-    fn remove_old(&mut self, slot: usize, file: &Arc<D::File>, now: Now) {
+    fn remove_old(&mut self, slot: Slot, file: &Arc<D::File>, now: Now) {
         let Some(log) = self.logs.get(&slot) else {
             return;
         };
@@ -100,7 +101,7 @@ impl<D: Disk> Tail<D> {
         if !is_same {
             return self.save_again(slot, file, now);
         }
-        if beginning.modified_ns != followed.stat.modified_ns {
+        if beginning.modified_at != followed.stat.modified_at {
             // The next check will find out what was written since.
             return;
         }
@@ -118,24 +119,24 @@ impl<D: Disk> Tail<D> {
 
     /// Writes to the journal that the last writer has closed a log that looks rotated. The process may be restarted
     /// before the file is old enough to be deleted.
-    pub(super) fn note_closing(&mut self, slot: usize) {
+    pub(super) fn note_closing(&mut self, slot: Slot) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
         let Some(followed) = log.state.followed() else {
             return;
         };
-        let modified_ns = Some(followed.stat.modified_ns);
+        let modified_at = Some(followed.stat.modified_at);
         let is_unrecorded =
-            log.rotation != Rotation::None && log.generation.closed_ns != modified_ns;
+            log.rotation != Rotation::None && log.generation.closed_at != modified_at;
         if is_unrecorded && followed.file().is_some_and(|file| file.was_closed()) {
-            log.generation.closed_ns = modified_ns;
+            log.generation.closed_at = modified_at;
             self.write(slot);
         }
     }
 
     /// Finds the file of a log that rotation has given a name which no pattern matches.
-    fn find_new_name(&mut self, slot: usize) {
+    fn find_new_name(&mut self, slot: Slot) {
         let Some(log) = self.logs.get(&slot) else {
             return;
         };
@@ -155,7 +156,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Saves a whole file again as a new log, because its content may differ from the saved content.
-    fn save_again(&mut self, slot: usize, file: &Arc<D::File>, now: Now) {
+    fn save_again(&mut self, slot: Slot, file: &Arc<D::File>, now: Now) {
         if let Ok(stat) = file.stat() {
             self.replace(slot, Arc::clone(file), stat, now);
         }

@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use timestamps::WallNs;
+
 use super::log::{Ended, Log, State};
-use super::{Now, Tail};
+use super::{Now, Slot, Tail};
 use crate::disk::{Disk, Inode, Recalled};
 use crate::generation::{Cause, Generation, GenerationId, Phase};
 use crate::journal::{Entry, JournalState};
@@ -51,7 +53,7 @@ impl<D: Disk> Tail<D> {
 
     /// Adds a log whose file a scan must find. Returns `None` if the log has neither content nor a time of
     /// birth to recognise the file by.
-    fn remember(&mut self, mut generation: Generation, now: Now) -> Option<usize> {
+    fn remember(&mut self, mut generation: Generation, now: Now) -> Option<Slot> {
         // Bytes that were seen and not saved may be gone after a power failure.
         let synced_window = match &generation.intent {
             Some(intent) => intent.tail,
@@ -60,7 +62,7 @@ impl<D: Disk> Tail<D> {
         if (1..generation.head.end).contains(&synced_window.end) {
             generation.head = synced_window;
         }
-        if generation.head.end == 0 && generation.inode.born_ns == 0 {
+        if generation.head.end == 0 && generation.inode.born_at == WallNs::ZERO {
             return None;
         }
         self.disk.recall(Recalled {
@@ -79,11 +81,11 @@ impl<D: Disk> Tail<D> {
         let inode = generation.inode;
         // An interrupted upload has been waiting since its first attempt, for example for a store that did not respond.
         let due_since = generation.intent.as_ref().map(|intent| {
-            let waited_ms = now.wall_ms.saturating_sub(intent.at_ms);
-            now.ms.saturating_sub(waited_ms)
+            let waited = now.wall.since(intent.read_at);
+            now.monotonic - waited
         });
         let missing = State::Missing(Ended {
-            since_ms: now.ms,
+            since: now.monotonic,
             scans: self.scans,
             cause: Cause::Gone,
         });
@@ -99,7 +101,7 @@ impl<D: Disk> Tail<D> {
 
         // Without a time of birth, another file may have reused the inode number, so only the content can
         // identify the file.
-        if inode.born_ns > 0 {
+        if inode.born_at > WallNs::ZERO {
             self.owners.insert(inode, slot);
         }
         Some(slot)
@@ -224,7 +226,7 @@ impl<D: Disk> Tail<D> {
 
     /// Begins new logs in all files, because these are saved to another store from now on.
     pub fn begin_anew(&mut self, now: Now) {
-        let is_unsealed = |_: &usize, log: &Log<_>| log.generation.phase != Phase::Sealed;
+        let is_unsealed = |_: &Slot, log: &Log<_>| log.generation.phase != Phase::Sealed;
         let unsealed_slots = self.logs.select(is_unsealed);
         for slot in unsealed_slots {
             self.succeed(slot, now);

@@ -6,10 +6,10 @@
 //! | the file | is left if |
 //! | --- | --- |
 //! | any candidate | its last writer has closed it |
-//! | was closed before a restart | it has been quiet for [`Tail::writer_timeout_ms`]: a program may have opened it again |
+//! | was closed before a restart | it has been quiet for [`Tail::writer_timeout`]: a program may have opened it again |
 //! | is compressed | no program is known to have it open |
 //! | was renamed, and its old name has later lines | no program is known to have it open |
-//! | as before, but seems to be open | it has been quiet for [`Tail::writer_timeout_ms`]: the program may only read |
+//! | as before, but seems to be open | it has been quiet for [`Tail::writer_timeout`]: the program may only read |
 //! | is open for writing | never |
 //!
 //! Most of these facts are not conclusive, so a deleted file without a successor stays open for late lines; see
@@ -17,21 +17,24 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
+
+use timestamps::{MonotonicMs, WallNs};
 
 use super::incidents::Incident;
 use super::log::{Log, Proof, Rotation, State};
 use super::names::{file_name, letters, numbered_original};
-use super::{Now, Tail};
+use super::{Now, Slot, Tail};
 use crate::disk::{Disk, File, Stat, Writers};
 use crate::generation::{Phase, unescaped};
 
 /// Shortest time for which a quiet file is kept if it is not known whether a program will write to it again.
-const WRITER_TIMEOUT_MS: u64 = 86_400_000;
+const WRITER_TIMEOUT: Duration = Duration::from_hours(24);
 /// How long a file that another program has deleted stays open although its writers seem to have closed it. A day
 /// would fill the disk of a machine on which logs come and go.
-const CLOSED_TIMEOUT_MS: u64 = 600_000;
+const CLOSED_TIMEOUT: Duration = Duration::from_mins(10);
 /// A file whose inode has changed this long after its last write was probably renamed.
-const RENAMED_AFTER_NS: u64 = 4_000_000;
+const RENAMED_AFTER: Duration = Duration::from_millis(4);
 
 type DirAndName<'t> = (&'t Path, &'t [u8]);
 
@@ -39,7 +42,7 @@ type DirAndName<'t> = (&'t Path, &'t [u8]);
 #[derive(Default)]
 struct Successors<'t> {
     /// The time of the last write and the slot of each log, by the directory and the name of its file.
-    files: BTreeMap<DirAndName<'t>, Vec<(u64, usize)>>,
+    files: BTreeMap<DirAndName<'t>, Vec<(WallNs, Slot)>>,
     /// The highest sequence number among logs whose first names differ in digits alone.
     series: BTreeMap<Series<'t>, u32>,
 }
@@ -58,7 +61,7 @@ impl<D: Disk> Tail<D> {
                 || log.has_only_unfinished()
                 || is_open && (log.is_renamed() || originals.next().is_some())
         };
-        let is_needed = self.policy.delete_ms.is_some()
+        let is_needed = self.policy.delete_after.is_some()
             || has_unnamed_files
             || self.logs.values().any(is_concerned);
         if !is_needed {
@@ -72,7 +75,7 @@ impl<D: Disk> Tail<D> {
         let mut changes = Vec::new();
         for (slot, log) in self.logs.iter() {
             let rotation = successors.rotation_of(*slot, log);
-            let is_newly_rotated = log.is_rotated() && log.rotated_ms.is_none();
+            let is_newly_rotated = log.is_rotated() && log.rotated_at.is_none();
             if rotation != log.rotation || is_newly_rotated {
                 changes.push((*slot, rotation));
             }
@@ -81,7 +84,7 @@ impl<D: Disk> Tail<D> {
             if let Some(log) = self.logs.get_mut(&slot) {
                 log.rotation = rotation;
                 if log.is_rotated() {
-                    log.rotated_ms.get_or_insert(now.ms);
+                    log.rotated_at.get_or_insert(now.monotonic);
                 }
             }
         }
@@ -109,7 +112,7 @@ impl<D: Disk> Tail<D> {
         let is_superseded = log.rotation == Rotation::Superseded;
         let stat = &followed.stat;
         let is_long_quiet = self.is_long_quiet(stat, now);
-        let was_closed_earlier = log.generation.closed_ns == Some(stat.modified_ns);
+        let was_closed_earlier = log.generation.closed_at == Some(stat.modified_at);
         match log.writers() {
             Writers::Gone | Writers::Closed => true,
             Writers::Unknown => {
@@ -120,20 +123,20 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// Whether a file that has no name any longer must stay open, because its writer may add lines. `since_ms` is
+    /// Whether a file that has no name any longer must stay open, because its writer may add lines. `since` is
     /// when the file last grew or lost its name.
     pub(super) fn may_get_lines(
         &self,
         writers: Writers,
         stat: &Stat,
-        since_ms: u64,
+        since: MonotonicMs,
         now: Now,
     ) -> bool {
         match writers {
             Writers::Gone => false,
-            Writers::Closed => now.ms < since_ms + CLOSED_TIMEOUT_MS,
+            Writers::Closed => now.monotonic < since + CLOSED_TIMEOUT,
             Writers::Unknown => !self.is_long_quiet(stat, now),
-            Writers::Likely => now.ms < since_ms + self.writer_timeout_ms(),
+            Writers::Likely => now.monotonic < since + self.writer_timeout(),
             Writers::Present => true,
         }
     }
@@ -158,16 +161,16 @@ impl<D: Disk> Tail<D> {
             return false;
         }
 
-        let since_ms = ended.since_ms.max(log.grown_ms);
-        if is_own_deletion && now.ms < since_ms + self.writer_timeout_ms() {
+        let since = ended.since.max(log.grown_at);
+        if is_own_deletion && now.monotonic < since + self.writer_timeout() {
             return true;
         }
-        self.may_get_lines(writers, &followed.stat, since_ms, now)
+        self.may_get_lines(writers, &followed.stat, since, now)
     }
 
     /// Reports a deleted file that is about to be closed, if a program may still have it open. If the closing itself
     /// will show that, the report waits for it.
-    pub(super) fn report_unknown_writers(&mut self, slot: usize) {
+    pub(super) fn report_unknown_writers(&mut self, slot: Slot) {
         if let Some(log) = self.logs.get(&slot)
             && let State::Deleted(followed, _) = &log.state
             && log.writers() == Writers::Unknown
@@ -181,12 +184,12 @@ impl<D: Disk> Tail<D> {
     }
 
     /// How long a quiet file is kept for a writer that may exist.
-    fn writer_timeout_ms(&self) -> u64 {
-        self.policy.idle_ms.max(WRITER_TIMEOUT_MS)
+    fn writer_timeout(&self) -> Duration {
+        self.policy.idle.max(WRITER_TIMEOUT)
     }
 
     fn is_long_quiet(&self, stat: &Stat, now: Now) -> bool {
-        stat.modified_ns / 1_000_000 + self.writer_timeout_ms() <= now.wall_ms
+        stat.modified_at.convert() + self.writer_timeout() <= now.wall
     }
 }
 
@@ -224,7 +227,7 @@ impl<F: File> Log<F> {
 // === impl Successors ===
 
 impl<'t> Successors<'t> {
-    fn add<F>(&mut self, slot: usize, log: &'t Log<F>) {
+    fn add<F>(&mut self, slot: Slot, log: &'t Log<F>) {
         let State::Followed(followed) = &log.state else {
             return;
         };
@@ -233,14 +236,14 @@ impl<'t> Successors<'t> {
             return;
         };
         let key = (dir, file_name(&generation.path));
-        let written = (followed.stat.modified_ns, slot);
+        let written = (followed.stat.modified_at, slot);
         self.files.entry(key).or_default().push(written);
 
         let last_sequence = self.series.entry(series(log)).or_default();
         *last_sequence = generation.sequence.max(*last_sequence);
     }
 
-    fn rotation_of<F>(&self, slot: usize, log: &'t Log<F>) -> Rotation {
+    fn rotation_of<F>(&self, slot: Slot, log: &'t Log<F>) -> Rotation {
         let Some(followed) = log.state.followed() else {
             return Rotation::None;
         };
@@ -252,7 +255,7 @@ impl<'t> Successors<'t> {
                 .skip(1)
                 .filter_map(|dir| self.files.get(&(dir, name)))
                 .flatten()
-                .any(|(written_ns, other)| *other != slot && *written_ns >= stat.modified_ns)
+                .any(|(written_at, other)| *other != slot && *written_at >= stat.modified_at)
         };
 
         let name = file_name(path);
@@ -267,7 +270,7 @@ impl<'t> Successors<'t> {
         // Another file has the path. This one was deleted, or has a name that no pattern matches.
         let same_path = path.parent().and_then(|dir| self.files.get(&(dir, name)));
         let is_later =
-            |(written_ns, other): &(u64, usize)| *other > slot && *written_ns >= stat.modified_ns;
+            |(written_at, other): &(WallNs, Slot)| *other > slot && *written_at >= stat.modified_at;
         if same_path.is_some_and(|others| others.iter().any(is_later)) {
             return match log.state {
                 State::Deleted(..) => Rotation::Suspected,
@@ -276,7 +279,7 @@ impl<'t> Successors<'t> {
         }
         // The file may have been rotated before log-sidecar first started.
         if numbered_original(name).any(has_later_lines_in) {
-            let was_renamed = stat.changed_ns > stat.modified_ns + RENAMED_AFTER_NS;
+            let was_renamed = stat.changed_at > stat.modified_at + RENAMED_AFTER;
             return if was_renamed && stat.links > 0 {
                 Rotation::Superseded
             } else {

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
+use timestamps::{WallMs, WallNs};
 use tracing::debug;
 
 use super::identity::Verdict;
@@ -13,7 +15,7 @@ use super::log::{Event, Followed, Log, State};
 use super::lookup::LOST_LOGS;
 use super::names::{dir_of, file_name};
 use super::opening::read_opening;
-use super::{Now, Tail};
+use super::{Now, Slot, Tail};
 use crate::disk::{Disk, File, Found, Inode, Neighbour, Stat, Window, has_compressed_extension};
 use crate::generation::Cause;
 
@@ -21,7 +23,7 @@ use crate::generation::Cause;
 const LOG_TARGET: &str = "log_sidecar::tail::scan";
 
 /// A file that was written within this time may be a copy whose original is still written to.
-const FRESH_MS: u64 = 10_000;
+const FRESH_FOR: Duration = Duration::from_secs(10);
 /// Number of logs that may be compared with neighbouring files at the same time, however few descriptors there are.
 const COMPARISONS_MIN: usize = 4;
 
@@ -46,7 +48,7 @@ impl<D: Disk> Tail<D> {
         let (mut found, unread) = self.disk.find();
         self.unread = unread.into_iter().collect();
         // Oldest files first, and an original before its copy, which is younger.
-        found.sort_by_cached_key(|found| (found.stat.modified_ns, found.stat.inode.born_ns));
+        found.sort_by_cached_key(|found| (found.stat.modified_at, found.stat.inode.born_at));
         let inodes: BTreeSet<Inode> = found.iter().map(|found| found.stat.inode).collect();
         // At the start all files are new, and a list that grows would take twice the memory.
         let mut new_files = Vec::with_capacity(found.len().saturating_sub(self.owners.len()));
@@ -56,7 +58,7 @@ impl<D: Disk> Tail<D> {
                 continue;
             }
             self.forget_if_reused(&found);
-            let is_old = self.is_old(&found.stat, now.wall_ms);
+            let is_old = self.is_old(&found.stat, now.wall);
             if is_old && !self.unidentified_files.contains_key(&found.stat.inode) {
                 old_files.push(found);
                 continue;
@@ -83,8 +85,8 @@ impl<D: Disk> Tail<D> {
         // so that the copy is recognised. Rotation makes names longer.
         new_files.sort_by_cached_key(|(found, _)| {
             let name = file_name(&found.path);
-            let written_ms = found.stat.modified_ns / 1_000_000;
-            let is_fresh = written_ms + FRESH_MS > now.wall_ms;
+            let written_at: WallMs = found.stat.modified_at.convert();
+            let is_fresh = written_at + FRESH_FOR > now.wall;
             is_fresh.then(|| (has_compressed_extension(name), name.len()))
         });
         self.leave_excluded(now);
@@ -124,7 +126,7 @@ impl<D: Disk> Tail<D> {
         let inode = found.stat.inode;
         if let Some(unidentified) = self.unidentified_files.get(&inode)
             && unidentified.file.is_none()
-            && inode.born_ns == 0
+            && inode.born_at == WallNs::ZERO
             && unidentified.found.path != found.path
         {
             self.unidentified_files.remove(&inode);
@@ -171,7 +173,7 @@ impl<D: Disk> Tail<D> {
         // The file may have a second name, such as a link that leads to the newest log.
         let path = &log.generation.path;
         if *path != found.path && !self.is_at(path, inode) {
-            if followed.file().is_none() && inode.born_ns == 0 {
+            if followed.file().is_none() && inode.born_at == WallNs::ZERO {
                 // Another file may have got the number, so the content must decide.
                 self.release(slot, Event::Vanished, now);
                 return false;
@@ -193,14 +195,14 @@ impl<D: Disk> Tail<D> {
 
     /// Stops following the files that the configuration excludes. The store keeps what was saved of them.
     fn leave_excluded(&mut self, now: Now) {
-        let is_excluded = |_: &usize, log: &Log<_>| self.disk.is_excluded(&log.generation.path);
+        let is_excluded = |_: &Slot, log: &Log<_>| self.disk.is_excluded(&log.generation.path);
         for slot in self.logs.select(is_excluded) {
             self.leave_if_excluded(slot, now);
         }
     }
 
     /// Stops following a file if the configuration excludes it. An upload that is on its way is finished first.
-    pub(super) fn leave_if_excluded(&mut self, slot: usize, now: Now) {
+    pub(super) fn leave_if_excluded(&mut self, slot: Slot, now: Now) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
@@ -211,7 +213,7 @@ impl<D: Disk> Tail<D> {
 
         log.recent = None;
         log.due_since = None;
-        log.apply(Event::Excluded, now.ms, self.scans);
+        log.apply(Event::Excluded, now.monotonic, self.scans);
         // Unsaved lines of an excluded file do not count as lost if the file is deleted.
         log.generation.seen = log.generation.saved;
         self.write(slot);
@@ -240,7 +242,7 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    fn wait_for_search(&mut self, slot: usize) {
+    fn wait_for_search(&mut self, slot: Slot) {
         if let Some(log) = self.logs.get_mut(&slot) {
             log.wait_for_search(self.scans);
         }
@@ -249,7 +251,7 @@ impl<D: Disk> Tail<D> {
     /// Searches for logs that have lost their file in files whose names no pattern matches: rotation may
     /// have moved them, also into another directory.
     fn search_beside(&mut self, now: Now) {
-        let mut dirs = BTreeMap::<PathBuf, (Vec<Neighbour>, BTreeSet<usize>)>::new();
+        let mut dirs = BTreeMap::<PathBuf, (Vec<Neighbour>, BTreeSet<Slot>)>::new();
         for slot in self.logs.select(|_, log| log.may_be_beside()) {
             let Some(path) = self.logs.get(&slot).map(|log| &log.generation.path) else {
                 continue;
@@ -272,7 +274,7 @@ impl<D: Disk> Tail<D> {
         let (named, _) = self.disk.find();
         let named: BTreeSet<PathBuf> = named.into_iter().map(|found| found.path).collect();
         self.update_lists(now);
-        let mut neighbours_by_slot = BTreeMap::<usize, Vec<&Neighbour>>::new();
+        let mut neighbours_by_slot = BTreeMap::<Slot, Vec<&Neighbour>>::new();
         for (neighbours, slots) in dirs.values() {
             for neighbour in neighbours.iter().filter(|it| !named.contains(&it.path)) {
                 for slot in self.lost_logs_like(neighbour).intersection(slots) {
@@ -294,7 +296,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// The slots of the logs that have lost their file, and may continue in this one.
-    fn lost_logs_like(&self, neighbour: &Neighbour) -> BTreeSet<usize> {
+    fn lost_logs_like(&self, neighbour: &Neighbour) -> BTreeSet<Slot> {
         let Neighbour { path, number } = neighbour;
         let stat = Stat {
             inode: Inode {
@@ -310,7 +312,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Searches for a log in these files. Returns whether it continues in one of them.
-    fn search_in(&mut self, slot: usize, neighbours: &[&Neighbour], now: Now) -> Verdict {
+    fn search_in(&mut self, slot: Slot, neighbours: &[&Neighbour], now: Now) -> Verdict {
         self.make_room(now);
         let mut best: Option<Candidate<D::File>> = None;
         let mut is_comparing = false;
@@ -323,7 +325,7 @@ impl<D: Disk> Tail<D> {
             };
             let is_missing = matches!(log.state, State::Missing(_));
             let is_own = candidate.stat.inode == log.generation.inode;
-            if is_missing && is_own && candidate.stat.inode.born_ns > 0 {
+            if is_missing && is_own && candidate.stat.inode.born_at > WallNs::ZERO {
                 self.take_own(slot, &candidate.path, Some(Arc::new(candidate.file)), now);
                 return Verdict::Yes;
             }
@@ -358,7 +360,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Whether no other log has the content of this file. Many files may begin with the same lines.
-    fn is_free_copy(&self, slot: usize, candidate: &Candidate<D::File>) -> Verdict {
+    fn is_free_copy(&self, slot: Slot, candidate: &Candidate<D::File>) -> Verdict {
         let Candidate { path, stat, file } = candidate;
         let Some(stream) = self.logs.get(&slot).map(Log::stream) else {
             return Verdict::No;
@@ -384,7 +386,7 @@ impl<D: Disk> Tail<D> {
     /// Opens a file beside a log, if it may have the log's content and belongs to no other.
     fn candidate(
         &self,
-        slot: usize,
+        slot: Slot,
         log: &Log<D::File>,
         neighbour: &Neighbour,
     ) -> Option<Candidate<D::File>> {
@@ -409,7 +411,7 @@ impl<D: Disk> Tail<D> {
     /// the file still has the log's content, and opens the file if none is given.
     pub(super) fn take_own(
         &mut self,
-        slot: usize,
+        slot: Slot,
         path: &Path,
         file: Option<Arc<D::File>>,
         now: Now,
@@ -432,7 +434,7 @@ impl<D: Disk> Tail<D> {
             false => Window::nothing(),
         };
         let followed = Followed::new(file, known_end, edge);
-        log.apply(Event::Found(followed), now.ms, self.scans);
+        log.apply(Event::Found(followed), now.monotonic, self.scans);
         if is_renamed {
             self.write(slot);
         }
@@ -440,7 +442,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Continues a log in a copy, which has all that was saved, or all of it but the last lines.
-    pub(super) fn take_copy(&mut self, slot: usize, path: &Path, file: Arc<D::File>, now: Now) {
+    pub(super) fn take_copy(&mut self, slot: Slot, path: &Path, file: Arc<D::File>, now: Now) {
         let Ok(stat) = file.stat() else { return };
         self.report_unknown_writers(slot);
         self.disown(slot);
@@ -469,7 +471,7 @@ impl<D: Disk> Tail<D> {
         }
         generation.inode = stat.inode;
         generation.path = path.to_owned();
-        generation.modified_ns = stat.modified_ns;
+        generation.modified_at = stat.modified_at;
         generation.resume_content(file.as_ref());
         debug!(
             target: LOG_TARGET,
@@ -480,7 +482,7 @@ impl<D: Disk> Tail<D> {
         );
         log.recent = None;
         let followed = Followed::new(Some(file), known_end, edge);
-        log.apply(Event::Found(followed), now.ms, self.scans);
+        log.apply(Event::Found(followed), now.monotonic, self.scans);
         self.unidentified_files.remove(&stat.inode);
         self.owners.insert(stat.inode, slot);
         self.write(slot);

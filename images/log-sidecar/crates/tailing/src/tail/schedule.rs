@@ -1,5 +1,9 @@
 //! Decides which part of which log is uploaded next.
 
+use std::time::Duration;
+
+use timestamps::MonotonicMs;
+
 use super::indexed::List;
 use super::log::{Log, Proof, State};
 use super::{Job, Now, PartialLine, Tail};
@@ -9,7 +13,7 @@ use crate::period::Period;
 use crate::save::Part;
 
 /// While files wait for a descriptor, lines are uploaded after this time, so that their files can be closed.
-const SHORTAGE_AGE_MS: u64 = 5_000;
+const SHORTAGE_AGE: Duration = Duration::from_secs(5);
 
 /// The priority of an upload. Earlier variants are uploaded first; among equals, the upload that has waited
 /// longer comes first.
@@ -22,7 +26,7 @@ pub(super) enum Urgency {
     /// A log that is complete and needs its seal.
     Seal,
     /// Lines that have waited since this time.
-    Lines(u64),
+    Lines(MonotonicMs),
     /// A file that is to be deleted, if the store has its seal.
     Proof,
 }
@@ -33,7 +37,7 @@ impl From<Urgency> for u64 {
             Urgency::Sent => 0,
             Urgency::Endangered => 1,
             Urgency::Seal => 2,
-            Urgency::Lines(since_ms) => 3 + since_ms,
+            Urgency::Lines(since) => 3 + since.ticks(),
             Urgency::Proof => Self::MAX,
         }
     }
@@ -59,7 +63,7 @@ impl<D: Disk> Tail<D> {
                 }
             }
             let log = self.logs.get(&slot)?;
-            let period = Period::at(now.wall_ms);
+            let period = Period::at(now.wall);
             let is_of_this_hour = log.generation.is_of_hour(period.day, period.hour);
             let may_end = log.is_open() && log.generation.intent.is_none();
             let needs_new_dir =
@@ -77,7 +81,7 @@ impl<D: Disk> Tail<D> {
         let log = self.logs.get_mut(&slot)?;
         let end = log.end();
         let to = end.min(log.generation.saved + object_bytes_max);
-        log.upload.running = Some(now.ms);
+        log.upload.running = Some(now.monotonic);
         log.upload.is_early = false;
         log.upload.tried = to;
         log.upload.tried_settled = is_settled;
@@ -94,9 +98,9 @@ impl<D: Disk> Tail<D> {
                 // Bytes in memory do not change.
                 None => Vec::new(),
             },
-            modified_ns: match followed {
-                Some(followed) => followed.stat.modified_ns,
-                None => log.generation.modified_ns,
+            modified_at: match followed {
+                Some(followed) => followed.stat.modified_at,
+                None => log.generation.modified_at,
             },
         };
         Some(Job { slot, part })
@@ -104,7 +108,7 @@ impl<D: Disk> Tail<D> {
 
     /// How urgent the next upload of a log is. `None` if nothing is due.
     pub(super) fn urgency(&self, log: &Log<D::File>, now: Now) -> Option<Urgency> {
-        let is_paused = log.is_uploading() || log.upload.retry_ms > now.ms;
+        let is_paused = log.is_uploading() || log.upload.retry_at > now.monotonic;
         // Before the first search, it is unknown which files are copies.
         if self.scans == 0 || is_paused || log.is_unseen() {
             return None;
@@ -131,36 +135,36 @@ impl<D: Disk> Tail<D> {
             return None;
         }
 
-        let since_ms = log.due_since.unwrap_or(now.ms);
+        let since = log.due_since.unwrap_or(now.monotonic);
         let is_due = self.draining.is_some()
             || unsaved >= self.policy.raw
             || log.upload.is_early
-            || since_ms + self.age_ms() <= now.ms;
-        is_due.then_some(Urgency::Lines(since_ms))
+            || since + self.age() <= now.monotonic;
+        is_due.then_some(Urgency::Lines(since))
     }
 
     /// How long a line may wait for its upload.
-    fn age_ms(&self) -> u64 {
+    fn age(&self) -> Duration {
         if self.lacks_descriptors {
-            self.policy.age_ms.min(SHORTAGE_AGE_MS)
+            self.policy.age.min(SHORTAGE_AGE)
         } else {
-            self.policy.age_ms
+            self.policy.age
         }
     }
 
     /// The next time at which [`Tail::urgency`] or [`Tail::lacks_line_end`] may change for a log that stays as it is.
-    pub(super) fn next_deadline(&self, log: &Log<D::File>, now: Now) -> Option<u64> {
+    pub(super) fn next_deadline(&self, log: &Log<D::File>, now: Now) -> Option<MonotonicMs> {
         let line_deadlines = [
-            log.due_since.unwrap_or_default() + self.age_ms(),
-            log.grown_ms + self.quiet_timeout_ms(),
-            log.grown_ms + self.policy.idle_ms,
-            log.rotated_ms.unwrap_or(log.grown_ms) + self.quiet_timeout_ms(),
+            log.due_since.unwrap_or_default() + self.age(),
+            log.grown_at + self.quiet_timeout(),
+            log.grown_at + self.policy.idle,
+            log.rotated_at.unwrap_or(log.grown_at) + self.quiet_timeout(),
         ];
         line_deadlines
             .into_iter()
             .filter(|_| log.unsaved() > 0)
-            .chain([log.upload.retry_ms])
-            .filter(|deadline_ms| *deadline_ms > now.ms)
+            .chain([log.upload.retry_at])
+            .filter(|deadline| *deadline > now.monotonic)
             .min()
     }
 
@@ -181,28 +185,28 @@ impl<D: Disk> Tail<D> {
         log.upload.unfinished == log.end() && !has_more_to_try && !self.is_still(log, now)
     }
 
-    /// Whether the log has been quiet for [`Tail::quiet_timeout_ms`], or cannot grow because only its bytes in memory
+    /// Whether the log has been quiet for [`Tail::quiet_timeout`], or cannot grow because only its bytes in memory
     /// remain.
     fn is_settled(&self, log: &Log<D::File>, now: Now) -> bool {
-        is_in_memory(log) || log.grown_ms + self.quiet_timeout_ms() <= now.ms
+        is_in_memory(log) || log.grown_at + self.quiet_timeout() <= now.monotonic
     }
 
     /// Whether an incomplete last line has waited long enough to be uploaded without its line end.
     fn is_still(&self, log: &Log<D::File>, now: Now) -> bool {
         // After a rotation, the application gets time to flush its buffer into the old file.
-        let may_flush = |rotated_ms| now.ms < rotated_ms + self.quiet_timeout_ms();
-        let is_left = log.is_rotated() && !log.rotated_ms.is_some_and(may_flush);
+        let may_flush = |rotated_at| now.monotonic < rotated_at + self.quiet_timeout();
+        let is_left = log.is_rotated() && !log.rotated_at.is_some_and(may_flush);
         let has_short_timeout = match self.policy.partial_line {
             PartialLine::AfterAge => true,
             PartialLine::AtEndOfLog => self.draining.is_some() || is_left,
             PartialLine::AfterIdle => false,
         };
-        let quiet_timeout_ms = if has_short_timeout || log.state.is_searched() {
-            self.quiet_timeout_ms()
+        let quiet_timeout = if has_short_timeout || log.state.is_searched() {
+            self.quiet_timeout()
         } else {
-            self.policy.idle_ms
+            self.policy.idle
         };
-        is_in_memory(log) || log.grown_ms + quiet_timeout_ms <= now.ms
+        is_in_memory(log) || log.grown_at + quiet_timeout <= now.monotonic
     }
 }
 

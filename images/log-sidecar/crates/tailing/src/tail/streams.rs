@@ -5,9 +5,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::Tail;
 use super::lookup::Key;
 use super::names::archived_paths;
+use super::{Slot, Tail};
 use crate::disk::{Destination, Disk, Found};
 use crate::generation::{Generation, unescaped};
 
@@ -21,7 +21,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Saves the further lines of a log to this destination.
-    pub(super) fn redirect(&mut self, slot: usize, destination: Destination) {
+    pub(super) fn redirect(&mut self, slot: Slot, destination: Destination) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };

@@ -94,15 +94,15 @@ fn stat(path: &Path, (text, modified_ns): &(String, u64)) -> Stat {
     let inode = Inode {
         device: 1,
         number,
-        born_ns: 1,
+        born_at: WallNs::new(1),
     };
     let size = text.len() as u64;
     Stat {
         inode,
         size,
-        modified_ns: *modified_ns,
+        modified_at: WallNs::new(*modified_ns),
         // Each file looks as if it was renamed a second after its last write.
-        changed_ns: *modified_ns + 1_000_000_000,
+        changed_at: WallNs::new(*modified_ns + 1_000_000_000),
         links: 1,
         ..Stat::default()
     }
@@ -219,14 +219,14 @@ impl Store for Objects {
     }
 }
 
-fn tail(files: &Files, delete_ms: Option<u64>) -> Tail<Files> {
+fn tail(files: &Files, delete_after: Option<Duration>) -> Tail<Files> {
     let policy = Policy {
         raw: 1 << 20,
-        age_ms: 1000,
-        idle_ms: DAY_MS,
+        age: Duration::from_secs(1),
+        idle: Duration::from_hours(24),
         ignore_older: None,
         daily: true,
-        delete_ms,
+        delete_after,
         pinned_max: None,
         uploads_early: true,
         partial_line: PartialLine::AtEndOfLog,
@@ -267,7 +267,7 @@ fn upload<D: Disk>(tail: &mut Tail<D>, store: &Objects, now: Now) {
         wait: &wait,
     };
     while let Some(job) = tail.next(now) {
-        let outcome = saver.save(&job.part, now.wall_ms);
+        let outcome = saver.save(&job.part, now.wall);
         tail.finished(job.slot, outcome, now);
     }
 }
@@ -301,8 +301,8 @@ fn quiet_files_are_checked_rarely() {
     }
     let mut tail = tail(&files, None);
     let at = |second: u64| Now {
-        ms: DAY_MS + second * 1000,
-        wall_ms: second * 1000,
+        monotonic: MonotonicMs::new(DAY_MS + second * 1000),
+        wall: WallMs::new(second * 1000),
     };
     (0..40).for_each(|second| save(&mut tail, &store, at(second)));
     assert_eq!(tail.lag(at(40)).unsaved_bytes, 0);
@@ -325,8 +325,8 @@ fn logs_come_in_the_order_in_which_they_were_written() {
     let store = Objects::default();
     let mut tail = tail(&files, None);
     let at = |second: u64| Now {
-        ms: DAY_MS + second * 1000,
-        wall_ms: second * 1000,
+        monotonic: MonotonicMs::new(DAY_MS + second * 1000),
+        wall: WallMs::new(second * 1000),
     };
 
     files.write("12-00-01.log", "", 1000);
@@ -350,8 +350,8 @@ fn a_quiet_file_may_be_copied_and_emptied() {
         let store = Objects::default();
         let mut tail = tail(&files, None);
         let at = |second: u64| Now {
-            ms: DAY_MS + second * 1000,
-            wall_ms: second * 1000,
+            monotonic: MonotonicMs::new(DAY_MS + second * 1000),
+            wall: WallMs::new(second * 1000),
         };
         files.write("a.log", "one\n", 0);
         for second in 0..80 {
@@ -382,8 +382,8 @@ fn a_drain_waits_for_an_incomplete_line() {
     let mut tail = tail(&files, None);
     files.write("a.log", "half a line", 0);
     let at = |ms| Now {
-        ms: DAY_MS + ms,
-        wall_ms: ms,
+        monotonic: MonotonicMs::new(DAY_MS + ms),
+        wall: WallMs::new(ms),
     };
     let waits = |tail: &mut Tail<Files>, ms| {
         let lag = tail.lag(at(ms));
@@ -402,8 +402,8 @@ fn a_drain_notices_the_first_line_of_a_file_that_was_empty_for_long() {
     let files = Files::default();
     let mut tail = tail(&files, None);
     let at = |second: u64| Now {
-        ms: DAY_MS + second * 1000,
-        wall_ms: second * 1000,
+        monotonic: MonotonicMs::new(DAY_MS + second * 1000),
+        wall: WallMs::new(second * 1000),
     };
     files.write("errors.log", "", 0);
     tail.scan(at(0));
@@ -421,8 +421,8 @@ fn a_drain_waits_until_a_loss_is_recorded_in_the_store() {
     let store = Objects::default();
     let mut tail = tail(&files, None);
     let at = |ms| Now {
-        ms: DAY_MS + ms,
-        wall_ms: ms,
+        monotonic: MonotonicMs::new(DAY_MS + ms),
+        wall: WallMs::new(ms),
     };
     // The text is too long to be kept in memory, so it is lost when the file is emptied.
     files.write("a.log", &"a line\n".repeat(3_000_000), 0);
@@ -453,11 +453,11 @@ fn a_clock_that_jumps_loses_nothing() {
     let mut text = String::new();
     for (turn, hours) in (0..60).zip([0, 30, 7, 100, 99, 2].into_iter().cycle()) {
         let now = Now {
-            ms: DAY_MS + turn * 2000,
-            wall_ms: 100 * DAY_MS + hours * 3_600_000,
+            monotonic: MonotonicMs::new(DAY_MS + turn * 2000),
+            wall: WallMs::new(100 * DAY_MS + hours * 3_600_000),
         };
         let line = format!("line {turn}\n");
-        files.write("a.log", &line, now.wall_ms);
+        files.write("a.log", &line, now.wall.ticks());
         text.push_str(&line);
         save(&mut tail, &store, now);
     }
@@ -465,8 +465,8 @@ fn a_clock_that_jumps_loses_nothing() {
         &mut tail,
         &store,
         Now {
-            ms: 2 * DAY_MS,
-            wall_ms: 0,
+            monotonic: MonotonicMs::new(2 * DAY_MS),
+            wall: WallMs::new(0),
         },
     );
     let objects = store.0.lock();
@@ -509,14 +509,14 @@ fn files_rotated_before_the_start_are_deleted_too() {
     for (day, name) in (1..).zip(all) {
         files.write(name, "a line\n", day * DAY_MS);
     }
-    let mut tail = tail(&files, Some(7 * DAY_MS));
+    let mut tail = tail(&files, Some(Duration::from_hours(7 * 24)));
     for turn in 0..10 {
         save(
             &mut tail,
             &store,
             Now {
-                ms: (1 + turn) * DAY_MS,
-                wall_ms: (30 + turn) * DAY_MS,
+                monotonic: MonotonicMs::new((1 + turn) * DAY_MS),
+                wall: WallMs::new((30 + turn) * DAY_MS),
             },
         );
     }
@@ -533,14 +533,14 @@ fn a_file_whose_objects_are_missing_is_not_deleted() {
     let store = Objects::default();
     files.write("a.log.1", "one\n", DAY_MS);
     files.write("a.log", "two\n", 2 * DAY_MS);
-    let mut tail = tail(&files, Some(7 * DAY_MS));
+    let mut tail = tail(&files, Some(Duration::from_hours(7 * 24)));
     for turn in 0..10 {
         save(
             &mut tail,
             &store,
             Now {
-                ms: (1 + turn) * DAY_MS,
-                wall_ms: (30 + turn) * DAY_MS,
+                monotonic: MonotonicMs::new((1 + turn) * DAY_MS),
+                wall: WallMs::new((30 + turn) * DAY_MS),
             },
         );
         store.1.lock().clear();
@@ -555,8 +555,8 @@ fn unsaved_deleted_files_stay_within_max_pinned() {
     let mut tail = tail(&files, None);
     tail.policy.pinned_max = Some(10);
     let at = |second: u64| Now {
-        ms: DAY_MS + second * 1000,
-        wall_ms: second * 1000,
+        monotonic: MonotonicMs::new(DAY_MS + second * 1000),
+        wall: WallMs::new(second * 1000),
     };
     let names = ["a.log", "b.log", "c.log"];
     names
@@ -589,8 +589,8 @@ fn lines_written_between_copy_and_truncation_are_saved() {
         let store = Objects::default();
         let mut tail = tail(&files, None);
         let at = |second: u64| Now {
-            ms: DAY_MS + second * 1000,
-            wall_ms: second * 1000,
+            monotonic: MonotonicMs::new(DAY_MS + second * 1000),
+            wall: WallMs::new(second * 1000),
         };
         files.write("a.log", "one\n", 0);
         for second in 0..60 {

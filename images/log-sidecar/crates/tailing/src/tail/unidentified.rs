@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use super::Now;
+use timestamps::MonotonicMs;
+
+use super::{Now, Slot};
 use crate::disk::{File, Found, Stat, Writers};
 
 /// A file that belongs to no log yet.
@@ -17,11 +19,11 @@ pub(super) struct UnidentifiedFile<F> {
     /// Size and times of the file at the last check.
     pub(super) stat: Stat,
     /// Since when the file has had its current size.
-    pub(super) since_ms: u64,
-    pub(super) found_ms: u64,
-    pub(super) looked_ms: u64,
+    pub(super) since: MonotonicMs,
+    pub(super) found_at: MonotonicMs,
+    pub(super) looked_at: MonotonicMs,
     /// The slot of the log that contains all of this file, and the file size at which that was verified.
-    pub(super) copy_of: Option<(usize, u64)>,
+    pub(super) copy_of: Option<(Slot, u64)>,
     /// Whether more than its bytes shows that the file is a copy; see `copies`.
     pub(super) is_proven_copy: bool,
 }
@@ -34,9 +36,9 @@ impl<F> UnidentifiedFile<F> {
             ticket: None,
             sequence,
             stat: Stat::default(),
-            since_ms: now.ms,
-            found_ms: now.ms,
-            looked_ms: 0,
+            since: now.monotonic,
+            found_at: now.monotonic,
+            looked_at: MonotonicMs::ZERO,
             copy_of: None,
             is_proven_copy: false,
         }

@@ -5,6 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
+use timestamps::WallNs;
+
 use super::{Copying, SimInode, State};
 use crate::disk::{Inode, WINDOW_BYTES};
 
@@ -53,7 +55,7 @@ impl State {
         let inode = Inode {
             device: 1,
             number: self.free_number(),
-            born_ns,
+            born_at: WallNs::new(born_ns),
         };
         self.print(|| format!("file {index} is {} at {}", inode.number, path.display()));
         self.files.push(SimInode::new(inode, text, self.now_ms));

@@ -1,6 +1,7 @@
 //! The store as recovery reads it, with old objects that cannot be read.
 
 use bytes::Bytes;
+use timestamps::WallMs;
 
 use super::{SimStore, State, World};
 use crate::object::Label;
@@ -53,7 +54,7 @@ impl Reader for SimStore {
             .map(|(key, object)| Listed {
                 key: key.clone(),
                 bytes: object.len() as u64,
-                stored_ms: 0,
+                stored_at: WallMs::ZERO,
             });
         Ok(listed.collect())
     }

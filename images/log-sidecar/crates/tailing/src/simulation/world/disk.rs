@@ -157,10 +157,10 @@ impl File for SimFile {
             let end = usize::try_from(end).unwrap();
             let text = &state.files[other].text[..end];
             let prefix = Prefix::read(text, end as u64)?;
-            let modified_ns = state.files[self.index].stat().modified_ns;
+            let modified_at = state.files[self.index].stat().modified_at;
             return Ok(Some(Beginning {
                 prefix,
-                modified_ns,
+                modified_at,
             }));
         }
 

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use timestamps::WallMs;
+
 use crate::disk::{Inode, Stat, WINDOW_BYTES, Window};
 
 pub(super) struct SimInode {
@@ -97,8 +99,8 @@ impl SimInode {
         Stat {
             inode: self.inode,
             size: (self.text.len() + self.padding) as u64,
-            modified_ns: self.modified_ms * 1_000_000,
-            changed_ns: self.modified_ms * 1_000_000,
+            modified_at: WallMs::new(self.modified_ms).convert(),
+            changed_at: WallMs::new(self.modified_ms).convert(),
             links: self.links,
             unclear: false,
             is_compressed: self.is_compressed,

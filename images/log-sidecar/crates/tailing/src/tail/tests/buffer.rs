@@ -4,15 +4,15 @@ use super::*;
 
 fn at(second: u64) -> Now {
     Now {
-        ms: DAY_MS + second * 1000,
-        wall_ms: second * 1000,
+        monotonic: MonotonicMs::new(DAY_MS + second * 1000),
+        wall: WallMs::new(second * 1000),
     }
 }
 
 fn tail_with_defaults(files: &Files) -> Tail<Files> {
     let mut tail = tail(files, None);
     tail.policy.raw = 64 << 20;
-    tail.policy.age_ms = 60_000;
+    tail.policy.age = Duration::from_mins(1);
     tail
 }
 

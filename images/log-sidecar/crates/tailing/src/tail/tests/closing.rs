@@ -4,8 +4,8 @@ use super::*;
 
 fn at(second: u64) -> Now {
     Now {
-        ms: DAY_MS + second * 1000,
-        wall_ms: second * 1000,
+        monotonic: MonotonicMs::new(DAY_MS + second * 1000),
+        wall: WallMs::new(second * 1000),
     }
 }
 

@@ -6,8 +6,8 @@ use crate::tail::indexed::VISITS;
 
 fn at(second: u64) -> Now {
     Now {
-        ms: DAY_MS + second * 1000,
-        wall_ms: DAY_MS + second * 1000,
+        monotonic: MonotonicMs::new(DAY_MS + second * 1000),
+        wall: WallMs::new(DAY_MS + second * 1000),
     }
 }
 
@@ -21,7 +21,7 @@ fn work_of_a_life(count: usize, log: fn(usize) -> (String, String)) -> u64 {
     let files = Files::default();
     let store = Objects::default();
     files.0.lock().open_max = Some(10);
-    let mut tail = tail(&files, Some(DAY_MS));
+    let mut tail = tail(&files, Some(Duration::from_hours(24)));
     let work_before = work(&files);
 
     for (name, text) in (0..count).map(log) {

@@ -4,8 +4,8 @@ use super::*;
 
 fn at(second: u64) -> Now {
     Now {
-        ms: DAY_MS + second * 1000,
-        wall_ms: second * 1000,
+        monotonic: MonotonicMs::new(DAY_MS + second * 1000),
+        wall: WallMs::new(second * 1000),
     }
 }
 
@@ -35,7 +35,7 @@ fn an_incomplete_line_waits_for_its_end_and_is_not_overdue() {
 
     files.write("worker-1.log", "o\n", 3_600_500);
     tail.look(at(3601));
-    assert_eq!(tail.lag(at(3601)).overdue_ms, 0);
+    assert_eq!(tail.lag(at(3601)).overdue, Duration::ZERO);
     save(&mut tail, &store, at(3602));
     assert_eq!(texts(&store), ["one\n", "other\n", "two\n"]);
 }
@@ -46,7 +46,7 @@ fn the_classic_layout_saves_an_incomplete_line_once_it_stops_growing() {
     let store = Objects::default();
     let mut tail = tail(&files, None);
     tail.policy.partial_line = PartialLine::AfterAge;
-    tail.policy.age_ms = 10_000;
+    tail.policy.age = Duration::from_secs(10);
     files.write("a.log", "ha", 0);
     save(&mut tail, &store, at(1));
     files.write("a.log", "lf", 9_000);
@@ -63,7 +63,7 @@ fn a_long_silence_saves_an_incomplete_line() {
     let files = Files::default();
     let store = Objects::default();
     let mut tail = tail(&files, None);
-    tail.policy.idle_ms = 600_000;
+    tail.policy.idle = Duration::from_mins(10);
     files.write("a.log", "half", 0);
     save(&mut tail, &store, at(1));
     save(&mut tail, &store, at(600));
@@ -91,7 +91,7 @@ fn an_application_may_end_its_line_just_after_a_rotation() {
     files.write("a.log.1", "one\ntw", 0);
     (1..30).for_each(|second| save(&mut tail, &store, at(second)));
     files.write("a.log", "three\n", 29_500);
-    tail.policy.age_ms = 5000;
+    tail.policy.age = Duration::from_secs(5);
     (30..33).for_each(|second| save(&mut tail, &store, at(second)));
 
     files.write("a.log.1", "o\n", 32_500);
