@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{anyhow, bail};
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, Request, Response, StatusCode, Uri, Version, header};
-use gathering::gather::Outcome;
+use gathering::gather::{Outcome, Repetition};
 use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -170,7 +170,7 @@ impl Peer {
     pub(crate) async fn send(
         &self,
         make: impl Fn() -> Request<Body>,
-        idempotent: bool,
+        repetition: Repetition,
         connect_within: impl FnOnce() -> ConnectLimits,
     ) -> Result<(Response<Incoming>, Lease), Error> {
         self.counters.sent.fetch_add(1, Relaxed);
@@ -185,7 +185,7 @@ impl Peer {
                 let response = Box::pin(self.send_http2(make, connect_within())).await;
                 response.map(|response| (response, Lease(None)))
             }
-            Protocol::Http1 => self.send_http1(make, idempotent, connect_within).await,
+            Protocol::Http1 => self.send_http1(make, repetition, connect_within).await,
         };
         let count = if sent.is_ok() {
             &self.counters.responses
@@ -204,20 +204,23 @@ impl Peer {
     async fn send_http1(
         &self,
         make: impl Fn() -> Request<Body>,
-        idempotent: bool,
+        repetition: Repetition,
         connect_within: impl FnOnce() -> ConnectLimits,
     ) -> Result<(Response<Incoming>, Lease), Error> {
         // The request is made as late as possible, because its body may be a stream that another leaf must get.
         // An unsent one is boxed, because it is large and seldom needed.
         let mut unsent: Option<Box<Request<Body>>> = None;
-        let idle_for = if idempotent { IDLE_TIMEOUT } else { FRESH_FOR };
+        let idle_for = match repetition {
+            Repetition::Safe => IDLE_TIMEOUT,
+            Repetition::Unsafe => FRESH_FOR,
+        };
         while let Some(mut sender) = self.idle(idle_for) {
             let request = unsent.take().map_or_else(&make, |request| *request);
             match sender.try_send_request(request).await {
                 Ok(response) => return Ok(leased(response, sender)),
                 Err(mut error) => match error.take_message() {
                     Some(request) => unsent = Some(Box::new(request)),
-                    None if idempotent => {
+                    None if repetition == Repetition::Safe => {
                         self.name.lose(self.address);
                         break;
                     }

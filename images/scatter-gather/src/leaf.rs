@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, Request, Response, StatusCode, header};
 use gathering::fields::is_true;
-use gathering::gather::Outcome;
+use gathering::gather::{Outcome, Repetition};
 use gathering::json::without_bom;
 use gathering::media::{essence, is_json_lines};
 use gathering::merge::differing;
@@ -112,11 +112,11 @@ impl Reply {
 pub(crate) async fn call(
     peer: &Peer,
     make: impl Fn() -> Request<Body>,
-    idempotent: bool,
+    repetition: Repetition,
     connect_within: impl FnOnce() -> ConnectLimits,
     limits: &Limits<'_>,
 ) -> Reply {
-    let (response, lease) = match peer.send(make, idempotent, connect_within).await {
+    let (response, lease) = match peer.send(make, repetition, connect_within).await {
         Ok(responded) => responded,
         Err(error) => return Reply::failed(error, Record::default()),
     };

@@ -11,9 +11,9 @@ use axum::http::response::Parts;
 use axum::http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use futures_util::stream;
 use gathering::balance::{CallResult, EndpointId};
-use gathering::gather::Outcome;
+use gathering::gather::{Outcome, Repetition};
 use gathering::policy::{Coverage, Status};
-use gathering::record::{ClientRequest, Record, check_json, envelope, envelope_bytes};
+use gathering::record::{Bodies, ClientRequest, Record, check_json, envelope, envelope_bytes};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
@@ -113,7 +113,7 @@ impl NdjsonStream {
 
     /// Adds the result of a shard to the stream.
     pub(crate) fn add(&mut self, record: &Record) {
-        self.push(record.to_json(true));
+        self.push(record.to_json());
     }
 
     fn push(&mut self, json: String) {
@@ -179,7 +179,7 @@ impl Document {
     pub(crate) fn json(request: &ClientRequest, coverage: &Coverage, records: &[Record]) -> Self {
         Self {
             kind: JSON.to_owned(),
-            body: envelope(request, coverage, records, true).into(),
+            body: envelope(request, coverage, records, Bodies::Included).into(),
         }
     }
 
@@ -187,7 +187,7 @@ impl Document {
     pub(crate) fn form(request: &ClientRequest, coverage: &Coverage, records: &[Record]) -> Self {
         // The boundary is random, because a leaf that knew it could add parts to the form with its response.
         let boundary = format!("scatter-{:016x}", getrandom::u64().unwrap_or_default());
-        let meta = envelope(request, coverage, records, false);
+        let meta = envelope(request, coverage, records, Bodies::Excluded);
         let mut body = Vec::with_capacity(meta.len() + envelope_bytes(records));
 
         let disposition = "name=\"meta\"";
@@ -268,7 +268,7 @@ pub(crate) async fn merge(
             CONNECT_TIMEOUT
         };
         let limits = ConnectLimits::new(connect_within, time_left());
-        let sent = peer.send(make_request, false, || limits).await;
+        let sent = peer.send(make_request, Repetition::Unsafe, || limits).await;
         calls += usize::from(!matches!(sent, Err((Outcome::NotSent, _))));
         let is_processed = |(response, _): &(Response<_>, _)| !RETRIED.contains(&response.status());
         if !sent.as_ref().is_ok_and(is_processed) {

@@ -11,7 +11,7 @@ use futures_util::StreamExt;
 use futures_util::future::{AbortHandle, Abortable};
 use futures_util::stream::FuturesUnordered;
 use gathering::balance::{Balancer, Kind};
-use gathering::gather::{Gather, Outcome, Step};
+use gathering::gather::{Gather, Outcome, Start, Step};
 use gathering::latency::micros;
 use gathering::merge::builtin::Builtin;
 use gathering::policy::{Coverage, Status, Verdict};
@@ -177,11 +177,16 @@ impl<'a> OpenRequest<'a> {
         end: MonotonicUs,
         stream: Option<NdjsonStream>,
     ) -> Self {
+        let start = if plan.served.needs_canary(&plan.request.method) {
+            Start::Canary
+        } else {
+            Start::AllShards
+        };
         let mut gather = Gather::new(
             plan.shards.iter().copied(),
             plan.policy.clone(),
-            plan.is_idempotent(),
-            plan.served.needs_canary(&plan.request.method),
+            plan.repetition(),
+            start,
             end,
         );
         // The merger `first` returns a single response, so an empty one must not end the request.

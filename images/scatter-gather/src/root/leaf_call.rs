@@ -155,7 +155,7 @@ impl Caller<'_> {
         leaf::call(
             &attempt.peer,
             move || plan.leaf_request(&self.shared_headers, attempt, uri, time_left_us),
-            plan.is_idempotent(),
+            plan.repetition(),
             connect_within,
             &self.limits,
         )

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
 use gathering::balance::EndpointId;
-use gathering::gather::Outcome;
+use gathering::gather::{Outcome, Repetition};
 use gathering::merge::builtin::Builtin;
 use gathering::policy::Policy;
 use gathering::query;
@@ -116,7 +116,7 @@ impl Plan<'_> {
     }
 
     /// Whether a call may be repeated although a leaf may have carried it out already.
-    pub(super) fn is_idempotent(&self) -> bool {
+    pub(super) fn repetition(&self) -> Repetition {
         const METHODS: [Method; 5] = [
             Method::GET,
             Method::HEAD,
@@ -124,7 +124,11 @@ impl Plan<'_> {
             Method::PUT,
             Method::DELETE,
         ];
-        self.served.route.idempotent || METHODS.contains(&self.request.method)
+        if self.served.route.idempotent || METHODS.contains(&self.request.method) {
+            Repetition::Safe
+        } else {
+            Repetition::Unsafe
+        }
     }
 
     /// The headers that are the same in all calls.

@@ -27,8 +27,7 @@ const CALLS_MAX: usize = 3;
 #[derive(Debug)]
 pub struct Gather {
     policy: Policy,
-    /// Whether a call may be repeated although a leaf may have carried it out already.
-    idempotent: bool,
+    repetition: Repetition,
     shards: Vec<Shard>,
     coverage: Coverage,
     /// No leaf is waited for after this time.
@@ -41,6 +40,32 @@ pub struct Gather {
     lacks_content: bool,
     /// Decisions that the caller has not taken yet.
     steps: Vec<Step>,
+}
+
+/// Whether a call may be repeated although a leaf may have carried it out already.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Repetition {
+    /// The request is idempotent.
+    Safe,
+    /// A second call could have a second effect.
+    Unsafe,
+}
+
+/// Which shards are called when a request begins.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Start {
+    /// All shards are called at once.
+    AllShards,
+    /// The first shard is called alone, and the others only when it has responded.
+    Canary,
+}
+
+/// Why a call is made.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Purpose {
+    First,
+    Retry,
+    Hedge,
 }
 
 /// The state of one shard.
@@ -110,14 +135,13 @@ pub enum Outcome {
 // === impl Gather ===
 
 impl Gather {
-    /// A request to these shards of a route. With `canary`, the first shard is called alone, and the others only
-    /// when it has responded.
+    /// A request to these shards of a route.
     #[must_use]
     pub fn new(
         shards: impl IntoIterator<Item = usize>,
         policy: Policy,
-        idempotent: bool,
-        canary: bool,
+        repetition: Repetition,
+        start: Start,
         deadline: MonotonicUs,
     ) -> Self {
         let shard = |number| Shard {
@@ -127,11 +151,11 @@ impl Gather {
         let shards: Vec<Shard> = shards.into_iter().map(shard).collect();
         Self {
             policy,
-            idempotent,
+            repetition,
             coverage: Coverage::new(shards.len()),
             deadline,
             enough_until: None,
-            canary: canary && shards.len() > 1,
+            canary: start == Start::Canary && shards.len() > 1,
             lacks_content: false,
             steps: Vec::new(),
             shards,
@@ -178,7 +202,7 @@ impl Gather {
     /// Makes the first call for a shard.
     fn call_first(&mut self, index: usize, balancer: &mut Balancer, now: MonotonicUs) {
         balancer.hedging.earn(1);
-        let has_leaf = self.call(index, false, balancer, now);
+        let has_leaf = self.call(index, Purpose::First, balancer, now);
         if !has_leaf {
             self.settle(index, Status::Rejected, balancer, now);
         }
@@ -188,7 +212,7 @@ impl Gather {
     fn call(
         &mut self,
         index: usize,
-        hedged: bool,
+        purpose: Purpose,
         balancer: &mut Balancer,
         now: MonotonicUs,
     ) -> bool {
@@ -200,7 +224,7 @@ impl Gather {
         self.steps.push(Step::Call(index, shard.calls.len()));
         shard.calls.push(Call {
             endpoint,
-            hedged,
+            hedged: purpose == Purpose::Hedge,
             begun: now,
             open: true,
             hedge_delay_from: now,
@@ -291,7 +315,7 @@ impl Gather {
         }
 
         // After `Failed`, the leaf may have carried out the request.
-        let is_safe = self.idempotent || outcome != Outcome::Failed;
+        let is_safe = self.repetition == Repetition::Safe || outcome != Outcome::Failed;
         // A call that did not reach its leaf has caused no load, so the next one is not an extra call.
         let is_free = outcome == Outcome::NotSent;
         let may_retry = is_safe
@@ -299,7 +323,7 @@ impl Gather {
             && now < self.deadline
             && shard.has_uncalled_replica(balancer)
             && (is_free || balancer.hedging.spend());
-        if may_retry && self.call(index, false, balancer, now) {
+        if may_retry && self.call(index, Purpose::Retry, balancer, now) {
             balancer.hedging.counters.retries += 1;
             return None;
         }
@@ -361,7 +385,7 @@ impl Gather {
             if balancer.has_lighter(shard.number, call.endpoint, load_share)
                 && balancer.hedging.may_hedge()
             {
-                self.call(index, true, balancer, now);
+                self.call(index, Purpose::Hedge, balancer, now);
             }
         }
     }
@@ -382,7 +406,10 @@ impl Gather {
 
     /// How long after a call its hedge is sent. `None` if this request gets no hedges.
     fn hedge_delay(&self, balancer: &Balancer) -> Option<Duration> {
-        balancer.hedging.delay().filter(|_| self.idempotent)
+        balancer
+            .hedging
+            .delay()
+            .filter(|_| self.repetition == Repetition::Safe)
     }
 
     /// Ends the request if there are enough responses, or if there cannot be enough. Then returns whether there are

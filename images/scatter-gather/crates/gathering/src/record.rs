@@ -71,6 +71,15 @@ pub struct ClientRequest {
     pub body: Bytes,
 }
 
+/// Whether an [`envelope`] has the bodies of the responses.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Bodies {
+    /// Each successful result has its body.
+    Included,
+    /// The bodies are sent separately.
+    Excluded,
+}
+
 /// Why a body does not count as JSON.
 #[derive(Debug, thiserror::Error)]
 pub enum JsonError {
@@ -151,10 +160,10 @@ impl Record {
         media::essence(&self.kind)
     }
 
-    /// Writes the record as a JSON object, with the body of the response or without it.
-    pub fn to_json(&self, with_body: bool) -> String {
+    /// Writes the record as a JSON object, with the body of the response.
+    pub fn to_json(&self) -> String {
         // Writing texts and numbers as JSON cannot fail.
-        serde_json::to_string(&self.as_json(with_body)).unwrap_or_default()
+        serde_json::to_string(&self.as_json(Bodies::Included)).unwrap_or_default()
     }
 
     /// An upper bound for the length of the body within a JSON document.
@@ -173,8 +182,8 @@ impl Record {
         self.body.iter().map(escaped_bytes).sum()
     }
 
-    fn as_json(&self, with_body: bool) -> RecordJson<'_> {
-        let has_body = with_body && self.status == Status::Ok;
+    fn as_json(&self, bodies: Bodies) -> RecordJson<'_> {
+        let has_body = bodies == Bodies::Included && self.status == Status::Ok;
         RecordJson {
             shard: self.shard,
             status: self.status,
@@ -261,13 +270,12 @@ impl ClientRequest {
     }
 }
 
-/// Writes the request, the coverage and the results of all shards as one JSON document. The bodies of the responses are
-/// included if `with_bodies` is true.
+/// Writes the request, the coverage and the results of all shards as one JSON document.
 pub fn envelope(
     request: &ClientRequest,
     coverage: &Coverage,
     records: &[Record],
-    with_bodies: bool,
+    bodies: Bodies,
 ) -> String {
     let head = format!(
         "{{\"v\":1,\"request\":{},\"coverage\":{},\"results\":",
@@ -275,11 +283,11 @@ pub fn envelope(
         coverage.to_json(),
     );
     let mut document = head.into_bytes();
-    if with_bodies {
+    if bodies == Bodies::Included {
         document.reserve_exact(envelope_bytes(records));
     }
 
-    let results = records.iter().map(|record| record.as_json(with_bodies));
+    let results = records.iter().map(|record| record.as_json(bodies));
     // Writing texts and numbers to memory cannot fail.
     let _ = serde_json::Serializer::new(&mut document).collect_seq(results);
     document.push(b'}');
@@ -311,7 +319,7 @@ mod tests {
             (b"a \"text\"", false, r#""body":"a \"text\"","enc":"text""#),
             (b"\xff\x00", false, r#""body":"/wA=","enc":"base64""#),
         ] {
-            let line = record(body, json).to_json(true);
+            let line = record(body, json).to_json();
             assert!(line.contains(expected), "{line}");
             assert!(check_json(line.as_bytes()).is_ok());
         }

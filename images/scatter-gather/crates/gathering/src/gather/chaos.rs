@@ -48,10 +48,18 @@ fn random_outcome(rng: &mut Rng) -> Outcome {
 impl Request {
     fn begin(balancer: &mut Balancer, shards: usize, now: MonotonicUs, rng: &mut Rng) -> Self {
         let policy = random_policy(shards, rng);
-        let is_idempotent = rng.one_in(2);
-        let has_canary = rng.one_in(4);
+        let repetition = if rng.one_in(2) {
+            Repetition::Safe
+        } else {
+            Repetition::Unsafe
+        };
+        let start = if rng.one_in(4) {
+            Start::Canary
+        } else {
+            Start::AllShards
+        };
         let deadline = now + TIMEOUT;
-        let mut gather = Gather::new(0..shards, policy, is_idempotent, has_canary, deadline);
+        let mut gather = Gather::new(0..shards, policy, repetition, start, deadline);
         gather.begin(balancer, now);
         Self {
             gather,

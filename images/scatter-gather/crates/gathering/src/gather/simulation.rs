@@ -218,7 +218,13 @@ impl Simulation {
             _ => TIMEOUT,
         };
         let deadline = self.now + timeout;
-        let mut gather = Gather::new(0..SHARDS, Policy::default(), true, false, deadline);
+        let mut gather = Gather::new(
+            0..SHARDS,
+            Policy::default(),
+            Repetition::Safe,
+            Start::AllShards,
+            deadline,
+        );
         gather.begin(&mut self.balancer, self.now);
         self.requests.push((self.now, Some(gather)));
         self.requests.len() - 1

@@ -28,7 +28,13 @@ fn gather(shards: usize, needs: Quorum) -> Gather {
         needs,
         required: Vec::new(),
     };
-    Gather::new(0..shards, policy, true, false, at(1_000))
+    Gather::new(
+        0..shards,
+        policy,
+        Repetition::Safe,
+        Start::AllShards,
+        at(1_000),
+    )
 }
 
 #[test]
@@ -95,7 +101,7 @@ fn a_failing_shard_without_replicas_leaves_the_budget_to_other_shards() {
 fn late_calls_are_cancelled_and_unsafe_calls_are_not_repeated() {
     let mut balancer = balancer(3, 2, HedgeConfig::default());
     let mut gather = gather(3, Quorum::BestEffort);
-    gather.idempotent = false;
+    gather.repetition = Repetition::Unsafe;
     gather.begin(&mut balancer, at(0));
 
     gather.steps.clear();
@@ -138,7 +144,13 @@ fn further_responses_are_waited_for_during_a_share_of_the_remaining_time() {
 fn a_request_that_crashes_its_leaf_reaches_only_one() {
     for (outcome, calls, result) in [(WHOLE, 4, None), (Outcome::Failed, 1, Some(false))] {
         let mut balancer = balancer(4, 1, HedgeConfig::default());
-        let mut gather = Gather::new(0..4, Policy::default(), true, true, at(1_000));
+        let mut gather = Gather::new(
+            0..4,
+            Policy::default(),
+            Repetition::Safe,
+            Start::Canary,
+            at(1_000),
+        );
         gather.begin(&mut balancer, at(0));
         assert_eq!(gather.steps, [Step::Call(0, 0)]);
 
