@@ -38,7 +38,7 @@ use self::work::Work;
 use crate::client::Client;
 use crate::config::{self, Args, Config};
 use crate::exec::shim::Shim;
-use crate::exec::{ExecTarget, memory, supervisor};
+use crate::exec::{ExecTarget, supervisor};
 use crate::protocol::source::Source;
 use crate::protocol::tokens::Tokens;
 use crate::protocol::traffic::{ApiTraffic, QueueTraffic};
@@ -353,7 +353,6 @@ fn shim(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
         "a shim only runs commands; save the state of the process that serves the queue",
     );
     supervisor::adopt_orphans()?;
-    memory::start_measuring()?;
     let socket = matches
         .get_one::<PathBuf>("socket")
         .context("missing argument SOCKET: where the shim listens for commands")?;

@@ -179,9 +179,14 @@ impl ExecTarget {
         }
     }
 
-    fn start(&self, spawn: &Spawn, stdio: [OwnedFd; 3]) -> io::Result<Process> {
+    fn start(
+        &self,
+        spawn: &Spawn,
+        item: Option<MeasuredItem<'_>>,
+        stdio: [OwnedFd; 3],
+    ) -> io::Result<Process> {
         Ok(match self {
-            Self::Here => Process::Here(Local::start(spawn, stdio)?),
+            Self::Here => Process::Here(Local::start(spawn, item, stdio)?),
             Self::Shim(socket) => {
                 let stream = shim::start(socket, spawn, &stdio);
                 Process::Elsewhere(stream.map_err(|error| NotStarted(error.to_string()))?)
@@ -218,12 +223,9 @@ impl Process {
 
     /// Measures the memory of the command for this item from now on, or for none. The `shim` cannot do this for
     /// its commands.
-    fn measure_for(&self, item: Option<MeasuredItem>) {
-        let Self::Here(local) = self else { return };
-        let Some(supervisor) = local.id() else { return };
-        match item {
-            Some(item) => memory::add(supervisor, item),
-            None => memory::remove(supervisor),
+    fn measure_for(&mut self, item: Option<MeasuredItem<'_>>) {
+        if let Self::Here(local) = self {
+            local.measure_for(item);
         }
     }
 
@@ -240,13 +242,14 @@ impl Process {
 // === impl Task ===
 
 impl Task {
-    /// Runs the command to its end, and records what is known of it.
+    /// Runs the command to its end, and records what is known of it. A notification has no `item`.
     ///
     /// # Errors
     /// This machine cannot run the command, or cannot keep its output.
     pub(crate) fn run_and_record(
         &self,
         place: &ExecTarget,
+        item: Option<MeasuredItem<'_>>,
         stop: &Stop,
         record: &mut Record,
     ) -> io::Result<Ended> {
@@ -273,7 +276,7 @@ impl Task {
             stdout_writer.into(),
             stderr_writer.into(),
         ];
-        let mut process = place.start(&self.spawn, stdio)?;
+        let mut process = place.start(&self.spawn, item, stdio)?;
         let watched = self.watch(&process, &mut control, pipes, stop, record);
 
         // The supervisor kills the processes that are left when it reads the end of this stream.

@@ -40,7 +40,7 @@ use self::backoff::Backoff;
 use self::slots::{Slot, Slots};
 use crate::exec::memory::MemoryNote;
 use crate::exec::persistent::Persistent;
-use crate::exec::{ExecTarget, Stop, end_idle_supervisors, memory, supervisor};
+use crate::exec::{ExecTarget, Stop, end_idle_supervisors, supervisor};
 use crate::protocol::reply::AskError;
 use crate::protocol::source::{RETRY, Source, is_held};
 use crate::protocol::worker_name;
@@ -193,6 +193,7 @@ impl Worker {
         let http = http_client::Client::new(|builder| builder)?;
         let executors = Executors {
             place: machine.place.clone(),
+            meter: Arc::default(),
             http,
             runtime: Runtime::current(),
         };
@@ -217,7 +218,7 @@ impl Worker {
             changed: Notify::new(),
         };
         worker.report_interrupted()?;
-        memory::start_measuring()?;
+        worker.executors.meter.start()?;
 
         let worker = Arc::new(worker);
         let claiming_worker = Arc::clone(&worker);

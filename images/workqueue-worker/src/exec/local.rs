@@ -17,7 +17,7 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use super::memory::{self, MeasuredItem};
+use super::memory::{MeasuredItem, Measurement};
 use super::supervisor::{self, SupervisorEvent};
 use super::{Ended, NotStarted, Spawn, own_variables, spawn_request, timespec};
 use crate::IMAGE;
@@ -35,6 +35,7 @@ static IDLE: Mutex<Vec<SupervisorProcess>> = Mutex::new(Vec::new());
 pub(super) struct Local {
     /// `None` after the end of the command.
     supervisor: Option<SupervisorProcess>,
+    measurement: Option<Measurement>,
     events: PipeReader,
     /// Whether the command handles one item after the other.
     is_persistent: bool,
@@ -55,30 +56,34 @@ struct SupervisorProcess {
 
 impl Local {
     /// Starts a command. No step can fail after a supervisor has got it, so a command never runs unobserved.
-    pub(super) fn start(spawn: &Spawn, stdio: [OwnedFd; 3]) -> io::Result<Self> {
+    pub(super) fn start(
+        spawn: &Spawn,
+        item: Option<MeasuredItem<'_>>,
+        stdio: [OwnedFd; 3],
+    ) -> io::Result<Self> {
         let (events, event_writer) = io::pipe().map_err(start_error)?;
         let [stdin, stdout, stderr] = stdio.each_ref().map(AsFd::as_fd);
         let files = [stdin, stdout, stderr, event_writer.as_fd()];
         let oom_kills = oom_kills().unwrap_or(0);
         let supervisor = SupervisorProcess::give(spawn, &files).map_err(start_error)?;
 
-        let item = MeasuredItem::of(spawn);
-        let keeps_supervisor = item.is_some();
-        if let Some(item) = item {
-            memory::add(supervisor.child.id(), item);
-        }
         Ok(Self {
+            measurement: item.map(|item| Measurement::begin(item, supervisor.child.id())),
             supervisor: Some(supervisor),
             events,
             is_persistent: spawn.is_persistent(),
-            keeps_supervisor,
+            keeps_supervisor: item.is_some(),
             oom_kills,
         })
     }
 
-    /// Process id of the supervisor, until the command has ended.
-    pub(super) fn id(&self) -> Option<u32> {
-        Some(self.supervisor.as_ref()?.child.id())
+    /// Measures the memory of the command for this item from now on, or for none.
+    pub(super) fn measure_for(&mut self, item: Option<MeasuredItem<'_>>) {
+        // An earlier measurement has the same supervisor, so it must end first.
+        self.measurement = None;
+        if let (Some(item), Some(supervisor)) = (item, &self.supervisor) {
+            self.measurement = Some(Measurement::begin(item, supervisor.child.id()));
+        }
     }
 
     /// Becomes ready when the command has ended. Without flags, the events before that wake no thread.
@@ -97,7 +102,7 @@ impl Local {
         let mut text = Vec::with_capacity(256);
         // After an error, the last event is missing, as if the supervisor had been killed.
         let _ = self.events.read_to_end(&mut text);
-        memory::remove(supervisor.child.id());
+        self.measurement = None;
 
         let last_event = SupervisorEvent::read_all(&text).pop();
         if let Some(SupervisorEvent::Ended {

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::io::Write;
 
-const LOG_TARGET: &str = "workqueue_worker::exec::log";
 const HEAD_BYTES: usize = 64 * 1024;
 const TAIL_BYTES: usize = 256 * 1024;
 
@@ -32,7 +31,7 @@ impl Log {
         if let Some(file) = &mut self.whole
             && let Err(error) = file.write_all(bytes)
         {
-            tracing::warn!(target: LOG_TARGET, %error, "writing the output of a command to a file failed; the rest of \
+            tracing::warn!(%error, "writing the output of a command to a file failed; the rest of \
                                     this output will be missing in `logs`");
             self.whole = None;
         }

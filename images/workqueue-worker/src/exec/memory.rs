@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -16,8 +17,6 @@ use parking_lot::{Condvar, Mutex};
 use processes::Stat;
 use rustix::process::Pid;
 use serde::{Deserialize, Serialize};
-
-use super::Spawn;
 
 /// File with the note, in the directory of all attempts.
 const FILE: &str = "memory.json";
@@ -31,14 +30,33 @@ const PAUSE_FACTOR: u32 = 100;
 /// How many generations of processes are followed from a process up to its supervisor.
 const GENERATIONS_MAX: usize = 100;
 
-/// Items with a running command, by the process ids of their supervisors.
-static RUNNING: Mutex<BTreeMap<u32, MeasuredItem>> = Mutex::new(BTreeMap::new());
-/// Wakes the thread that measures, because a command has started.
-static STARTED: Condvar = Condvar::new();
+/// Measures the commands of a worker or a shim.
+#[derive(Debug, Default)]
+pub(crate) struct MemoryMeter {
+    /// Items with a running command, by the process ids of their supervisors.
+    running: Mutex<BTreeMap<u32, RunningItem>>,
+    /// Wakes the thread that measures, because a command has started.
+    started: Condvar,
+}
 
-/// An item whose command is measured.
+/// An item whose command is to be measured.
+#[derive(Clone, Copy)]
+pub(crate) struct MeasuredItem<'a> {
+    pub(crate) meter: &'a Arc<MemoryMeter>,
+    pub(crate) id: &'a str,
+    /// The directory of this attempt.
+    pub(crate) dir: &'a Path,
+}
+
+/// A command is measured until this is dropped.
+#[derive(Debug)]
+pub(super) struct Measurement {
+    meter: Arc<MemoryMeter>,
+    supervisor: u32,
+}
+
 #[derive(Clone, Debug)]
-pub(super) struct MeasuredItem {
+struct RunningItem {
     id: String,
     /// The directory of all attempts, which gets the note.
     attempts: PathBuf,
@@ -61,54 +79,49 @@ struct ProcessMemory {
     pages: u64,
 }
 
-/// Starts the thread that measures the commands of this process.
-pub(crate) fn start_measuring() -> anyhow::Result<()> {
-    let measuring = thread::Builder::new().name("memory".to_owned());
-    measuring
-        .spawn(measure_forever)
-        .context("starting a thread failed; raise the process limit")?;
-    Ok(())
-}
+// === impl MemoryMeter ===
 
-/// Measures the command of an item from now on.
-pub(super) fn add(supervisor: u32, item: MeasuredItem) {
-    RUNNING.lock().insert(supervisor, item);
-    STARTED.notify_one();
-}
-
-/// Ends the measurement of a command.
-pub(super) fn remove(supervisor: u32) {
-    RUNNING.lock().remove(&supervisor);
-}
-
-fn measure_forever() {
-    let mut last_note = MemoryNote::default();
-    loop {
-        let running = wait_for_commands();
-        let started = Instant::now();
-        let note = MemoryNote::new(&running, &read_processes());
-
-        // A worker that starts again removes the note.
-        let is_written =
-            |item: &MeasuredItem| note == last_note && item.attempts.join(FILE).exists();
-        if let Some(item) = running.values().next()
-            && !is_written(item)
-        {
-            // Without a note, each item that is cut off counts a crash. That is no reason to stop commands.
-            let _ = note.write(&item.attempts);
-            last_note = note;
-        }
-        let pause = started.elapsed() * PAUSE_FACTOR;
-        #[expect(clippy::disallowed_methods, reason = "paces the measurements")]
-        thread::sleep(pause.clamp(PAUSE_MIN, PAUSE_MAX));
+impl MemoryMeter {
+    /// Starts the thread that measures the commands.
+    pub(crate) fn start(self: &Arc<Self>) -> anyhow::Result<()> {
+        let meter = Arc::clone(self);
+        thread::Builder::new()
+            .name("memory".to_owned())
+            .spawn(move || meter.measure_forever())
+            .context("starting a thread failed; raise the process limit")?;
+        Ok(())
     }
-}
 
-/// Waits until a command is running, and returns all that are running.
-fn wait_for_commands() -> BTreeMap<u32, MeasuredItem> {
-    let mut running = RUNNING.lock();
-    STARTED.wait_while(&mut running, |running| running.is_empty());
-    running.clone()
+    fn measure_forever(&self) {
+        let mut last_note = MemoryNote::default();
+        loop {
+            let running = self.wait_for_commands();
+            let started = Instant::now();
+            let note = MemoryNote::new(&running, &read_processes());
+
+            // A worker that starts again removes the note.
+            let is_written =
+                |item: &RunningItem| note == last_note && item.attempts.join(FILE).exists();
+            if let Some(item) = running.values().next()
+                && !is_written(item)
+            {
+                // Without a note, each item that is cut off counts a crash. That is no reason to stop commands.
+                let _ = note.write(&item.attempts);
+                last_note = note;
+            }
+            let pause = started.elapsed() * PAUSE_FACTOR;
+            #[expect(clippy::disallowed_methods, reason = "paces the measurements")]
+            thread::sleep(pause.clamp(PAUSE_MIN, PAUSE_MAX));
+        }
+    }
+
+    /// Waits until a command is running, and returns all that are running.
+    fn wait_for_commands(&self) -> BTreeMap<u32, RunningItem> {
+        let mut running = self.running.lock();
+        self.started
+            .wait_while(&mut running, |running| running.is_empty());
+        running.clone()
+    }
 }
 
 /// Reads the memory of all processes that this one can see.
@@ -116,42 +129,32 @@ fn read_processes() -> Vec<ProcessMemory> {
     processes::pids().filter_map(ProcessMemory::read).collect()
 }
 
-// === impl MeasuredItem ===
+// === impl Measurement ===
 
-impl MeasuredItem {
-    /// The item of a command that runs for one item. Returns `None` for other commands, such as notifications.
-    pub(super) fn of(spawn: &Spawn) -> Option<Self> {
-        if spawn.is_persistent() {
-            // The command runs for many items, see `of_persistent`.
-            return None;
-        }
-        let variable = |expected: &str| {
-            spawn
-                .env
-                .iter()
-                .find_map(|(name, value)| (name == expected).then_some(value))
+impl Measurement {
+    /// Measures the processes below a supervisor from now on.
+    pub(super) fn begin(item: MeasuredItem<'_>, supervisor: u32) -> Self {
+        let running = RunningItem {
+            id: item.id.to_owned(),
+            attempts: item.dir.parent().unwrap_or(item.dir).to_owned(),
         };
-        let description = Path::new(variable("WQ_ITEM")?);
-        Some(Self {
-            id: variable("WQ_ITEM_ID")?.to_str()?.to_owned(),
-            attempts: description.parent()?.parent()?.to_owned(),
-        })
+        let meter = Arc::clone(item.meter);
+        meter.running.lock().insert(supervisor, running);
+        meter.started.notify_one();
+        Self { meter, supervisor }
     }
+}
 
-    /// The item that a command gets which handles one item after the other.
-    pub(super) fn of_persistent(item: &serde_json::Value) -> Option<Self> {
-        let outputs = Path::new(item["out_dir"].as_str()?);
-        Some(Self {
-            id: item["id"].as_str()?.to_owned(),
-            attempts: outputs.parent()?.parent()?.to_owned(),
-        })
+impl Drop for Measurement {
+    fn drop(&mut self) {
+        self.meter.running.lock().remove(&self.supervisor);
     }
 }
 
 // === impl MemoryNote ===
 
 impl MemoryNote {
-    fn new(running: &BTreeMap<u32, MeasuredItem>, processes: &[ProcessMemory]) -> Self {
+    fn new(running: &BTreeMap<u32, RunningItem>, processes: &[ProcessMemory]) -> Self {
         let by_id: BTreeMap<u32, &ProcessMemory> = processes.iter().map(|it| (it.id, it)).collect();
         let mut pages_by_supervisor: BTreeMap<u32, u64> = BTreeMap::new();
         for process in processes {
@@ -220,11 +223,11 @@ mod tests {
     use std::collections::BTreeMap;
     use std::path::PathBuf;
 
-    use super::{MeasuredItem, MemoryNote, ProcessMemory};
+    use super::{MemoryNote, ProcessMemory, RunningItem};
 
     #[test]
     fn the_command_with_the_most_memory_is_a_suspect() {
-        let item = |id: &str| MeasuredItem {
+        let item = |id: &str| RunningItem {
             id: id.to_owned(),
             attempts: PathBuf::new(),
         };

@@ -72,7 +72,7 @@ impl Persistent {
             [io::pipe()?, io::pipe()?, io::pipe()?];
         spawn.stdin = Some(supervisor::FORWARDED.into());
         spawn.stdout = None;
-        let process = place.start(&spawn, [input.into(), output.into(), errors.into()])?;
+        let process = place.start(&spawn, None, [input.into(), output.into(), errors.into()])?;
         Ok(Self {
             process,
             items,
@@ -89,11 +89,12 @@ impl Persistent {
     pub(crate) fn run_item(
         &mut self,
         item: &serde_json::Value,
+        measured: MeasuredItem<'_>,
         timeout: Option<Duration>,
         stop: &Stop,
         log: &mut Log,
     ) -> io::Result<Ended> {
-        self.process.measure_for(MeasuredItem::of_persistent(item));
+        self.process.measure_for(Some(measured));
         let ended = self.exchange(item, timeout, stop, log);
         self.process.measure_for(None);
         ended

@@ -22,9 +22,9 @@ use management::{Drain, Load};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
+use super::memory::{MeasuredItem, MemoryMeter};
 use super::{Ended, Local, NotStarted, Spawn, end_idle_supervisors, spawn_request};
 
-const LOG_TARGET: &str = "workqueue_worker::exec::shim";
 /// Response for commands that are stopped because their container is shutting down. If a text follows, the command was
 /// not started, and the text is the reason. Workers of all versions return the item without the loss of an attempt.
 const ENDING: [u8; 2] = [0, 2];
@@ -41,6 +41,7 @@ pub(crate) struct Shim {
     /// Workers that wait for the end of a command.
     waiting: Mutex<BTreeMap<u64, Arc<UnixStream>>>,
     begun: AtomicU64,
+    meter: Arc<MemoryMeter>,
 }
 
 // === A worker's side ===
@@ -91,6 +92,9 @@ impl Shim {
     /// # Errors
     /// Another process listens on the socket, or the socket cannot be created.
     pub(crate) fn start(socket: &Path) -> Result<Arc<Self>> {
+        let meter = Arc::new(MemoryMeter::default());
+        meter.start()?;
+
         let failed = || format!("creating the socket {} failed", socket.display());
         ensure!(
             UnixStream::connect(socket).is_err(),
@@ -113,6 +117,7 @@ impl Shim {
             file: identity(socket).with_context(failed)?,
             waiting: Mutex::default(),
             begun: 0.into(),
+            meter,
         });
         let accepting = Arc::clone(&shim);
         thread::Builder::new()
@@ -130,7 +135,7 @@ impl Shim {
             let stream = match stream {
                 Ok(stream) => Arc::new(stream),
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, %error, "the shim could not accept a connection from its worker; \
+                    tracing::warn!(%error, "the shim could not accept a connection from its worker; \
                                             trying again in 0.1 seconds");
                     #[expect(clippy::disallowed_methods, reason = "backoff before a retry")]
                     thread::sleep(ERROR_PAUSE);
@@ -151,11 +156,11 @@ impl Shim {
         let number = self.begun.fetch_add(1, Relaxed);
         self.waiting.lock().insert(number, Arc::clone(stream));
 
-        match run_command(stream) {
+        match run_command(stream, &self.meter) {
             Ok(()) => {}
             Err(error) if NotStarted::is_cause_of(&error) => refuse(stream, &error.to_string()),
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, %error, "running a command for a worker failed; the \
+                tracing::warn!(%error, "running a command for a worker failed; the \
                                                   worker counts it as a crash and tries again")
             }
         }
@@ -204,7 +209,6 @@ impl Drain for Shim {
     fn resume(&self) {
         if let Err(error) = self.undrain() {
             tracing::error!(
-                target: LOG_TARGET,
                 error,
                 socket = %self.socket.display(),
                 "putting the socket back after a pause failed; workers cannot reach this shim until it is restarted"
@@ -224,7 +228,6 @@ fn identity(path: &Path) -> io::Result<(u64, u64)> {
 /// Notifies a worker that its command was not started.
 fn refuse(mut stream: &UnixStream, reason: &str) {
     tracing::warn!(
-        target: LOG_TARGET,
         reason,
         "the shim cannot start a command; its item loses no attempt, and the worker tries again"
     );
@@ -236,15 +239,33 @@ fn refuse(mut stream: &UnixStream, reason: &str) {
     let _ = stream.write_all(&[&ENDING, reason.as_bytes()].concat());
 }
 
+/// The item of a command that runs for one item. Released workers name it only in the variables of the command.
+fn item_of<'a>(spawn: &'a Spawn, meter: &'a Arc<MemoryMeter>) -> Option<MeasuredItem<'a>> {
+    if spawn.is_persistent() {
+        return None;
+    }
+    let variable = |expected: &str| {
+        spawn
+            .env
+            .iter()
+            .find_map(|(name, value)| (name == expected).then_some(value))
+    };
+    Some(MeasuredItem {
+        meter,
+        id: variable("WQ_ITEM_ID")?.to_str()?,
+        dir: Path::new(variable("WQ_ITEM")?).parent()?,
+    })
+}
+
 /// Runs the command that a worker sends, and responds with its exit status.
-fn run_command(mut stream: &UnixStream) -> io::Result<()> {
+fn run_command(mut stream: &UnixStream, meter: &Arc<MemoryMeter>) -> io::Result<()> {
     let request = spawn_request::receive(stream)
         .map_err(|error| NotStarted(format!("the shim did not get the command: {error}")))?;
     let Some((spawn, stdio)) = request else {
         // Another shim has checked whether this socket is in use.
         return Ok(());
     };
-    let response = match Local::start(&spawn, stdio)?.wait()? {
+    let response = match Local::start(&spawn, item_of(&spawn, meter), stdio)?.wait()? {
         Ended::OutOfMemory => [0, 1],
         Ended::Exit(code) => [code, 0],
         // The connection closes without a response, which the worker takes for a crash.

@@ -37,7 +37,6 @@ use wait4::{ResUse, Wait4};
 use super::record::{Exit, ExitReport};
 use super::{Spawn, is_not_offered, spawn_request, timespec};
 
-const LOG_TARGET: &str = "workqueue_worker::exec::supervisor";
 /// First argument of a process that is a supervisor.
 pub(crate) const NAME: &str = "supervise";
 /// Stands for the input file of a command that reads the stream from its worker.
@@ -330,7 +329,6 @@ pub(crate) fn adopt_orphans() -> Result<()> {
     match set_child_subreaper(Some(getpid())) {
         Err(error) if is_not_offered(error) => {
             tracing::warn!(
-                target: LOG_TARGET,
                 %error,
                 "this system refuses PR_SET_CHILD_SUBREAPER; commands run as usual, but a daemon \
                  that a command starts is not ended with the command"

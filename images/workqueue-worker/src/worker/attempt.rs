@@ -16,6 +16,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -33,7 +34,7 @@ pub(crate) use self::partial::remove_partial;
 pub(crate) use self::publish::same_content;
 pub(crate) use self::sync_group::{GROUP_SIZE, SyncGroups};
 use crate::clock;
-use crate::exec::memory::MemoryNote;
+use crate::exec::memory::{MeasuredItem, MemoryMeter, MemoryNote};
 use crate::exec::persistent::Persistent;
 use crate::exec::push::push;
 use crate::exec::{Ended, ExecTarget, Exit, Log, NotStarted, Record, Spawn, Stop, Streams, Task};
@@ -87,6 +88,7 @@ pub(crate) struct Attempt<'a> {
 /// How commands are run.
 pub(crate) struct Executors {
     pub(crate) place: ExecTarget,
+    pub(crate) meter: Arc<MemoryMeter>,
     /// Client for stages whose items are sent to a server.
     pub(crate) http: http_client::Client,
     pub(crate) runtime: tokio::runtime::Handle,
@@ -213,9 +215,14 @@ impl Attempt<'_> {
         }
 
         let place = &self.executors.place;
+        let measured = MeasuredItem {
+            meter: &self.executors.meter,
+            id: &self.item.id,
+            dir: self.dir.path(),
+        };
         match &self.run.mode {
             Mode::Exec => task
-                .run_and_record(place, stop, record)
+                .run_and_record(place, Some(measured), stop, record)
                 .with_context(|| place.run_failure()),
             Mode::Http(url) => {
                 let retry_after = self.dir.path().join(RETRY_AFTER);
@@ -231,7 +238,7 @@ impl Attempt<'_> {
                     }
                 };
                 process
-                    .run_item(&item, task.timeout, stop, &mut record.log)
+                    .run_item(&item, measured, task.timeout, stop, &mut record.log)
                     .with_context(|| place.run_failure())
             }
         }

@@ -192,7 +192,7 @@ fn run_command(command: &[String], event: &Event) -> Result<()> {
     };
     let mut record = Record::default();
     let ended = task
-        .run_and_record(&ExecTarget::Here, &*Stop::new()?, &mut record)
+        .run_and_record(&ExecTarget::Here, None, &*Stop::new()?, &mut record)
         .with_context(|| format!("the worker could not run the notification command {program}; check its limits of processes and open files"))?;
     match ended {
         Ended::Exit(0) => Ok(()),
