@@ -25,6 +25,7 @@ mod fsck;
 mod gather;
 mod key;
 mod known;
+mod leases;
 mod message;
 mod old_versions;
 mod order;
@@ -37,16 +38,17 @@ mod requeue;
 mod reuse;
 mod select;
 mod shapes;
+mod stage_record;
 mod status;
 mod versions;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use serde::de::{DeserializeOwned, Error as _};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
 pub use ask::Request;
@@ -61,6 +63,8 @@ pub use message::{
 };
 
 use self::key::StageNumber;
+use self::leases::{Lease, Leases};
+use self::stage_record::StageRecord;
 use crate::item::{Content, Epoch, Failure, File, Group, Item, Part, Run, ShapeId, State, Verdict};
 use crate::pipeline::{Kind, Pipeline};
 use crate::records::{INCOMPLETE, Records};
@@ -169,71 +173,11 @@ struct Summary {
     expired_before: WallMs,
 }
 
-/// Counters and clocks of a stage.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-struct StageRecord {
-    name: String,
-    /// The clock of fair queueing: the `turn` of the item that was started last.
-    turn: u64,
-    /// Why the stage is paused.
-    paused: Option<String>,
-    /// Number of items in each state, in the order of [`State::ALL`].
-    #[serde(deserialize_with = "read_counts")]
-    counts: [u64; State::ALL.len()],
-    /// Number of files that no route of the stage has taken.
-    #[serde(default)]
-    unrouted: u64,
-    /// Number of done items by the version of the stage that has made them. Items of queues that do not
-    /// store versions are left out.
-    #[serde(default)]
-    made_by: BTreeMap<String, u64>,
-    /// The directory of the last publication, if it is deleted with the worker's container.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    ephemeral_directory: Option<String>,
-    /// For a stage with a `rate`: how many items may start, and the time of this number.
-    tokens: f64,
-    #[serde(rename = "tokens_ms")]
-    tokens_at: WallMs,
-}
-
-/// The leases of all workers, by item and by the time when they expire.
-#[derive(Debug, Default)]
-struct Leases {
-    by_id: BTreeMap<String, Lease>,
-    by_time: BTreeSet<(WallMs, String)>,
-}
-
-#[derive(Debug)]
-struct Lease {
-    until: WallMs,
-    stage: usize,
-    /// The record of the item.
-    item: Item,
-    progress: String,
-    /// Whether the worker was allowed to publish.
-    is_publishing: bool,
-}
-
 /// The queue with its records and the time, while it handles requests.
 struct Transaction<'a> {
     queue: &'a mut Queue,
     records: &'a mut dyn Records,
     now: WallMs,
-}
-
-/// Reads the numbers of items of a stage. An earlier version has stored fewer states.
-fn read_counts<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<[u64; State::ALL.len()], D::Error> {
-    let stored = Vec::<u64>::deserialize(deserializer)?;
-    let mut counts = [0; State::ALL.len()];
-    if stored.len() > counts.len() {
-        return Err(D::Error::custom(
-            "a later version of workqueue-worker has written this queue; use that version",
-        ));
-    }
-    counts[..stored.len()].copy_from_slice(&stored);
-    Ok(counts)
 }
 
 // === impl Queue ===
@@ -308,7 +252,7 @@ impl Queue {
     fn refuse_lost_stages(&self) -> Result<()> {
         for record in &self.summary.stages {
             let name = &record.name;
-            let unfinished: u64 = record.counts[..State::Done as usize].iter().sum();
+            let unfinished = record.unfinished();
             let is_removed = self.pipeline.index(name).is_none();
             ensure!(
                 !is_removed || unfinished == 0,
@@ -498,9 +442,8 @@ impl Queue {
             write(records, &key::run(&name), &run)?;
         }
         // An unused queue has only its summary, so that `import` takes it for empty.
-        if !self.shapes.is_stored && self.summary.next > 0 {
-            write(records, key::SHAPES, &self.shapes.all)?;
-            self.shapes.is_stored = true;
+        if self.summary.next > 0 {
+            self.shapes.save(records)?;
         }
         self.saved.now = self.summary.now;
         // A change of the time alone is not written.
@@ -514,24 +457,20 @@ impl Queue {
     /// When the next lease or pause ends.
     fn next_due(&self, records: &dyn Records) -> Result<Option<WallMs>> {
         let mut due_times = Vec::new();
-        if let Some((lease_end, _)) = self.leases.by_time.first() {
-            due_times.push(*lease_end);
-        }
+        due_times.extend(self.leases.next_end());
         for (stage, number) in self.pipeline.stages.iter().zip(&self.numbers) {
             let record = &self.summary.stages[number.index()];
-            if record.counts[State::Delayed as usize] > 0 {
+            if record.count(State::Delayed) > 0 {
                 let [from, to] = key::items_in_state(*number, State::Delayed, "");
                 let next_item = records.scan(&from, &to, 1)?.pop();
                 due_times.extend(next_item.map(|(key, _)| WallMs::new(key::order(&key))));
             }
 
-            let may_start = record.counts[State::Ready as usize] > 0 && record.paused.is_none();
+            let may_start = record.count(State::Ready) > 0 && record.paused.is_none();
             if let Some(rate) = stage.rate
                 && may_start
-                && record.tokens < 1.0
             {
-                let missing_ms = (1.0 - record.tokens) / rate * 1000.0;
-                due_times.push(record.tokens_at + Duration::from_millis(missing_ms.ceil() as u64));
+                due_times.extend(record.next_start(rate));
             }
         }
         Ok(due_times.into_iter().min())
@@ -541,20 +480,20 @@ impl Queue {
     fn has_ready(&self) -> bool {
         self.numbers.iter().any(|number| {
             let record = &self.summary.stages[number.index()];
-            record.counts[State::Ready as usize] > 0
+            record.count(State::Ready) > 0
         })
     }
 
     /// The item with this id, if a worker has it with this epoch.
     #[must_use]
     pub fn leased_item(&self, id: &str, epoch: Epoch) -> Option<&Item> {
-        let item = &self.leases.by_id.get(id)?.item;
+        let item = &self.leases.get(id)?.item;
         (item.epoch == epoch).then_some(item)
     }
 
     /// Renews all leases, because the queue could not receive heartbeats.
     pub fn extend_all(&mut self, now: WallMs) {
-        for lease in std::mem::take(&mut self.leases).by_id.into_values() {
+        for lease in self.leases.take_all() {
             self.extend(lease, now);
         }
     }
@@ -562,7 +501,6 @@ impl Queue {
     /// Begins the lease of an item that a worker has.
     fn lease(&mut self, stage: usize, item: Item, now: WallMs) {
         let lease = Lease {
-            until: WallMs::ZERO,
             stage,
             item,
             progress: String::new(),
@@ -572,11 +510,9 @@ impl Queue {
     }
 
     /// Stores a lease that ends after the time of its stage.
-    fn extend(&mut self, mut lease: Lease, now: WallMs) {
-        lease.until = now + self.pipeline.stages[lease.stage].lease();
-        let id = lease.item.id.clone();
-        self.leases.by_time.insert((lease.until, id.clone()));
-        self.leases.by_id.insert(id, lease);
+    fn extend(&mut self, lease: Lease, now: WallMs) {
+        let until = now + self.pipeline.stages[lease.stage].lease();
+        self.leases.insert(lease, until);
     }
 }
 
@@ -588,67 +524,10 @@ impl Summary {
         let known = self.stages.iter().position(|record| record.name == name);
         let number = known.unwrap_or(self.stages.len());
         if known.is_none() {
-            self.stages.push(StageRecord {
-                name: name.to_owned(),
-                ..StageRecord::default()
-            });
+            self.stages.push(StageRecord::new(name));
         }
         StageNumber::at(number)
             .context("the queue has used all 65536 names of stages, including removed ones; reuse a name, or start a new queue")
-    }
-}
-
-// === impl StageRecord ===
-
-impl StageRecord {
-    /// Counts an item that is done for its version of the stage.
-    fn count_version(&mut self, item: &Item) {
-        if let Some(count) = self.made_by.get_mut(&item.made_by) {
-            *count += 1;
-        } else {
-            self.made_by.insert(item.made_by.clone(), 1);
-        }
-    }
-
-    /// Takes an item that is or was done out of the numbers of its version.
-    fn forget_version(&mut self, item: &Item) {
-        if item.state != State::Done {
-            return;
-        }
-        if let Some(count) = self.made_by.get_mut(&item.made_by) {
-            *count -= 1;
-            if *count == 0 {
-                self.made_by.remove(&item.made_by);
-            }
-        }
-    }
-
-    /// Number of done items that an earlier version of the stage has made.
-    fn outdated(&self, version: &str) -> u64 {
-        self.made_by
-            .iter()
-            .filter(|(other, _)| *other != version)
-            .map(|(_, count)| count)
-            .sum()
-    }
-}
-
-// === impl Leases ===
-
-impl Leases {
-    fn remove(&mut self, id: &str) -> Option<Lease> {
-        let lease = self.by_id.remove(id)?;
-        self.by_time.remove(&(lease.until, id.to_owned()));
-        Some(lease)
-    }
-
-    /// Removes the lease with this epoch. A worker with an older epoch has lost the item.
-    fn take(&mut self, id: &str, epoch: Epoch) -> Option<Lease> {
-        let current_epoch = self.by_id.get(id)?.item.epoch;
-        if current_epoch != epoch {
-            return None;
-        }
-        self.remove(id)
     }
 }
 
@@ -728,7 +607,7 @@ impl Transaction<'_> {
     /// Stores an item whose state and position have not changed.
     fn update(&mut self, item: &Item) -> Result<()> {
         self.queue.cache.forget_item(&item.id);
-        if let Some(lease) = self.queue.leases.by_id.get_mut(&item.id) {
+        if let Some(lease) = self.queue.leases.get_mut(&item.id) {
             lease.item = Item {
                 publication: lease.item.publication,
                 ..item.clone()
@@ -774,9 +653,8 @@ impl Transaction<'_> {
         }
         self.remember(item)?;
         self.forget_unrouted(item);
-        self.stage_record(stage).forget_version(item);
         self.records.remove(&key::index(self.number(stage), item))?;
-        self.stage_record(stage).counts[item.state as usize] -= 1;
+        self.stage_record(stage).remove(item);
         self.records.remove(&key::item(&item.id))
     }
 
@@ -799,9 +677,10 @@ impl Transaction<'_> {
                 self.queue.causes.remove(number, item);
             }
             self.records.remove(&key::index(number, item))?;
-            self.stage_record(stage).counts[item.state as usize] -= 1;
+            self.stage_record(stage).remove(item);
+        } else {
+            self.stage_record(stage).forget_version(item);
         }
-        self.stage_record(stage).forget_version(item);
         // A replay restores a failure that was announced when its attempt ended.
         if state == State::Dead && (item.state == State::Leased || item.worker.is_empty()) {
             self.notify_of_dead(item)?;
@@ -814,10 +693,7 @@ impl Transaction<'_> {
         item.state = state;
         item.order = order;
         item.changed_at = self.now;
-        if state == State::Done {
-            self.stage_record(stage).count_version(item);
-        }
-        self.stage_record(stage).counts[state as usize] += 1;
+        self.stage_record(stage).add(item);
         self.records
             .put(&key::index(number, item), item.id.as_bytes())?;
         write(self.records, &key::item(&item.id), item)

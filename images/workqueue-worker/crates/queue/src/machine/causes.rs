@@ -86,7 +86,7 @@ impl Transaction<'_> {
         let mut items_left = ITEMS_READ_MAX;
         for stage in 0..self.queue.numbers.len() {
             items_left -= self.read_failed(stage, items_left)?;
-            list.dead += self.stage_record(stage).counts[State::Dead as usize];
+            list.dead += self.stage_record(stage).count(State::Dead);
 
             let Some(causes) = self.queue.causes.0.get(&self.number(stage)) else {
                 continue;
@@ -144,7 +144,7 @@ impl Transaction<'_> {
     /// Reads items of a stage that have failed since the last request, and returns their number.
     fn read_failed(&mut self, stage: usize, limit: usize) -> Result<usize> {
         let number = self.number(stage);
-        let failed = self.stage_record(stage).counts[State::Dead as usize];
+        let failed = self.stage_record(stage).count(State::Dead);
         let mut causes = self.queue.causes.0.remove(&number).unwrap_or_default();
         if causes.count() > failed {
             causes = StageCauses::default();

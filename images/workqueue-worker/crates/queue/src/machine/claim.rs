@@ -23,18 +23,8 @@ impl Transaction<'_> {
     /// Handles leases that have expired, and items whose time to start has come.
     pub(super) fn handle_due_items(&mut self) -> Result<()> {
         for _ in 0..DUE_MAX {
-            let Some((_, id)) = self
-                .queue
-                .leases
-                .by_time
-                .first()
-                .filter(|(until, _)| *until <= self.now)
-                .cloned()
-            else {
+            let Some(lease) = self.queue.leases.take_expired(self.now) else {
                 break;
-            };
-            let Some(lease) = self.queue.leases.remove(&id) else {
-                continue;
             };
             let mut item = lease.item;
             self.queue.counters.lost += 1;
@@ -49,7 +39,7 @@ impl Transaction<'_> {
             self.failed(lease.stage, item, failure)?;
         }
         for stage in 0..self.queue.pipeline.stages.len() {
-            if self.stage_record(stage).counts[State::Delayed as usize] == 0 {
+            if self.stage_record(stage).count(State::Delayed) == 0 {
                 continue;
             }
             let [from, _] = key::items_in_state(self.number(stage), State::Delayed, "");
@@ -66,7 +56,7 @@ impl Transaction<'_> {
     /// of them at the same time.
     pub(super) fn recheck_held_items(&mut self) -> Result<()> {
         for stage in 0..self.queue.pipeline.stages.len() {
-            if self.stage_record(stage).counts[State::Held as usize] == 0 {
+            if self.stage_record(stage).count(State::Held) == 0 {
                 continue;
             }
             let [mut from, to] = key::all_items_in_state(self.number(stage), State::Held);
@@ -188,16 +178,13 @@ impl Transaction<'_> {
         let now = self.now;
         let number = self.number(at);
         let stage_record = self.stage_record(at);
-        if stage_record.paused.is_some() || stage_record.counts[State::Ready as usize] == 0 {
+        if stage_record.paused.is_some() || stage_record.count(State::Ready) == 0 {
             return Ok(None);
         }
-        if let Some(rate) = stage.rate {
-            let passed = now.since(stage_record.tokens_at).as_millis() as f64 / 1000.0;
-            stage_record.tokens = (stage_record.tokens + passed * rate).min(rate.max(1.0));
-            stage_record.tokens_at = now;
-            if stage_record.tokens < 1.0 {
-                return Ok(None);
-            }
+        if let Some(rate) = stage.rate
+            && !stage_record.refill(rate, now)
+        {
+            return Ok(None);
         }
         let [from, to] = key::items_in_state(number, State::Ready, "");
         loop {
@@ -215,7 +202,7 @@ impl Transaction<'_> {
                 self.finish(at, item, State::Cancelled)?;
                 continue;
             }
-            self.stage_record(at).tokens -= 1.0;
+            self.stage_record(at).count_start();
             item.epoch = item.epoch.next();
             worker.clone_into(&mut item.worker);
             item.started_at = now;

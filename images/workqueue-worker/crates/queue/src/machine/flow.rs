@@ -344,8 +344,8 @@ impl Transaction<'_> {
         let at = &self.queue.pipeline.stages[stage];
         item.stage.clone_from(&at.name);
         item.created_at = self.now;
-        item.created_in = self.queue.shapes.current;
-        item.routed_in = self.queue.shapes.current;
+        item.created_in = self.queue.shapes.current();
+        item.routed_in = self.queue.shapes.current();
         item.epoch = self.queue.summary.epoch_min;
         item.key = at.key.as_ref().map(|key| key.of(&item)).unwrap_or_default();
         Ok(Some(item))

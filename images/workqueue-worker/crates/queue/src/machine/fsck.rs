@@ -79,7 +79,7 @@ impl Fsck {
                 "item {id} is {state}, but is missing in the index of this state"
             ));
         }
-        let has_lease = transaction.queue.leases.by_id.contains_key(id);
+        let has_lease = transaction.queue.leases.get(id).is_some();
         if has_lease != (item.state == State::Leased) {
             let lease = if has_lease { "a lease" } else { "no lease" };
             self.problems
@@ -119,10 +119,11 @@ impl Fsck {
         for (stage_record, counts) in transaction.queue.summary.stages.iter().zip(&self.counts) {
             let pipeline = &transaction.queue.pipeline;
             let is_in_pipeline = pipeline.index(&stage_record.name).is_some();
-            if is_in_pipeline && stage_record.counts != *counts {
+            if is_in_pipeline && stage_record.counts() != counts {
                 self.problems.push(format!(
                     "stage {} has {counts:?} items in its states, but its record says {:?}",
-                    stage_record.name, stage_record.counts
+                    stage_record.name,
+                    stage_record.counts()
                 ));
             }
         }

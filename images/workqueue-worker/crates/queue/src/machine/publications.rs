@@ -44,12 +44,7 @@ struct Rank {
 impl Transaction<'_> {
     /// Records the outputs that a leased item is about to publish, or takes the lease away if it must not.
     pub(super) fn begin_publishing(&mut self, id: &str, outputs: &[PlannedOutput]) -> Result<()> {
-        let lease = self
-            .queue
-            .leases
-            .by_id
-            .get(id)
-            .filter(|_| !outputs.is_empty());
+        let lease = self.queue.leases.get(id).filter(|_| !outputs.is_empty());
         let Some(item) = lease.map(|lease| lease.item.clone()) else {
             return Ok(());
         };
@@ -92,7 +87,7 @@ impl Transaction<'_> {
         for (key, publication) in publications {
             write(self.records, &key, &publication)?;
         }
-        if let Some(lease) = self.queue.leases.by_id.get_mut(id) {
+        if let Some(lease) = self.queue.leases.get_mut(id) {
             lease.is_publishing = true;
             lease.item.publication = sequence;
         }
@@ -163,7 +158,10 @@ impl Transaction<'_> {
     }
 
     pub(super) fn is_publishing(&self, id: &str) -> bool {
-        (self.queue.leases.by_id.get(id)).is_some_and(|lease| lease.is_publishing)
+        self.queue
+            .leases
+            .get(id)
+            .is_some_and(|lease| lease.is_publishing)
     }
 
     /// Whether another item may have overwritten a file that this one has published.

@@ -26,7 +26,7 @@ struct Tally {
 impl Transaction<'_> {
     /// Adapts unfinished work to the shape of the pipeline.
     pub(super) fn adopt_shape(&mut self) -> Result<()> {
-        let current = self.queue.shapes.current;
+        let current = self.queue.shapes.current();
         let previous = self.queue.summary.shape.replace(current);
         if previous == Some(current) {
             return Ok(());

@@ -68,7 +68,7 @@ impl Transaction<'_> {
     /// Gives the outputs of an item to the next stages, and finishes the item.
     fn done(&mut self, stage: usize, mut item: Item, files: Vec<File>) -> Result<()> {
         self.queue.counters.done += 1;
-        item.routed_in = self.queue.shapes.current;
+        item.routed_in = self.queue.shapes.current();
         if item.started_at > WallMs::ZERO {
             item.took_ms = self.now.since(item.started_at).as_millis() as u64;
         }
@@ -87,7 +87,7 @@ impl Transaction<'_> {
         for follower in self.followers(stage, &mut item, files) {
             self.deliver(follower.stage, follower.item)?;
         }
-        if self.queue.has_dropped_file && self.queue.shapes.all.len() > 1 {
+        if self.queue.has_dropped_file && self.queue.shapes.has_changed() {
             item.routed_in = ShapeId::UNKNOWN;
         }
         if item.published.len() == item.outputs.len() {

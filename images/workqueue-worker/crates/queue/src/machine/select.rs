@@ -64,7 +64,7 @@ impl Transaction<'_> {
     pub(super) fn knows_stage(&self, name: &str) -> bool {
         let mut records = self.queue.summary.stages.iter();
         self.queue.pipeline.index(name).is_some()
-            || records.any(|record| record.name == name && record.counts.iter().sum::<u64>() > 0)
+            || records.any(|record| record.name == name && record.has_items())
     }
 
     /// The error message for an unknown stage.

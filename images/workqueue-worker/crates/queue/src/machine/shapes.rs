@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 
 use super::key::StageNumber;
-use super::{Item, Queue, State, Transaction, key, read};
+use super::{Item, Queue, State, Transaction, key, read, write};
 use crate::item::ShapeId;
 use crate::pipeline::shape::{Shape, StageShape};
 use crate::pipeline::{Kind, OnDead, Pipeline, Scope};
@@ -13,9 +13,9 @@ use crate::records::Records;
 
 /// All shapes of the pipeline so far.
 pub(super) struct Shapes {
-    pub(super) all: Vec<Shape>,
-    pub(super) current: ShapeId,
-    pub(super) is_stored: bool,
+    all: Vec<Shape>,
+    current: ShapeId,
+    is_stored: bool,
 }
 
 // === impl Shapes ===
@@ -46,6 +46,24 @@ impl Shapes {
         })
     }
 
+    /// Writes the shapes, unless they are stored already.
+    pub(super) fn save(&mut self, records: &mut dyn Records) -> Result<()> {
+        if !self.is_stored {
+            write(records, key::SHAPES, &self.all)?;
+            self.is_stored = true;
+        }
+        Ok(())
+    }
+
+    pub(super) fn current(&self) -> ShapeId {
+        self.current
+    }
+
+    /// Whether the pipeline has ever had another shape.
+    pub(super) fn has_changed(&self) -> bool {
+        self.all.len() > 1
+    }
+
     pub(super) fn stage(&self, shape: ShapeId, name: &str) -> Option<&StageShape> {
         self.all.get(shape.0 as usize)?.get(name)
     }
@@ -69,7 +87,7 @@ impl Queue {
     /// Gives positions after those of the pipeline to the removed stages that still have items.
     pub(super) fn add_removed_stages(&mut self) {
         for (number, record) in StageNumber::all().zip(&self.summary.stages) {
-            if self.numbers.contains(&number) || record.counts.iter().all(|count| *count == 0) {
+            if self.numbers.contains(&number) || !record.has_items() {
                 continue;
             }
             // A `reduce` must not go on without a dead-lettered item because the stage of that item was renamed.

@@ -22,20 +22,20 @@ impl Transaction<'_> {
     }
 
     fn dead_items(&self, stage: usize) -> u64 {
-        self.queue.summary.stages[self.number(stage).index()].counts[State::Dead as usize]
+        self.queue.summary.stages[self.number(stage).index()].count(State::Dead)
     }
 
     fn stage_status(&self, stage: usize) -> Result<StageStatus> {
         let stage_record = &self.queue.summary.stages[self.number(stage).index()];
-        let next_item = match stage_record.counts[State::Ready as usize] {
+        let next_item = match stage_record.count(State::Ready) {
             0 => None,
             _ => self.next_ready(stage)?,
         };
 
         let mut progress = BTreeMap::new();
-        for (id, lease) in &self.queue.leases.by_id {
+        for lease in self.queue.leases.iter() {
             if lease.stage == stage && !lease.progress.is_empty() {
-                progress.insert(id.clone(), lease.progress.clone());
+                progress.insert(lease.item.id.clone(), lease.progress.clone());
             }
         }
         let settings = self.queue.pipeline.stages.get(stage);
@@ -49,7 +49,7 @@ impl Transaction<'_> {
             name: stage_record.name.clone(),
             paused: stage_record.paused.clone(),
             items: State::ALL
-                .map(|state| (state, stage_record.counts[state as usize]))
+                .map(|state| (state, stage_record.count(state)))
                 .into(),
             waited_ms: next_item
                 .map_or(0, |item| self.now.since(item.changed_at).as_millis() as u64),

@@ -205,7 +205,7 @@ fn failures_and_crashes_have_separate_retry_limits() {
         for item in items {
             match item.id.as_str() {
                 "fails" => assert!(bench.report(&item, failed())),
-                _ => assert!(bench.queue.leases.by_id.contains_key("crashes")),
+                _ => assert!(bench.queue.leases.get("crashes").is_some()),
             }
         }
         bench.now = bench
