@@ -195,7 +195,7 @@ impl Core {
                 let up = &self.upstreams.connections[upstream];
                 let limit = client.flow.blocking_since() + up.block_timeout();
                 first_limit = first_limit.min(limit);
-                delays_others |= now >= limit && up.others_wait(client.id);
+                delays_others |= now >= limit && up.pending.others_wait(client.id);
             }
 
             if delays_others && (client.is_in_long_pipeline() || client.flow.has_written_ahead()) {

@@ -13,7 +13,6 @@ use cache_protocol::{ProtocolError, Scan};
 use crate::client::Client;
 use crate::client::replies::CloseState;
 use crate::connection::dedicated::disconnect;
-use crate::connection::upstream::HalfClose;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
 use crate::forward::sender;
@@ -113,7 +112,7 @@ pub(crate) fn pass_requests(client: &mut Client, upstreams: &mut Upstreams, byte
     match last_command {
         Some(LastCommand::Quit) => {
             // The server disconnects by itself after its last reply, which is not a failure.
-            upstreams.connections[upstream].expects_close = true;
+            upstreams.connections[upstream].out.expect_close();
             return bytes.len();
         }
         Some(LastCommand::Reset) => {
@@ -235,8 +234,8 @@ pub(crate) fn is_idle(client: &Client, upstreams: &Upstreams) -> bool {
         return true;
     };
     let up = &upstreams.connections[upstream];
-    let has_output = up.out.len() > up.handshake_bytes;
-    state.owed_replies == 0 && !state.is_opaque && !has_output && !up.streams_reply
+    let has_output = up.out.has_requests();
+    state.owed_replies == 0 && !state.is_opaque && !has_output && !up.reader.streams_reply()
 }
 
 /// Passes no further request on. Both connections close when the server has sent its last reply.
@@ -248,18 +247,19 @@ pub(crate) fn finish(client: &mut Client, upstreams: &mut Upstreams) {
     client.replies.end(CloseState::AfterReplies);
 
     let up = &mut upstreams.connections[upstream];
-    up.idle_until = up.idle_until.min(upstreams.now + CLOSING_TIME_MAX);
-    upstreams.next_deadline = upstreams.next_deadline.min(up.idle_until);
+    up.usage
+        .set_idle_until(up.usage.idle_until().min(upstreams.now + CLOSING_TIME_MAX));
+    upstreams.next_deadline = upstreams.next_deadline.min(up.usage.idle_until());
 
     // At the end of the stream, Redis drops all that it has not sent. That is only right if a reply may never come.
     let may_hang = client
         .passthrough
         .as_deref()
         .is_some_and(|it| it.may_block || it.is_opaque || it.tail.is_some());
-    if up.half_close == HalfClose::No && (client.flow.has_eof() || (may_hang && !up.streams_reply))
+    if !up.out.is_half_closing()
+        && (client.flow.has_eof() || (may_hang && !up.reader.streams_reply()))
     {
-        up.half_close = HalfClose::AfterOutput;
-        up.expects_close = true;
+        up.out.request_half_close();
         upstreams.list_for_flush(upstream);
     }
 }

@@ -197,7 +197,7 @@ fn open(
     }
     let upstream = upstreams.open_for_streaming(sender(client, STREAMING_BYTES), server)?;
     let up = &mut upstreams.connections[upstream];
-    up.pending_replies.push_back(PendingReply {
+    up.pending.push_back(PendingReply {
         target: ReplyTarget::client(client.id, ExpectedReply::whole(seq, kind)),
         kind,
         replay_bytes: 0,
@@ -264,13 +264,13 @@ fn complete(client: &mut Client, upstreams: &mut Upstreams) {
     };
 
     let up = &mut upstreams.connections[upstream];
-    let deadline = up.request_deadline(upstreams.now);
-    match up.pending_replies.back_mut() {
+    let deadline = up.pending.request_deadline(upstreams.now);
+    match up.pending.back_mut() {
         // The request has timed out before. It must not get another deadline.
         Some(pending) if pending.target == ReplyTarget::Discarded => {}
         Some(pending) => pending.deadline = deadline,
         // The server has replied before the request was complete.
-        None => up.release_when_sent = true,
+        None => up.usage.release_when_sent(),
     }
     upstreams.next_deadline = upstreams.next_deadline.min(deadline);
 }

@@ -17,7 +17,6 @@ use super::upstream::{PendingReply, ReplyTarget};
 use super::upstreams::Upstreams;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::limits::NEVER;
 use crate::state::ownership::{Owner, Permit, PinnedConnection, Purpose};
 use crate::state::request::{ExpectedReply, Sender};
 use crate::table::UpstreamIndex;
@@ -66,8 +65,7 @@ impl Upstreams {
         };
 
         let up = &mut self.connections[upstream];
-        up.idle_until = NEVER;
-        up.owner = Some(Owner {
+        up.usage.dedicate(Owner {
             client: sender.id,
             purpose,
             permit: Some(permit),
@@ -105,16 +103,16 @@ impl Upstreams {
         targets: impl IntoIterator<Item = ReplyTarget>,
     ) {
         let up = &mut self.connections[upstream];
-        let deadline = up.request_deadline(self.now);
+        let deadline = up.pending.request_deadline(self.now);
         for target in targets {
-            up.pending_replies.push_back(PendingReply {
+            up.pending.push_back(PendingReply {
                 target,
                 kind: ReplyKind::Line,
                 replay_bytes: 0,
                 deadline,
             });
         }
-        if let Some(last) = up.pending_replies.back_mut() {
+        if let Some(last) = up.pending.back_mut() {
             last.replay_bytes += up.replay.take_new_length();
         }
         self.next_deadline = self.next_deadline.min(deadline);
@@ -136,18 +134,15 @@ impl Upstreams {
 
     /// Notes that the client has sent the command which ends its use of a connection.
     pub(crate) fn finish_dedicated(&mut self, upstream: UpstreamIndex) {
-        if let Some(owner) = &mut self.connections[upstream].owner {
-            owner.purpose = Purpose::Finishing;
-            owner.permit = None;
-        }
+        self.connections[upstream].usage.finish_dedicated();
     }
 
     /// Keeps a connection on which no state of its client is left for the next client, or closes it.
     pub(crate) fn release_dedicated(&mut self, upstream: UpstreamIndex) {
         let up = &mut self.connections[upstream];
-        up.owner = None;
+        up.usage.take_owner();
 
-        let is_reusable = up.is_idle() && up.blocking_clients == 0 && up.unread_error.is_none();
+        let is_reusable = up.is_idle() && !up.flow.is_blocked() && up.unread_error.is_none();
         let pool = up.pool;
         let resp3 = up.resp3;
         let server = up.server_index.filter(|_| is_reusable);
@@ -155,16 +150,16 @@ impl Upstreams {
             return self.close_dedicated(upstream);
         }
         let idle_until = self.now + IDLE_TIME_MAX;
-        self.connections[upstream].idle_until = idle_until;
+        self.connections[upstream].usage.set_idle_until(idle_until);
         self.next_deadline = self.next_deadline.min(idle_until);
     }
 
     /// Closes a dedicated connection. Commands that were not written are discarded, and no client gets an error.
     pub(crate) fn close_dedicated(&mut self, upstream: UpstreamIndex) {
         let up = &mut self.connections[upstream];
-        up.owner = None;
-        up.pending_replies.clear();
-        up.out.clear(0);
+        up.usage.take_owner();
+        up.pending.clear();
+        up.out.clear();
         self.account_upstream(upstream);
         self.close_upstream(upstream);
     }
@@ -189,7 +184,7 @@ pub(crate) fn disconnect(client: &mut Client, upstreams: &mut Upstreams) {
     let mut first_lost = client.replies.next_seq();
     let claims = [client.session.blocked(), client.session.watch()];
     for claim in claims.into_iter().flatten() {
-        for pending in &upstreams.connections[claim.upstream].pending_replies {
+        for pending in upstreams.connections[claim.upstream].pending.iter() {
             if let ReplyTarget::Client { seq, .. } = pending.target {
                 first_lost = first_lost.min(seq);
             }

@@ -1,7 +1,6 @@
 //! The commands with which each connection to a Redis server begins: authentication, protocol, database and role.
 
 use cache_protocol::memcache::ReplyKind;
-use cache_protocol::resp;
 use timestamps::MonotonicUs;
 
 use super::upstream::{PendingReply, ReplyTarget, ServerKind, Upstream};
@@ -38,18 +37,16 @@ impl Upstream {
         } else if conf.has_sentinels() {
             self.queue_for(ReplyTarget::Role, &[b"ROLE"], now);
         }
-        self.handshake_bytes = self.out.len();
     }
 
     fn queue_for(&mut self, target: ReplyTarget, args: &[&[u8]], now: MonotonicUs) {
-        resp::push_request(self.out.tail(), args);
-        self.pending_replies.push_back(PendingReply {
+        self.out.push_handshake(args);
+        self.pending.push_back(PendingReply {
             target,
             kind: ReplyKind::Line,
             replay_bytes: 0,
-            deadline: self.request_deadline(now),
+            deadline: self.pending.request_deadline(now),
         });
-        self.handshake_replies += 1;
     }
 }
 
@@ -58,7 +55,6 @@ impl Upstreams {
     pub(crate) fn repeat_role_check(&mut self, upstream: UpstreamIndex) {
         let up = &mut self.connections[upstream];
         up.queue_for(ReplyTarget::Role, &[b"ROLE"], self.now);
-        up.handshake_bytes = up.out.len();
         self.next_deadline = self.next_deadline.min(up.next_deadline());
         self.list_for_flush(upstream);
     }

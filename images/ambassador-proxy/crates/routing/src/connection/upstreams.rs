@@ -91,10 +91,10 @@ impl Upstreams {
         request_bytes: usize,
     ) -> Result<(), Failure> {
         let up = &self.connections[upstream];
-        if up.accounted_bytes <= SHORT_QUEUE_BYTES {
+        if up.accounted_bytes() <= SHORT_QUEUE_BYTES {
             return Ok(());
         }
-        if up.out.len() > UPSTREAM_BYTES_MAX || up.pending_replies.len() >= UPSTREAM_REQUESTS_MAX {
+        if up.out.len() > UPSTREAM_BYTES_MAX || up.pending.len() >= UPSTREAM_REQUESTS_MAX {
             return Err(Failure::QueueFull);
         }
         self.has_met_long_queue |= up.out.len() > LONG_QUEUE_BYTES;
@@ -127,8 +127,7 @@ impl Upstreams {
     #[inline]
     pub(crate) fn list_for_flush(&mut self, upstream: UpstreamIndex) {
         let up = &mut self.connections[upstream];
-        if !up.needs_flush {
-            up.needs_flush = true;
+        if up.flow.schedule_flush() {
             self.to_flush.push(upstream);
         }
     }
@@ -184,8 +183,8 @@ impl Upstreams {
         }
 
         if let Some(expected) = expected {
-            let deadline = up.request_deadline(now);
-            up.pending_replies.push_back(PendingReply {
+            let deadline = up.pending.request_deadline(now);
+            up.pending.push_back(PendingReply {
                 target: ReplyTarget::client(sender.id, expected),
                 kind: expected.kind,
                 replay_bytes: up.replay.take_new_length(),
@@ -194,14 +193,13 @@ impl Upstreams {
             self.next_deadline = self.next_deadline.min(deadline);
         }
 
-        up.unsent_requests += 1;
+        up.out.count_request();
         up.stats.requests.add(1);
         up.stats.request_bytes.add(request_bytes);
-        if !up.needs_flush {
-            up.needs_flush = true;
+        if up.flow.schedule_flush() {
             self.to_flush.push(upstream);
         }
-        account(up, &mut self.budget);
+        up.account(&mut self.budget);
     }
 
     /// Sends `count` commands between `MULTI` and `EXEC`. The client gets only the reply to `EXEC`.
@@ -285,7 +283,7 @@ impl Upstreams {
         }
 
         let up = Upstream::new(pool, sender.pool, server, sender.resp3, now);
-        self.next_deadline = self.next_deadline.min(up.connect_deadline);
+        self.next_deadline = self.next_deadline.min(up.link.connect_deadline());
         let upstream = self.connections.insert(up);
         self.list_for_flush(upstream);
         Ok(upstream)
@@ -328,7 +326,7 @@ impl Upstreams {
             Some(upstream) => upstream,
             None => self.open(sender, server)?,
         };
-        self.connections[upstream].streaming_client = Some(sender.id);
+        self.connections[upstream].usage.begin_streaming(sender.id);
         Ok(upstream)
     }
 
@@ -353,8 +351,7 @@ impl Upstreams {
     /// Ends the use of a connection by a single large request, which has got its reply.
     pub(crate) fn release(&mut self, upstream: UpstreamIndex) {
         let up = &mut self.connections[upstream];
-        up.streaming_client = None;
-        up.release_when_sent = false;
+        up.usage.end_streaming();
 
         let is_reusable = up.is_idle() && !up.resp3;
         let pool = up.pool;
@@ -368,13 +365,13 @@ impl Upstreams {
     /// Removes a connection from its pool. The worker will close the socket.
     pub(crate) fn close_upstream(&mut self, upstream: UpstreamIndex) {
         let up = &mut self.connections[upstream];
-        if up.is_closed {
+        if up.link.is_closed() {
             return;
         }
         let was_in_use = up.is_ready();
-        up.is_closed = true;
+        up.link.close();
         up.replay = ReplayBuffer::default();
-        account(up, &mut self.budget);
+        up.account(&mut self.budget);
         let pool = up.pool;
         if let Some(server) = up.server_index {
             if was_in_use {
@@ -400,14 +397,14 @@ impl Upstreams {
     pub(crate) fn update_streaming_deadline(&mut self, upstream: UpstreamIndex, progress: bool) {
         let now = self.now;
         let up = &mut self.connections[upstream];
-        let Some(timeout) = up.timeout else {
+        let Some(timeout) = up.pending.timeout() else {
             return;
         };
-        if up.timed_out_replies > 0 {
+        if up.pending.timed_out() > 0 {
             return;
         }
         let server_is_busy = !up.out.is_empty();
-        let Some(pending) = up.pending_replies.back_mut() else {
+        let Some(pending) = up.pending.back_mut() else {
             return;
         };
 
@@ -454,13 +451,6 @@ impl Upstreams {
     /// Updates the number of bytes that a connection holds in memory.
     #[inline]
     pub(crate) fn account_upstream(&mut self, upstream: UpstreamIndex) {
-        account(&mut self.connections[upstream], &mut self.budget);
+        self.connections[upstream].account(&mut self.budget);
     }
-}
-
-#[inline]
-fn account(up: &mut Upstream, budget: &mut Budget) {
-    let footprint = up.footprint();
-    budget.update_server(up.accounted_bytes, footprint);
-    up.accounted_bytes = footprint;
 }

@@ -321,14 +321,13 @@ pub(super) fn unblock_upstreams(client: &mut Client, upstreams: &mut Upstreams) 
         let Some(up) = upstreams.connections.get_mut(upstream) else {
             continue;
         };
-        up.blocking_clients = up.blocking_clients.saturating_sub(1);
-        if up.blocking_clients > 0 {
+        up.flow.unblock();
+        if up.flow.is_blocked() {
             continue;
         }
         let deadline = up.restart_timeouts(upstreams.now);
         upstreams.next_deadline = upstreams.next_deadline.min(deadline);
-        if !up.needs_resume {
-            up.needs_resume = true;
+        if up.flow.schedule_resume() {
             upstreams.to_resume.push(upstream);
         }
     }

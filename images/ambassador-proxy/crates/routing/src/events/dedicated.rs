@@ -36,7 +36,7 @@ impl Core {
     /// Continues after a complete reply on a connection for a blocking command or for `WATCH`.
     pub(super) fn after_dedicated_reply(&mut self, upstream: UpstreamIndex, is_error: bool) {
         let up = &self.upstreams.connections[upstream];
-        let Some(owner) = up.owner.as_ref().filter(|_| up.pending_replies.is_empty()) else {
+        let Some(owner) = up.usage.owner().filter(|_| up.pending.is_empty()) else {
             return;
         };
         let id = owner.client;
@@ -109,7 +109,7 @@ impl Core {
 
     /// Disconnects the client of a dedicated connection, unless that only waits for its last reply.
     pub(super) fn end_dedicated_connection(&mut self, upstream: UpstreamIndex) {
-        let owner = self.upstreams.connections[upstream].owner.as_ref();
+        let owner = self.upstreams.connections[upstream].usage.owner();
         if let Some(owner) = owner.filter(|owner| owner.purpose != Purpose::Finishing) {
             self.update_client(owner.client, disconnect_gracefully);
         }

@@ -78,8 +78,8 @@ impl Core {
     /// Counts a reply. After the last one, requests are sent.
     fn advance_handshake(&mut self, upstream: UpstreamIndex) {
         let up = &mut self.upstreams.connections[upstream];
-        up.handshake_replies -= 1;
-        if up.handshake_replies == 0 {
+        up.out.count_handshake_reply();
+        if up.out.handshake_replies() == 0 {
             up.server.login_accepted();
             self.upstreams.list_for_flush(upstream);
         }

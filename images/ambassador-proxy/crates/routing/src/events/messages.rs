@@ -34,31 +34,32 @@ impl Core {
     ) -> Result<usize, Failure> {
         let now = self.upstreams.now;
         let up = &mut self.upstreams.connections[upstream];
-        let is_message =
-            up.streams_reply || (MESSAGE_PREFIXES.iter()).any(|prefix| bytes.starts_with(prefix));
-        let scanned = up.scanner.scan(bytes, ReplyKind::Line);
+        let is_message = up.reader.streams_reply()
+            || (MESSAGE_PREFIXES.iter()).any(|prefix| bytes.starts_with(prefix));
+        let scanned = up.reader.scan(bytes, ReplyKind::Line);
         let (length, is_last) = match scanned.map_err(|_| Failure::Invalid)? {
             Scan::Done(length) => {
-                up.scanner.reset();
+                up.reader.finish_reply();
                 up.stats.responses.add(1);
                 (length, true)
             }
-            Scan::More { need } if up.streams_reply || (is_message && need > REPLY_PIECE_BYTES) => {
-                let length = up.scanner.passable(bytes.len());
-                up.scanner.took(length);
+            Scan::More { need }
+                if up.reader.streams_reply() || (is_message && need > REPLY_PIECE_BYTES) =>
+            {
+                let length = up.reader.passable(bytes.len());
+                up.reader.pass_piece(length);
                 (length, false)
             }
             Scan::More { .. } => return Ok(0),
         };
-        up.streams_reply = !is_last;
         up.stats.response_bytes.add(length as u64);
         up.server.note_reply();
         let piece = &bytes[..length];
 
         if is_message {
             // A reply that waits behind many messages is not late.
-            let deadline = up.request_deadline(now);
-            if let Some(pending) = up.pending_replies.front_mut() {
+            let deadline = up.pending.request_deadline(now);
+            if let Some(pending) = up.pending.front_mut() {
                 pending.deadline = deadline;
             }
             pass_message(&mut self.clients[id.index], upstream, piece, is_last);
@@ -66,14 +67,14 @@ impl Core {
             return Ok(length);
         }
 
-        let completed = up.pending_replies.pop_front();
+        let completed = up.pending.pop_front();
         let Some(completed) = completed.filter(|pending| pending.target == ReplyTarget::Unread)
         else {
             // For example, the server has ended a subscription by itself.
             self.stats.stray_replies.add(1);
             return Err(Failure::Invalid);
         };
-        if let Some(next) = up.pending_replies.front_mut() {
+        if let Some(next) = up.pending.front_mut() {
             next.deadline = next.deadline.max(completed.deadline);
         }
         self.update_client(id, |client, upstreams| {

@@ -8,7 +8,7 @@ use crate::client::Client;
 use crate::client::replies::CloseState;
 use crate::client::session::Session;
 use crate::connection::dedicated::close_all;
-use crate::connection::upstream::{HalfClose, Upstream};
+use crate::connection::upstream::Upstream;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::{Failure, is_demotion};
 use crate::passthrough::{self, CLOSING_TIME_MAX};
@@ -27,12 +27,7 @@ impl Core {
     /// Whether the worker has to close the sending side of a connection now. Returns `true` at most once.
     #[inline]
     pub fn take_half_close(&mut self, upstream: UpstreamIndex) -> bool {
-        let up = &mut self.upstreams.connections[upstream];
-        let is_due = up.half_close == HalfClose::AfterOutput && up.out.is_empty();
-        if is_due {
-            up.half_close = HalfClose::Done;
-        }
-        is_due
+        self.upstreams.connections[upstream].out.take_half_close()
     }
 
     /// Sends `bytes` to the client `id`. Returns how many were used; the others are an incomplete line.
@@ -55,12 +50,13 @@ impl Core {
         let previously_owed = state.owed_replies;
         let (used, result) = frame_replies(state, up, bytes, needs_primary);
         let has_progress =
-            state.owed_replies < previously_owed || up.streams_reply || state.is_opaque;
+            state.owed_replies < previously_owed || up.reader.streams_reply() || state.is_opaque;
         up.stats.response_bytes.add(used as u64);
         up.server.note_reply();
         let is_closing = client.replies.ending() != CloseState::Open;
         if is_closing && has_progress {
-            up.idle_until = self.upstreams.now + CLOSING_TIME_MAX;
+            up.usage
+                .set_idle_until(self.upstreams.now + CLOSING_TIME_MAX);
         }
 
         let replies = &bytes[..used];
@@ -71,7 +67,7 @@ impl Core {
                 client.flow.release();
                 self.upstreams.repeat_role_check(upstream);
             }
-        } else if client.flow.is_held() && !up.streams_reply {
+        } else if client.flow.is_held() && !up.reader.streams_reply() {
             continue_after_reset(client, &mut self.upstreams, replies);
         }
         if is_closing {
@@ -92,10 +88,9 @@ fn frame_replies(
     let mut used = 0;
     while used < bytes.len() && !state.is_opaque {
         let reply = &bytes[used..];
-        match up.scanner.scan(reply, ReplyKind::Line) {
+        match up.reader.scan(reply, ReplyKind::Line) {
             Ok(Scan::Done(length)) => {
-                up.scanner.reset();
-                let is_whole = !std::mem::take(&mut up.streams_reply);
+                let is_whole = up.reader.finish_reply();
                 let kind = is_whole.then_some(reply[0]);
                 if kind == Some(b'-') && needs_primary && is_demotion(&reply[..length]) {
                     return (used, Err(Failure::NotPrimary));
@@ -107,9 +102,7 @@ fn frame_replies(
                 used += length;
             }
             Ok(Scan::More { .. }) => {
-                let length = up.scanner.passable(reply.len());
-                up.scanner.took(length);
-                up.streams_reply |= length > 0;
+                let length = up.reader.pass_scanned(reply.len());
                 return (used + length, Ok(()));
             }
             Err(_) => state.is_opaque = true,

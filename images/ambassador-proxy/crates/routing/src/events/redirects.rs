@@ -53,7 +53,7 @@ impl Core {
         };
         // A node refuses the commands of a transaction one by one, and then `EXEC` with another error.
         let earlier_error = up.unread_error.clone().filter(|_| reply.starts_with(b"-"));
-        let purpose = up.owner.as_ref().map(|owner| owner.purpose);
+        let purpose = up.usage.owner().map(|owner| owner.purpose);
         let error = earlier_error.as_deref().unwrap_or(reply);
         let pool = up.pool;
         let has_replica_failed = up.kind == ServerKind::Replica && is_replica_error(error);
@@ -104,7 +104,7 @@ impl Core {
         let up = &mut self.upstreams.connections[upstream];
         up.unread_error = None;
         up.server.hooks.request_discovery();
-        if up.owner.is_some() {
+        if up.usage.owner().is_some() {
             self.upstreams.close_dedicated(upstream);
         }
         self.update_client(id, |client, upstreams| {

@@ -89,9 +89,9 @@ impl Core {
             for upstream in connections.all() {
                 let up = &mut self.upstreams.connections[upstream];
                 up.server_index = Some(new_index);
-                up.timeout = timeout;
+                up.pending.set_timeout(timeout);
                 let stats = Arc::clone(&pool.plan.counters.servers[new_index]);
-                if up.state == ConnectionState::Up {
+                if up.link.state() == ConnectionState::Up {
                     move_open_connection(&up.stats, &stats);
                 }
                 up.stats = stats;
@@ -135,7 +135,7 @@ impl Core {
     ) -> Vec<UpstreamIndex> {
         let mut retired = Vec::new();
         for (upstream, up) in self.upstreams.connections.iter() {
-            if Arc::ptr_eq(&up.server, server) && !up.is_closed && is_chosen(upstream) {
+            if Arc::ptr_eq(&up.server, server) && !up.link.is_closed() && is_chosen(upstream) {
                 retired.push(upstream);
             }
         }
@@ -178,7 +178,7 @@ impl Core {
         let servers = pool.map_or(&[][..], |pool| &pool.plan.health.servers[..]);
         let mut idle = Vec::new();
         for (upstream, up) in self.upstreams.connections.iter_mut() {
-            if up.pool != pool_index || up.is_closed {
+            if up.pool != pool_index || up.link.is_closed() {
                 continue;
             }
             let is_kept =

@@ -15,12 +15,12 @@ impl Core {
     pub(super) fn fall_back_to_primary(&mut self, upstream: UpstreamIndex) {
         let up = &mut self.upstreams.connections[upstream];
         // Servers may close idle connections.
-        if !up.pending_replies.is_empty() {
+        if !up.pending.is_empty() {
             up.server.set_bypassed(true);
         }
 
         let mut reads = Vec::new();
-        for pending in &mut up.pending_replies {
+        for pending in up.pending.iter_mut() {
             let request = up.replay.take(pending.replay_bytes);
             if let ReplyTarget::Client { id, seq, fragment } = pending.target
                 && pending.replay_bytes > 0

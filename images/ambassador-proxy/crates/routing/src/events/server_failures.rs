@@ -7,7 +7,6 @@ use crate::connection::dedicated::disconnect;
 use crate::connection::upstream::{ConnectionState, PendingReply, ReplyTarget, ServerKind};
 use crate::failure::Failure;
 use crate::forward::{fail_by_closing, fail_fragment, fail_with};
-use crate::limits::NEVER;
 use crate::redis::{command_discovery, continuity};
 use crate::state::request::{ClientId, ExpectedReply};
 use crate::table::{ClientIndex, TableIndex, UpstreamIndex};
@@ -24,10 +23,10 @@ impl Core {
     /// Handles a connection that has failed or was closed by the server.
     pub fn upstream_failed(&mut self, upstream: UpstreamIndex, failure: Failure) {
         let up = &self.upstreams.connections[upstream];
-        if up.is_closed {
+        if up.link.is_closed() {
             return;
         }
-        let is_expected = up.expects_close && up.is_ready();
+        let is_expected = up.out.expects_close() && up.is_ready();
         if let Some(id) = up.passthrough_client().filter(|_| is_expected) {
             return self.update_client(id, disconnect);
         }
@@ -41,7 +40,7 @@ impl Core {
         }
 
         let up = &mut self.upstreams.connections[upstream];
-        let owner = up.owner.take();
+        let owner = up.usage.take_owner();
         self.close_and_fail(upstream, failure, error.as_deref());
         if let Some(owner) = owner {
             self.dedicated_connection_failed(upstream, &owner, error.as_deref());
@@ -56,7 +55,7 @@ impl Core {
         }
         // An error could land in the middle of a reply that is passing through.
         let is_passing_through = up.passthrough_client().is_some() && up.is_ready();
-        if is_passing_through || (up.owner.is_some() && failure.is_lost_server()) {
+        if is_passing_through || (up.usage.owner().is_some() && failure.is_lost_server()) {
             return None;
         }
         let pool = self.upstreams.pool(up.pool);
@@ -76,8 +75,8 @@ impl Core {
         };
 
         // Servers may close idle connections. Only nutcracker counts that as a failure.
-        let was_up = up.state == ConnectionState::Up;
-        let was_idle = was_up && up.pending_replies.is_empty() && up.out.is_empty();
+        let was_up = up.link.state() == ConnectionState::Up;
+        let was_idle = was_up && up.pending.is_empty() && up.out.is_empty();
         match (failure, &up.unread_error) {
             // A refused password is logged separately.
             (Failure::Handshake, _) => {}
@@ -104,7 +103,7 @@ impl Core {
     /// as their dedicated connections do, because the server may only have closed an idle one.
     fn disconnect_sharing_clients(&mut self, upstream: UpstreamIndex) {
         let up = &self.upstreams.connections[upstream];
-        let is_shared = up.is_ready() && up.owner.is_none();
+        let is_shared = up.is_ready() && up.usage.owner().is_none();
         let Some(server) = up.server_index.filter(|_| is_shared) else {
             return;
         };
@@ -136,11 +135,10 @@ impl Core {
     /// Closes a connection, and fails the requests that have no reply.
     fn close_and_fail(&mut self, upstream: UpstreamIndex, failure: Failure, error: Option<&[u8]>) {
         let up = &mut self.upstreams.connections[upstream];
-        let streaming_client = up.streaming_client.take();
-        let pending_replies = std::mem::take(&mut up.pending_replies);
-        up.timed_out_replies = 0;
-        up.remainder = Vec::new();
-        up.out.clear(0);
+        let streaming_client = up.usage.take_streaming_client();
+        let pending_replies = up.pending.take_all();
+        up.reader.take_remainder();
+        up.out.clear();
         self.upstreams.close_upstream(upstream);
         self.upstreams.account_upstream(upstream);
 
@@ -197,11 +195,11 @@ impl Core {
     /// Removes a connection that the worker has closed.
     pub fn remove_upstream(&mut self, upstream: UpstreamIndex) {
         let up = self.upstreams.connections.remove(upstream);
-        self.upstreams.budget.update_server(up.accounted_bytes, 0);
-        if up.state == ConnectionState::Up {
+        self.upstreams.budget.update_server(up.accounted_bytes(), 0);
+        if up.link.state() == ConnectionState::Up {
             up.stats.server_connections.sub(1);
         }
-        if up.blocking_clients > 0 {
+        if up.flow.is_blocked() {
             for (_, client) in self.clients.iter_mut() {
                 client.flow.forget_upstream(upstream);
             }
@@ -209,7 +207,7 @@ impl Core {
         self.upstreams
             .to_resume
             .retain(|&listed| listed != upstream);
-        if up.needs_flush {
+        if up.flow.needs_flush() {
             self.upstreams.to_flush.retain(|&listed| listed != upstream);
         }
         self.drop_pool_if_unused(up.pool);
@@ -220,7 +218,7 @@ impl Core {
         let now = self.upstreams.now;
         let mut due = Vec::new();
         for (index, up) in self.upstreams.connections.iter() {
-            if !up.is_closed && up.next_deadline() <= now {
+            if !up.link.is_closed() && up.next_deadline() <= now {
                 due.push(index);
             }
         }
@@ -233,30 +231,23 @@ impl Core {
     /// Closes a connection that has timed out, or only fails its late requests.
     fn expire_upstream(&mut self, upstream: UpstreamIndex, now: MonotonicUs) {
         let up = &mut self.upstreams.connections[upstream];
-        if up.is_closed {
+        if up.link.is_closed() {
             // The timeout of another connection has ended all subscriptions of the client.
             return;
         }
-        if up.idle_until <= now && up.owner.is_none() {
+        if up.usage.idle_until() <= now && up.usage.owner().is_none() {
             return self.upstreams.close_upstream(upstream);
         }
         // After a timeout, the state of a dedicated connection is unknown.
-        let is_dedicated = up.owner.is_some();
+        let is_dedicated = up.usage.owner().is_some();
         let pool = up.pool;
         let server = up.server_index;
-        if up.state != ConnectionState::Up {
-            let failure = up.connect_failure;
+        if up.link.state() != ConnectionState::Up {
+            let failure = up.link.connect_failure();
             return self.upstream_failed(upstream, failure);
         }
-        let is_connecting = up.handshake_replies > 0;
-        let first_deadline = up
-            .pending_replies
-            .front()
-            .map_or(NEVER, |pending| pending.deadline);
-        // The first request has waited for twice the timeout.
-        let is_silent = up
-            .timeout
-            .is_none_or(|timeout| first_deadline + timeout <= now);
+        let is_connecting = up.out.handshake_replies() > 0;
+        let is_silent = up.pending.is_silent(now);
         let is_replica = up.kind == ServerKind::Replica;
         // nutcracker closes the connection when the first reply is late.
         if is_connecting
@@ -269,16 +260,8 @@ impl Core {
         }
 
         // Only the late requests fail. If their replies still arrive, they are discarded.
-        let mut late = Vec::new();
         let up = &mut self.upstreams.connections[upstream];
-        while let Some(pending) = up.pending_replies.get_mut(up.timed_out_replies) {
-            if pending.deadline > now {
-                break;
-            }
-            late.push(*pending);
-            pending.target = ReplyTarget::Discarded;
-            up.timed_out_replies += 1;
-        }
+        let late = up.pending.time_out(now);
         up.stats.server_timedout.add(1);
         up.server.hooks.failed(&Failure::TimedOut);
         let error = self.error_for_clients(upstream, Failure::TimedOut);

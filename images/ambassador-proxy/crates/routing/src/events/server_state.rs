@@ -75,7 +75,7 @@ impl Core {
         let up = &self.upstreams.connections[upstream];
         let server = Arc::clone(&up.server);
         let server_index = up.server_index;
-        let is_unblocked = up.owner.is_some() && is_forced_unblock(error);
+        let is_unblocked = up.usage.owner().is_some() && is_forced_unblock(error);
         let pool = self.upstreams.pool(up.pool);
         server.hooks.request_discovery();
         if pool.disconnects_after(Failure::NotPrimary) {
@@ -99,7 +99,7 @@ impl Core {
     pub(super) fn take_run_id(&mut self, upstream: UpstreamIndex, id: ClientId, run_id: RunId) {
         let up = &mut self.upstreams.connections[upstream];
         up.run_id = Some(run_id);
-        if up.owner.is_none() {
+        if up.usage.owner().is_none() {
             return self.update_client(id, |client, _| client.flow.release());
         }
 

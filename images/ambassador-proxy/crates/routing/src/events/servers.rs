@@ -45,7 +45,7 @@ impl Core {
         }
         std::mem::swap(list, &mut self.upstreams.to_flush);
         for &upstream in list.iter() {
-            self.upstreams.connections[upstream].needs_flush = false;
+            self.upstreams.connections[upstream].flow.unschedule_flush();
             // Output that cannot be written yet takes memory too.
             self.upstreams.account_upstream(upstream);
         }
@@ -55,7 +55,7 @@ impl Core {
     pub fn take_upstreams_to_resume(&mut self, list: &mut Vec<UpstreamIndex>) {
         for &upstream in &self.upstreams.to_resume {
             if let Some(up) = self.upstreams.connections.get_mut(upstream) {
-                up.needs_resume = false;
+                up.flow.unschedule_resume();
             }
         }
         list.append(&mut self.upstreams.to_resume);
@@ -65,7 +65,7 @@ impl Core {
     #[inline]
     pub fn upstream_state(&self, upstream: UpstreamIndex) -> Option<ConnectionState> {
         let up = &self.upstreams.connections[upstream];
-        (!up.is_closed).then_some(up.state)
+        (!up.link.is_closed()).then_some(up.link.state())
     }
 
     /// Whether there is a connection with this index.
@@ -81,7 +81,7 @@ impl Core {
     /// The bytes that can be written to a server now.
     #[inline]
     pub fn upstream_output(&self, upstream: UpstreamIndex) -> &[u8] {
-        self.upstreams.connections[upstream].sendable()
+        self.upstreams.connections[upstream].out.sendable()
     }
 
     /// Whether the worker may read from this connection now. If not, the core lists the connection in
@@ -89,7 +89,7 @@ impl Core {
     #[inline]
     pub fn upstream_wants_read(&self, upstream: UpstreamIndex) -> bool {
         let up = &self.upstreams.connections[upstream];
-        up.blocking_clients == 0 && !up.is_closed
+        !up.flow.is_blocked() && !up.link.is_closed()
     }
 
     /// Sets the gauges of the statistics to their present values.
@@ -103,12 +103,12 @@ impl Core {
             }
         }
         for (_, up) in self.upstreams.connections.iter() {
-            let pending_replies = up.pending_replies.len() as u64;
-            up.stats.in_queue.add(up.unsent_requests);
+            let pending_replies = up.pending.len() as u64;
+            up.stats.in_queue.add(up.out.unsent_requests());
             up.stats.in_queue_bytes.add(up.out.len() as u64);
             up.stats
                 .out_queue
-                .add(pending_replies.saturating_sub(up.unsent_requests));
+                .add(pending_replies.saturating_sub(up.out.unsent_requests()));
         }
         self.stats
             .bytes_held
@@ -122,20 +122,22 @@ impl Core {
     /// Notes that the worker has begun to connect.
     pub fn upstream_connecting(&mut self, upstream: UpstreamIndex) {
         let up = &mut self.upstreams.connections[upstream];
-        up.state = ConnectionState::Connecting;
-        self.upstreams.next_deadline = self.upstreams.next_deadline.min(up.connect_deadline);
+        up.link.begin_connecting();
+        self.upstreams.next_deadline = self.upstreams.next_deadline.min(up.link.connect_deadline());
     }
 
     /// Sets the error that clients get if connecting times out. The worker knows at which step it waits, such as the
     /// TLS handshake.
     pub fn set_connect_failure(&mut self, upstream: UpstreamIndex, failure: Failure) {
-        self.upstreams.connections[upstream].connect_failure = failure;
+        self.upstreams.connections[upstream]
+            .link
+            .set_connect_failure(failure);
     }
 
     /// Notes that the server has accepted the connection.
     pub fn upstream_up(&mut self, upstream: UpstreamIndex) {
         let up = &mut self.upstreams.connections[upstream];
-        up.state = ConnectionState::Up;
+        up.link.connected();
         up.stats.server_connections.add(1);
         let pool = up.pool;
         if let Some(server) = up.server_index {
@@ -148,9 +150,9 @@ impl Core {
     #[inline]
     pub fn upstream_sent(&mut self, upstream: UpstreamIndex, bytes: usize) {
         let up = &mut self.upstreams.connections[upstream];
-        up.sent(bytes);
-        let streaming_client = up.streaming_client.or(up.passthrough_client());
-        let can_release = up.release_when_sent && up.out.is_empty();
+        up.out.sent(bytes);
+        let streaming_client = up.usage.streaming_client().or(up.passthrough_client());
+        let can_release = up.usage.releases_when_sent() && up.out.is_empty();
         self.upstreams.account_upstream(upstream);
         if let Some(id) = streaming_client {
             self.continue_streaming(upstream, id);
@@ -178,7 +180,7 @@ impl Core {
     /// Closes an idle connection if a reload has removed its server from the pool.
     fn close_if_server_removed(&mut self, upstream: UpstreamIndex) {
         let up = &self.upstreams.connections[upstream];
-        if up.server_index.is_none() && up.is_idle() && !up.is_closed {
+        if up.server_index.is_none() && up.is_idle() && !up.link.is_closed() {
             self.upstreams.close_upstream(upstream);
         }
     }
@@ -191,27 +193,31 @@ impl Core {
     #[inline]
     pub fn upstream_input(&mut self, upstream: UpstreamIndex, bytes: &[u8]) {
         let up = &mut self.upstreams.connections[upstream];
-        if up.remainder.is_empty() {
+        if up.reader.remainder_bytes() == 0 {
             match self.take_replies(upstream, bytes) {
                 Ok(used) => {
                     let up = &mut self.upstreams.connections[upstream];
-                    up.remainder.extend_from_slice(&bytes[used..]);
+                    up.reader.keep(&bytes[used..]);
                 }
                 Err(failure) => return self.upstream_failed(upstream, failure),
             }
         } else {
-            let mut remainder = std::mem::take(&mut up.remainder);
+            let mut remainder = up.reader.take_remainder();
             remainder.extend_from_slice(bytes);
             match self.take_replies(upstream, &remainder) {
                 Ok(used) if used == remainder.len() => {}
                 Ok(used) => {
                     remainder.drain(..used);
-                    self.upstreams.connections[upstream].remainder = remainder;
+                    self.upstreams.connections[upstream]
+                        .reader
+                        .restore_remainder(remainder);
                 }
                 Err(failure) => return self.upstream_failed(upstream, failure),
             }
         }
-        self.upstreams.connections[upstream].free_spare_room();
+        self.upstreams.connections[upstream]
+            .pending
+            .free_spare_room();
         self.upstreams.account_upstream(upstream);
         self.close_if_server_removed(upstream);
         self.keep_memory_limit();
@@ -224,12 +230,12 @@ impl Core {
         let mut used = 0;
         while used < bytes.len() {
             let up = &mut self.upstreams.connections[upstream];
-            if up.is_closed {
+            if up.link.is_closed() {
                 return Ok(bytes.len());
             }
             let rest = &bytes[used..];
-            let is_push = up.resp3 && rest[0] == b'>' && !up.streams_reply;
-            let owner = up.owner.as_ref().filter(|_| up.handshake_replies == 0);
+            let is_push = up.resp3 && rest[0] == b'>' && !up.reader.streams_reply();
+            let owner = up.usage.owner().filter(|_| up.out.handshake_replies() == 0);
             if let Some(owner) = owner.filter(|owner| owner.purpose == Purpose::Passthrough) {
                 let id = owner.client;
                 return Ok(used + self.pass_replies(upstream, id, rest)?);
@@ -248,18 +254,15 @@ impl Core {
             }
 
             let is_dedicated = owner.is_some();
-            let Some(&pending) = up.pending_replies.front() else {
+            let Some(&pending) = up.pending.front() else {
                 // No request waits for this reply. If the proxy went on, the next client could get it.
                 self.stats.stray_replies.add(1);
                 return Err(Failure::Invalid);
             };
-            match up.scanner.scan(rest, pending.kind) {
+            match up.reader.scan(rest, pending.kind) {
                 Ok(Scan::Done(length)) => {
-                    let first = !up.streams_reply;
-                    up.streams_reply = false;
-                    up.scanner.reset();
-                    up.pending_replies.pop_front();
-                    up.timed_out_replies = up.timed_out_replies.saturating_sub(1);
+                    let first = up.reader.finish_reply();
+                    up.pending.pop_front();
                     up.stats.responses.add(1);
                     up.stats.response_bytes.add(length as u64);
                     let piece = Piece {
@@ -277,7 +280,7 @@ impl Core {
                         // The client did not get the reply, so its request has to fail with the others
                         // on this connection.
                         self.upstreams.connections[upstream]
-                            .pending_replies
+                            .pending
                             .push_front(PendingReply {
                                 replay_bytes: 0,
                                 ..pending
@@ -290,7 +293,7 @@ impl Core {
                     used += length;
                 }
                 Ok(Scan::More { need }) => {
-                    if up.streams_reply || need > REPLY_PIECE_BYTES {
+                    if up.reader.streams_reply() || need > REPLY_PIECE_BYTES {
                         used += self.deliver_incomplete_reply(upstream, pending, rest)?;
                     }
                     return Ok(used);
@@ -309,10 +312,10 @@ impl Core {
     /// its length, or 0 if it is not complete.
     #[cold]
     fn skip_push(&mut self, upstream: UpstreamIndex, bytes: &[u8]) -> Result<usize, Failure> {
-        let scanner = &mut self.upstreams.connections[upstream].scanner;
-        match scanner.scan(bytes, ReplyKind::Line) {
+        let reader = &mut self.upstreams.connections[upstream].reader;
+        match reader.scan(bytes, ReplyKind::Line) {
             Ok(Scan::Done(length)) => {
-                scanner.reset();
+                reader.finish_reply();
                 Ok(length)
             }
             Ok(Scan::More { need }) if need <= PUSH_BYTES_MAX => Ok(0),
@@ -329,21 +332,13 @@ impl Core {
     ) -> Result<usize, Failure> {
         let now = self.upstreams.now;
         let up = &mut self.upstreams.connections[upstream];
-        let length = up.scanner.passable(bytes.len());
+        let length = up.reader.passable(bytes.len());
         if length == 0 {
             return Ok(0);
         }
-        up.scanner.took(length);
-        let first = !up.streams_reply;
-        up.streams_reply = true;
+        let first = up.reader.pass_piece(length);
         up.stats.response_bytes.add(length as u64);
-        if up.timed_out_replies == 0
-            && let Some(timeout) = up.timeout
-            && let Some(front) = up.pending_replies.front_mut()
-        {
-            // The server is replying, so the timeout begins again with each piece.
-            front.deadline = now + timeout;
-        }
+        up.pending.note_piece(now);
 
         let piece = Piece {
             bytes: &bytes[..length],
@@ -353,10 +348,10 @@ impl Core {
         self.deliver(upstream, pending, piece)?;
 
         let up = &mut self.upstreams.connections[upstream];
-        if pending.kind == ReplyKind::MetaQuiet && up.scanner.passable(1) == 0 {
+        if pending.kind == ReplyKind::MetaQuiet && up.reader.passable(1) == 0 {
             // The client has its complete value. Only the end mark is missing, which is not for the
             // client.
-            if let Some(front) = up.pending_replies.front_mut() {
+            if let Some(front) = up.pending.front_mut() {
                 front.target = ReplyTarget::Discarded;
             }
             let end = Piece {
@@ -384,7 +379,7 @@ impl Core {
         if up.unread_error.is_some() && pending.target != ReplyTarget::Unread {
             return self.deliver_after_unread_error(upstream, pending, piece);
         }
-        let ends_streamed_request = up.streaming_client.is_some() && piece.last;
+        let ends_streamed_request = up.usage.streaming_client().is_some() && piece.last;
         let (id, seq, fragment) = match pending.target {
             ReplyTarget::Client { id, seq, fragment } => (id, seq, fragment),
             ReplyTarget::Handshake => return self.take_handshake_reply(upstream, piece.bytes),
@@ -458,8 +453,8 @@ impl Core {
             // The reply to `WAIT` means nothing without the command before it.
             _ if piece.last
                 && up
-                    .owner
-                    .as_ref()
+                    .usage
+                    .owner()
                     .is_some_and(|owner| owner.purpose == Purpose::Blocking) =>
             {
                 error
@@ -487,7 +482,7 @@ impl Core {
             && client.flow.block_upstream(upstream, self.upstreams.now)
         {
             let up = &mut self.upstreams.connections[upstream];
-            up.blocking_clients += 1;
+            up.flow.block();
             let limit = client.flow.blocking_since() + up.block_timeout();
             self.slow_client_check = self.slow_client_check.min(limit);
         }
@@ -502,7 +497,7 @@ impl Core {
     /// Frees the connection of a large request that has got its complete reply.
     fn finish_streaming(&mut self, upstream: UpstreamIndex) {
         let up = &mut self.upstreams.connections[upstream];
-        let Some(id) = up.streaming_client else {
+        let Some(id) = up.usage.streaming_client() else {
             return;
         };
         let client = self.clients.get(id.index);
@@ -516,7 +511,7 @@ impl Core {
         if up.out.is_empty() {
             self.upstreams.release(upstream);
         } else {
-            up.release_when_sent = true;
+            up.usage.release_when_sent();
         }
     }
 }

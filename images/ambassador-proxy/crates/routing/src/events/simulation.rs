@@ -466,7 +466,7 @@ impl World {
             .upstreams
             .connections
             .iter()
-            .map(|(_, up)| up.accounted_bytes)
+            .map(|(_, up)| up.accounted_bytes())
             .sum();
         assert_eq!(
             core.upstreams.budget.bytes(),
@@ -486,12 +486,12 @@ impl World {
                 .iter()
                 .filter(|(_, client)| client.flow.blocked_upstreams().contains(&index));
             assert_eq!(
-                up.blocking_clients as usize,
+                up.flow.blocking_clients() as usize,
                 blocked.count(),
                 "clients that block {index}"
             );
             assert!(
-                up.timed_out_replies <= up.pending_replies.len(),
+                up.pending.timed_out() <= up.pending.len(),
                 "more expired than expected"
             );
         }
@@ -547,7 +547,7 @@ impl World {
         assert!(waiting.is_none(), "requests without a reply");
         for (index, up) in self.core.upstreams.connections.iter() {
             assert!(
-                up.pending_replies.is_empty() && up.out.is_empty(),
+                up.pending.is_empty() && up.out.is_empty(),
                 "requests on connection {index} have no reply"
             );
             assert!(
@@ -555,7 +555,7 @@ impl World {
                 "connection {index} belongs to no server"
             );
             assert!(
-                up.streaming_client.is_none(),
+                up.usage.streaming_client().is_none(),
                 "connection {index} is reserved for a request that has ended"
             );
         }
@@ -621,16 +621,16 @@ impl World {
             text += &format!(
                 "connection {index}: {:?}, dead {}, server {:?}, out {}, pending_replies {:?}, expired {}, \
                  remainder {}, blocked by {}, owner {:?}, handshake {}, {:?}, waits {:?}\n",
-                up.state,
-                up.is_closed,
+                up.link.state(),
+                up.link.is_closed(),
                 up.server_index,
                 up.out.len(),
-                up.pending_replies.front(),
-                up.timed_out_replies,
-                up.remainder.len(),
-                up.blocking_clients,
-                up.streaming_client,
-                up.handshake_replies,
+                up.pending.front(),
+                up.pending.timed_out(),
+                up.reader.remainder_bytes(),
+                up.flow.blocking_clients(),
+                up.usage.streaming_client(),
+                up.out.handshake_replies(),
                 connection.map(|connection| (
                     connection.session.inbox.len(),
                     connection.session.outbox.len(),

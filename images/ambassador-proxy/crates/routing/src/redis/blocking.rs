@@ -136,7 +136,7 @@ pub(super) fn send_again(
 /// Lets a client wait for the last reply on its dedicated connection, without a time limit.
 fn block(client: &mut Client, upstreams: &mut Upstreams, claim: Box<PinnedConnection>) {
     let up = &mut upstreams.connections[claim.upstream];
-    if let Some(pending) = up.pending_replies.back_mut() {
+    if let Some(pending) = up.pending.back_mut() {
         pending.deadline = NEVER;
     }
     client.session.block(claim);

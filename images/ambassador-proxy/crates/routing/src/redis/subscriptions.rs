@@ -300,7 +300,7 @@ fn finish_change(client: &mut Client, upstreams: &mut Upstreams) {
         return;
     };
     let waits = subscriber.links.iter().any(|link| {
-        let pending_replies = &upstreams.connections[link.upstream].pending_replies;
+        let pending_replies = &upstreams.connections[link.upstream].pending;
         let last_target = pending_replies.back().map(|pending| pending.target);
         last_target == Some(ReplyTarget::Unread)
     });

@@ -244,9 +244,9 @@ impl World {
         let up = &self.core.upstreams.connections[index];
         if connection.is_up
             && quiet
-            && !up.is_closed
-            && up.pending_replies.is_empty()
-            && up.blocking_clients == 0
+            && !up.link.is_closed()
+            && up.pending.is_empty()
+            && !up.flow.is_blocked()
         {
             self.activity += 1;
             self.core.upstream_input(index, b"+STRAY\r\n");

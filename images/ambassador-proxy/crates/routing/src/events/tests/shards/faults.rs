@@ -70,7 +70,7 @@ impl World {
         let replying = self
             .connections
             .iter()
-            .find(|(index, _)| upstreams[**index].streams_reply);
+            .find(|(index, _)| upstreams[**index].reader.streams_reply());
         let index = match replying {
             Some((_, connection)) => connection.node,
             None => self.rng.below(self.nodes.all.len()),
@@ -140,7 +140,7 @@ impl World {
         let is_in_use = |index: &UpstreamIndex| {
             let up = &self.core.upstreams.connections[*index];
             let shard = self.nodes.all[self.connections[index].node].shard;
-            shard != FAILING_SHARD && !up.is_closed && up.server_index.is_some()
+            shard != FAILING_SHARD && !up.link.is_closed() && up.server_index.is_some()
         };
         self.connections.keys().copied().filter(is_in_use).collect()
     }

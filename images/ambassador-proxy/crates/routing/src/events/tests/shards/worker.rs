@@ -83,7 +83,7 @@ impl World {
                 .flow
                 .blocked_upstreams()
                 .iter()
-                .any(|&up| upstreams[up].others_wait(client.id));
+                .any(|&up| upstreams[up].pending.others_wait(client.id));
             self.cases.insert("read-ahead");
             self.note("read-ahead delays another client", delays_others);
             self.note("half-close behind read-ahead", length == 0);
@@ -126,8 +126,8 @@ impl World {
         let mode = node.mode;
         if matches!(mode, Mode::Dead | Mode::Hangs) && node.role == Role::Replica {
             let up = &self.core.upstreams.connections[index];
-            let has_requests = !up.pending_replies.is_empty();
-            self.note("replica fails while replying", up.streams_reply);
+            let has_requests = !up.pending.is_empty();
+            self.note("replica fails while replying", up.reader.streams_reply());
             self.note("replica dies", has_requests && mode == Mode::Dead);
             self.note("replica hangs", has_requests && mode == Mode::Hangs);
         }
