@@ -101,14 +101,14 @@ impl Action {
         })
     }
 
-    /// Reacts to a loss. `has_margin` says whether there was already a reaction before the deadline. Then
+    /// Reacts to a loss. With a `stop_margin` above zero, there was already a reaction before the deadline. Then
     /// the signal at the deadline is SIGKILL.
-    pub(super) async fn run(&self, loss: &Loss, has_margin: bool) {
+    pub(super) async fn run(&self, loss: &Loss, stop_margin: Duration) {
         match self {
             Self::None | Self::Liveness => {}
             Self::Webhook { url, client } => call_webhook(client, url, loss).await,
             Self::Signal { signal, process } => {
-                let signal = if has_margin && loss.is_over {
+                let signal = if !stop_margin.is_zero() && loss.is_over {
                     Signal::KILL
                 } else {
                     *signal

@@ -181,7 +181,7 @@ impl Agent {
 
     /// Starts the configured action for a loss.
     pub(super) fn act(self: &Arc<Self>, loss: &Loss) {
-        let has_margin = !self.config.stop_margin.is_zero();
+        let stop_margin = self.config.stop_margin;
         match &self.config.on_lost {
             Action::None => {}
             Action::Liveness => self.application_must_end(),
@@ -189,7 +189,7 @@ impl Agent {
                 let action = action.clone();
                 let loss = loss.clone();
                 self.tasks
-                    .spawn(async move { action.run(&loss, has_margin).await });
+                    .spawn(async move { action.run(&loss, stop_margin).await });
             }
         }
     }

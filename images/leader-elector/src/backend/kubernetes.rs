@@ -32,6 +32,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 pub use self::account::LateAccount;
 pub(crate) use self::account::MissingFile;
+use self::change::WaitMode;
 use self::error::{Error, no_effect};
 use self::object::Object;
 use self::observe::{FirstRead, LeaseObjects};
@@ -216,14 +217,16 @@ impl Backend for Kubernetes {
             check_session(acquire.session)?;
             acquire.wait = !wait.is_zero();
             let until = Instant::now() + wait;
-            let mut is_followed = false;
+            let mut wait_mode = WaitMode::Poll;
             if acquire.wait {
                 // The watch notifies a waiting candidate when the Lease is free. If the API server cannot be reached,
                 // the watch starts later by itself.
                 let result = self.follow(&acquire.election).await;
-                is_followed = !matches!(result, Err(Failure::Limit(_)));
+                if !matches!(result, Err(Failure::Limit(_))) {
+                    wait_mode = WaitMode::Watch;
+                }
             }
-            self.objects.acquire(&acquire, until, is_followed).await
+            self.objects.acquire(&acquire, until, wait_mode).await
         })
     }
 

@@ -41,8 +41,16 @@ pub(super) struct Observation {
     pub(super) lease: Option<Lease>,
     /// A moment at which this was true.
     pub(super) observed: Boottime,
-    /// Whether this is the response to a request. Events that the store sends by itself may be late.
-    pub(super) is_response: bool,
+    pub(super) source: Source,
+}
+
+/// How the store has shown an election.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    /// In the response to a request.
+    Response,
+    /// In an event that the store has sent by itself, which may be late.
+    Event,
 }
 
 // === impl Views ===
@@ -57,7 +65,7 @@ impl Views {
         if let Some(entry) = entries.get(election)
             && observation.revision < entry.revision
         {
-            if !observation.is_response || observation.observed <= entry.stored_at {
+            if observation.source == Source::Event || observation.observed <= entry.stored_at {
                 return false;
             }
             tracing::warn!(
@@ -189,7 +197,7 @@ mod tests {
             version,
             lease,
             observed: Boottime(Duration::from_secs(revision)),
-            is_response: false,
+            source: Source::Event,
         }
     }
 
@@ -223,7 +231,7 @@ mod tests {
         assert!(views.update(&name, event(900, 900, lease(7))));
         let version = watch.borrow_and_update().version;
         let early_response = Observation {
-            is_response: true,
+            source: Source::Response,
             ..event(5, 5, lease(1))
         };
         assert!(

@@ -47,7 +47,7 @@ use crate::wire::{Frame, Proposal, RequestNumber};
 use bootstrap::first_write;
 #[cfg(any(test, feature = "simulation"))]
 pub use bugs::InjectedBugs;
-use lease_clock::LeaseClock;
+use lease_clock::{LeaseClock, OnExpiry};
 use log::Log;
 use logger::logger;
 use members::MembershipManager;
@@ -211,7 +211,7 @@ impl Replica {
         };
         replica
             .lease_clock
-            .find_expired(&replica.state.table, now, false, repeat_after);
+            .find_expired(&replica.state.table, now, OnExpiry::Ignore, repeat_after);
         replica.draw_timeout();
         Ok(replica)
     }
@@ -446,10 +446,15 @@ impl Replica {
     fn propose_expirations(&mut self, now: Boottime) {
         let may_expire =
             self.leads() && self.node.raft.apply_to_current_term() && self.barrier.is_none();
+        let on_expiry = if may_expire {
+            OnExpiry::Propose
+        } else {
+            OnExpiry::Ignore
+        };
         let repeat_after = self.election_timeout();
         let proposals = self
             .lease_clock
-            .find_expired(&self.state.table, now, may_expire, repeat_after)
+            .find_expired(&self.state.table, now, on_expiry, repeat_after)
             .into_iter()
             .map(|command| Proposal {
                 origin: 0,

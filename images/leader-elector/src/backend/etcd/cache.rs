@@ -13,7 +13,7 @@ use super::gateway::Error;
 use super::message::{Event, EventKind, KeyValue};
 use super::table::{ElectionState, GrantedTokens, Keys, Record};
 use crate::backend::Session;
-use crate::backend::views::{Observation, Views};
+use crate::backend::views::{Observation, Source, Views};
 
 /// A copy of all elections in etcd.
 #[derive(Debug)]
@@ -195,14 +195,14 @@ impl Cache {
         }
     }
 
-    /// Publishes the leader of an election. `is_response` says whether this is the response to a request.
+    /// Publishes the leader of an election.
     pub(super) fn publish_leader(
         &self,
         election: &Arc<str>,
         revision: u64,
         leader: Option<&Record>,
         observed: Boottime,
-        is_response: bool,
+        source: Source,
     ) {
         let version = leader.map_or(revision, |record| record.revision);
         let lease = leader.map(|record| self.keys.lease(record));
@@ -213,7 +213,7 @@ impl Cache {
                 version,
                 lease,
                 observed,
-                is_response,
+                source,
             },
         );
     }
@@ -229,7 +229,7 @@ impl Cache {
                 changed_elections.insert(election, inner.revision);
             }
         }
-        self.publish(&inner, changed_elections, now, false);
+        self.publish(&inner, changed_elections, now, Source::Event);
     }
 
     /// Replaces the copy with all keys of `revision`, which were requested at `sent_at`.
@@ -254,7 +254,7 @@ impl Cache {
             changed_elections.insert(Arc::clone(&name), revision);
             inner.elections.insert(name, election);
         }
-        self.publish(&inner, changed_elections, sent_at, true);
+        self.publish(&inner, changed_elections, sent_at, Source::Response);
     }
 
     /// Whether the copy has this number of keys, and the same latest change.
@@ -276,7 +276,7 @@ impl Cache {
         inner: &Inner,
         changed_elections: BTreeMap<Arc<str>, u64>,
         observed: Boottime,
-        is_response: bool,
+        source: Source,
     ) {
         for (name, revision) in changed_elections {
             let Some(election) = inner.elections.get(&name) else {
@@ -287,7 +287,7 @@ impl Cache {
                 revision,
                 election.state.leader.as_ref(),
                 observed,
-                is_response,
+                source,
             );
             election.last_change.send_replace(revision);
         }

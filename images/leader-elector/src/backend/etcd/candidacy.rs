@@ -13,6 +13,7 @@ use super::gateway::{Error, Repeat};
 use super::lease_id::LeaseId;
 use super::table::{ElectionState, Key, Record, RecordValue};
 use super::{ATTEMPTS_MAX, change_failure, contended, no_effect, read_failure};
+use crate::backend::views::Source;
 use crate::backend::{Acquire, Claim, Failure, Grant, Session, spawn_release};
 use serde_json::json;
 
@@ -212,8 +213,13 @@ impl EtcdClient {
                     value,
                 };
                 guard.session = None;
-                self.cache
-                    .publish_leader(&acquire.election, revision, Some(&record), since, true);
+                self.cache.publish_leader(
+                    &acquire.election,
+                    revision,
+                    Some(&record),
+                    since,
+                    Source::Response,
+                );
                 Ok(EnterResult::Granted(Grant {
                     lease: self.keys.lease(&record),
                     since,

@@ -15,6 +15,7 @@ use super::gateway::{Error, Gateway, Repeat};
 use super::lease_id::LeaseId;
 use super::message::{KeepAliveResponse, Range, TimeToLive, Txn, encode};
 use super::table::{ElectionState, GrantedTokens, Key, Keys, Record, check_format};
+use crate::backend::views::Source;
 use crate::backend::{AcquireLog, Claim, Failure, Grant, NotReady, Session};
 
 /// Sends requests and transactions to etcd, and keeps the [`Cache`] up to date.
@@ -190,7 +191,7 @@ impl EtcdClient {
             range.header.revision,
             leader.as_ref(),
             sent_at,
-            true,
+            Source::Response,
         );
         Ok(leader)
     }

@@ -25,6 +25,15 @@ const FORMER_RETRY_EVERY: Duration = Duration::from_millis(500);
 /// Longest random pause of waiting candidates when a Lease becomes free.
 const FREE_JITTER: Duration = Duration::from_millis(20);
 
+/// How a waiting candidate learns that a lease is free.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WaitMode {
+    /// This sidecar watches the Lease object.
+    Watch,
+    /// The candidate tries again at intervals.
+    Poll,
+}
+
 /// Releases a lease that was granted to a client that has disconnected.
 struct LeaseGuard<'a> {
     objects: &'a Arc<LeaseObjects>,
@@ -33,13 +42,12 @@ struct LeaseGuard<'a> {
 }
 
 impl LeaseObjects {
-    /// Acquires a lease, or waits for it until `until`. `is_followed` says whether this sidecar watches
-    /// the Lease object.
+    /// Acquires a lease, or waits for it until `until`.
     pub(super) async fn acquire(
         self: &Arc<Self>,
         acquire: &Acquire,
         until: Instant,
-        is_followed: bool,
+        wait_mode: WaitMode,
     ) -> Result<Grant, Failure> {
         let mut changes = self.views.subscribe(&acquire.election, 0);
         let mut backoff = RETRY.backoff();
@@ -56,10 +64,9 @@ impl LeaseObjects {
             match failure {
                 Failure::Held { .. } => {
                     backoff.reset();
-                    let retry = if is_followed {
-                        until
-                    } else {
-                        until.min(now + RETRY_EVERY + jitter(RETRY_EVERY / 5))
+                    let retry = match wait_mode {
+                        WaitMode::Watch => until,
+                        WaitMode::Poll => until.min(now + RETRY_EVERY + jitter(RETRY_EVERY / 5)),
                     };
                     self.until_free(&acquire.election, &mut changes, retry)
                         .await;

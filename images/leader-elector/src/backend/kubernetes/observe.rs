@@ -29,7 +29,7 @@ use super::error::Error;
 use super::former::FormerNamespace;
 use super::object::Object;
 use super::server::{Events, Server};
-use crate::backend::views::{Observation, Views};
+use crate::backend::views::{Observation, Source, Views};
 use crate::backend::{AcquireLog, Lease, NotReady};
 
 /// Longest pause before a Lease is read while its watch is silent, in case that the connection hangs.
@@ -234,7 +234,11 @@ impl LeaseObjects {
                 version,
                 lease,
                 observed: sent_at.unwrap_or(now),
-                is_response: sent_at.is_some(),
+                source: if sent_at.is_some() {
+                    Source::Response
+                } else {
+                    Source::Event
+                },
             },
         )
     }
@@ -270,7 +274,11 @@ impl LeaseObjects {
             version: revision,
             lease: None,
             observed,
-            is_response: matches!(absence, Absence::Read { .. }),
+            source: if matches!(absence, Absence::Read { .. }) {
+                Source::Response
+            } else {
+                Source::Event
+            },
         };
         self.views.update(election, observation);
         last_seen.clone()

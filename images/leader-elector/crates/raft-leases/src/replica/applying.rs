@@ -6,6 +6,7 @@ use std::fmt::Display;
 use raft::StateRole;
 use raft::eraftpb::{Entry, EntryType, Snapshot};
 
+use super::lease_clock::OnExpiry;
 use super::members::decode_change;
 use super::state::ReplicatedState;
 use super::{Completed, Member, Replica, StepResults, log};
@@ -140,8 +141,12 @@ impl Replica {
         self.since_snapshot = (0, 0);
         self.is_snapshot_due = false;
         self.lease_clock.reset();
-        self.lease_clock
-            .find_expired(&self.state.table, now, false, std::time::Duration::ZERO);
+        self.lease_clock.find_expired(
+            &self.state.table,
+            now,
+            OnExpiry::Ignore,
+            std::time::Duration::ZERO,
+        );
         for (name, election) in previous_state.table.elections() {
             // The other members have forgotten this election in the meantime.
             if self.state.table.election(name).is_none() {

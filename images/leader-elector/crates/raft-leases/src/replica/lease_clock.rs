@@ -10,6 +10,15 @@ use std::time::Duration;
 use crate::Boottime;
 use crate::election::{Command, Session, Table};
 
+/// What a check of the sessions does about expired ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OnExpiry {
+    /// Returns the commands that end them.
+    Propose,
+    /// Nothing, because this member may not end sessions now.
+    Ignore,
+}
+
 /// When each session was last renewed, on this member's own clock, and which sessions are about to
 /// expire.
 #[derive(Default)]
@@ -47,13 +56,13 @@ impl LeaseClock {
         self.proposals.clear();
     }
 
-    /// Checks all sessions. With `may_propose`, returns the commands that end expired ones. The time to live of
-    /// an unknown session begins now.
+    /// Checks all sessions. With [`OnExpiry::Propose`], returns the commands that end expired ones. The time to
+    /// live of an unknown session begins now.
     pub(super) fn find_expired(
         &mut self,
         table: &Table,
         now: Boottime,
-        may_propose: bool,
+        on_expiry: OnExpiry,
         repeat_after: Duration,
     ) -> Vec<Command> {
         let mut expirations = Vec::new();
@@ -65,7 +74,7 @@ impl LeaseClock {
                 session_count += 1;
                 let last_renewal = *self.last_renewals.entry(session).or_insert(now);
                 self.next_expiry = Some(self.next_expiry().min(last_renewal + live.ttl));
-                if may_propose
+                if on_expiry == OnExpiry::Propose
                     && now.since(last_renewal) >= live.ttl
                     && self.may_expire(session, live.sequence, now, repeat_after)
                 {
