@@ -6,6 +6,15 @@ use std::time::SystemTime;
 use management::Handle;
 use parking_lot::Mutex;
 
+/// What to do with a version of the file that has already failed to load.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FailedVersion {
+    /// Load it again.
+    Retry,
+    /// Wait for the next change.
+    Skip,
+}
+
 /// A rules file that is reloaded when its modification time advances.
 #[derive(Debug)]
 pub(crate) struct WatchedRules {
@@ -48,21 +57,20 @@ impl WatchedRules {
         versions.loaded = versions.tried;
     }
 
-    /// Reloads the configuration if the file has changed, and returns whether a new one is in use. A version that
-    /// failed to load is tried again only with `retry_failed`.
-    pub(crate) async fn reload_if_changed(&self, handle: &Handle, retry_failed: bool) -> bool {
-        if !self.is_due(retry_failed) {
+    /// Reloads the configuration if the file has changed, and returns whether a new one is in use.
+    pub(crate) async fn reload_if_changed(&self, handle: &Handle, failed: FailedVersion) -> bool {
+        if !self.is_due(failed) {
             return false;
         }
         let _reloading = self.reloading.lock().await;
         // Another request may have reloaded the file in the meantime. A failed reload logs its own error.
-        self.is_due(retry_failed) && handle.reload("file changed", false).await.is_ok()
+        self.is_due(failed) && handle.reload("file changed", false).await.is_ok()
     }
 
-    fn is_due(&self, retry_failed: bool) -> bool {
+    fn is_due(&self, failed: FailedVersion) -> bool {
         let modified_at = self.modified_at();
         let Versions { loaded, tried } = *self.versions.lock();
-        loaded < modified_at && (retry_failed || tried < modified_at)
+        loaded < modified_at && (failed == FailedVersion::Retry || tried < modified_at)
     }
 
     fn modified_at(&self) -> Option<SystemTime> {

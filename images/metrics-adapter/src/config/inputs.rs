@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ::jmx::attach::Selector;
 use ::jmx::session::Target;
 use ::jmx::url::Address;
-use exposition::labels::is_name;
+use exposition::labels::is_label_name;
 use jmx_rules::JmxConfig;
 use keystore::NameCheck;
 use management::settings::Field;
@@ -167,7 +167,7 @@ fn labels(
     Entries(mut labels): Entries<String>,
     at: &Field<'_>,
 ) -> Result<Vec<(String, String)>, ConfigError> {
-    let good = |name: &str| is_name(name, false) && !name.starts_with("__");
+    let good = |name: &str| is_label_name(name) && !name.starts_with("__");
     if let Some((name, _)) = labels.iter().find(|(name, _)| !good(name)) {
         let found = format!("the label name `{name}`");
         let expected = "letters, digits and `_`, without a digit or `__` at the beginning";

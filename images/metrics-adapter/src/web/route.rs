@@ -15,6 +15,7 @@ use crate::auth::Verdict;
 use crate::config::{Mode, PullLimits};
 use crate::pull::Deadlines;
 use crate::state::{AppState, Counters, Live};
+use crate::watched_rules::FailedVersion;
 
 /// Header with the timeout of the scraper.
 const TIMEOUT_HEADER: &str = "x-prometheus-scrape-timeout-seconds";
@@ -24,10 +25,13 @@ pub(super) async fn respond(app: &AppState, request: &Parts) -> Response {
     let credentials = text(&request.headers, header::AUTHORIZATION.as_str());
     let mut verdict = live.auth.verify(credentials).await;
     // A changed file may list new users, so unauthenticated requests trigger a reload too, but only once per change.
-    let is_admitted = verdict == Verdict::Admitted;
+    let failed = match verdict {
+        Verdict::Admitted => FailedVersion::Retry,
+        Verdict::Refused | Verdict::Busy => FailedVersion::Skip,
+    };
     if verdict != Verdict::Busy
         && let Some(watched) = &app.watched
-        && watched.reload_if_changed(&app.handle, is_admitted).await
+        && watched.reload_if_changed(&app.handle, failed).await
     {
         live = app.live();
         verdict = live.auth.verify(credentials).await;
@@ -59,7 +63,8 @@ pub(super) async fn respond(app: &AppState, request: &Parts) -> Response {
         "/-/healthy" | "/-/ready" if reading => health_text(path, app.mode).into_response(),
         "/-/reload" | "/-/quit" if live.web.lifecycle && changing => {
             match refuse_browsers(&request.headers, false) {
-                Ok(()) => change(app, path == "/-/quit").await,
+                Ok(()) if path == "/-/quit" => quit(app),
+                Ok(()) => reload(app).await,
                 Err(refusal) => refusal.into_response(),
             }
         }
@@ -112,11 +117,12 @@ fn deadlines(limits: &PullLimits, headers: &HeaderMap) -> Deadlines {
     }
 }
 
-async fn change(app: &AppState, quit: bool) -> Response {
-    if quit {
-        app.handle.shutdown();
-        return "Requesting termination... Goodbye!\n".into_response();
-    }
+fn quit(app: &AppState) -> Response {
+    app.handle.shutdown();
+    "Requesting termination... Goodbye!\n".into_response()
+}
+
+async fn reload(app: &AppState) -> Response {
     match app.handle.reload("request", false).await {
         Ok(_) => "the configuration was reloaded\n".into_response(),
         Err(error) => {

@@ -77,11 +77,22 @@ pub fn push_pair(text: &mut String, name: &str, value: &str) {
     text.push('"');
 }
 
-/// Whether a text is a valid label name or, if colons are allowed, a valid metric name.
+/// Whether a text is a valid label name.
 #[must_use]
-pub fn is_name(name: &str, colons: bool) -> bool {
-    let good = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || colons && byte == b':';
-    name.bytes().all(good)
+pub fn is_label_name(name: &str) -> bool {
+    is_name(name, |byte| byte.is_ascii_alphanumeric() || byte == b'_')
+}
+
+/// Whether a text is a valid metric name, which may also have colons.
+#[must_use]
+pub fn is_metric_name(name: &str) -> bool {
+    is_name(name, |byte| {
+        byte.is_ascii_alphanumeric() || byte == b'_' || byte == b':'
+    })
+}
+
+fn is_name(name: &str, is_allowed: impl Fn(u8) -> bool) -> bool {
+    name.bytes().all(is_allowed)
         && name
             .bytes()
             .next()

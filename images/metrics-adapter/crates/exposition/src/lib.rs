@@ -297,7 +297,7 @@ impl Page {
             return;
         }
         *state = State::Refused;
-        if !labels::is_name(name, true) {
+        if !labels::is_metric_name(name) {
             return;
         }
         let open_metrics = self.format == Format::OpenMetrics;

@@ -68,7 +68,7 @@ pub fn page(format: Format, bytes: &[u8]) -> Result<Vec<ReadFamily>, String> {
         Format::Protobuf => protobuf::read(bytes)?,
         Format::Text | Format::OpenMetrics => {
             let text = std::str::from_utf8(bytes).map_err(|error| error.to_string())?;
-            text::read(text, format == Format::OpenMetrics)?
+            text::read(text, format)?
         }
     };
     check(format, &families)?;
@@ -86,9 +86,9 @@ impl PartialEq for Sample {
 }
 
 /// Suffixes that samples of a kind have.
-fn suffixes(kind: Kind, open_metrics: bool) -> &'static [&'static str] {
+fn suffixes(kind: Kind, format: Format) -> &'static [&'static str] {
     match kind {
-        Kind::Counter if open_metrics => &["_total"],
+        Kind::Counter if format == Format::OpenMetrics => &["_total"],
         Kind::Summary => &["", "_sum", "_count"],
         Kind::Histogram => &["_bucket", "_sum", "_count"],
         Kind::Counter | Kind::Gauge | Kind::Untyped => &[""],
@@ -102,7 +102,7 @@ fn check(format: Format, families: &[ReadFamily]) -> Result<(), String> {
     let mut series = HashSet::new();
     for family in families {
         let ReadFamily { name, kind, .. } = family;
-        let own: HashSet<String> = suffixes(*kind, open_metrics)
+        let own: HashSet<String> = suffixes(*kind, format)
             .iter()
             .chain(&[""])
             .map(|suffix| format!("{name}{suffix}"))
@@ -118,7 +118,7 @@ fn check(format: Format, families: &[ReadFamily]) -> Result<(), String> {
             value,
         } in &family.samples
         {
-            if !super::labels::is_name(name, true) {
+            if !super::labels::is_metric_name(name) {
                 return Err(format!("{name:?} is not a valid metric name"));
             }
             let distinct: HashSet<&String> = labels.iter().map(|(name, _)| name).collect();
@@ -127,7 +127,7 @@ fn check(format: Format, families: &[ReadFamily]) -> Result<(), String> {
             }
             if let Some((label, _)) = labels
                 .iter()
-                .find(|(n, _)| !super::labels::is_name(n, false))
+                .find(|(n, _)| !super::labels::is_label_name(n))
             {
                 return Err(format!("{label:?} is not a valid label name"));
             }

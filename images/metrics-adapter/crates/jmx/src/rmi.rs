@@ -58,6 +58,15 @@ pub const LOOKUP: Method = Method {
     hash: 4_905_912_898_345_647_071,
 };
 
+/// What a successful reply to a call contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Returns {
+    /// One object, which may be null.
+    Object,
+    /// No value.
+    Void,
+}
+
 /// The result of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reply {
@@ -151,12 +160,12 @@ impl<S: Read + Write> Connection<S> {
         sent.map_err(|error| self.input.error(Problem::Io(error)))
     }
 
-    /// Reads the reply to the oldest call that has none yet. With `void`, a successful reply has no value.
+    /// Reads the reply to the oldest call that has none yet.
     ///
     /// # Errors
     /// The stream's and those of serialization. After [`Problem::Aborted`] the next reply can be
     /// read, if the server sends one; after any other error nothing can.
-    pub fn reply(&mut self, graph: &mut Graph, void: bool) -> Result<Reply, JavaError> {
+    pub fn reply(&mut self, graph: &mut Graph, returns: Returns) -> Result<Reply, JavaError> {
         self.within_reply = false;
         let mut reader = Reader::new(&mut self.input, graph, &self.limits);
         let found = reader.input().u8()?;
@@ -168,7 +177,7 @@ impl<S: Read + Write> Connection<S> {
         let [kind, id @ ..] = head;
         self.within_reply = matches!(kind, RETURN_VALUE | RETURN_EXCEPTION);
         let result = match kind {
-            RETURN_VALUE if void => Ok(NodeId::NULL),
+            RETURN_VALUE if returns == Returns::Void => Ok(NodeId::NULL),
             RETURN_VALUE => Ok(reader.object()?),
             RETURN_EXCEPTION => Err(reader.object()?),
             found => {

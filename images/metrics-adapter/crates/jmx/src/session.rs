@@ -31,6 +31,7 @@ mod values;
 use std::io::ErrorKind;
 use std::time::Instant;
 
+use crate::rmi::Returns;
 use crate::serialization::{JavaError, Problem, push_null, push_object_name};
 
 use super::{AttributeInfo, ObjectName, Value};
@@ -338,7 +339,9 @@ impl Session {
         let pipeline = &mut self.pipeline;
         if pipeline.send_close() {
             // The session is over regardless of the reply.
-            let _ = pipeline.connection.reply(&mut pipeline.graph, true);
+            let _ = pipeline
+                .connection
+                .reply(&mut pipeline.graph, Returns::Void);
         }
         pipeline.broken = true;
     }

@@ -36,7 +36,7 @@ mod template;
 #[cfg(test)]
 mod tests;
 
-use glob::{Glob, Globs};
+use glob::{Glob, Globs, Precedence};
 pub use names::NonAsciiNames;
 use template::Template;
 
@@ -185,7 +185,7 @@ impl Default for Mapping {
         Self {
             unmapped: Settings::default(),
             rules: Vec::new(),
-            globs: Globs::new(true),
+            globs: Globs::new(Precedence::FileOrder),
             regexes: Vec::new(),
             warnings: Vec::new(),
         }

@@ -56,6 +56,15 @@ pub use spec::{
     Counters, HistogramOptions, Limits, Overflow, Refused, Shape, Spec, SummaryOptions,
 };
 
+/// Whether a series may take more memory for an observation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Growth {
+    /// There is room below the memory limit.
+    Allowed,
+    /// The series must lose precision instead.
+    Denied,
+}
+
 /// Names a series for as long as it lives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SeriesId {
@@ -207,7 +216,11 @@ impl Registry {
     /// and weights that are not above zero, are ignored. Returns false if the series has expired.
     #[inline]
     pub fn observe(&mut self, id: SeriesId, value: f64, weight: f64, now: MonotonicSecs) -> bool {
-        let grow = !self.full;
+        let growth = if self.full {
+            Growth::Denied
+        } else {
+            Growth::Allowed
+        };
         let Some(slot) = self.touch(id, now) else {
             return false;
         };
@@ -215,12 +228,12 @@ impl Registry {
             return true;
         }
         let grown = match &mut slot.cell {
-            Cell::Summary(summary) => summary.observe(value, weight, now, grow),
-            Cell::Histogram(histogram) => histogram.observe(value, weight, grow),
+            Cell::Summary(summary) => summary.observe(value, weight, now, growth),
+            Cell::Histogram(histogram) => histogram.observe(value, weight, growth),
             _ => false,
         };
         if grown {
-            self.counters.coarsened += u64::from(!grow);
+            self.counters.coarsened += u64::from(growth == Growth::Denied);
             self.recount(id.index);
         }
         true

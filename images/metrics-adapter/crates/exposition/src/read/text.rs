@@ -1,11 +1,11 @@
 //! The text formats.
 
 use super::{Kind, Pairs, ReadFamily, Sample, suffixes};
-use crate::labels;
+use crate::{Format, labels};
 
 /// Reads the families of a text.
-pub(super) fn read(text: &str, open_metrics: bool) -> Result<Vec<ReadFamily>, String> {
-    let text = match (text.strip_suffix("# EOF\n"), open_metrics) {
+pub(super) fn read(text: &str, format: Format) -> Result<Vec<ReadFamily>, String> {
+    let text = match (text.strip_suffix("# EOF\n"), format == Format::OpenMetrics) {
         (Some(text), true) => text,
         (None, true) => return Err("the page does not end with # EOF".to_owned()),
         (_, false) => text,
@@ -38,8 +38,8 @@ pub(super) fn read(text: &str, open_metrics: bool) -> Result<Vec<ReadFamily>, St
                 "gauge" => Kind::Gauge,
                 "summary" => Kind::Summary,
                 "histogram" => Kind::Histogram,
-                "untyped" if !open_metrics => Kind::Untyped,
-                "unknown" if open_metrics => Kind::Untyped,
+                "untyped" if format != Format::OpenMetrics => Kind::Untyped,
+                "unknown" if format == Format::OpenMetrics => Kind::Untyped,
                 _ => return wrong("a TYPE line has an unknown type"),
             };
             match help.take() {
@@ -54,9 +54,9 @@ pub(super) fn read(text: &str, open_metrics: bool) -> Result<Vec<ReadFamily>, St
             let Some(family) = families.last_mut().filter(|_| help.is_none()) else {
                 return wrong("the metric has no TYPE line");
             };
-            let sample = sample(line, open_metrics)?;
+            let sample = sample(line, format)?;
             let suffix = sample.name.strip_prefix(&family.name);
-            if !suffix.is_some_and(|suffix| suffixes(family.kind, open_metrics).contains(&suffix)) {
+            if !suffix.is_some_and(|suffix| suffixes(family.kind, format).contains(&suffix)) {
                 return wrong("the sample does not belong to the TYPE line before it");
             }
             family.samples.push(sample);
@@ -69,7 +69,7 @@ pub(super) fn read(text: &str, open_metrics: bool) -> Result<Vec<ReadFamily>, St
     }
 }
 
-fn sample(line: &str, open_metrics: bool) -> Result<Sample, String> {
+fn sample(line: &str, format: Format) -> Result<Sample, String> {
     let wrong = |what: &str| format!("{what}: {line:?}");
     let (name, mut labels, value) = match line.split_once('{') {
         Some((name, rest)) => {
@@ -93,7 +93,7 @@ fn sample(line: &str, open_metrics: bool) -> Result<Sample, String> {
         && matches!(name.as_str(), "le" | "quantile")
         && let Some(value) = number(text)
     {
-        if open_metrics && value.is_finite() && !text.contains(['.', 'e']) {
+        if format == Format::OpenMetrics && value.is_finite() && !text.contains(['.', 'e']) {
             return Err(wrong("OpenMetrics wants this number with a decimal point"));
         }
         *text = super::protobuf::format_number(value);
@@ -110,7 +110,7 @@ fn pairs(mut rest: &str) -> Option<(Pairs, &str)> {
     let mut pairs = Pairs::new();
     loop {
         let (name, tail) = rest.split_once("=\"")?;
-        if !labels::is_name(name, false) {
+        if !labels::is_label_name(name) {
             return None;
         }
         let mut escaped = false;

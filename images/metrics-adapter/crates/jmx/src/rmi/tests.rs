@@ -4,7 +4,7 @@ use crate::serialization::sample::Sample;
 use crate::serialization::{Graph, Limits, Problem, read_object};
 use crate::session::fake::encode_reply;
 
-use super::{Connection, LOOKUP, REGISTRY, Remote, SocketFactory};
+use super::{Connection, LOOKUP, REGISTRY, Remote, Returns, SocketFactory};
 
 /// A stream that returns prepared replies, and records the bytes that are written to it.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ fn a_lookup_sends_the_bytes_that_a_registry_expects() {
     crate::serialization::push_string("jmxrmi", connection.call(&REGISTRY, LOOKUP));
     connection.flush().unwrap();
     let mut graph = Graph::default();
-    let reply = connection.reply(&mut graph, false).unwrap();
+    let reply = connection.reply(&mut graph, Returns::Object).unwrap();
     assert_eq!(reply.id, [7; 14]);
     let remote = Remote::from_stub(&graph, reply.result.unwrap()).unwrap();
     let host = "pod-7".to_owned();
@@ -93,7 +93,7 @@ fn a_lookup_sends_the_bytes_that_a_registry_expects() {
     );
     connection.acknowledge(&reply.id);
     connection.flush().unwrap();
-    connection.reply(&mut graph, true).unwrap();
+    connection.reply(&mut graph, Returns::Void).unwrap();
 
     let mut expected = b"JRMI\x00\x02\x4b\x00\x09127.0.0.1\x00\x00\x00\x00".to_vec();
     expected.extend(b"\x50\xac\xed\x00\x05\x77\x22");
@@ -212,7 +212,7 @@ fn an_exception_has_class_message_and_cause() {
         Connection::open(script(&encode_reply(2, &body)), Limits::default()).unwrap();
     let mut graph = Graph::default();
     let thrown = connection
-        .reply(&mut graph, false)
+        .reply(&mut graph, Returns::Object)
         .unwrap()
         .result
         .unwrap_err();
@@ -247,6 +247,10 @@ fn a_peer_that_does_not_speak_rmi_is_an_error() {
         b"\x51\xac\xed\x00\x05\x77\x02\x01\x01",
     ] {
         let mut connection = Connection::open(script(bad), Limits::default()).unwrap();
-        assert!(connection.reply(&mut Graph::default(), false).is_err());
+        assert!(
+            connection
+                .reply(&mut Graph::default(), Returns::Object)
+                .is_err()
+        );
     }
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use tls::{distrusts, speaks_no_tls};
 
-use crate::rmi::{Connection, LOOKUP, Method, ObjectId, REGISTRY, Remote, SocketFactory};
+use crate::rmi::{Connection, LOOKUP, Method, ObjectId, REGISTRY, Remote, Returns, SocketFactory};
 use crate::serialization::{self, Graph, JavaError, Limits, Problem};
 
 use super::pipeline::Pipeline;
@@ -62,7 +62,7 @@ fn remote(
     let graph = &mut pipeline.graph;
     arguments(connection.call(&pipeline.object, method));
     connection.flush().map_err(failed)?;
-    let reply = connection.reply(graph, false).map_err(failed)?;
+    let reply = connection.reply(graph, Returns::Object).map_err(failed)?;
     let root = reply
         .result
         .map_err(|thrown| SessionError::remote(graph.throwable(thrown)))?;

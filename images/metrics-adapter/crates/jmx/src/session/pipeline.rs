@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-use crate::rmi::{Connection, Method, ObjectId};
+use crate::rmi::{Connection, Method, ObjectId, Returns};
 use crate::serialization::{Graph, JavaError, NodeId, Problem};
 
 use super::stream::Stream;
@@ -83,7 +83,7 @@ impl Pipeline {
 
         let result = self
             .connection
-            .reply(&mut self.graph, false)
+            .reply(&mut self.graph, Returns::Object)
             .map_err(|error| self.failed(error))?
             .result;
         result.map_err(|thrown| SessionError::remote(self.graph.throwable(thrown)))
@@ -133,7 +133,7 @@ impl Pipeline {
             bytes -= in_flight.pop_front().unwrap_or(0);
             let result = self
                 .connection
-                .reply(&mut self.graph, false)
+                .reply(&mut self.graph, Returns::Object)
                 .map_err(|error| self.stopped(error))?
                 .result;
             if let Err(thrown) = result {

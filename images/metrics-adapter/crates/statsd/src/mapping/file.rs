@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use exposition::labels::is_name;
+use exposition::labels::is_label_name;
 use settings::yaml::Node;
 use settings::{ConfigError, Field};
 
-use super::glob::{Glob, Globs};
+use super::glob::{Glob, Globs, Precedence};
 use super::lint::Warning;
 use super::template::Template;
 use super::{Mapping, MatchType, Matcher, Observer, Rule, Settings, lint, pattern};
@@ -44,7 +44,11 @@ pub(super) fn parse(file: &Path, text: &str) -> Result<Mapping, ConfigError> {
     }
     let mut mapping = Mapping {
         unmapped: defaults.settings.clone(),
-        globs: Globs::new(!defaults.is_unordered),
+        globs: Globs::new(if defaults.is_unordered {
+            Precedence::SearchOrder
+        } else {
+            Precedence::FileOrder
+        }),
         ..Mapping::default()
     };
     let rules = match keys.mappings {
@@ -204,5 +208,5 @@ fn rule_settings(
 
 /// Whether a text is accepted as the name of a label. Names of one letter are refused, as `statsd_exporter` does.
 fn is_label(label: &str) -> bool {
-    label.len() >= 2 && is_name(label, false)
+    label.len() >= 2 && is_label_name(label)
 }

@@ -24,10 +24,19 @@ enum Segment {
     Part(String, String),
 }
 
+/// Which of several matching globs wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Precedence {
+    /// The first one in the file.
+    FileOrder,
+    /// The first one that the search of the tree finds.
+    SearchOrder,
+}
+
 /// All globs of a file.
 #[derive(Debug)]
 pub(super) struct Globs {
-    ordered: bool,
+    precedence: Precedence,
     nodes: Vec<Node>,
 }
 
@@ -107,10 +116,10 @@ fn fits(text: &str, before: &str, after: &str) -> bool {
 // === impl Globs ===
 
 impl Globs {
-    /// No globs; `ordered`: of several that match the first of the file wins.
-    pub(super) fn new(ordered: bool) -> Self {
+    /// Creates an empty set.
+    pub(super) fn new(precedence: Precedence) -> Self {
         let nodes = TYPES.iter().map(|_| Node::default()).collect();
-        Self { ordered, nodes }
+        Self { precedence, nodes }
     }
 
     /// Adds a rule; to be called in the order of the file.
@@ -185,7 +194,7 @@ impl Globs {
         let Some(child) = child else { return };
         let node = &self.nodes[child];
         // Without ordering whatever was found is best; with it only an earlier rule is better.
-        if node.first >= *found || !self.ordered && *found != NONE {
+        if node.first >= *found || self.precedence == Precedence::SearchOrder && *found != NONE {
             return;
         }
         match (tail, node.rule) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use exposition::NativeHistogram;
 
-use super::{HistogramOptions, saturating_add, whole};
+use super::{Growth, HistogramOptions, saturating_add, whole};
 
 /// Observations by bucket.
 #[derive(Debug)]
@@ -56,8 +56,8 @@ impl Histogram {
         }
     }
 
-    /// Observes a finite value; true when the size may have changed, or would have but for `grow`.
-    pub(super) fn observe(&mut self, value: f64, weight: f64, grow: bool) -> bool {
+    /// Observes a finite value; true when the size may have changed, or would have with growth.
+    pub(super) fn observe(&mut self, value: f64, weight: f64, growth: Growth) -> bool {
         let weight = whole(&mut self.rest, weight);
         if weight == 0.0 {
             return false;
@@ -69,7 +69,7 @@ impl Histogram {
             return false;
         };
         let before = (native.bytes(), native.schema());
-        if grow {
+        if growth == Growth::Allowed {
             native.observe(value, weight);
         } else {
             native.observe_within(value, weight);

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use exposition::labels::{is_name, push_pair};
+use exposition::labels::{is_label_name, push_pair};
 
 use super::cell::CellKind;
 
@@ -23,7 +23,7 @@ pub(super) fn render(
 ) -> LabelChanges {
     text.clear();
     let plain = |(name, value): &(&str, &str)| {
-        is_name(name, false)
+        is_label_name(name)
             && !is_reserved(name, stored)
             && !value.is_empty()
             && name.len().max(value.len()) <= bytes_max
@@ -99,7 +99,7 @@ fn rename(name: &str, sorted: &[(Cow<'_, str>, &str)]) -> String {
 /// Replaces invalid characters in a label name. Callers escape names already, but a single invalid
 /// name would make Prometheus refuse the whole page.
 fn sanitize(name: &str) -> Cow<'_, str> {
-    if is_name(name, false) {
+    if is_label_name(name) {
         return Cow::Borrowed(name);
     }
     let good = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use exposition::NativeHistogram;
-use exposition::labels::{is_name, pairs};
+use exposition::labels::{is_metric_name, pairs};
 
 use super::cell::{Cell, CellKind};
 use super::families::Family;
 use super::gauge_sum::GaugeSum;
 use super::saved_format::{Native, Number, SavedSeries, Value};
 use super::{
-    HistogramOptions, MonotonicSecs, Overflow, Refused, Registry, Shape, Slot, Spec, SummaryOptions,
+    Growth, HistogramOptions, MonotonicSecs, Overflow, Refused, Registry, Shape, Slot, Spec,
+    SummaryOptions,
 };
 
 /// The position at which [`Registry::copy`] continues.
@@ -156,7 +157,11 @@ impl Registry {
 
     /// Puts a saved value into an empty cell of its type.
     fn fill_cell(&mut self, index: u32, value: &Value, now: MonotonicSecs) {
-        let may_grow = self.has_room(value.native_bytes_max(), 0);
+        let growth = if self.has_room(value.native_bytes_max(), 0) {
+            Growth::Allowed
+        } else {
+            Growth::Denied
+        };
         match (&mut self.slots[index as usize].cell, value) {
             (Cell::Counter(cell), Value::Counter(value))
             | (Cell::Gauge(cell), Value::Gauge(value)) => *cell = value.0,
@@ -178,7 +183,7 @@ impl Registry {
                 let buckets_max = histogram.options.native_max_buckets;
                 let native = native
                     .as_ref()
-                    .map(|buckets| buckets.to_histogram(buckets_max, may_grow));
+                    .map(|buckets| buckets.to_histogram(buckets_max, growth));
                 histogram.set_values(&convert(counts, |count| count.0), sum.0, native);
             }
             _ => {}
@@ -246,7 +251,7 @@ impl SavedSeries {
     /// Says which part of the series is invalid.
     pub fn check(&self) -> Result<(), &'static str> {
         require(
-            is_name(&self.name, true),
+            is_metric_name(&self.name),
             "the name of the metric is invalid",
         )?;
         match &self.value {
@@ -350,14 +355,14 @@ impl Native {
             check_observations(*count)?;
         }
         require(
-            Self::of(&self.to_histogram(buckets_max, true)) == *self,
+            Self::of(&self.to_histogram(buckets_max, Growth::Allowed)) == *self,
             "the native buckets do not fit their schema, are too many, or are not in order",
         )
     }
 
-    /// Builds the histogram by observing the middle of each bucket. Without `may_grow`, its resolution is halved until
+    /// Builds the histogram by observing the middle of each bucket. Without growth, its resolution is halved until
     /// it fits in the memory that is reserved for it.
-    fn to_histogram(&self, buckets_max: u32, may_grow: bool) -> NativeHistogram {
+    fn to_histogram(&self, buckets_max: u32, growth: Growth) -> NativeHistogram {
         let powers_per_bucket = (-f64::from(self.schema)).exp2();
         // This factor lies between those of two schemas, so that rounding cannot select the wrong one.
         let factor = (1.5 * powers_per_bucket).exp2();
@@ -367,7 +372,7 @@ impl Native {
         for (sign, buckets) in [(1.0, &self.positive), (-1.0, &self.negative)] {
             for &(index, Number(count)) in buckets {
                 let middle = sign * ((f64::from(index) - 0.5) * powers_per_bucket).exp2();
-                if may_grow {
+                if growth == Growth::Allowed {
                     histogram.observe(middle, count);
                 } else {
                     histogram.observe_within(middle, count);

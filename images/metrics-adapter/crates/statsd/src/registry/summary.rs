@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::quantiles::{Stream, TUPLES_MAX};
-use super::{MonotonicSecs, SummaryOptions, saturating_add, whole};
+use super::{Growth, MonotonicSecs, SummaryOptions, saturating_add, whole};
 
 mod buffer;
 #[cfg(test)]
@@ -111,14 +111,14 @@ impl Summary {
         }
     }
 
-    /// Records a finite value. Without `grow`, the summary stays within its current or reserved memory. Returns whether
-    /// its size may have changed, or would have changed with `grow`.
+    /// Records a finite value. Without growth, the summary stays within its current or reserved memory. Returns whether
+    /// its size may have changed, or would have changed with growth.
     pub(super) fn observe(
         &mut self,
         value: f64,
         weight: f64,
         now: MonotonicSecs,
-        grow: bool,
+        growth: Growth,
     ) -> bool {
         let weight = whole(&mut self.rest, weight);
         if weight == 0.0 {
@@ -129,26 +129,26 @@ impl Summary {
         if self.options.quantiles.is_empty() {
             return false;
         }
-        let rotated = self.rotate(now, grow);
+        let rotated = self.rotate(now, growth);
         let needs_weights = !self.buffer.takes(weight);
         if needs_weights {
-            if !grow {
+            if growth == Growth::Denied {
                 // An empty buffer has no weights that would need memory.
-                self.flush(false);
+                self.flush(Growth::Denied);
             }
             self.buffer.store_weights();
         }
         let grown = self.buffer.is_full();
-        if grown && !grow {
+        if grown && growth == Growth::Denied {
             match BUFFER_MIN.checked_sub(self.buffer.len()) {
                 Some(more @ 1..) => self.buffer.reserve_exact(more),
-                _ => self.flush(false),
+                _ => self.flush(Growth::Denied),
             }
         }
         self.buffer.push(value, weight);
         let full = self.buffer.len() >= self.options.buf_cap as usize;
         if full {
-            self.flush(grow);
+            self.flush(growth);
         }
         rotated || needs_weights || grown || full
     }
@@ -207,7 +207,7 @@ impl Summary {
     }
 
     /// Resets the streams that have expired. Returns whether there were any.
-    fn rotate(&mut self, now: MonotonicSecs, grow: bool) -> bool {
+    fn rotate(&mut self, now: MonotonicSecs, growth: Growth) -> bool {
         let expired = self.expired_buckets(now);
         if expired == 0 {
             return false;
@@ -216,7 +216,7 @@ impl Summary {
         if expired >= buckets {
             self.buffer.clear();
         } else {
-            self.flush(grow);
+            self.flush(growth);
         }
         for _ in 0..expired.min(buckets) {
             if let Some(stream) = self.streams.get_mut(self.head) {
@@ -236,14 +236,14 @@ impl Summary {
         }
     }
 
-    /// Merges the buffer into all streams. Without `grow`, the streams are compressed to fit into the summary's current
+    /// Merges the buffer into all streams. Without growth, the streams are compressed to fit into the summary's current
     /// or reserved memory, whichever is larger.
-    fn flush(&mut self, grow: bool) {
+    fn flush(&mut self, growth: Growth) {
         if self.buffer.len() == 0 {
             return;
         }
         let buckets = self.options.age_buckets as usize;
-        let tuples_max = if grow {
+        let tuples_max = if growth == Growth::Allowed {
             TUPLES_MAX
         } else {
             let bytes = self.bytes().max(self.reserved()) - fixed_bytes(buckets);
@@ -255,7 +255,7 @@ impl Summary {
         for stream in &mut self.streams {
             stream.merge(&batch, &self.options.quantiles, tuples_max);
         }
-        if !grow {
+        if growth == Growth::Denied {
             self.buffer.shrink_to(BUFFER_MIN);
         }
     }
