@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use management::settings::Source;
 use management::{
     Builder, ConfigError, Critical, Handle, Listener, LoadError, Loaded, Location, ReloadOn,
@@ -197,7 +197,7 @@ fn connect_management(handle: &Handle, workers: &Arc<Workers>) {
         "check the server, and its address and password in the pool",
     );
     handle.check("servers", Critical::No, second, second, move || {
-        std::future::ready(check_servers(&source))
+        std::future::ready(check_servers(&source).map_err(|error| error.to_string()))
     });
 
     let source = Arc::clone(workers);
@@ -218,7 +218,12 @@ fn reload_on_changes(handle: &Handle, workers: &Arc<Workers>, args: &Args) {
     };
     handle.on_reload(triggers, config::load, move |loaded, force| {
         let moved_max = if force { 1.0 } else { moved_max };
-        reload(Arc::clone(&workers), loaded, moved_max)
+        let workers = Arc::clone(&workers);
+        async move {
+            reload(workers, loaded, moved_max)
+                .await
+                .map_err(|error| error.to_string())
+        }
     });
 }
 
@@ -235,24 +240,20 @@ fn pool_json(pool: &ServedPool) -> serde_json::Value {
 
 /// Health check `servers`: each pool must have a server that gets requests, and know its primaries. All servers that
 /// get requests must work and accept the login of their pool.
-fn check_servers(workers: &Workers) -> Result<(), String> {
+fn check_servers(workers: &Workers) -> anyhow::Result<()> {
     for pool in workers.pools() {
         let name = &pool.conf.name;
         if let Some(error) = pool.source.discovery_error() {
-            return Err(format!(
-                "failed to discover the primaries of pool {name}: {error}"
-            ));
+            bail!("failed to discover the primaries of pool {name}: {error}");
         }
         if !pool.health.servers.iter().any(|server| server.is_live()) {
-            return Err(format!(
-                "all servers of pool {name} are ejected after failures, so its requests fail"
-            ));
+            bail!("all servers of pool {name} are ejected after failures, so its requests fail");
         }
         if let Some(server) = pool.primaries().iter().find(|it| it.refuses_login()) {
-            return Err(format!(
+            bail!(
                 "server {} refuses the password, user or database of pool {name}, so requests to it fail",
                 server.label
-            ));
+            );
         }
         for (server, link) in pool
             .servers()
@@ -260,9 +261,7 @@ fn check_servers(workers: &Workers) -> Result<(), String> {
         {
             if let Some(reason) = link.failure_reason() {
                 let label = &server.label;
-                return Err(format!(
-                    "server {label} of pool {name} is failing: {reason}"
-                ));
+                bail!("server {label} of pool {name} is failing: {reason}");
             }
         }
     }

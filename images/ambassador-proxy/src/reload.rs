@@ -21,18 +21,15 @@ pub(crate) async fn reload(
     workers: Arc<Workers>,
     loaded: Loaded<Args>,
     moved_max: f64,
-) -> Result<Reloaded, String> {
+) -> anyhow::Result<Reloaded> {
     let path = loaded.shared.config.as_deref().unwrap_or(Path::new(""));
-    let pools = Config::load(path).map_err(|error| error.to_string())?.pools;
+    let pools = Config::load(path)?.pools;
     report_findings(&pools);
     let pools = discovery::prepare(pools, &workers.pools()).await;
     // Without this, requests to servers with new host names would fail until the names are looked up.
     let _resolved_names = addresses::resolve_new_names(&pools).await;
     let reload = tokio::task::spawn_blocking(move || workers.reload(pools, moved_max));
-    let report = reload
-        .await
-        .map_err(|error| error.to_string())?
-        .map_err(|error| error.to_string())?;
+    let report = reload.await??;
     Ok(Reloaded {
         report: json!(report),
         ..Reloaded::default()

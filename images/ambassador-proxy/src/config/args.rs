@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use anyhow::bail;
 use clap::{Arg, ArgAction, Command};
 use management::{bytes, duration};
 
@@ -193,16 +194,16 @@ impl Args {
     }
 }
 
-fn workers(text: &str) -> Result<usize, String> {
+fn workers(text: &str) -> anyhow::Result<usize> {
     match text.parse() {
         Ok(workers) if workers <= WORKERS_MAX => Ok(workers),
-        _ => Err(format!("expected a number from 0 to {WORKERS_MAX}")),
+        _ => bail!("expected a number from 0 to {WORKERS_MAX}"),
     }
 }
 
-fn share(text: &str) -> Result<f64, &'static str> {
+fn share(text: &str) -> anyhow::Result<f64> {
     match text.parse() {
         Ok(share) if (0.0..=1.0).contains(&share) => Ok(share),
-        _ => Err("expected a number from 0 to 1"),
+        _ => bail!("expected a number from 0 to 1"),
     }
 }

@@ -151,18 +151,18 @@ pub(super) enum TlsValue {
     Files(TlsKeys),
 }
 
-scalar!(ListenValue(Listen), listen);
-scalar!(HashTag([u8; 2]), hash_tag);
-scalar!(Millis(Duration), duration);
+scalar!(ListenValue(Listen), |text| Ok(listen(text)?));
+scalar!(HashTag([u8; 2]), |text| Ok(hash_tag(text)?));
+scalar!(Millis(Duration), |text| Ok(duration(text)?));
 scalar!(
     #[derive(Serialize)]
     Count(u32) as u32,
-    |text| number(text, 0)
+    |text| Ok(number(text, 0)?)
 );
 scalar!(
     #[derive(Serialize)]
     PositiveCount(u32) as std::num::NonZeroU32,
-    |text| number(text, 1)
+    |text| Ok(number(text, 1)?)
 );
 // The only booleans that nutcracker accepts. `yes` and `True` are errors.
 words!(Flag(bool), [("true", true), ("false", false)]);

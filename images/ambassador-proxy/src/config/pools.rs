@@ -8,7 +8,7 @@ use management::{ConfigError, Location};
 use routing::config::{Listen, PoolConfig, ServerConfig};
 
 use super::keys::PoolKeys;
-use super::values::{SERVER_FORM, SHARD_FORM, seed_server, server, shard};
+use super::values::{Expected, SERVER_FORM, SHARD_FORM, seed_server, server, shard};
 use super::{Config, Pools, access, conflicts};
 
 /// The key in the configuration file under which the settings of the process stand. If it has `servers`, it is a pool
@@ -226,7 +226,7 @@ impl Reader {
     fn servers(
         &mut self,
         value: &Field<'_>,
-        parse: fn(&str, u64) -> Result<ServerConfig, String>,
+        parse: fn(&str, u64) -> Result<ServerConfig, Expected>,
         form: &str,
     ) -> Vec<ServerConfig> {
         let mut servers = Vec::new();
@@ -240,7 +240,7 @@ impl Reader {
         }
         for item in items {
             let read = match item.written() {
-                Some(_) => item.parse(|text| parse(text, item.node().line)),
+                Some(_) => item.parse(|text| Ok(parse(text, item.node().line)?)),
                 None => Err(item.invalid_value(form)),
             };
             match read {

@@ -19,6 +19,22 @@ pub(super) const SERVER_FORM: &str =
     "host:port:weight or /path:weight, with an optional name after a space";
 pub(super) const SHARD_FORM: &str = "the name from `sentinel monitor`, with an optional :weight, and an optional name after a space";
 
+/// What a value should have been, in words for the user.
+#[derive(Debug)]
+pub(super) struct Expected(String);
+
+impl From<&str> for Expected {
+    fn from(form: &str) -> Expected {
+        Expected(form.to_owned())
+    }
+}
+
+impl From<Expected> for String {
+    fn from(expected: Expected) -> String {
+        expected.0
+    }
+}
+
 /// Reads a number as nutcracker does: only digits, without a sign or spaces. Leading zeros are ignored.
 pub(super) fn digits(text: &str) -> Option<u32> {
     if !text.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -29,13 +45,13 @@ pub(super) fn digits(text: &str) -> Option<u32> {
 }
 
 /// Reads a number that is at least `min`.
-pub(super) fn number(text: &str, min: u32) -> Result<u32, String> {
+pub(super) fn number(text: &str, min: u32) -> Result<u32, Expected> {
     digits(text)
         .filter(|number| *number >= min)
-        .ok_or_else(|| format!("a whole number from {min} to {NUMBER_MAX}"))
+        .ok_or_else(|| Expected(format!("a whole number from {min} to {NUMBER_MAX}")))
 }
 
-pub(super) fn hash_tag(text: &str) -> Result<[u8; 2], String> {
+pub(super) fn hash_tag(text: &str) -> Result<[u8; 2], Expected> {
     let bytes = text.as_bytes();
     bytes
         .try_into()
@@ -43,12 +59,14 @@ pub(super) fn hash_tag(text: &str) -> Result<[u8; 2], String> {
 }
 
 /// Reads a duration with a unit. Without a unit it is in milliseconds, as for nutcracker.
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
+pub(super) fn duration(text: &str) -> Result<Duration, Expected> {
     if let Some(milliseconds) = digits(text) {
         return Ok(Duration::from_millis(milliseconds.into()));
     }
     management::duration::parse(text).map_err(|_| {
-        format!("milliseconds as a whole number up to {NUMBER_MAX}, or with a unit: 400ms, 2s, 1m")
+        Expected(format!(
+            "milliseconds as a whole number up to {NUMBER_MAX}, or with a unit: 400ms, 2s, 1m"
+        ))
     })
 }
 
@@ -58,11 +76,11 @@ pub(super) fn port(text: &str) -> Option<u16> {
         .filter(|port| *port > 0)
 }
 
-pub(super) fn socket_path(text: &str) -> Result<PathBuf, String> {
+pub(super) fn socket_path(text: &str) -> Result<PathBuf, Expected> {
     if text.len() > SOCKET_PATH_BYTES_MAX {
-        return Err(format!(
+        return Err(Expected(format!(
             "a socket path of at most {SOCKET_PATH_BYTES_MAX} bytes"
-        ));
+        )));
     }
     Ok(PathBuf::from(text))
 }
@@ -78,7 +96,7 @@ pub(super) fn host(text: &str) -> Option<&str> {
 }
 
 /// Reads the address on which clients connect.
-pub(super) fn listen(text: &str) -> Result<Listen, String> {
+pub(super) fn listen(text: &str) -> Result<Listen, Expected> {
     if text.starts_with('/') {
         // The mode 0 means that the permissions are not changed. nutcracker reads it in the same way.
         let (path, mode) = text.rsplit_once(' ').unwrap_or((text, "0"));
@@ -103,7 +121,7 @@ pub(super) fn listen(text: &str) -> Result<Listen, String> {
 /// Reads a server, such as `10.0.0.1:6379:1 name`. `line` is its line in the file.
 ///
 /// The text is split from its end, because an IPv6 address has colons too.
-pub(super) fn server(text: &str, line: u64) -> Result<ServerConfig, String> {
+pub(super) fn server(text: &str, line: u64) -> Result<ServerConfig, Expected> {
     let (address_and_weight, name) = match text.rsplit_once(' ') {
         Some((before, name)) => (before, Some(name)),
         None => (text, None),
@@ -114,8 +132,8 @@ pub(super) fn server(text: &str, line: u64) -> Result<ServerConfig, String> {
     let (address_text, weight) = address_and_weight.rsplit_once(':').ok_or(SERVER_FORM)?;
     let (address, default_label) = address(address_text)?;
     let weight = digits(weight).filter(|weight| *weight > 0);
-    let weight =
-        weight.ok_or_else(|| format!("a weight from 1 to {NUMBER_MAX} ({SERVER_FORM})"))?;
+    let weight = weight
+        .ok_or_else(|| Expected(format!("a weight from 1 to {NUMBER_MAX} ({SERVER_FORM})")))?;
     let label = name.map_or(default_label, str::to_owned);
     Ok(ServerConfig {
         label,
@@ -127,18 +145,18 @@ pub(super) fn server(text: &str, line: u64) -> Result<ServerConfig, String> {
 }
 
 /// Reads a Sentinel, or a node of a cluster, for which the weight may be left out.
-pub(super) fn seed_server(text: &str, line: u64) -> Result<ServerConfig, String> {
+pub(super) fn seed_server(text: &str, line: u64) -> Result<ServerConfig, Expected> {
     let with_weight = match text.rsplit_once(' ') {
         Some((address, name)) => format!("{address}:1 {name}"),
         None => format!("{text}:1"),
     };
     server(text, line)
         .or_else(|_| server(&with_weight, line))
-        .map_err(|_| "host:port with a port from 1 to 65535".to_owned())
+        .map_err(|_| "host:port with a port from 1 to 65535".into())
 }
 
 /// Reads a shard that Sentinels manage, such as `main-1` or `main-1:2 name`.
-pub(super) fn shard(text: &str, line: u64) -> Result<ServerConfig, String> {
+pub(super) fn shard(text: &str, line: u64) -> Result<ServerConfig, Expected> {
     let words: Vec<&str> = text.split_whitespace().collect();
     let (first, name) = match words[..] {
         [first] => (first, None),
@@ -162,7 +180,7 @@ pub(super) fn shard(text: &str, line: u64) -> Result<ServerConfig, String> {
 }
 
 /// Reads the address of a server. Also returns the label that the server has without a name.
-pub(super) fn address(text: &str) -> Result<(Address, String), String> {
+pub(super) fn address(text: &str) -> Result<(Address, String), Expected> {
     if text.starts_with('/') {
         if text.contains(':') {
             return Err(SERVER_FORM.into());
@@ -172,7 +190,8 @@ pub(super) fn address(text: &str) -> Result<(Address, String), String> {
     }
     let (name, number) = text.rsplit_once(':').ok_or(SERVER_FORM)?;
     let host = host(name).ok_or(SERVER_FORM)?;
-    let port = port(number).ok_or_else(|| format!("a port from 1 to 65535 ({SERVER_FORM})"))?;
+    let port =
+        port(number).ok_or_else(|| Expected(format!("a port from 1 to 65535 ({SERVER_FORM})")))?;
     // The label of a server has no port if that is 11211, so that nutcracker and libmemcached place keys in the same
     // way. Any other port is in the label as it is written in the file.
     let label = if port == 11211 {
