@@ -38,6 +38,22 @@ const UNSAVED: u8 = 3;
 const NO_SAVED_STATE: &str = "log-sidecar needs no saved state, because its journal is written with every \
     upload and can be recovered from the store; to move it, start it with the same logs and the same store";
 
+/// How long the process saves logs.
+#[derive(Clone, Copy, PartialEq)]
+enum Mode {
+    /// Until it receives a stop request.
+    Follow,
+    /// Until everything is saved.
+    Drain(Summary),
+}
+
+/// What the command `drain` prints to standard output when it ends.
+#[derive(Clone, Copy, PartialEq)]
+enum Summary {
+    None,
+    Json,
+}
+
 /// Runs the process and returns its exit code.
 pub fn main() -> ExitCode {
     management::main(&IMAGE, config::load, dispatch)
@@ -46,12 +62,19 @@ pub fn main() -> ExitCode {
 fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
     let config = || Config::of(&loaded);
     match &loaded.subcommand {
-        Subcommand::Run => run(&loaded, config()?, None),
+        Subcommand::Run => run(&loaded, config()?, Mode::Follow),
         Subcommand::Check(_) => Ok(commands::check(&config()?)),
         Subcommand::Other(name, matches) => match name.as_str() {
             "docs" => docs::run(matches, reference_page),
-            "run" => run(&loaded, config()?, None),
-            "drain" => run(&loaded, config()?, Some(matches.get_flag("json"))),
+            "run" => run(&loaded, config()?, Mode::Follow),
+            "drain" => {
+                let summary = if matches.get_flag("json") {
+                    Summary::Json
+                } else {
+                    Summary::None
+                };
+                run(&loaded, config()?, Mode::Drain(summary))
+            }
             name => commands::run(name, matches, &config()?),
         },
     }
@@ -64,13 +87,13 @@ fn reference_page(text: &str) -> Result<String, docs::MarkerError> {
 }
 
 /// Saves logs until the process receives a stop request or, for the command `drain`, until everything is saved.
-fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<ExitCode> {
+fn run(loaded: &Loaded<Args>, config: Config, mode: Mode) -> Result<ExitCode> {
     let mut shared = loaded.shared.clone();
     // This process gets no requests, so no load balancer has to notice its shutdown.
     shared.pre_drain.get_or_insert(Duration::ZERO);
     shared.warnings.extend(config.warnings.iter().cloned());
     let mut builder = Builder::new(IMAGE, &shared)?.effective(loaded.effective.clone());
-    if drain.is_some() {
+    if matches!(mode, Mode::Drain(_)) {
         // The configured ports may belong to the running log-sidecar, whose exit this command waits for.
         builder = builder.beside_running_process();
     }
@@ -108,7 +131,7 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
                 Err(error) => thread_handle.fail(format!("{error:#}")),
             }
         })?;
-    if drain.is_some() {
+    if matches!(mode, Mode::Drain(_)) {
         handle.set_drain(Arc::<Work>::clone(&work));
         handle.shutdown();
     }
@@ -131,7 +154,7 @@ fn run(loaded: &Loaded<Args>, config: Config, drain: Option<bool>) -> Result<Exi
         reason.code()
     };
     info!(unsaved_bytes, code, "stopped saving logs");
-    if drain == Some(true) {
+    if mode == Mode::Drain(Summary::Json) {
         writeln!(io::stdout(), "{}", json!({"unsaved_bytes": unsaved_bytes}))?;
     }
     Ok(code.into())
@@ -203,7 +226,11 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
     let _entered = runtime.enter();
     let tailer_to_reload = Arc::clone(tailer);
     handle.on_reload(ReloadOn::default(), config::load, move |loaded, _| {
-        std::future::ready(tailer_to_reload.reload(&loaded))
+        std::future::ready(
+            tailer_to_reload
+                .reload(&loaded)
+                .map_err(|error| error.to_string()),
+        )
     });
     let metrics_tailer = Arc::clone(tailer);
     handle.set_metrics(move |families| {

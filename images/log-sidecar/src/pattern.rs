@@ -9,10 +9,10 @@ mod name;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
+use std::{fmt, fs};
 
 use regex::bytes::Regex;
 use tailing::generation::escaped;
@@ -58,6 +58,20 @@ pub(crate) enum Entry<'a> {
     Excluded(PathBuf),
 }
 
+/// A pattern was rejected. The text describes the expected value to the user.
+#[derive(Debug)]
+pub(crate) struct InvalidPattern(String);
+
+// === impl InvalidPattern ===
+
+impl fmt::Display for InvalidPattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for InvalidPattern {}
+
 // === impl Pattern ===
 
 impl Pattern {
@@ -65,10 +79,12 @@ impl Pattern {
     ///
     /// # Errors
     /// The text is not a pattern. The error describes the expected value.
-    pub(crate) fn new(text: &str) -> Result<Self, String> {
+    pub(crate) fn new(text: &str) -> Result<Self, InvalidPattern> {
         let path = Path::new(text);
         if !path.is_absolute() || text.ends_with('/') {
-            return Err("an absolute path of files, such as /logs/*.log".to_owned());
+            return Err(InvalidPattern(
+                "an absolute path of files, such as /logs/*.log".to_owned(),
+            ));
         }
         let mut base = PathBuf::new();
         let mut parts = Vec::new();
@@ -94,10 +110,10 @@ impl Pattern {
             }
         }
         if matches!(parts.last(), None | Some(Part::Deep)) {
-            return Err(
+            return Err(InvalidPattern(
                 "a path that ends with a pattern for file names, such as /logs/**/*.log*"
                     .to_owned(),
-            );
+            ));
         }
 
         Ok(Self {
@@ -263,13 +279,13 @@ fn hidden(name: &OsStr) -> bool {
 }
 
 /// Advice for a pattern that is not valid.
-fn hint() -> String {
-    "a name in braces, as in {app}, other endings with commas, as in *.{log,txt}, and a valid range in brackets, as in [0-9]"
-        .to_owned()
+fn hint() -> InvalidPattern {
+    let expected = "a name in braces, as in {app}, other endings with commas, as in *.{log,txt}, and a valid range in brackets, as in [0-9]";
+    InvalidPattern(expected.to_owned())
 }
 
 /// Adds one name of a pattern to a regular expression, in which `any` matches one character of a name.
-fn add_name(name: &str, any: &str, out: &mut String) -> Result<(), String> {
+fn add_name(name: &str, any: &str, out: &mut String) -> Result<(), InvalidPattern> {
     let mut rest = name;
     while let Some(first) = rest.chars().next() {
         let mut length = first.len_utf8();
@@ -311,12 +327,12 @@ fn add_name(name: &str, any: &str, out: &mut String) -> Result<(), String> {
 }
 
 /// Length of the text up to and including the `close` character.
-fn closed(text: &str, open: char, close: char) -> Result<usize, String> {
+fn closed(text: &str, open: char, close: char) -> Result<usize, InvalidPattern> {
     let end = text.find(close);
     end.map(|end| end + 1).ok_or_else(|| {
-        format!(
+        InvalidPattern(format!(
             "a closing `{close}` after `{open}`; a name with `{open}` in it is written as \\{open}"
-        )
+        ))
     })
 }
 

@@ -9,6 +9,7 @@ mod stamp;
 use std::io::{self, BufRead, BufReader, Read};
 use std::ops::RangeInclusive;
 
+use anyhow::anyhow;
 use clap::ValueEnum;
 use jiff::Timestamp;
 use jiff::fmt::temporal::DateTimeParser;
@@ -48,14 +49,14 @@ pub(crate) enum TimeFormat {
 ///
 /// # Errors
 /// The text is neither a known time zone nor an offset. The error describes the expected value.
-pub(crate) fn parse_zone(text: &str) -> Result<TimeZone, String> {
+pub(crate) fn parse_zone(text: &str) -> anyhow::Result<TimeZone> {
     let parser = DateTimeParser::new();
     let zone = match text {
         "Z" | "z" => Ok(TimeZone::UTC),
         "local" => Ok(TimeZone::system()),
         _ => parser.parse_time_zone(text),
     };
-    zone.map_err(|_| "expected a time zone such as Europe/Berlin, UTC or +05:30".to_owned())
+    zone.map_err(|_| anyhow!("expected a time zone such as Europe/Berlin, UTC or +05:30"))
 }
 
 /// Reads the times of lines, one after the other.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use management::{Drain, Handle, Loaded, LoggedReasons, NamedMutex, Reloaded};
+use management::{ConfigError, Drain, Handle, Loaded, LoggedReasons, NamedMutex, Reloaded};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustix::event::{EventfdFlags, eventfd};
 use serde_json::json;
@@ -172,8 +172,8 @@ impl Tailer {
     }
 
     /// Reads the configuration again, and uses its files and times from now on.
-    pub(super) fn reload(&self, loaded: &Loaded<Args>) -> Result<Reloaded, String> {
-        let new = Config::of(loaded).map_err(|error| error.to_string())?;
+    pub(super) fn reload(&self, loaded: &Loaded<Args>) -> Result<Reloaded, ConfigError> {
+        let new = Config::of(loaded)?;
         let old = &self.config;
         let has_new_redaction = old.redaction.fingerprint() != new.redaction.fingerprint();
         let fixed_settings = [

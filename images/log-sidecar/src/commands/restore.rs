@@ -17,6 +17,13 @@ use super::read::{Part, take_objects};
 use super::{StoreCommand, print_note};
 use crate::owner::Owner;
 
+/// The format of the files that `export` writes.
+#[derive(Clone, Copy, PartialEq)]
+enum ExportFormat {
+    Plain,
+    Gzip,
+}
+
 impl StoreCommand<'_> {
     /// Writes each file with the lines that `cat` prints of it.
     pub(super) async fn restore(&self) -> Result<bool> {
@@ -80,7 +87,11 @@ impl StoreCommand<'_> {
         let request = self.time_request()?;
         let (saved, unreadable_prefixes) = self.open(self.listed().await?, Some(&request)).await?;
         let dir = self.dir()?;
-        let gzip = self.matches.get_flag("gzip");
+        let format = if self.matches.get_flag("gzip") {
+            ExportFormat::Gzip
+        } else {
+            ExportFormat::Plain
+        };
         let plan = self.plan(&request, &saved, &unreadable_prefixes).await?;
 
         let mut is_incomplete = plan.is_incomplete;
@@ -102,7 +113,7 @@ impl StoreCommand<'_> {
                         return Ok(());
                     }
                 }
-                export_object(part, &path, gzip)
+                export_object(part, &path, format)
             };
             is_incomplete |= take_objects(downloads.by_ref().take(log.objects.len()), copy).await?;
             printer.add_notes(&log.name.display().to_string(), &mut notes);
@@ -128,14 +139,17 @@ impl StoreCommand<'_> {
     }
 }
 
-fn export_object(part: &Part<'_>, log: &Path, gzip: bool) -> Result<()> {
-    let extension = if gzip { ".gz" } else { "" };
+fn export_object(part: &Part<'_>, log: &Path, format: ExportFormat) -> Result<()> {
+    let extension = match format {
+        ExportFormat::Plain => "",
+        ExportFormat::Gzip => ".gz",
+    };
     let mut path = log.as_os_str().to_owned();
     path.push(format!(".{:020}{extension}", part.object.start));
     let path = PathBuf::from(path);
 
     let mut file = begin(&path)?;
-    if gzip {
+    if format == ExportFormat::Gzip {
         let mut file = GzEncoder::new(file, flate2::Compression::fast());
         io::copy(&mut part.content()?, &mut file)?;
         file.finish()?;

@@ -182,7 +182,7 @@ fn logs(
 
     let is_docker = keys.preset == Some(Preset::Docker);
     let exclude = match keys.exclude {
-        Some(value) => exclude(&value.field(item), &path, is_docker)?,
+        Some(value) => exclude(&value.field(item), &path, keys.preset)?,
         None => Exclude::default(),
     };
     let path = path.without(exclude);
@@ -292,8 +292,17 @@ fn whole_millis(time: Time) -> Duration {
 }
 
 /// Reads `exclude`: patterns of files, or names of owners such as pods.
-fn exclude(field: &Field<'_>, path: &Pattern, is_docker: bool) -> Result<Exclude, ConfigError> {
-    let mut exclude = Exclude::new(is_docker);
+fn exclude(
+    field: &Field<'_>,
+    path: &Pattern,
+    preset: Option<Preset>,
+) -> Result<Exclude, ConfigError> {
+    let is_docker = preset == Some(Preset::Docker);
+    let mut exclude = if is_docker {
+        Exclude::for_docker()
+    } else {
+        Exclude::default()
+    };
     let files = if field.is_mapping() {
         field.get("files").or(field.get("file"))
     } else {
@@ -303,7 +312,7 @@ fn exclude(field: &Field<'_>, path: &Pattern, is_docker: bool) -> Result<Exclude
         for (text, place) in texts(&files)? {
             exclude
                 .add_files(&text, path.base())
-                .map_err(|expected| place.invalid_value(expected))?;
+                .map_err(|expected| place.invalid_value(expected.to_string()))?;
         }
     }
     if !field.is_mapping() {
@@ -321,7 +330,7 @@ fn exclude(field: &Field<'_>, path: &Pattern, is_docker: bool) -> Result<Exclude
         for (text, place) in texts(&names)? {
             exclude
                 .add_owner(owner, &text)
-                .map_err(|expected| place.invalid_value(expected))?;
+                .map_err(|expected| place.invalid_value(expected.to_string()))?;
         }
     }
     field.finish()?;
@@ -368,7 +377,7 @@ fn redaction(
             RedactValue::Mapping(rule) => redaction.add(&rule.name, Some(&rule.pattern)),
         };
         item.finish()?;
-        added.map_err(|expected| item.invalid_value(expected))?;
+        added.map_err(|expected| item.invalid_value(expected.to_string()))?;
     }
     Ok(redaction)
 }

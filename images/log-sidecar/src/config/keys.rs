@@ -212,7 +212,7 @@ impl Preset {
 }
 
 fn files(path: &str) -> Result<Pattern, String> {
-    let pattern = Pattern::new(path)?;
+    let pattern = Pattern::new(path).map_err(|expected| expected.to_string())?;
     if Path::new(path).is_dir() {
         Err(format!(
             "a pattern for the files in this directory, such as {path}/*.log*"

@@ -55,6 +55,15 @@ struct Task {
     content: Box<dyn Read + Send>,
 }
 
+/// The CPU priority of a thread that compares files.
+#[derive(Clone, Copy, PartialEq)]
+enum Priority {
+    /// The thread yields to all others.
+    Idle,
+    /// The thread keeps the priority with which it was started.
+    Urgent,
+}
+
 // === impl Comparisons ===
 
 impl Comparisons {
@@ -83,7 +92,7 @@ impl Comparisons {
                     cached.at = Instant::now();
                     if !state.has_urgent_thread {
                         state.waiting.push_front(task()?);
-                        state.has_urgent_thread = self.start(false);
+                        state.has_urgent_thread = self.start(Priority::Urgent);
                     }
                     return Ok(None);
                 }
@@ -114,29 +123,28 @@ impl Comparisons {
         state.results.insert(key, cached);
         state.waiting.push_back(task);
         if !state.is_running {
-            state.is_running = self.start(true);
+            state.is_running = self.start(Priority::Idle);
         }
         Ok(None)
     }
 
     /// Starts a thread that reads until nothing is left to do.
-    fn start(self: &Arc<Self>, yields: bool) -> bool {
+    fn start(self: &Arc<Self>, priority: Priority) -> bool {
         let comparisons = Arc::clone(self);
         let thread = thread::Builder::new().name("compare".to_owned());
-        thread.spawn(move || comparisons.run(yields)).is_ok()
+        thread.spawn(move || comparisons.run(priority)).is_ok()
     }
 
-    fn run(&self, yields: bool) {
-        if yields {
+    fn run(&self, priority: Priority) {
+        if priority == Priority::Idle {
             cpu_priority::set_idle_priority();
         }
         loop {
             let mut state = self.0.lock();
             let Some(task) = state.waiting.pop_front() else {
-                if yields {
-                    state.is_running = false;
-                } else {
-                    state.has_urgent_thread = false;
+                match priority {
+                    Priority::Idle => state.is_running = false,
+                    Priority::Urgent => state.has_urgent_thread = false,
                 }
                 return;
             };

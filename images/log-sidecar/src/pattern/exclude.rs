@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use regex::bytes::Regex;
 use serde::Deserialize;
 
-use super::{Captures, add_name, hint};
+use super::{Captures, InvalidPattern, add_name, hint};
 
 /// The namespace, pod, container and so on that a log belongs to, by the name of its kind.
 type Owners = BTreeMap<&'static str, String>;
@@ -85,12 +85,12 @@ struct ContainerConfig {
 // === impl Exclude ===
 
 impl Exclude {
-    /// Creates an empty set of rules. With `is_docker`, the logs are in the directories of Docker's containers.
+    /// Creates an empty set of rules for logs in the directories of Docker's containers.
     #[must_use]
-    pub(crate) fn new(is_docker: bool) -> Self {
+    pub(crate) fn for_docker() -> Self {
         Self {
             rules: Vec::new(),
-            docker: is_docker.then(Arc::default),
+            docker: Some(Arc::default()),
         }
     }
 
@@ -98,17 +98,21 @@ impl Exclude {
     ///
     /// # Errors
     /// The pattern is invalid. The error describes the expected value.
-    pub(crate) fn add_files(&mut self, text: &str, base: &Path) -> Result<(), String> {
+    pub(crate) fn add_files(&mut self, text: &str, base: &Path) -> Result<(), InvalidPattern> {
         let looks_like_regex = text.starts_with('^') || text.ends_with('$') || text.contains(r"\.");
         if looks_like_regex || text.is_empty() {
-            return Err("a pattern as in a shell, such as *.gz or /logs/debug*.log".to_owned());
+            return Err(InvalidPattern(
+                "a pattern as in a shell, such as *.gz or /logs/debug*.log".to_owned(),
+            ));
         }
         // Datadog writes `kube_namespace:kube-system`.
         if let Some((kind, name)) = text.split_once(':')
             && OWNERS.contains(&kind)
         {
             let kind = kind.trim_start_matches("kube_");
-            return Err(format!("a mapping for names: {{{kind}: {name}}}"));
+            return Err(InvalidPattern(format!(
+                "a mapping for names: {{{kind}: {name}}}"
+            )));
         }
 
         let text = text.trim_end_matches('/');
@@ -128,7 +132,7 @@ impl Exclude {
                 // Patterns such as /**/archive begin above the directory.
                 let any_dir = text.strip_prefix("/**/").map(|rest| format!("**/{rest}"));
                 relative_path.map(str::to_owned).or(any_dir).ok_or_else(|| {
-                    format!("a pattern for files below {base}, where these logs are, such as *.gz or {base}/debug*")
+                    InvalidPattern(format!("a pattern for files below {base}, where these logs are, such as *.gz or {base}/debug*"))
                 })?
             }
         };
@@ -140,7 +144,7 @@ impl Exclude {
     ///
     /// # Errors
     /// The pattern is invalid. The error describes the expected value.
-    pub(crate) fn add_owner(&mut self, kind: &str, text: &str) -> Result<(), String> {
+    pub(crate) fn add_owner(&mut self, kind: &str, text: &str) -> Result<(), InvalidPattern> {
         self.rules
             .push(Rule::Value(kind.to_owned(), owner_expression(kind, text)?));
         Ok(())
@@ -221,19 +225,19 @@ impl Exclude {
 }
 
 /// Compiles a pattern for the names of this `kind` of owner, such as `namespace`.
-pub(super) fn owner_expression(kind: &str, text: &str) -> Result<Regex, String> {
+pub(super) fn owner_expression(kind: &str, text: &str) -> Result<Regex, InvalidPattern> {
     let looks_like_regex = text.contains(".*") || text.starts_with('^') || text.ends_with('$');
     let is_path = text.contains('/') && kind != "image";
     if text.is_empty() || looks_like_regex || is_path {
-        return Err(format!(
+        return Err(InvalidPattern(format!(
             "the {kind}, such as web, or a pattern as in a shell, such as web-*"
-        ));
+        )));
     }
     expression(text)
 }
 
 /// Compiles a path or a name to a regular expression that also matches everything below that path.
-fn expression(text: &str) -> Result<Regex, String> {
+fn expression(text: &str) -> Result<Regex, InvalidPattern> {
     let mut out = "(?s-u)^".to_owned();
     for (index, name) in text.split('/').enumerate() {
         if name == "**" {

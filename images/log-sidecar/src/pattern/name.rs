@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use anyhow::anyhow;
 use regex::bytes::Regex;
 
 use super::exclude::owner_expression;
@@ -21,9 +22,9 @@ impl NamePattern {
     ///
     /// # Errors
     /// The pattern is invalid. The error describes the expected value.
-    pub(crate) fn new(kind: &str, text: &str) -> Result<Self, String> {
+    pub(crate) fn new(kind: &str, text: &str) -> anyhow::Result<Self> {
         let expression =
-            owner_expression(kind, text).map_err(|expected| format!("expected {expected}"))?;
+            owner_expression(kind, text).map_err(|expected| anyhow!("expected {expected}"))?;
         Ok(Self {
             text: text.to_owned(),
             expression,

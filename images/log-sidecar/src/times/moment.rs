@@ -1,5 +1,6 @@
 //! Times that a user types, as in `--since yesterday`.
 
+use anyhow::anyhow;
 use jiff::civil::{Date, Time};
 use jiff::{Span, Timestamp, ToSpan, Zoned};
 use management::duration;
@@ -28,12 +29,11 @@ impl TimeArg {
     ///
     /// # Errors
     /// The text has none of these formats. The error gives examples.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> anyhow::Result<Self> {
         let text = text.trim();
         read(text).ok_or_else(|| {
-            "expected a time such as 2026-01-31T12:00:00Z, \"2026-01-31 12:00\", 2026-01-31, yesterday, or \
-             2h for two hours ago"
-                .to_owned()
+            anyhow!("expected a time such as 2026-01-31T12:00:00Z, \"2026-01-31 12:00\", 2026-01-31, yesterday, or \
+                 2h for two hours ago")
         })
     }
 

@@ -30,6 +30,7 @@ mod split;
 mod suspects;
 
 use std::borrow::Cow;
+use std::fmt;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -78,6 +79,20 @@ pub struct Context {
     encoding: Option<Encoding>,
 }
 
+/// A rule was rejected. The text describes the expected value to the user.
+#[derive(Debug)]
+pub struct InvalidRule(String);
+
+// === impl InvalidRule ===
+
+impl fmt::Display for InvalidRule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for InvalidRule {}
+
 // === impl Redaction ===
 
 impl Redaction {
@@ -85,21 +100,24 @@ impl Redaction {
     ///
     /// # Errors
     /// The preset is unknown, or the pattern is invalid or matches empty text. The error describes the expected value.
-    pub fn add(&mut self, name: &str, pattern: Option<&str>) -> Result<(), String> {
+    pub fn add(&mut self, name: &str, pattern: Option<&str>) -> Result<(), InvalidRule> {
         let preset = PRESETS.iter().find(|(preset, ..)| *preset == name);
         let (text, parts) = match (pattern, preset) {
             (Some(pattern), _) => (pattern, presets::whole as Parts),
             (None, Some((_, pattern, parts))) => (*pattern, *parts),
             (None, None) => {
                 let names = PRESETS.map(|(name, ..)| name).join(", ");
-                return Err(format!(
+                return Err(InvalidRule(format!(
                     "one of {names}, or a rule of your own: {{name: NAME, pattern: REGEX}}"
-                ));
+                )));
             }
         };
-        let regex = Regex::new(text).map_err(|error| format!("a regular expression: {error}"))?;
+        let regex = Regex::new(text)
+            .map_err(|error| InvalidRule(format!("a regular expression: {error}")))?;
         if regex.is_match(b"") {
-            return Err("a pattern that does not match empty text".to_owned());
+            return Err(InvalidRule(
+                "a pattern that does not match empty text".to_owned(),
+            ));
         }
 
         self.rules.push(Rule {

@@ -417,6 +417,7 @@ fn equal_rules_have_equal_fingerprints() {
         Redaction::default()
             .add("cards", None)
             .unwrap_err()
+            .to_string()
             .contains("token, email")
     );
 }

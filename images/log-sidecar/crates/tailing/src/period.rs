@@ -22,6 +22,13 @@ pub struct Period {
     pub(crate) hour: u8,
 }
 
+/// The length of a [`Period`].
+#[derive(Clone, Copy)]
+enum Unit {
+    Day,
+    Hour,
+}
+
 /// Is called with consecutive lines. Returns the time that a line names.
 pub type LineClock = Box<dyn FnMut(&[u8]) -> Option<WallMs>>;
 
@@ -59,6 +66,18 @@ struct Step {
     period: Period,
 }
 
+// === impl Unit ===
+
+impl Unit {
+    fn of(generation: &Generation) -> Self {
+        if generation.has_hour_in_dir() {
+            Self::Hour
+        } else {
+            Self::Day
+        }
+    }
+}
+
 // === impl Period ===
 
 impl Period {
@@ -71,14 +90,17 @@ impl Period {
     }
 
     /// Drops the hour, unless the directories name hours.
-    fn rounded(self, has_hours: bool) -> Self {
-        let hour = if has_hours { self.hour } else { 0 };
+    fn rounded(self, unit: Unit) -> Self {
+        let hour = match unit {
+            Unit::Day => 0,
+            Unit::Hour => self.hour,
+        };
         Self { hour, ..self }
     }
 
     fn of_dir(generation: &Generation) -> Self {
         let Generation { day, hour, .. } = *generation;
-        Self { day, hour }.rounded(generation.has_hour_in_dir())
+        Self { day, hour }.rounded(Unit::of(generation))
     }
 }
 
@@ -91,7 +113,7 @@ pub(crate) fn first_run<F: File>(
     buffer: &mut [u8],
 ) -> io::Result<Run> {
     let generation = part.generation;
-    let has_hours = generation.has_hour_in_dir();
+    let unit = Unit::of(generation);
     let current = Period::of_dir(generation);
     let mut offset = generation.saved;
     let mut is_within_line = is_within_line(part);
@@ -104,7 +126,7 @@ pub(crate) fn first_run<F: File>(
             break;
         }
         let clock = clock.get_or_insert_with(|| timestamps.clock(piece, part.modified_at));
-        let mut period_of = |line: &[u8]| Some(Period::at(clock(line)?).rounded(has_hours));
+        let mut period_of = |line: &[u8]| Some(Period::at(clock(line)?).rounded(unit));
         let steps = steps(piece, offset, is_within_line, &mut period_of);
 
         // A generation without objects takes the period of its first line, with all lines before that one.
@@ -129,7 +151,7 @@ pub(crate) fn first_run<F: File>(
     let has_lines = offset > generation.saved;
     // Without a time of the last write, as for lines in memory after some rotations, the lines stay where they are.
     let has_write_time = !matches!(part.modified_at, WallNs::ZERO | WallNs::NEVER);
-    let written = Period::at(part.modified_at.convert()).rounded(has_hours);
+    let written = Period::at(part.modified_at.convert()).rounded(unit);
     let is_begun_line = generation.objects > 0 && self::is_within_line(part);
     if has_lines && !has_time && has_write_time && !is_begun_line && written != current {
         return Ok(Run::BeginsIn(written));

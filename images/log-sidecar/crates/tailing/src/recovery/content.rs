@@ -13,6 +13,13 @@ use crate::store::{Failure, Listed, Reader};
 /// Maximum length of an [`opening`].
 const OPENING_BYTES: u64 = 256;
 
+/// How much of the saved lines a file must have.
+#[derive(Clone, Copy, PartialEq)]
+enum Extent {
+    Whole,
+    Beginning,
+}
+
 /// Reads the range of a file that an object covers. Returns `None` if the file has other lines there.
 ///
 /// # Errors
@@ -44,7 +51,7 @@ pub async fn same_content<F: File>(
     let part = FileReader { file, at }.take(label.end.saturating_sub(at));
     let is_same = Compression::of_key(&object.key)
         .and_then(|compression| compression.decompress(&compressed[..]).ok())
-        .is_some_and(|saved| has_same_lines(part, saved, false).unwrap_or(false));
+        .is_some_and(|saved| has_same_lines(part, saved, Extent::Whole).unwrap_or(false));
     Ok(is_same.then_some(content))
 }
 
@@ -72,7 +79,9 @@ pub(super) async fn end_within<F: File>(
     };
     let is_same = Compression::of_key(&object.key)
         .and_then(|compression| compression.decompress(&compressed[..]).ok())
-        .is_some_and(|saved| has_same_lines(part().take(length), saved, true).unwrap_or(false));
+        .is_some_and(|saved| {
+            has_same_lines(part().take(length), saved, Extent::Beginning).unwrap_or(false)
+        });
     Ok(is_same.then_some(end))
 }
 
@@ -99,7 +108,7 @@ pub(super) async fn opening(
 }
 
 /// Whether the original lines differ from the saved ones only where redaction has put the name of a rule.
-fn has_same_lines(original: impl Read, saved: impl Read, may_end_early: bool) -> io::Result<bool> {
+fn has_same_lines(original: impl Read, saved: impl Read, extent: Extent) -> io::Result<bool> {
     let mut original = BufReader::new(original);
     let mut saved = BufReader::new(saved);
     let mut comparison = Comparison::default();
@@ -111,7 +120,7 @@ fn has_same_lines(original: impl Read, saved: impl Read, may_end_early: bool) ->
         original.read_until(b'\n', &mut line)?;
         saved.read_until(b'\n', &mut saved_line)?;
         if line.is_empty() || saved_line.is_empty() {
-            return Ok(line.is_empty() && (may_end_early || saved_line.is_empty()));
+            return Ok(line.is_empty() && (extent == Extent::Beginning || saved_line.is_empty()));
         }
         if !comparison.may_be_same(&line, &saved_line) {
             return Ok(false);
