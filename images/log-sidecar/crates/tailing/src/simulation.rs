@@ -250,7 +250,7 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
         quiet_turns = if is_quiet { quiet_turns + 1 } else { 0 };
     }
 
-    world.note_reports(&tail.reported);
+    world.note_reports(tail.reported());
     if busy_turns.is_some() {
         let has_store_alone = world.host() == 'm';
         assert!(

@@ -33,6 +33,7 @@ mod names;
 mod observe;
 mod opening;
 mod order;
+mod owners;
 mod recent;
 mod remove;
 mod repeats;
@@ -40,19 +41,21 @@ mod restart;
 mod rotation;
 mod scan;
 mod schedule;
+mod sequences;
 mod slot;
 mod streams;
+mod tickets;
 mod unidentified;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use timestamps::{MonotonicMs, WallMs, WallNs};
 
 use crate::disk::{Disk, File, Found, Inode, Stat, Writers};
-use crate::generation::{Cause, Generation, Phase, UNCERTAIN_TIME};
+use crate::generation::{Cause, Gap, Generation, Phase, UNCERTAIN_TIME};
 use crate::journal::{self, Entry, Journal, JournalState};
 use crate::period::Period;
 use crate::save::{Outcome, Part};
@@ -62,14 +65,18 @@ use copies::ROTATION_TIMEOUT;
 pub(crate) use identity::{may_be_copy, may_take_over};
 use ignored::Ignored;
 pub use incidents::Incident;
+use incidents::Incidents;
 use indexed::{Indexed, List};
 use log::{Event, Log, Proof, State, Trust};
 use lookup::Key;
 pub use names::unrotated_paths;
 use observe::{Observation, Seen};
+use owners::Owners;
 use recent::Recent;
 use repeats::Repeats;
+use sequences::Sequences;
 pub use slot::Slot;
+use tickets::Tickets;
 use unidentified::UnidentifiedFile;
 
 /// The name by which users of log-sidecar select the log lines of this module.
@@ -176,8 +183,7 @@ pub struct Tail<D: Disk> {
     /// The logs by slot, in the order in which they were found.
     logs: Indexed<Slot, Log<D::File>>,
     next_slot: Slot,
-    /// The slot of the log that each file belongs to.
-    owners: BTreeMap<Inode, Slot>,
+    owners: Owners,
     /// Files that are not assigned to a log yet.
     unidentified_files: Indexed<Inode, UnidentifiedFile<D::File>>,
     /// Files that `ignore-older` skips.
@@ -190,21 +196,14 @@ pub struct Tail<D: Disk> {
     /// See [`Lag::grown_at`].
     grown_at: MonotonicMs,
     /// The last sequence number assigned in each stream.
-    sequences: BTreeMap<String, u32>,
+    sequences: Sequences,
     /// The last sequence number of each stream that the journal knew at the start.
-    recalled_sequences: BTreeMap<String, u32>,
+    recalled_sequences: Sequences,
     stores: BTreeMap<String, Fencing>,
     /// Files and directories that cannot be read, with the reason.
     unread: BTreeMap<PathBuf, String>,
-    lost: BTreeMap<Cause, u64>,
-    incidents: BTreeMap<Incident, u64>,
-    /// The files and offsets that [`Tail::report_unverified`] has counted.
-    unverified: BTreeSet<(Inode, u64)>,
-    /// The file of each incident, and of each loss of known size, for the judge of the simulation.
-    #[cfg(test)]
-    pub(crate) reported: Vec<(Option<Incident>, PathBuf)>,
-    /// The last place that was given to a file that waits for a descriptor.
-    last_ticket: u64,
+    incidents: Incidents,
+    tickets: Tickets,
     /// Whether any file waits for a descriptor.
     lacks_descriptors: bool,
     /// When the drain began, if one is in progress.
@@ -237,23 +236,19 @@ impl<D: Disk> Tail<D> {
             journal,
             logs: Indexed::new(),
             next_slot: Slot::default(),
-            owners: BTreeMap::new(),
+            owners: Owners::default(),
             unidentified_files: Indexed::new(),
             ignored: BTreeMap::new(),
             repeats: Repeats::default(),
             name_lengths: BTreeSet::new(),
             paths_beside: BTreeMap::new(),
             grown_at: MonotonicMs::ZERO,
-            sequences: recorded.sequences,
-            recalled_sequences: BTreeMap::new(),
+            sequences: Sequences::new(recorded.sequences),
+            recalled_sequences: Sequences::default(),
             stores: recorded.stores,
             unread: BTreeMap::new(),
-            lost: recorded.lost,
-            incidents: BTreeMap::new(),
-            unverified: BTreeSet::new(),
-            #[cfg(test)]
-            reported: Vec::new(),
-            last_ticket: 0,
+            incidents: Incidents::new(recorded.lost),
+            tickets: Tickets::default(),
             lacks_descriptors: false,
             draining: None,
             rescan: true,
@@ -344,13 +339,28 @@ impl<D: Disk> Tail<D> {
     /// Number of bytes known to be lost for this cause.
     #[must_use]
     pub fn lost(&self, cause: Cause) -> u64 {
-        self.lost.get(&cause).copied().unwrap_or_default()
+        self.incidents
+            .lost_bytes()
+            .get(&cause)
+            .copied()
+            .unwrap_or_default()
     }
 
     /// How often each incident has happened since the start.
     #[must_use]
     pub fn incidents(&self) -> &BTreeMap<Incident, u64> {
-        &self.incidents
+        self.incidents.counts()
+    }
+
+    /// Counts a file that is saved from `offset`, although the store may have these lines. Each case counts once.
+    pub fn report_unverified(&mut self, inode: Inode, offset: u64, path: &Path) {
+        self.incidents.report_unverified(inode, offset, path);
+    }
+
+    /// The file of each incident, and of each loss of known size, for the judge of the simulation.
+    #[cfg(test)]
+    pub(crate) fn reported(&self) -> &[(Option<Incident>, PathBuf)] {
+        self.incidents.reported()
     }
 
     /// Checks files for changes: recently changed files on each call, quiet files less often. Returns when the
@@ -385,7 +395,8 @@ impl<D: Disk> Tail<D> {
     /// Ends a look or a scan by deciding which uploads must not wait for their usual time.
     fn plan_uploads(&mut self, now: Now) {
         for path in self.disk.take_still_open() {
-            self.report(Incident::ClosedWithUnknownWriters, &path);
+            self.incidents
+                .report(Incident::ClosedWithUnknownWriters, &path);
         }
         self.paths_beside.clear();
         self.note_shortage(now);
@@ -618,7 +629,7 @@ impl<D: Disk> Tail<D> {
         self.disown(slot);
         self.record_seen(slot);
         self.rescan = true;
-        if is_wiped || self.owners.contains_key(&stat.inode) {
+        if is_wiped || self.owners.is_owned(stat.inode) {
             return;
         }
 
@@ -684,7 +695,7 @@ impl<D: Disk> Tail<D> {
                     && std::mem::take(&mut log.is_unwatched)
                 {
                     let path = log.generation.path.clone();
-                    self.report(Incident::DeletedWhileClosed, &path);
+                    self.incidents.report(Incident::DeletedWhileClosed, &path);
                 }
                 if phase == Phase::Sealed {
                     self.forget(slot);
@@ -761,7 +772,7 @@ impl<D: Disk> Tail<D> {
                 // conflict after the first object is reported.
                 if log.generation.objects > 0 {
                     let path = log.generation.path.clone();
-                    self.report(Incident::Conflict, &path);
+                    self.incidents.report(Incident::Conflict, &path);
                 }
                 self.succeed(slot, now);
             }
@@ -784,7 +795,7 @@ impl<D: Disk> Tail<D> {
         }
         if self.journal.is_long() {
             let generations = self.logs.values().map(|log| &log.generation);
-            let entries = journal::entries(generations, &self.stores, &self.lost);
+            let entries = journal::entries(generations, &self.stores, self.incidents.lost_bytes());
             self.journal.compact(entries);
         }
         self.open_waiting(now);
@@ -902,10 +913,7 @@ impl<D: Disk> Tail<D> {
             log.wait_for_search(self.scans);
         }
 
-        // The file may belong to another log already.
-        if self.owners.get(&inode) == Some(&slot) {
-            self.owners.insert(inode, successor);
-        }
+        self.owners.pass_on(inode, slot, successor);
         let copies = self
             .unidentified_files
             .with_hash(Key::CopyOf(slot).hashed());
@@ -923,6 +931,22 @@ impl<D: Disk> Tail<D> {
         } else {
             self.end(slot);
         }
+    }
+
+    /// Records that some bytes of a log are lost and can never be saved.
+    fn lose(&mut self, slot: Slot, cause: Cause, bytes: u64) {
+        if bytes == 0 {
+            return;
+        }
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+
+        log.generation.gaps.push(Gap { cause, bytes });
+        let path = log.generation.path.clone();
+        self.incidents
+            .count_loss(&self.journal, &path, cause, bytes);
+        self.write(slot);
     }
 
     /// Ends a log. The log is sealed next, or forgotten if it has no objects, gaps or pending upload.
@@ -954,9 +978,7 @@ impl<D: Disk> Tail<D> {
         let Some(log) = self.logs.get(&slot) else {
             return;
         };
-        if self.owners.get(&log.generation.inode) == Some(&slot) {
-            self.owners.remove(&log.generation.inode);
-        }
+        self.owners.release(log.generation.inode, slot);
     }
 
     /// Writes the state of a log to the journal. During an upload, the journal has a newer state than this one,

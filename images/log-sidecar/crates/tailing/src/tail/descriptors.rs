@@ -19,6 +19,7 @@ use super::incidents::Incident;
 use super::indexed::List;
 use super::log::{Descriptor, Event, Log, Proof, State, Trust};
 use super::names::{dir_of, file_name, is_rotated_name};
+use super::tickets::Ticket;
 use super::unidentified::UnidentifiedFile;
 use super::{Now, Slot, Tail};
 use crate::disk::{Disk, File, Inode, Stat};
@@ -76,7 +77,7 @@ impl<D: Disk> Tail<D> {
         let ticket = log.ticket();
         // Unidentified files may hold all descriptors while they wait for this log.
         if !self.make_room(now) && self.logs.count(List::Open) > 0 {
-            let ticket = ticket.unwrap_or_else(|| self.next_ticket());
+            let ticket = ticket.unwrap_or_else(|| self.tickets.issue());
             let log = self.logs.get_mut(&slot)?;
             log.is_unwatched = true;
             log.state.followed_mut()?.descriptor = Descriptor::Waiting { ticket };
@@ -136,7 +137,7 @@ impl<D: Disk> Tail<D> {
         let may_open = !is_still_empty && self.make_room(now);
         let file = may_open.then(|| self.open(&path, inode)).flatten();
         let must_wait = !may_open && !is_still_empty;
-        let ticket = must_wait.then(|| ticket.unwrap_or_else(|| self.next_ticket()));
+        let ticket = must_wait.then(|| ticket.unwrap_or_else(|| self.tickets.issue()));
         if file.is_none() && self.unread.contains_key(&path) {
             // Each search tries the file again, and reports it.
             self.unidentified_files.remove(&inode);
@@ -156,18 +157,13 @@ impl<D: Disk> Tail<D> {
         unidentified.file.is_some()
     }
 
-    fn next_ticket(&mut self) -> u64 {
-        self.last_ticket += 1;
-        self.last_ticket
-    }
-
     /// Opens the files that wait for a descriptor, in the order in which they began to wait.
     pub(super) fn open_waiting(&mut self, now: Now) {
         self.update_lists(now);
         // A file that has to wait again gets a new ticket, and its turn in the next call.
-        let last_ticket = self.last_ticket;
+        let last_rank = self.tickets.last_rank();
         loop {
-            let is_due = |ticket: u64| ticket <= last_ticket;
+            let is_due = |rank: u64| rank <= last_rank;
             let log = self
                 .logs
                 .first(List::AwaitsDescriptor)
@@ -178,7 +174,7 @@ impl<D: Disk> Tail<D> {
                 .filter(|it| is_due(it.0));
             let has_room = (log.is_some() || file.is_some()) && self.make_room(now);
             match (log, file) {
-                (_, Some((ticket, inode))) if has_room && log.is_none_or(|log| ticket < log.0) => {
+                (_, Some((rank, inode))) if has_room && log.is_none_or(|log| rank < log.0) => {
                     // The scan that has found the file has also checked the logs of which it may be a copy.
                     let was_current = std::mem::replace(&mut self.is_current, true);
                     self.decide(inode, now);
@@ -342,9 +338,10 @@ impl<D: Disk> Tail<D> {
             && unidentified.copy_of.is_none()
         {
             let bytes = unidentified.stat.size.max(unidentified.found.stat.size);
-            self.count_loss(&path, Cause::Gone, bytes);
+            self.incidents
+                .count_loss(&self.journal, &path, Cause::Gone, bytes);
             if unidentified.stat.inode == inode {
-                self.report(Incident::DeletedWhileClosed, &path);
+                self.incidents.report(Incident::DeletedWhileClosed, &path);
             }
         }
     }
@@ -400,7 +397,7 @@ impl<F> Log<F> {
     }
 
     /// The place of the log's closed file among those that wait for a descriptor.
-    pub(super) fn ticket(&self) -> Option<u64> {
+    pub(super) fn ticket(&self) -> Option<Ticket> {
         match self.state.followed()?.descriptor {
             Descriptor::Waiting { ticket } => Some(ticket),
             _ => None,

@@ -48,7 +48,7 @@ impl<D: Disk> Tail<D> {
     /// it has one already.
     pub(super) fn add_unidentified(&mut self, found: Found, sequence: Option<u32>, now: Now) {
         let inode = found.stat.inode;
-        if self.owners.contains_key(&inode) || self.unidentified_files.contains_key(&inode) {
+        if self.owners.is_owned(inode) || self.unidentified_files.contains_key(&inode) {
             return;
         }
 
@@ -429,11 +429,11 @@ impl<D: Disk> Tail<D> {
     ) -> Slot {
         let empty_window = Window::nothing();
         let inode = found.stat.inode;
-        let sequence = sequence.unwrap_or_else(|| self.next_sequence(&found.stream));
+        let sequence = sequence.unwrap_or_else(|| self.sequences.next(&found.stream));
         let sequence = self.order_before_original(&found, sequence, now);
         self.update_lists(now);
         if self.begins_like_known_log(&found, &file) || self.repeats.is_in(file.as_ref()) {
-            self.report(Incident::SavedAgain, &found.path);
+            self.incidents.report(Incident::SavedAgain, &found.path);
         }
 
         let Period { day, hour } = Period::at(now.wall);
@@ -487,7 +487,7 @@ impl<D: Disk> Tail<D> {
             let age = now.wall.since(written_at);
             followed.looked_at = now.monotonic - age.min(self.policy.age);
         }
-        self.owners.insert(inode, slot);
+        self.owners.claim(inode, slot);
         self.write(slot);
         slot
     }

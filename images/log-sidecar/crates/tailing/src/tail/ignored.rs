@@ -22,7 +22,7 @@ impl<D: Disk> Tail<D> {
     /// Whether a file had content and was older than `ignore-older` at this time.
     pub(super) fn is_old(&self, stat: &Stat, now: WallMs) -> bool {
         let age = now.convert().since(stat.modified_at);
-        let may_be_partly_saved = self.unverified.contains(&(stat.inode, 0));
+        let may_be_partly_saved = self.incidents.is_unverified(stat.inode, 0);
         stat.size > 0
             && self.policy.ignore_older.is_some_and(|limit| age > limit)
             && !may_be_partly_saved

@@ -1,13 +1,16 @@
 //! Counts and logs each event that may have repeated or lost lines.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+#[cfg(test)]
+use std::path::PathBuf;
 
 use tracing::{error, info, warn};
 
-use super::{LOG_TARGET, Slot, Tail};
-use crate::disk::{Disk, Inode};
-use crate::generation::{Cause, Gap};
-use crate::journal::Entry;
+use super::LOG_TARGET;
+use crate::disk::Inode;
+use crate::generation::Cause;
+use crate::journal::{Entry, Journal};
 
 /// An event that may have repeated or lost lines of a file.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -24,10 +27,47 @@ pub enum Incident {
     ClosedWithUnknownWriters,
 }
 
-impl<D: Disk> Tail<D> {
+/// The totals of incidents and lost bytes. Whatever is counted is also logged, and each loss is written to the journal.
+#[derive(Default)]
+pub(super) struct Incidents {
+    counts: BTreeMap<Incident, u64>,
+    lost: BTreeMap<Cause, u64>,
+    /// The files and offsets that [`Incidents::report_unverified`] has counted.
+    unverified: BTreeSet<(Inode, u64)>,
+    #[cfg(test)]
+    reported: Vec<(Option<Incident>, PathBuf)>,
+}
+
+impl Incidents {
+    /// Continues the totals of lost bytes that the journal has recorded.
+    pub(super) fn new(lost: BTreeMap<Cause, u64>) -> Self {
+        Self {
+            lost,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn counts(&self) -> &BTreeMap<Incident, u64> {
+        &self.counts
+    }
+
+    pub(super) fn lost_bytes(&self) -> &BTreeMap<Cause, u64> {
+        &self.lost
+    }
+
+    /// Whether [`Incidents::report_unverified`] has counted this case.
+    pub(super) fn is_unverified(&self, inode: Inode, offset: u64) -> bool {
+        self.unverified.contains(&(inode, offset))
+    }
+
+    #[cfg(test)]
+    pub(super) fn reported(&self) -> &[(Option<Incident>, PathBuf)] {
+        &self.reported
+    }
+
     /// Counts an incident, and logs it with the path of its file.
     pub(super) fn report(&mut self, incident: Incident, path: &Path) {
-        *self.incidents.entry(incident).or_default() += 1;
+        *self.counts.entry(incident).or_default() += 1;
         #[cfg(test)]
         self.reported.push((Some(incident), path.to_owned()));
 
@@ -52,36 +92,21 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Counts a file that is saved from `offset`, although the store may have these lines. Each case counts once.
-    pub fn report_unverified(&mut self, inode: Inode, offset: u64, path: &Path) {
+    pub(super) fn report_unverified(&mut self, inode: Inode, offset: u64, path: &Path) {
         if self.unverified.insert((inode, offset)) {
             self.report(Incident::SavedAgain, path);
         }
     }
 
-    /// Records that some bytes of a log are lost and can never be saved.
-    pub(super) fn lose(&mut self, slot: Slot, cause: Cause, bytes: u64) {
-        if bytes == 0 {
-            return;
-        }
-        let Some(log) = self.logs.get_mut(&slot) else {
-            return;
-        };
-
-        log.generation.gaps.push(Gap { cause, bytes });
-        let path = log.generation.path.clone();
-        self.count_loss(&path, cause, bytes);
-        self.write(slot);
-    }
-
     /// Counts and reports lost bytes of the file that was at `path`.
-    pub(super) fn count_loss(&mut self, path: &Path, cause: Cause, bytes: u64) {
+    pub(super) fn count_loss(&mut self, journal: &Journal, path: &Path, cause: Cause, bytes: u64) {
         if bytes == 0 {
             return;
         }
         let lost_bytes = self.lost.entry(cause).or_default();
         *lost_bytes += bytes;
         let total_bytes = *lost_bytes;
-        self.journal.write(&Entry::Lost {
+        journal.write(&Entry::Lost {
             cause,
             bytes: total_bytes,
         });

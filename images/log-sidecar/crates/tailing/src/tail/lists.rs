@@ -4,6 +4,7 @@ use timestamps::MonotonicMs;
 
 use super::indexed::{Entry, List};
 use super::log::Log;
+use super::tickets::Ticket;
 use super::unidentified::UnidentifiedFile;
 use super::{Lag, Now, Tail, next_look};
 use crate::disk::Disk;
@@ -17,7 +18,7 @@ impl<D: Disk> Tail<D> {
         let oldest = logs.earliest(List::Waiting).unwrap_or(now.monotonic);
         let waiting_new_files = self.unidentified_files.count(List::AwaitsDescriptor);
         Lag {
-            files: self.owners.len() + waiting_new_files,
+            files: self.owners.file_count() + waiting_new_files,
             ignored_files: self.ignored.len(),
             waiting_files: logs.count(List::AwaitsDescriptor) + waiting_new_files,
             unsaved_bytes: logs.sum(List::Unsaved) + self.unidentified_files.sum(List::Unsaved),
@@ -86,7 +87,7 @@ impl<D: Disk> Tail<D> {
                 self.next_deadline(log, now).map(MonotonicMs::ticks),
             ),
             (List::Look, ticket.is_none().then_some(look_at.ticks())),
-            (List::AwaitsDescriptor, ticket),
+            (List::AwaitsDescriptor, ticket.map(Ticket::rank)),
             (List::Upload, self.urgency(log, now).map(u64::from)),
             (
                 List::Waiting,
@@ -122,7 +123,7 @@ impl<D: Disk> Tail<D> {
             next_look(unidentified.since, unidentified.looked_at, now)
         };
         entries.push(match unidentified.ticket {
-            Some(ticket) => (List::AwaitsDescriptor, ticket),
+            Some(ticket) => (List::AwaitsDescriptor, ticket.rank()),
             None => (List::Look, look_at.ticks()),
         });
         if unsaved > 0 {

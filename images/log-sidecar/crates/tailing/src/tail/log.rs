@@ -7,6 +7,7 @@ use timestamps::MonotonicMs;
 use super::names::file_name;
 use super::opening::Opening;
 use super::recent::Recent;
+use super::tickets::Ticket;
 use crate::disk::{Destination, Source, Stat, Window};
 use crate::generation::{Cause, Generation, Phase, UNCERTAIN_TIME, unescaped};
 use crate::prefix::Prefix;
@@ -100,7 +101,7 @@ pub(super) enum Descriptor<F> {
     },
     /// The file is closed and must be read, but no descriptor is free. Lower tickets get one first.
     Waiting {
-        ticket: u64,
+        ticket: Ticket,
     },
     /// The file was closed and could not be opened again: it was moved or deleted, or may not be read.
     Unreachable,

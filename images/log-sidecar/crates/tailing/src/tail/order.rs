@@ -11,12 +11,6 @@ use super::{Now, Slot, Tail};
 use crate::disk::{Disk, File, Found, Stat};
 
 impl<D: Disk> Tail<D> {
-    pub(super) fn next_sequence(&mut self, stream: &str) -> u32 {
-        let last_sequence = self.sequences.entry(stream.to_owned()).or_default();
-        *last_sequence += 1;
-        *last_sequence
-    }
-
     /// Returns the number for a file that would get `sequence`. If the file may be the copy of one that has a lower
     /// number and later lines, both exchange their numbers.
     pub(super) fn order_before_original(&mut self, copy: &Found, sequence: u32, now: Now) -> u32 {

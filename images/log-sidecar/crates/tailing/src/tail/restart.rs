@@ -7,6 +7,7 @@ use std::sync::Arc;
 use timestamps::WallNs;
 
 use super::log::{Ended, Log, State};
+use super::sequences::Sequences;
 use super::{Now, Slot, Tail};
 use crate::disk::{Disk, Inode, Recalled};
 use crate::generation::{Cause, Generation, GenerationId, Phase};
@@ -73,11 +74,8 @@ impl<D: Disk> Tail<D> {
             seen: generation.seen,
         });
 
-        let last_sequence = self
-            .sequences
-            .entry(generation.stream.to_string())
-            .or_default();
-        *last_sequence = generation.sequence.max(*last_sequence);
+        self.sequences
+            .note_used(&generation.stream, generation.sequence);
         let inode = generation.inode;
         // An interrupted upload has been waiting since its first attempt, for example for a store that did not respond.
         let due_since = generation.intent.as_ref().map(|intent| {
@@ -102,7 +100,7 @@ impl<D: Disk> Tail<D> {
         // Without a time of birth, another file may have reused the inode number, so only the content can
         // identify the file.
         if inode.born_at > WallNs::ZERO {
-            self.owners.insert(inode, slot);
+            self.owners.claim(inode, slot);
         }
         Some(slot)
     }
@@ -123,8 +121,8 @@ impl<D: Disk> Tail<D> {
         for generation in found.generations.into_values() {
             let has_begun_owner = self
                 .owners
-                .get(&generation.inode)
-                .and_then(|slot| self.logs.get(slot))
+                .of(generation.inode)
+                .and_then(|slot| self.logs.get(&slot))
                 .is_some_and(|log| log.generation.is_begun());
             if !has_begun_owner && !begun_ids.contains(&key(&generation)) {
                 let file = self.take_file(generation.inode);
@@ -150,7 +148,7 @@ impl<D: Disk> Tail<D> {
             self.write(slot);
             // The file stays open, because it may have been deleted since it was compared.
             if let Some((path, file)) = file {
-                self.owners.insert(inode, slot);
+                self.owners.claim(inode, slot);
                 self.take_own(slot, &path, file, now);
             }
         }
@@ -159,20 +157,13 @@ impl<D: Disk> Tail<D> {
 
     /// Numbers the logs that this process has found after the logs in the store.
     fn number_after(&mut self, found: &JournalState) {
-        let mut last_sequences = found.sequences.clone();
+        let mut stored = Sequences::new(found.sequences.clone());
         for generation in found.generations.values() {
-            let last_sequence = last_sequences
-                .entry(generation.stream.to_string())
-                .or_default();
-            *last_sequence = generation.sequence.max(*last_sequence);
+            stored.note_used(&generation.stream, generation.sequence);
         }
 
         let recalled = &self.recalled_sequences;
-        let recalled_last = |stream: &str| recalled.get(stream).copied().unwrap_or_default();
-        let shift = |stream: &str| {
-            let stored_last = last_sequences.get(stream).copied().unwrap_or_default();
-            stored_last.saturating_sub(recalled_last(stream))
-        };
+        let shift = |stream: &str| stored.lead_over(recalled, stream);
         for (_, unidentified) in self.unidentified_files.iter_mut() {
             if let Some(sequence) = &mut unidentified.sequence {
                 *sequence += shift(&unidentified.found.stream);
@@ -180,13 +171,11 @@ impl<D: Disk> Tail<D> {
         }
         for (_, log) in self.logs.iter_mut() {
             let generation = &mut log.generation;
-            if generation.sequence > recalled_last(&generation.stream) {
+            if generation.sequence > recalled.last(&generation.stream) {
                 generation.sequence += shift(&generation.stream);
             }
         }
-        for stream in last_sequences.keys() {
-            *self.sequences.entry(stream.clone()).or_default() += shift(stream);
-        }
+        self.sequences.skip_stored(&stored, recalled);
     }
 
     /// Forgets the log or the unidentified file with this inode. Returns its path, and its file if that is open.
@@ -194,7 +183,7 @@ impl<D: Disk> Tail<D> {
         if let Some(unidentified) = self.unidentified_files.remove(&inode) {
             return Some((unidentified.found.path, unidentified.file));
         }
-        let slot = *self.owners.get(&inode)?;
+        let slot = self.owners.of(inode)?;
         let log = self.logs.get(&slot)?;
         let file = log
             .state

@@ -179,7 +179,8 @@ impl<D: Disk> Tail<D> {
                 .is_some_and(|it| it.check_when_closed(&log.generation.path))
         {
             let path = log.generation.path.clone();
-            self.report(Incident::ClosedWithUnknownWriters, &path);
+            self.incidents
+                .report(Incident::ClosedWithUnknownWriters, &path);
         }
     }
 

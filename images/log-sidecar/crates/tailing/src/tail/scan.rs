@@ -51,7 +51,8 @@ impl<D: Disk> Tail<D> {
         found.sort_by_cached_key(|found| (found.stat.modified_at, found.stat.inode.born_at));
         let inodes: BTreeSet<Inode> = found.iter().map(|found| found.stat.inode).collect();
         // At the start all files are new, and a list that grows would take twice the memory.
-        let mut new_files = Vec::with_capacity(found.len().saturating_sub(self.owners.len()));
+        let mut new_files =
+            Vec::with_capacity(found.len().saturating_sub(self.owners.file_count()));
         let mut old_files = Vec::new();
         for found in found {
             if self.is_known(&found, now) {
@@ -69,7 +70,7 @@ impl<D: Disk> Tail<D> {
             let mut sequence = unidentified.and_then(|it| it.sequence);
             if sequence.is_none() && found.stat.size > 0 {
                 // A compressed copy takes a while to identify, and its original may be uploaded meanwhile.
-                let next = self.next_sequence(&found.stream);
+                let next = self.sequences.next(&found.stream);
                 sequence = Some(self.order_before_original(&found, next, now));
             }
             if let Some(unidentified) = self.unidentified_files.get_mut(&found.stat.inode) {
@@ -111,7 +112,7 @@ impl<D: Disk> Tail<D> {
         self.look_at_unseen(now);
         self.mark_rotated(has_unnamed_files, now);
         for path in self.disk.take_missed() {
-            self.report(Incident::Missed, &path);
+            self.incidents.report(Incident::Missed, &path);
         }
         self.plan_uploads(now);
         if self.scans == 0 {
@@ -151,7 +152,7 @@ impl<D: Disk> Tail<D> {
     /// Whether a file belongs to a log that is followed. Notes its name.
     fn is_known(&mut self, found: &Found, now: Now) -> bool {
         let inode = found.stat.inode;
-        let Some(slot) = self.owners.get(&inode).copied() else {
+        let Some(slot) = self.owners.of(inode) else {
             return false;
         };
         let Some(log) = self.logs.get(&slot) else {
@@ -397,8 +398,8 @@ impl<D: Disk> Tail<D> {
         }
         let file = self.disk.open(path).ok()?;
         let stat = file.stat().ok()?;
-        let owner = self.owners.get(&stat.inode);
-        let is_free = owner.is_none_or(|owner| *owner == slot);
+        let owner = self.owners.of(stat.inode);
+        let is_free = owner.is_none_or(|owner| owner == slot);
         let is_decided_elsewhere = self.unidentified_files.contains_key(&stat.inode);
         (is_free && !is_decided_elsewhere).then(|| Candidate {
             path: path.clone(),
@@ -484,7 +485,7 @@ impl<D: Disk> Tail<D> {
         let followed = Followed::new(Some(file), known_end, edge);
         log.apply(Event::Found(followed), now.monotonic, self.scans);
         self.unidentified_files.remove(&stat.inode);
-        self.owners.insert(stat.inode, slot);
+        self.owners.claim(stat.inode, slot);
         self.write(slot);
         self.look_at(slot, now);
     }

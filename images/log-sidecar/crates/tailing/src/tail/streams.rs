@@ -27,11 +27,8 @@ impl<D: Disk> Tail<D> {
         };
         let generation = &log.generation;
         // The log keeps its number, so files that are found later must get higher ones.
-        let last_sequence = self
-            .sequences
-            .entry(destination.stream.to_string())
-            .or_default();
-        *last_sequence = generation.sequence.max(*last_sequence);
+        self.sequences
+            .note_used(&destination.stream, generation.sequence);
 
         let is_new = destination.stream != generation.stream || destination.dir != generation.place;
         log.new_destination = is_new.then(|| Box::new(destination));

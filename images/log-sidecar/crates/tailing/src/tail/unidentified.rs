@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use timestamps::MonotonicMs;
 
+use super::tickets::Ticket;
 use super::{Now, Slot};
 use crate::disk::{File, Found, Stat, Writers};
 
@@ -13,7 +14,7 @@ pub(super) struct UnidentifiedFile<F> {
     /// `None` while the file is closed for lack of descriptors.
     pub(super) file: Option<Arc<F>>,
     /// The place of a closed file among those that wait for a descriptor.
-    pub(super) ticket: Option<u64>,
+    pub(super) ticket: Option<Ticket>,
     /// The file's sequence number in its stream, if the file existed at startup.
     pub(super) sequence: Option<u32>,
     /// Size and times of the file at the last check.
