@@ -62,8 +62,7 @@ struct Chunk {
 }
 
 impl Tee {
-    /// Starts the threads that copy, and returns the streams for the program. With `input`, the keys of a
-    /// terminal are passed on too.
+    /// Starts the threads that copy, and returns the streams for the program.
     pub(crate) fn start(input: TerminalInput) -> io::Result<(Arc<Self>, Streams)> {
         let tee = Arc::new(Self {
             state: NamedMutex::new("output", State::default()),

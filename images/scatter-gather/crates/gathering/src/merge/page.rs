@@ -213,7 +213,9 @@ impl Request<'_> {
         let body = self.body.as_ref();
         let body = body.and_then(|body| at.set(body, &number.to_string()));
         let body = body.ok_or_else(|| {
-            InvalidPage(format!("the body of the request has no JSON object that can hold the size of the page at {at}"))
+            InvalidPage(format!(
+                "the body of the request has no JSON object that can hold the size of the page at {at}"
+            ))
         })?;
         self.body = Some(Cow::Owned(body));
         Ok(())
