@@ -26,6 +26,7 @@ pub(crate) use self::failover::may_be_repeated;
 use self::limits::{ClaimTimeouts, ResponseLimits};
 use self::routes::{Route, Routes};
 use crate::protocol::calls::{BUCKETS, INCLUDE_HEADER, QUEUE_HEADER, USAGE, pairs, sent};
+use crate::protocol::later_member::LaterMember;
 use crate::protocol::reply::{ReplyReceiver, ReplyTo, UNAVAILABLE, Unavailable, typed};
 use crate::protocol::source::Source;
 use crate::protocol::tokens::Tokens;
@@ -170,7 +171,7 @@ impl Client {
         *self.last_failure.lock() = reply.as_ref().err().map(ToString::to_string);
         match (reply?, without_usage) {
             // The queue was replaced by an earlier version while the command was running.
-            (Reply::Refused(reason), Some(request)) if reason.contains("`usage`") => {
+            (Reply::Refused(reason), Some(request)) if LaterMember::Usage.has_caused(&reason) => {
                 self.call_any(request).await
             }
             (reply, _) => Ok(reply),

@@ -1,6 +1,7 @@
 //! The requests, replies and tokens that the server, the workers and the client commands share.
 
 pub(crate) mod calls;
+pub(crate) mod later_member;
 pub(crate) mod outcome;
 pub(crate) mod reply;
 pub(crate) mod source;

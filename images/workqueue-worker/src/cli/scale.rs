@@ -129,7 +129,9 @@ impl Scaler {
         if let Err(AskError::Refused(_)) = reply
             && let Some(status) = unless_refused(self.queue.ask(ask::Status).await)?
         {
-            reply = status.scale(&self.query).map_err(AskError::Refused);
+            reply = status
+                .scale(&self.query)
+                .map_err(|error| AskError::Refused(error.to_string()));
         }
         match reply {
             Ok(scale) => Ok(scale.desired),

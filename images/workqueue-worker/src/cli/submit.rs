@@ -19,6 +19,7 @@ use super::inputs::{Input, Origin};
 use super::versions::{KnownRun, Versioning};
 use crate::inputs::rows::check_columns;
 use crate::print::{count, explain};
+use crate::protocol::later_member::LaterMember;
 use crate::protocol::reply::{AskError, unless_refused};
 use crate::worker::attempt::INLINE_BYTES_MAX;
 
@@ -358,7 +359,7 @@ impl QueueCommand<'_> {
 
         let request = ask::Submit(submission.clone());
         match self.ask_with_retries(&request).await {
-            Err(AskError::Refused(reason)) if reason.contains("unknown field `remember`") => {}
+            Err(AskError::Refused(reason)) if LaterMember::Remember.has_caused(&reason) => {}
             reply => return Ok(reply?),
         }
         EXPLAINED.call_once(|| {

@@ -1,5 +1,6 @@
 //! The section `notify` of the configuration file, and the flag `--notify`.
 
+use anyhow::bail;
 use management::ConfigError;
 use management::settings::{Field, scalar};
 use queue::notify::{Notify, Target};
@@ -49,13 +50,13 @@ pub(crate) fn read(section: &Field<'_>) -> Result<Notify, ConfigError> {
 ///
 /// # Errors
 /// The value is empty or a damaged URL.
-pub(crate) fn read_flag(text: &str) -> Result<Target, String> {
+pub(crate) fn read_flag(text: &str) -> anyhow::Result<Target> {
     if text.trim().is_empty() {
-        return Err("expected the URL of a webhook, or a command".to_owned());
+        bail!("expected the URL of a webhook, or a command");
     }
     let is_url = text.starts_with("http://") || text.starts_with("https://");
     if is_url {
-        let url: Url = text.parse().map_err(|error| format!("{error}"))?;
+        let url: Url = text.parse()?;
         return Ok(Target::Webhook(url.into()));
     }
     let command = ["sh", "-c", text].map(str::to_owned);

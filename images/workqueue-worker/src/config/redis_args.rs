@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use anyhow::{Result, anyhow, bail};
 use rustls::pki_types::ServerName;
 
 use queue_store::redis::url::RedisUrl;
@@ -79,14 +80,14 @@ impl RedisArgs {
 }
 
 /// Reads `--redis-prefix`. The keys have the prefix in braces, as their hash tag.
-fn prefix(text: &str) -> Result<String, String> {
+fn prefix(text: &str) -> Result<String> {
     if text.is_empty() || text.contains(['{', '}']) {
-        return Err("expected a text without braces, such as my-queue".to_owned());
+        bail!("expected a text without braces, such as my-queue");
     }
     Ok(text.to_owned())
 }
 
-fn server_name(text: &str) -> Result<ServerName<'static>, String> {
+fn server_name(text: &str) -> Result<ServerName<'static>> {
     ServerName::try_from(text.to_owned())
-        .map_err(|_| "expected a host name or an IP address, without a port".to_owned())
+        .map_err(|_| anyhow!("expected a host name or an IP address, without a port"))
 }

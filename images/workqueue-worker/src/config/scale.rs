@@ -4,6 +4,7 @@ use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::bail;
 use clap::{ArgGroup, ArgMatches, Args, Command, FromArgMatches};
 use management::{ConfigError, Location};
 
@@ -76,7 +77,7 @@ impl ScaleArgs {
 }
 
 /// Reads `NAME` or `NAMESPACE/NAME`.
-fn deployment_name(text: &str) -> Result<(Option<String>, String), String> {
+fn deployment_name(text: &str) -> anyhow::Result<(Option<String>, String)> {
     match text.split_once('/') {
         // `kubectl` puts the kind of an object before its name.
         Some(("deployment" | "deploy", name)) => Ok((None, object_name(name)?)),
@@ -86,11 +87,11 @@ fn deployment_name(text: &str) -> Result<(Option<String>, String), String> {
 }
 
 /// Reads a name that becomes a part of a URL.
-fn object_name(text: &str) -> Result<String, String> {
+fn object_name(text: &str) -> anyhow::Result<String> {
     let is_allowed = |sign: char| sign.is_ascii_alphanumeric() || "_.-".contains(sign);
     if text.starts_with(|first: char| first.is_ascii_alphanumeric()) && text.chars().all(is_allowed)
     {
         return Ok(text.to_owned());
     }
-    Err("expected a name of letters, digits, '-', '_' and '.'".to_owned())
+    bail!("expected a name of letters, digits, '-', '_' and '.'")
 }

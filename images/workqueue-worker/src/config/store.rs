@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use anyhow::{Result, anyhow, bail};
 use queue_store::redis::url::RedisUrl;
 use reqwest::Url;
 
@@ -14,21 +15,21 @@ pub(crate) enum StoreLocation {
 }
 
 impl StoreLocation {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self> {
         match text.strip_prefix("redb:") {
-            Some("") => Err("expected a directory after redb:".to_owned()),
+            Some("") => bail!("expected a directory after redb:"),
             Some(dir) => Ok(Self::Files(dir.into())),
             None => RedisUrl::parse(text)
                 .map(Self::Redis)
-                .map_err(|error| format!("{error}; for files, write redb:DIR")),
+                .map_err(|error| anyhow!("{error}; for files, write redb:DIR")),
         }
     }
 }
 
 /// Reads the URL of an HTTP server.
-pub(super) fn http_url(text: &str) -> Result<String, String> {
+pub(super) fn http_url(text: &str) -> Result<String> {
     match text.parse::<Url>() {
         Ok(url) if ["http", "https"].contains(&url.scheme()) => Ok(text.to_owned()),
-        _ => Err("expected a URL that begins with http:// or https://".to_owned()),
+        _ => bail!("expected a URL that begins with http:// or https://"),
     }
 }

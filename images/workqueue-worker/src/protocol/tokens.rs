@@ -130,7 +130,7 @@ fn read_file(path: &Path) -> Result<Vec<(Scope, Secret)>> {
 }
 
 /// Reads a line such as `admin TOKEN`. People also write `admin: TOKEN` and `admin=TOKEN`, as in other files.
-fn token(line: &str) -> Result<(Scope, Secret), String> {
+fn token(line: &str) -> Result<(Scope, Secret)> {
     const EXPECTED: &str = "expected `submit TOKEN`, `work TOKEN` or `admin TOKEN`";
 
     let is_separator = |c: char| c.is_whitespace() || c == ':' || c == '=';
@@ -145,12 +145,12 @@ fn token(line: &str) -> Result<(Scope, Secret), String> {
 
     let token = without_quotes(token);
     if token.is_empty() {
-        return Err(format!("the line has no token; {EXPECTED}"));
+        bail!("the line has no token; {EXPECTED}");
     }
     if token.contains(char::is_whitespace) {
-        return Err(format!("invalid line; {EXPECTED}"));
+        bail!("invalid line; {EXPECTED}");
     }
-    management::secret::check_token(token)?;
+    management::secret::check_token(token).map_err(anyhow::Error::msg)?;
     Ok((scope, Secret::from(token.to_owned())))
 }
 
@@ -192,7 +192,7 @@ mod tests {
             ("admin one secret", "expected `submit TOKEN`"),
             ("admin sec\u{200b}ret", "U+200B"),
         ] {
-            let error = token(line).unwrap_err();
+            let error = token(line).unwrap_err().to_string();
             assert!(error.contains(expected), "{line}: {error}");
             assert!(!error.contains("secret"), "{error}");
         }

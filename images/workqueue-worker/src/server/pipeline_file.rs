@@ -33,7 +33,7 @@ pub(crate) struct PipelineFile {
 struct Seen {
     text: Option<Vec<u8>>,
     /// The version of the pipeline in the file, or why the file is invalid.
-    version: Result<String, String>,
+    version: Result<String, InvalidFile>,
     /// Whether the file has another pipeline than at the last reload that this module knows of.
     needs_reload: bool,
     /// Why that reload failed.
@@ -46,9 +46,13 @@ struct Seen {
     reading: Option<JoinHandle<Option<Edit>>>,
 }
 
+/// Why the file has no valid pipeline, in words for the user.
+#[derive(PartialEq)]
+struct InvalidFile(String);
+
 struct Edit {
     text: Vec<u8>,
-    version: Result<String, String>,
+    version: Result<String, InvalidFile>,
 }
 
 /// Reads the pipeline in a configuration file.
@@ -105,8 +109,12 @@ impl PipelineFile {
         let path = self.path.display();
         let rejected = seen.refusal.is_some() || (seen.has_failed && !self.is_watched);
         let message = if rejected {
-            let reason = seen.version.as_ref().err().or(seen.refusal.as_ref());
-            let reason = reason
+            let reason = seen
+                .version
+                .as_ref()
+                .err()
+                .map(|invalid| &invalid.0)
+                .or(seen.refusal.as_ref())
                 .filter(|_| shows_reason)
                 .map_or("its log has the reason", String::as_str);
             format!(
@@ -166,7 +174,7 @@ impl PipelineFile {
             let text = std::fs::read(&path)
                 .ok()
                 .filter(|text| Some(text) != previous.as_ref())?;
-            let pipeline = load(&path).map_err(|error| error.to_string());
+            let pipeline = load(&path).map_err(|error| InvalidFile(error.to_string()));
             let version = pipeline.map(|pipeline| pipeline.version);
             Some(Edit { text, version })
         });

@@ -381,7 +381,7 @@ impl Queue {
             Request::Status => Ok(Reply::Status(transaction.status()?)),
             Request::Scale(query) => Ok(match transaction.status()?.scale(&query) {
                 Ok(scale) => Reply::Scale(scale),
-                Err(reason) => Reply::Refused(reason),
+                Err(error) => Reply::Refused(error.to_string()),
             }),
             Request::Pipeline => Ok(Reply::Pipeline(Pipeline::clone(&transaction.queue.pipeline))),
             Request::Adopt(pipeline) => self.adopt(records, pipeline, now),

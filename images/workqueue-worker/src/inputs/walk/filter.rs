@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::{Arg, ArgAction, ArgMatches};
 use globset::{Glob, GlobBuilder, GlobSet};
 
@@ -148,11 +148,11 @@ fn set<'a>(globs: impl Iterator<Item = &'a Glob>) -> Result<GlobSet> {
 
 impl Pattern {
     /// A pattern without `/` is for names in any directory. Other patterns are for the path below the directory.
-    fn parse(text: &str) -> Result<Self, String> {
+    fn parse(text: &str) -> Result<Self> {
         let path = text.strip_prefix("./").unwrap_or(text);
         let path = path.trim_end_matches('/');
         if path.is_empty() {
-            return Err("the pattern is empty; use one such as '*.jpg'".to_owned());
+            bail!("the pattern is empty; use one such as '*.jpg'");
         }
         let glob = match path.strip_prefix('/') {
             Some(path) => path.to_owned(),
@@ -164,7 +164,7 @@ impl Pattern {
                 .literal_separator(true)
                 .case_insensitive(in_any_case)
                 .build()
-                .map_err(|error| error.kind().to_string())
+                .map_err(|error| anyhow!("{}", error.kind()))
         };
         let last = path.rsplit('/').next().unwrap_or(path);
         Ok(Self {

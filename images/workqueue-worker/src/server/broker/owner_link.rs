@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use http_client::Error;
 use management::LoggedReasons;
 use parking_lot::Mutex;
@@ -118,7 +119,7 @@ impl OwnerLink {
 
     /// Tests the link with each token until the owner accepts one, and keeps that token. While a token is replaced, the
     /// processes have only some of their tokens in common.
-    async fn test_tokens(&self) -> Result<LinkState, String> {
+    async fn test_tokens(&self) -> anyhow::Result<LinkState> {
         let mut candidates = self.tokens.candidates().into_iter();
         let Some(current) = candidates.next() else {
             return self.test().await;
@@ -142,11 +143,11 @@ impl OwnerLink {
     }
 
     /// Fetches the owner's pipeline. The error is the reason why it has not responded.
-    async fn test(&self) -> Result<LinkState, String> {
+    async fn test(&self) -> anyhow::Result<LinkState> {
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, self.client.call(Request::Pipeline))
             .await
-            .map_err(|_| "it does not respond in time".to_owned())?;
-        let reply = response.map_err(|error| error.to_string())?;
+            .map_err(|_| anyhow!("it does not respond in time"))?;
+        let reply = response?;
         match typed::<ask::Pipeline>(reply) {
             Ok(pipeline) if pipeline.name == self.pipeline => Ok(LinkState::Working),
             Ok(pipeline) => {
@@ -156,7 +157,7 @@ impl OwnerLink {
             Err(AskError::Refused(reason)) => Ok(LinkState::TokenRefused(format!(
                 "it refuses this process ({reason}); all processes of a queue need the same tokens"
             ))),
-            Err(_) => Err("its response is not that of a queue".to_owned()),
+            Err(_) => bail!("its response is not that of a queue"),
         }
     }
 }
@@ -177,10 +178,10 @@ async fn test_repeatedly(link: Weak<OwnerLink>) {
         let state = match (result, link.state()) {
             (Ok(state), _) => state,
             (Err(reason), LinkState::Working | LinkState::Interrupted(_)) if is_owner_alive => {
-                LinkState::Interrupted(reason)
+                LinkState::Interrupted(reason.to_string())
             }
             (Err(reason), LinkState::Unconfirmed(_) | LinkState::TokenRefused(_)) => {
-                LinkState::Unconfirmed(reason)
+                LinkState::Unconfirmed(reason.to_string())
             }
             (Err(_), state) => state,
         };

@@ -4,6 +4,8 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use anyhow::{Result, bail};
+
 use super::certificates::TlsSettings;
 use super::url::RedisUrl;
 
@@ -57,7 +59,7 @@ impl Durability {
     ///
     /// # Errors
     /// The value is neither `async` nor `wait:N` nor `waitaof`.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self> {
         let text = text.trim().to_ascii_lowercase();
         let replicas = text
             .strip_prefix("wait:")
@@ -69,7 +71,7 @@ impl Durability {
         match text.as_str() {
             "async" => Ok(Self::Async),
             "waitaof" => Ok(Self::AppendOnlyFile),
-            _ => Err("expected async, wait:N with a number of replicas, or waitaof".to_owned()),
+            _ => bail!("expected async, wait:N with a number of replicas, or waitaof"),
         }
     }
 }

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
 
+use anyhow::{Context, Result, anyhow, bail};
+
 const PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26379;
 
@@ -36,20 +38,20 @@ impl RedisUrl {
     ///
     /// # Errors
     /// The URL is wrong. The error says what was expected instead.
-    pub fn parse(url: &str) -> Result<Self, String> {
-        let (scheme, rest) = url.split_once("://").ok_or("expected a URL")?;
+    pub fn parse(url: &str) -> Result<Self> {
+        let (scheme, rest) = url.split_once("://").context("expected a URL")?;
         let scheme = scheme.to_ascii_lowercase();
         let (protocol, kind) = scheme.split_once('+').unwrap_or((&scheme, ""));
         let has_tls = match protocol {
             "redis" | "valkey" => false,
             "rediss" | "valkeys" => true,
-            _ => return Err("expected a URL that begins with redis:// or rediss://".to_owned()),
+            _ => bail!("expected a URL that begins with redis:// or rediss://"),
         };
 
         // Generated passwords often contain `/` or `?`, so the login is taken off first.
         let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
         if rest.contains('?') {
-            return Err("expected a URL without options after `?`".to_owned());
+            bail!("expected a URL without options after `?`");
         }
         let (hosts, path) = rest.split_once('/').unwrap_or((rest, ""));
         let path = path.trim_end_matches('/');
@@ -67,24 +69,22 @@ impl RedisUrl {
         let kind = match kind {
             "" if hosts.len() == 1 => Kind::Single,
             "" => {
-                let message =
-                    "expected one server; several need redis+cluster:// or redis+sentinel://";
-                return Err(message.to_owned());
+                bail!("expected one server; several need redis+cluster:// or redis+sentinel://");
             }
             "cluster" => Kind::Cluster,
             "sentinel" => Kind::Sentinel {
                 group: path.split('/').next().unwrap_or_default().to_owned(),
             },
-            _ => return Err("expected redis://, redis+cluster:// or redis+sentinel://".to_owned()),
+            _ => bail!("expected redis://, redis+cluster:// or redis+sentinel://"),
         };
         let database = match &kind {
             Kind::Single => path,
             Kind::Cluster if path.is_empty() || path == "0" => "",
             Kind::Cluster => {
-                return Err("expected no database, because a cluster has only one".to_owned());
+                bail!("expected no database, because a cluster has only one");
             }
             Kind::Sentinel { group } if group.is_empty() => {
-                return Err("expected the name of the group at the end, as in /mymaster".to_owned());
+                bail!("expected the name of the group at the end, as in /mymaster");
             }
             Kind::Sentinel { .. } => path.split_once('/').map_or("", |(_, database)| database),
         };
@@ -92,7 +92,7 @@ impl RedisUrl {
             "" => 0,
             number => number
                 .parse()
-                .map_err(|_| format!("expected the number of a database, and found {number}"))?,
+                .map_err(|_| anyhow!("expected the number of a database, and found {number}"))?,
         };
 
         Ok(Self {
@@ -126,29 +126,29 @@ impl RedisUrl {
 }
 
 /// Reads `host`, `host:port` or `[::1]:port`.
-fn address(text: &str, default_port: u16) -> Result<(String, u16), String> {
+fn address(text: &str, default_port: u16) -> Result<(String, u16)> {
     let after_bracket = text.rfind(']').map_or(0, |bracket| bracket + 1);
     let (host, port) = match text[after_bracket..].rfind(':') {
         Some(colon) => {
             let (host, port) = text.split_at(after_bracket + colon);
             let port = port[1..]
                 .parse()
-                .map_err(|_| format!("expected a port number in {text}"))?;
+                .map_err(|_| anyhow!("expected a port number in {text}"))?;
             (host, port)
         }
         None => (text, default_port),
     };
     let host = host.trim_start_matches('[').trim_end_matches(']');
     if host.is_empty() {
-        return Err("expected the name of a server".to_owned());
+        bail!("expected the name of a server");
     }
     Ok((host.to_owned(), port))
 }
 
 /// Reads a user name or a password. An empty one counts as missing.
-fn decoded(text: &str) -> Result<Option<String>, String> {
+fn decoded(text: &str) -> Result<Option<String>> {
     let decoded = String::from_utf8(queue::name::decoded(text))
-        .map_err(|_| "expected a user name and password in UTF-8".to_owned())?;
+        .map_err(|_| anyhow!("expected a user name and password in UTF-8"))?;
     Ok((!decoded.is_empty()).then_some(decoded))
 }
 
@@ -222,7 +222,7 @@ mod tests {
             ("redis+sentinel://a", "the name of the group"),
             ("redis+other://a", "redis+cluster://"),
         ] {
-            let error = RedisUrl::parse(url).unwrap_err();
+            let error = RedisUrl::parse(url).unwrap_err().to_string();
             assert!(error.contains(expected), "{url}: {error}");
         }
     }

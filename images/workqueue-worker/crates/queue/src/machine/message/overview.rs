@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Result, bail};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
@@ -134,13 +135,13 @@ impl Status {
     ///
     /// # Errors
     /// There is no such stage. The error is a message for the user.
-    pub fn scale(&self, query: &ScaleQuery) -> Result<Scale, String> {
+    pub fn scale(&self, query: &ScaleQuery) -> Result<Scale> {
         let name = query.stage.as_deref();
         if let Some(name) = name
             && !self.stages.iter().any(|stage| stage.name == name)
         {
             let stages = self.stages.iter().map(|stage| stage.name.as_str());
-            return Err(unknown_stage_message(name, stages));
+            bail!(unknown_stage_message(name, stages));
         }
 
         let mut scale = Scale::default();
