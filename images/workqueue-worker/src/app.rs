@@ -60,6 +60,14 @@ const STOP_TIMEOUT: Duration = management::CLEANUP_TIME;
 /// Time between two removals of old items and blobs.
 const COLLECT_EVERY: Duration = Duration::from_mins(10);
 
+/// What a process runs.
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Role {
+    Queue,
+    Worker,
+    Both,
+}
+
 /// Runs the command line, and returns the exit code of the process.
 pub fn main() -> ExitCode {
     let first_argument = std::env::args_os().nth(1);
@@ -74,7 +82,7 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
         return Ok(directory::misconfigured(&error));
     }
     match &loaded.subcommand {
-        Subcommand::Run => serve(&loaded, true, true),
+        Subcommand::Run => serve(&loaded, Role::Both),
         Subcommand::Check(_) => {
             cli::check(&Config::load(loaded.shared.config.as_deref())?.pipeline);
             Ok(ExitCode::SUCCESS)
@@ -82,12 +90,12 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
         Subcommand::Other(name, matches) => match name.as_str() {
             "run" => match crate::each::Each::new(matches) {
                 Ok(Some(each)) => directory::run(&loaded, each),
-                Ok(None) => serve(&loaded, true, true),
+                Ok(None) => serve(&loaded, Role::Both),
                 Err(error) => Ok(directory::misconfigured(&error)),
             },
             "make" => make::run(&loaded, matches),
-            "serve" => serve(&loaded, true, false),
-            "work" => serve(&loaded, false, true),
+            "serve" => serve(&loaded, Role::Queue),
+            "work" => serve(&loaded, Role::Worker),
             "install" => cli::install(matches),
             "export" => cli::export(matches, &loaded.args),
             "import" => cli::import(matches, &loaded.args),
@@ -114,12 +122,12 @@ fn document(matches: &ArgMatches) -> Result<ExitCode> {
 }
 
 /// Serves a queue, runs a worker, or both.
-fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
+fn serve(loaded: &Loaded<Args>, role: Role) -> Result<ExitCode> {
     let args = &loaded.args;
     let state = args.state_dir()?;
-    let config = match serves {
-        true => Some(Config::load(loaded.shared.config.as_deref())?),
-        false => None,
+    let config = match role {
+        Role::Queue | Role::Both => Some(Config::load(loaded.shared.config.as_deref())?),
+        Role::Worker => None,
     };
     let tokens = args.read_tokens()?;
 
@@ -191,7 +199,7 @@ fn serve(loaded: &Loaded<Args>, serves: bool, works: bool) -> Result<ExitCode> {
             source = Arc::new(client);
         }
     }
-    if works {
+    if role != Role::Queue {
         let mut machine = machine(args, &state)?;
         machine.stages = stages::chosen(loaded);
         if let Err(error) = stages::check(&machine.stages, &pipeline) {

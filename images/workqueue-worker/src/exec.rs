@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use queue::Verdict;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::io::{Errno, retry_on_intr};
 use tokio::sync::Notify;
@@ -67,7 +68,7 @@ pub(crate) enum Ended {
     /// The worker has stopped the command.
     Stopped,
     /// The command has reported an error, and whether another attempt may help.
-    Refused(String, bool),
+    Refused(String, Verdict),
 }
 
 /// The command did not run, for a reason that has nothing to do with its item, such as too many processes.

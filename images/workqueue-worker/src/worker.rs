@@ -247,15 +247,21 @@ impl Worker {
         }
     }
 
-    /// Stops starting commands, or continues.
-    pub(crate) fn pause(&self, is_paused: bool) {
-        self.state.lock().is_paused = is_paused;
+    /// Stops starting commands.
+    pub(crate) fn pause(&self) {
+        self.state.lock().is_paused = true;
+        self.changed.notify_one();
+    }
+
+    /// Starts commands again.
+    pub(crate) fn resume(&self) {
+        self.state.lock().is_paused = false;
         self.changed.notify_one();
     }
 
     /// Stops the running commands, and waits up to `time_limit` until their items are back in the queue.
     pub(crate) fn end(&self, time_limit: Duration) {
-        self.pause(true);
+        self.pause();
         for running in self.state.lock().running.values() {
             running.stop.request();
         }
@@ -697,7 +703,7 @@ impl Worker {
         });
         (self.watcher)(item, &finished);
         if finished.halts_worker.get() {
-            self.pause(true);
+            self.pause();
         }
 
         if let Some(error) = finished.worker_error {

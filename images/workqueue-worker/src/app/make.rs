@@ -19,7 +19,7 @@ use queue::pipeline::Pipeline;
 use tokio::time::{sleep, timeout};
 
 use self::progress::Progress;
-use self::state::StateDir;
+use self::state::{MakeMode, StateDir};
 use super::directory::misconfigured;
 use super::foreground::{self, LEFT};
 use super::{Work, machine, observe, watch};
@@ -56,13 +56,17 @@ pub(super) fn run(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCod
 }
 
 fn make(loaded: &Loaded<Args>, matches: &ArgMatches, mut config: Config) -> Result<u8> {
-    let is_dry_run = matches.get_flag("dry-run");
-    if is_dry_run {
+    let mode = if matches.get_flag("dry-run") {
+        MakeMode::DryRun
+    } else {
+        MakeMode::Run
+    };
+    if mode == MakeMode::DryRun {
         config.pipeline.notify = Notify::default();
         config.blobs = None;
     }
     let pipeline = adapted(config.pipeline)?;
-    let state = StateDir::open(loaded, is_dry_run)?;
+    let state = StateDir::open(loaded, mode)?;
     let mut excluded = output_directories(&pipeline);
     excluded.push(state.root.clone());
     let search = Make::new(matches, &pipeline, &state.path, &excluded);
@@ -98,7 +102,7 @@ fn make(loaded: &Loaded<Args>, matches: &ArgMatches, mut config: Config) -> Resu
         blobs,
         retention: config.retention,
     };
-    let result = session.run(make, is_dry_run);
+    let result = session.run(make, mode);
     if is_shared {
         session.handle.shutdown();
         session.handle.run(Arc::new(Work::default()));
@@ -137,12 +141,12 @@ fn adapted(mut pipeline: Pipeline) -> Result<Pipeline> {
 }
 
 impl Session<'_> {
-    fn run(&self, make: Make<'_>, is_dry_run: bool) -> Result<u8> {
+    fn run(&self, make: Make<'_>, mode: MakeMode) -> Result<u8> {
         let Some(queued) = self.until_stopped(make.enqueue(&self.broker)) else {
             return Ok(LEFT);
         };
         match queued? {
-            Some(queued) if !is_dry_run => return self.work(&queued),
+            Some(queued) if mode == MakeMode::Run => return self.work(&queued),
             Some(queued) if self.runtime.block_on(queued.list(self.pipeline))? => {}
             _ => explain(NOTHING_TO_DO),
         }

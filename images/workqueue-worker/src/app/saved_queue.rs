@@ -14,7 +14,7 @@ use queue::records::INCOMPLETE;
 use queue_store::QueueStore;
 use queue_store::export;
 
-use crate::server::broker::Broker;
+use crate::server::broker::{AfterExport, Broker};
 use crate::worker::Worker;
 
 /// The state of a process that serves a queue. It has the same content as the file of `export`.
@@ -67,14 +67,20 @@ impl SavedState for SavedQueue {
             .broker
             .get()
             .context("the queue cannot be saved, because it is not open yet; try again when the process is ready")?;
-        let is_last = self.handle.state() == State::Saving;
-        if is_last && let Some(worker) = self.worker.get() {
+        let afterwards = if self.handle.state() == State::Saving {
+            AfterExport::Refuse
+        } else {
+            AfterExport::Serve
+        };
+        if afterwards == AfterExport::Refuse
+            && let Some(worker) = self.worker.get()
+        {
             // An item that is saved as running would count as a crash after the restore. The pause keeps the queue
             // from giving the returned items to a worker that waits.
-            broker.pause(true);
+            broker.pause();
             worker.end(super::STOP_TIMEOUT);
         }
-        broker.export(output, is_last)
+        broker.export(output, afterwards)
     }
 
     fn restore(&self, _version: u32, mut input: &mut dyn Read) -> Result<()> {

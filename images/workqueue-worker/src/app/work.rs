@@ -23,23 +23,23 @@ impl Drain for Work {
     }
 
     fn stop_accepting(&self) {
-        self.worker.iter().for_each(|worker| worker.pause(true));
+        self.worker.iter().for_each(|worker| worker.pause());
         self.listener.iter().for_each(|listener| listener.close());
     }
 
     fn pause(&self) {
-        self.queue.iter().for_each(|queue| queue.pause(true));
-        self.worker.iter().for_each(|worker| worker.pause(true));
+        self.queue.iter().for_each(Broker::pause);
+        self.worker.iter().for_each(|worker| worker.pause());
     }
 
     fn resume(&self) {
         // The worker comes first, because a paused worker would return the items that the queue gives it.
-        self.worker.iter().for_each(|worker| worker.pause(false));
-        self.queue.iter().for_each(|queue| queue.pause(false));
+        self.worker.iter().for_each(|worker| worker.resume());
+        self.queue.iter().for_each(Broker::resume);
     }
 
     fn undrain(&self) -> Result<(), String> {
-        self.worker.iter().for_each(|worker| worker.pause(false));
+        self.worker.iter().for_each(|worker| worker.resume());
         let reopen = |it: &Arc<Listener>| {
             it.reopen()
                 .map_err(|error| format!("listening on {} again failed: {error}", it.addr()))

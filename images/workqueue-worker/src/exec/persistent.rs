@@ -4,6 +4,7 @@
 use std::io::{self, PipeReader, PipeWriter, Read, Write};
 use std::time::{Duration, Instant};
 
+use queue::Verdict;
 use rustix::event::{PollFd, PollFlags};
 use rustix::io::ioctl_fionread;
 use serde::Deserialize;
@@ -52,12 +53,13 @@ impl ItemResponse {
         match serde_json::from_slice::<Self>(line) {
             Ok(Self { error, retry, text }) => match error {
                 None => (Ended::Exit(0), text),
-                Some(error) => (Ended::Refused(error, retry.unwrap_or(true)), None),
+                Some(error) if retry == Some(false) => (Ended::Refused(error, Verdict::Dead), None),
+                Some(error) => (Ended::Refused(error, Verdict::Retry), None),
             },
             Err(_) => {
                 let line = String::from_utf8_lossy(line).trim().to_owned();
                 let cause = format!("the command responded with invalid JSON: {line:.200}");
-                (Ended::Refused(cause, true), None)
+                (Ended::Refused(cause, Verdict::Retry), None)
             }
         }
     }
@@ -122,7 +124,7 @@ impl Persistent {
             }
             if self.received.len() > LINE_BYTES_MAX {
                 let cause = "the command sent a line longer than 16 MiB";
-                return Ok(Ended::Refused(cause.to_owned(), true));
+                return Ok(Ended::Refused(cause.to_owned(), Verdict::Retry));
             }
             let mut ready = vec![
                 PollFd::new(&self.responses, PollFlags::IN),
@@ -177,7 +179,7 @@ impl Persistent {
             Err(error) if NotStarted::is_cause_of(&error) => Err(error),
             Err(_) | Ok(Ended::Exit(0)) => Ok(Ended::Refused(
                 "the command exited without responding for this item".to_owned(),
-                true,
+                Verdict::Retry,
             )),
             Ok(ended) => Ok(ended),
         }

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use queue::Verdict;
 use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
 use reqwest::{Response, StatusCode};
 use tokio::fs::File;
@@ -61,7 +62,7 @@ pub(crate) async fn push(
             Err(http_client::Error::NotSent(reason)) => Ok(Ended::Away(format!(
                 "the server at the `url` of this stage cannot be reached: {reason}"
             ))),
-            Err(error) => Ok(Ended::Refused(error.to_string(), true)),
+            Err(error) => Ok(Ended::Refused(error.to_string(), Verdict::Retry)),
         }
     };
     tokio::select! {
@@ -83,7 +84,7 @@ async fn judge(response: Response, output: Option<&Path>, retry_after: &Path) ->
     }
     let body = match http_client::body(response, RESPONSE_BYTES_MAX).await {
         Ok(body) => body,
-        Err(error) => return Ok(Ended::Refused(error.to_string(), true)),
+        Err(error) => return Ok(Ended::Refused(error.to_string(), Verdict::Retry)),
     };
     if status.is_success() {
         return Ok(match body.is_empty() {
@@ -96,7 +97,8 @@ async fn judge(response: Response, output: Option<&Path>, retry_after: &Path) ->
     let body = String::from_utf8_lossy(&body);
     let excerpt: String = body.trim().chars().take(500).collect();
     let cause = format!("the server responded with status {status}: {excerpt}");
-    Ok(Ended::Refused(cause, again))
+    let verdict = if again { Verdict::Retry } else { Verdict::Dead };
+    Ok(Ended::Refused(cause, verdict))
 }
 
 /// Writes the body of a response to the output file.
@@ -112,7 +114,7 @@ async fn save(mut response: Response, output: &Path) -> Result<Ended> {
             Ok(None) => break,
             Err(error) => {
                 let cause = format!("the connection closed during the server's response: {error}");
-                return Ok(Ended::Refused(cause, true));
+                return Ok(Ended::Refused(cause, Verdict::Retry));
             }
         }
     }

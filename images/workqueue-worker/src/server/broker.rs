@@ -103,11 +103,18 @@ struct PendingRequest {
     response: ReplySender,
 }
 
+/// What the queue does with requests after an export.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(crate) enum AfterExport {
+    Serve,
+    /// No confirmed change can be missing in the output.
+    Refuse,
+}
+
 /// A request to write all records.
 struct PendingExport {
     output: PipeWriter,
-    /// Whether all later requests are refused, so that no confirmed change is missing in the output.
-    is_last: bool,
+    afterwards: AfterExport,
     result: Sender<Result<()>>,
 }
 
@@ -185,23 +192,25 @@ impl Broker {
         let _ = self.messages.send(Message::Ask(pending));
     }
 
-    /// Stops giving items to workers, or continues. All other requests are served as usual.
-    pub(crate) fn pause(&self, is_paused: bool) {
-        self.latest.is_paused.store(is_paused, Ordering::Relaxed);
-        if !is_paused {
-            // Any request starts a transaction, in which the waiting workers get their items.
-            drop(self.send(Request::Status));
-        }
+    /// Stops giving items to workers. All other requests are served as usual.
+    pub(crate) fn pause(&self) {
+        self.latest.is_paused.store(true, Ordering::Relaxed);
     }
 
-    /// Writes all records as `export` does. Other requests wait meanwhile, so the records fit together. With `is_last`,
-    /// they are refused afterwards.
-    pub(crate) fn export(&self, to: &mut dyn Write, is_last: bool) -> Result<()> {
+    /// Gives items to workers again.
+    pub(crate) fn resume(&self) {
+        self.latest.is_paused.store(false, Ordering::Relaxed);
+        // Any request starts a transaction, in which the waiting workers get their items.
+        drop(self.send(Request::Status));
+    }
+
+    /// Writes all records as `export` does. Other requests wait meanwhile, so the records fit together.
+    pub(crate) fn export(&self, to: &mut dyn Write, afterwards: AfterExport) -> Result<()> {
         let (mut records, output) = io::pipe()?;
         let (result, receiver) = channel();
         let sent = self.messages.send(Message::Export(PendingExport {
             output,
-            is_last,
+            afterwards,
             result,
         }));
         sent.map_err(|_| Unavailable::ending())?;

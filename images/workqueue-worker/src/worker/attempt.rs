@@ -261,8 +261,7 @@ impl Attempt<'_> {
                 }
             }
             Ended::Away(cause) => AttemptResult::Failed(cause, Verdict::Postponed),
-            Ended::Refused(cause, true) => AttemptResult::Failed(cause, Verdict::Retry),
-            Ended::Refused(cause, false) => AttemptResult::Failed(cause, Verdict::Dead),
+            Ended::Refused(cause, verdict) => AttemptResult::Failed(cause, verdict),
             Ended::TimedOut => {
                 let limit = Duration::from_millis(self.run.timeout_ms.unwrap_or(0));
                 let limit = duration::format(limit);

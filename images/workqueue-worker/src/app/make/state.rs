@@ -18,6 +18,13 @@ use crate::inputs::walk::STATE_DIR;
 /// Subdirectory with the copy of the state that a dry run changes.
 const DRY_RUN: &str = "dry-run";
 
+/// Whether `make` runs commands, or only says what it would run.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum MakeMode {
+    Run,
+    DryRun,
+}
+
 pub(super) struct StateDir {
     /// The directory with the states of all pipeline files.
     pub(super) root: PathBuf,
@@ -29,9 +36,9 @@ pub(super) struct StateDir {
 }
 
 impl StateDir {
-    pub(super) fn open(loaded: &Loaded<Args>, is_dry_run: bool) -> Result<Self> {
+    pub(super) fn open(loaded: &Loaded<Args>, mode: MakeMode) -> Result<Self> {
         ensure!(
-            !(is_dry_run && uses_redis(loaded)),
+            !(mode == MakeMode::DryRun && uses_redis(loaded)),
             "--dry-run needs a queue in local files; leave out --store"
         );
         let root = if is_default(loaded, "state") && !is_set_by_flag(loaded, "store") {
@@ -66,14 +73,14 @@ impl StateDir {
             ),
             result => result.with_context(failed)?,
         }
-        if is_dry_run {
+        if mode == MakeMode::DryRun {
             path = copy_files(&path).with_context(failed)?;
         }
         Ok(Self {
             root,
             path,
             name,
-            is_copy: is_dry_run,
+            is_copy: mode == MakeMode::DryRun,
             _lock: lock,
         })
     }

@@ -33,7 +33,9 @@ use self::pipeline::open_queue;
 use self::recovery::Closed;
 use self::unstorable::Suspects;
 use super::workers::WaitingWorkers;
-use super::{Broker, Latest, Message, PendingExport, PendingRequest, ReplySender, Service};
+use super::{
+    AfterExport, Broker, Latest, Message, PendingExport, PendingRequest, ReplySender, Service,
+};
 use crate::clock;
 use crate::protocol::reply::Unavailable;
 use crate::protocol::tokens::Tokens;
@@ -214,7 +216,7 @@ impl QueueThread {
 
     /// Writes all records for another thread.
     fn export(&mut self, pending: PendingExport) {
-        self.is_saved_for_good |= pending.is_last;
+        self.is_saved_for_good |= pending.afterwards == AfterExport::Refuse;
         let started = Instant::now();
         let mut output = BufWriter::new(pending.output);
         let written = export::write(&mut self.store, &mut output, &|| self.heartbeat.beat());

@@ -9,7 +9,7 @@ use std::collections::btree_map::Entry;
 use anyhow::Result;
 
 use super::cache::{Contribution, PartCache, PartsByRoot};
-use super::gather::{GroupId, Passed};
+use super::gather::{Departure, GroupId, Passed};
 use super::key::StageNumber;
 use super::report::{below, following, whole};
 use super::{Item, State, Transaction, read};
@@ -135,7 +135,7 @@ impl Transaction<'_> {
             }
             for id in self.reduces_that_lack(&item, &name) {
                 if is_awaited(&item, &id) {
-                    self.leave_group(&id, &item, false)?;
+                    self.leave_group(&id, &item, Departure::Normal)?;
                 }
             }
         }

@@ -26,6 +26,14 @@ pub(super) struct GroupId {
 /// A part that waits in a group, with its files and the key of its record.
 type WaitingPart = (Part, Vec<File>, Vec<u8>);
 
+/// How an item leaves a group.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum Departure {
+    Normal,
+    /// The group counts the item as dead-lettered.
+    Dead,
+}
+
 /// Parts of a group that were passed on, with their files.
 #[derive(Default)]
 pub(super) struct Passed {
@@ -100,7 +108,7 @@ impl Transaction<'_> {
     /// Records that no more parts come from an item that [`Transaction::enter_groups`] has announced.
     pub(super) fn leave_entered(&mut self, stage: Option<usize>, item: &Item) -> Result<()> {
         for id in self.groups(stage, item) {
-            self.leave_group(&id, item, false)?;
+            self.leave_group(&id, item, Departure::Normal)?;
         }
         Ok(())
     }
@@ -112,19 +120,28 @@ impl Transaction<'_> {
         item: &Item,
         leaves: impl Fn(OnDead) -> bool,
     ) -> Result<()> {
-        let dead = item.state == State::Dead;
+        let departure = if item.state == State::Dead {
+            Departure::Dead
+        } else {
+            Departure::Normal
+        };
         for id in self.groups(Some(stage), item) {
             if leaves(id.on_dead) {
-                self.leave_group(&id, item, dead)?;
+                self.leave_group(&id, item, departure)?;
             }
         }
         Ok(())
     }
 
-    pub(super) fn leave_group(&mut self, id: &GroupId, item: &Item, dead: bool) -> Result<()> {
+    pub(super) fn leave_group(
+        &mut self,
+        id: &GroupId,
+        item: &Item,
+        departure: Departure,
+    ) -> Result<()> {
         let mut group: Group = read(self.records, &id.key)?.unwrap_or_default();
         group.pending = group.pending.saturating_sub(1);
-        group.dead += u64::from(dead);
+        group.dead += u64::from(departure == Departure::Dead);
         write(self.records, &id.key, &group)?;
 
         if group.pending > 0 {

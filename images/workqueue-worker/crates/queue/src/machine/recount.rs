@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 
-use super::gather::GroupId;
+use super::gather::{Departure, GroupId};
 use super::report::{following, whole};
 use super::{Item, Run, State, Transaction, key, read, write};
 use crate::item::{Group, ShapeId};
@@ -116,7 +116,7 @@ impl Transaction<'_> {
 
         complete.sort_by_key(|(id, _)| id.stage);
         for (id, last) in complete {
-            self.leave_group(&id, &last, false)?;
+            self.leave_group(&id, &last, Departure::Normal)?;
         }
         Ok(())
     }
