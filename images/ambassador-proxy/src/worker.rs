@@ -41,7 +41,7 @@ use connection::Connections;
 pub(crate) use control::{Command, Handle};
 use dial::{Dial, LoopWaker};
 use linger::Lingering;
-pub(crate) use listener::{Listener, bind};
+pub(crate) use listener::{AddressUse, Listener, bind};
 use opening::Opening;
 
 /// Size of the buffer for reading from sockets, in bytes.

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 use crate::server_link::ServerLink;
 use crate::source::PoolSource;
-use crate::worker::{self, Command, Handle, Listener, Worker};
+use crate::worker::{self, AddressUse, Command, Handle, Listener, Worker};
 
 /// A pool that the workers serve.
 #[derive(Clone, Debug)]
@@ -236,9 +236,13 @@ impl Workers {
         self.broadcast(|| Command::Disconnect(Arc::clone(server)));
     }
 
-    /// Binds one listener per worker. `is_bound` is true if the workers still listen on this address.
-    fn bind_pool(&self, pool: &PoolConfig, is_bound: bool) -> Result<Vec<Listener>, ReloadError> {
-        worker::bind(pool, self.handles.len(), is_bound).map_err(|error| ReloadError::Bind {
+    /// Binds one listener per worker.
+    fn bind_pool(
+        &self,
+        pool: &PoolConfig,
+        address_use: AddressUse,
+    ) -> Result<Vec<Listener>, ReloadError> {
+        worker::bind(pool, self.handles.len(), address_use).map_err(|error| ReloadError::Bind {
             pool: pool.name.clone(),
             listen: pool.listen.to_string(),
             error,
@@ -264,8 +268,8 @@ impl Workers {
                 continue;
             }
             // The address may still be bound for a pool that this one replaces, for example after renaming it.
-            let is_bound = previous_user.is_some();
-            bound.push(Some(self.bind_pool(pool, is_bound)?));
+            let address_use = previous_user.map_or(AddressUse::New, |_| AddressUse::Own);
+            bound.push(Some(self.bind_pool(pool, address_use)?));
         }
         Ok(bound)
     }
@@ -343,7 +347,7 @@ impl Workers {
         let mut state = self.state.lock();
         let mut per_worker: Vec<Vec<Listener>> = self.handles.iter().map(|_| Vec::new()).collect();
         for pool in &mut state.pools {
-            let listeners = self.bind_pool(&pool.conf, false)?;
+            let listeners = self.bind_pool(&pool.conf, AddressUse::New)?;
             pool.bound_address = listeners.first().and_then(Listener::address);
             for (worker, listener) in per_worker.iter_mut().zip(listeners) {
                 worker.push(listener);

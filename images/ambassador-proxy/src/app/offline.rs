@@ -14,6 +14,13 @@ use crate::config::args::{Args, asks_for_commit};
 use crate::config::lint::lint;
 use crate::{IMAGE, NUTCRACKER_VERSION, locate, stats_port};
 
+/// How `locate` prints a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Style {
+    Text,
+    Json,
+}
+
 /// Prints the version (`-V`), and the meaning of the statistics with `-D`.
 pub(super) fn describe(args: &Args) -> anyhow::Result<ExitCode> {
     let mut out = std::io::stdout().lock();
@@ -66,26 +73,29 @@ pub(super) fn locate(matches: &ArgMatches, file: &Config) -> anyhow::Result<Exit
             known.join(", ")
         )
     })?;
+    let style = if matches.get_flag("json") {
+        Style::Json
+    } else {
+        Style::Text
+    };
     let mut out = std::io::stdout().lock();
     for key in matches.get_many::<String>("key").into_iter().flatten() {
-        let as_json = matches.get_flag("json");
         let text = if let Some(sharded) = pool.with_shards_as_servers() {
-            format(&locate::locate(&sharded, key.as_bytes()), as_json)?
+            format(&locate::locate(&sharded, key.as_bytes()), style)?
         } else if pool.has_discovery() {
-            format(&locate::Discovered::new(pool, key.as_bytes()), as_json)?
+            format(&locate::Discovered::new(pool, key.as_bytes()), style)?
         } else {
-            format(&locate::locate(pool, key.as_bytes()), as_json)?
+            format(&locate::locate(pool, key.as_bytes()), style)?
         };
         writeln!(out, "{text}")?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn format(value: &(impl Display + Serialize), as_json: bool) -> serde_json::Result<String> {
-    if as_json {
-        serde_json::to_string(value)
-    } else {
-        Ok(value.to_string())
+fn format(value: &(impl Display + Serialize), style: Style) -> serde_json::Result<String> {
+    match style {
+        Style::Json => serde_json::to_string(value),
+        Style::Text => Ok(value.to_string()),
     }
 }
 

@@ -104,6 +104,6 @@ impl Worker {
             self.core.remove_client(id.index);
             return;
         }
-        self.clients.insert(id.index, Connection::new(socket, true));
+        self.clients.insert(id.index, Connection::accepted(socket));
     }
 }

@@ -31,12 +31,21 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// A socket that can be read and written if `ready`. Otherwise an event will report when it can.
-    pub(super) fn new(socket: Socket, ready: bool) -> Connection {
+    /// The socket of a client, which can be read and written at once.
+    pub(super) fn accepted(socket: Socket) -> Connection {
+        Connection {
+            readable: true,
+            writable: true,
+            ..Connection::new(socket)
+        }
+    }
+
+    /// A socket for which an event will report when it can be read and written.
+    pub(super) fn new(socket: Socket) -> Connection {
         Connection {
             socket,
-            readable: ready,
-            writable: ready,
+            readable: false,
+            writable: false,
             is_listed: false,
             peer_has_closed: false,
             tls: None,

@@ -194,7 +194,7 @@ impl Worker {
         let server = self.core.server(index);
         let link = ServerLink::of(server);
         let access = link.access();
-        let mut connection = Connection::new(socket, false);
+        let mut connection = Connection::new(socket);
         if let Some(connector) = &access.tls {
             let tls = Tls::new(connector, &server.address, link.protocol())?;
             connection.tls = Some(Box::new(tls));

@@ -12,6 +12,20 @@ use socket2::{Domain, SockRef, Type};
 
 use super::socket::Socket;
 
+/// Whether an address is new, or the workers still listen on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AddressUse {
+    New,
+    Own,
+}
+
+/// Whether other sockets may bind the same port (`SO_REUSEPORT`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Sharing {
+    Exclusive,
+    Shared,
+}
+
 /// A socket on which one worker accepts clients.
 #[derive(Debug)]
 pub(crate) enum Listener {
@@ -24,14 +38,18 @@ pub(crate) enum Listener {
 /// With TCP, the sockets of several workers share the port (`SO_REUSEPORT`), and the kernel spreads the clients over
 /// them. A second proxy that was started by mistake could then take half of the clients unnoticed. To prevent that,
 /// the port is first bound without sharing it. This check is left out if the pool has `reuseport: true`, or if this
-/// process uses the port already (`is_bound`).
+/// process uses the port already ([`AddressUse::Own`]).
 ///
 /// # Errors
 /// The address cannot be resolved or bound.
-pub(crate) fn bind(pool: &PoolConfig, workers: usize, is_bound: bool) -> io::Result<Vec<Listener>> {
+pub(crate) fn bind(
+    pool: &PoolConfig,
+    workers: usize,
+    address_use: AddressUse,
+) -> io::Result<Vec<Listener>> {
     match &pool.listen {
         Listen::Unix { path, mode } => {
-            if !is_bound {
+            if address_use == AddressUse::New {
                 management::listener::ensure_path_is_free(path)?;
             }
             bind_unix(path, *mode, pool.backlog, workers)
@@ -43,21 +61,25 @@ pub(crate) fn bind(pool: &PoolConfig, workers: usize, is_bound: bool) -> io::Res
                 .ok_or_else(|| {
                     io::Error::new(io::ErrorKind::NotFound, "the host name has no address")
                 })?;
-            let shared = pool.reuseport || workers > 1;
-            if shared && !pool.reuseport && !is_bound {
-                drop(bind_tcp(address, pool.backlog, false)?);
+            let sharing = if pool.reuseport || workers > 1 {
+                Sharing::Shared
+            } else {
+                Sharing::Exclusive
+            };
+            if sharing == Sharing::Shared && !pool.reuseport && address_use == AddressUse::New {
+                drop(bind_tcp(address, pool.backlog, Sharing::Exclusive)?);
             }
             (0..workers)
-                .map(|_| bind_tcp(address, pool.backlog, shared))
+                .map(|_| bind_tcp(address, pool.backlog, sharing))
                 .collect()
         }
     }
 }
 
-fn bind_tcp(address: SocketAddr, backlog: u32, shared: bool) -> io::Result<Listener> {
+fn bind_tcp(address: SocketAddr, backlog: u32, sharing: Sharing) -> io::Result<Listener> {
     let socket = socket2::Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     socket.set_reuse_address(true)?;
-    socket.set_reuse_port(shared)?;
+    socket.set_reuse_port(sharing == Sharing::Shared)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
     socket.listen(i32::try_from(backlog).unwrap_or(i32::MAX))?;

@@ -280,9 +280,9 @@ fn parse(with_end: &[u8], keys: &mut Vec<Span>) -> Line {
     match name {
         b"get" | b"gets" => read_get(&mut parsed, tokens, keys),
         b"set" | b"add" | b"replace" | b"append" | b"prepend" => {
-            read_store(&mut parsed, tokens, keys, false);
+            read_store(&mut parsed, tokens, keys, StoreForm::Plain);
         }
-        b"cas" => read_store(&mut parsed, tokens, keys, true),
+        b"cas" => read_store(&mut parsed, tokens, keys, StoreForm::Cas),
         b"gat" | b"gats" => {
             parsed.strict_closes = true;
             match tokens.next() {
@@ -341,9 +341,17 @@ fn read_get(parsed: &mut Line, tokens: Tokens<'_>, keys: &mut Vec<Span>) {
     parsed.strict_closes |= parsed.verb != Verb::Get;
 }
 
+/// Whether a storage command has the additional number of `cas`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum StoreForm {
+    Plain,
+    Cas,
+}
+
 /// Reads a storage command: `set KEY FLAGS EXPIRY BYTES [noreply]`, or `cas` with one more number. memcached accepts
 /// any other word in the place of `noreply`, and ignores it.
-fn read_store(parsed: &mut Line, mut tokens: Tokens<'_>, keys: &mut Vec<Span>, cas: bool) {
+fn read_store(parsed: &mut Line, mut tokens: Tokens<'_>, keys: &mut Vec<Span>, form: StoreForm) {
+    let cas = form == StoreForm::Cas;
     let line = tokens.line;
     let key = tokens.next();
     let mut next = || tokens.next().map(|span| span.of(line));

@@ -10,6 +10,16 @@ use crate::{Scan, Span};
 /// Longest line such as `*3\r\n` or `$5\r\n`, in bytes: a type, a sign, 19 digits, CR LF.
 const HEADER_BYTES_MAX: usize = 23;
 
+/// The version of the Redis protocol that a connection speaks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RespVersion {
+    /// RESP2, with which each connection begins.
+    #[default]
+    Two,
+    /// RESP3, after `HELLO 3`.
+    Three,
+}
+
 /// Reads the number in a line such as `*3\r\n`, which begins at `at`. Also returns where the next line begins.
 /// `None` if the line is not complete.
 #[inline]

@@ -34,7 +34,7 @@ pub(crate) fn sender(client: &Client, request_bytes: usize) -> Sender {
     Sender {
         id: client.id,
         pool: client.pool,
-        resp3: client.session.resp3(),
+        resp: client.session.resp(),
         request_bytes,
     }
 }
@@ -136,12 +136,12 @@ pub(crate) fn send_to_all(
     frame: &[u8],
     noreply: bool,
 ) {
-    let strict = upstreams.pool(client.pool).strict;
+    let compat = upstreams.pool(client.pool).plan.conf.compat;
     let seq = if noreply {
         client.sends_noreply = true;
         None
     } else {
-        let merged = MergedReply::new(Merge::Least, strict, servers.len() as u16, Vec::new());
+        let merged = MergedReply::new(Merge::Least, compat, servers.len() as u16, Vec::new());
         Some(client.replies.expect_merged(merged))
     };
     send_merged(client, upstreams, servers, frame, seq);

@@ -9,6 +9,7 @@ use cache_protocol::memcache::{Line, ReplyKind, Verb};
 use crate::client::Client;
 use crate::client::replies::CloseState;
 use crate::connection::upstreams::Upstreams;
+use crate::ejection::Version;
 use crate::forward::{
     close_without_reply, fail, forward_to, note_rejection, refuse_bytes, send_fragments,
     send_to_all, sender,
@@ -155,8 +156,14 @@ fn forward(
         .and_then(|()| upstreams.pool(client.pool).locate(key, now));
     let sent = server.and_then(|server| {
         if matches!(kind, ReplyKind::Meta | ReplyKind::MetaQuiet) {
-            let is_set = frame.starts_with(b"ms");
-            upstreams.pool(client.pool).check_meta(server, is_set)?;
+            let version_min = if frame.starts_with(b"ms") {
+                Version::META_SET
+            } else {
+                Version::META
+            };
+            upstreams
+                .pool(client.pool)
+                .check_meta(server, version_min)?;
         }
         let expected = seq.map(|seq| ExpectedReply::whole(seq, kind));
         upstreams.send(sender(client, frame.len()), server, expected, |out| {
@@ -181,14 +188,14 @@ fn split(
     keys: &[Span],
 ) {
     let mut plan = upstreams.split(client.pool, keys.iter().map(|key| key.of(frame)));
-    let strict = upstreams.pool(client.pool).strict;
+    let compat = upstreams.pool(client.pool).plan.conf.compat;
     let kind = ReplyKind::Values;
-    if let Some(only) = plan.only(strict) {
+    if let Some(only) = plan.only(compat) {
         let server = only.server;
         upstreams.recycle_plan(plan);
         return forward_to(client, upstreams, server, request, kind);
     }
-    let merged = MergedReply::for_plan(Merge::Values, strict, &plan)
+    let merged = MergedReply::for_plan(Merge::Values, compat, &plan)
         .with_keys(keys.iter().map(|key| key.of(frame)));
     let seq = client.replies.expect_merged(merged);
     // All that is before the first key: the command, and the expiry time of `gat`.

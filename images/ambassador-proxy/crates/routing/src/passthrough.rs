@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cache_protocol::commands::{Keyless, Route, lookup};
 use cache_protocol::keys::Layout;
-use cache_protocol::resp::{RequestTail, push_request};
+use cache_protocol::resp::{RequestTail, RespVersion, push_request};
 use cache_protocol::{ProtocolError, Scan};
 
 use crate::client::Client;
@@ -40,7 +40,7 @@ enum LastCommand {
 pub(crate) fn open(client: &mut Client, upstreams: &mut Upstreams) {
     // The client chooses its protocol with the server.
     let sender = Sender {
-        resp3: false,
+        resp: RespVersion::Two,
         ..sender(client, 0)
     };
     let is_ready = client.session.is_authenticated() && client.replies.ending() == CloseState::Open;
@@ -75,7 +75,11 @@ pub(crate) fn open(client: &mut Client, upstreams: &mut Upstreams) {
 pub(crate) fn open_with_hello(client: &mut Client, upstreams: &mut Upstreams) {
     open(client, upstreams);
 
-    let version = if client.session.resp3() { b"3" } else { b"2" };
+    let version = if client.session.resp() == RespVersion::Three {
+        b"3"
+    } else {
+        b"2"
+    };
     let mut words: Vec<&[u8]> = vec![b"HELLO", version];
     if !client.session.name().is_empty() {
         words.extend([b"SETNAME", client.session.name()]);

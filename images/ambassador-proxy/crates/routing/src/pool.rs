@@ -7,6 +7,7 @@ use std::time::Duration;
 use cache_pools::rejections::Remedy;
 use cache_protocol::Protocol;
 use cache_protocol::description::Description;
+use cache_protocol::resp::RespVersion;
 use retry_policy::RetryPolicy;
 use timestamps::MonotonicUs;
 
@@ -311,14 +312,8 @@ impl Pool {
         Ok(server)
     }
 
-    /// Checks that a memcached server is recent enough for meta commands. `ms` (`is_set`) needs a
-    /// later version than the others. A server of unknown version passes.
-    pub(crate) fn check_meta(&self, server: usize, is_set: bool) -> Result<(), Failure> {
-        let version_min = if is_set {
-            Version::META_SET
-        } else {
-            Version::META
-        };
+    /// Checks that a memcached server is recent enough for a meta command. A server of unknown version passes.
+    pub(crate) fn check_meta(&self, server: usize, version_min: Version) -> Result<(), Failure> {
         match self.plan.health.servers[server].version() {
             Some(version) if version < version_min => Err(Failure::TooOld),
             _ => Ok(()),
@@ -344,10 +339,10 @@ impl Pool {
     pub(crate) fn connection(
         &self,
         server: usize,
-        resp3: bool,
+        resp: RespVersion,
         client: ClientIndex,
     ) -> Option<UpstreamIndex> {
-        let shared = &self.connections[server].shared[usize::from(resp3)];
+        let shared = &self.connections[server].shared[resp as usize];
         *shared.get(client.position() % self.plan.connections_per_server)?
     }
 
@@ -355,12 +350,12 @@ impl Pool {
     pub(crate) fn set_connection(
         &mut self,
         server: usize,
-        resp3: bool,
+        resp: RespVersion,
         client: ClientIndex,
         upstream: UpstreamIndex,
     ) {
         let count = self.plan.connections_per_server;
-        let shared = &mut self.connections[server].shared[usize::from(resp3)];
+        let shared = &mut self.connections[server].shared[resp as usize];
         shared.resize(count, None);
         shared[client.position() % count] = Some(upstream);
     }
@@ -400,18 +395,18 @@ impl Pool {
     }
 
     /// Takes an idle connection for a client that needs a dedicated one, if there is one.
-    pub(crate) fn take_idle(&mut self, server: usize, resp3: bool) -> Option<UpstreamIndex> {
-        self.connections[server].idle[usize::from(resp3)].pop()
+    pub(crate) fn take_idle(&mut self, server: usize, resp: RespVersion) -> Option<UpstreamIndex> {
+        self.connections[server].idle[resp as usize].pop()
     }
 
     /// Keeps an idle connection for the next client that needs a dedicated one. Returns `false` if there are enough.
     pub(crate) fn keep_idle(
         &mut self,
         server: usize,
-        resp3: bool,
+        resp: RespVersion,
         upstream: UpstreamIndex,
     ) -> bool {
-        let idle = &mut self.connections[server].idle[usize::from(resp3)];
+        let idle = &mut self.connections[server].idle[resp as usize];
         if idle.len() >= IDLE_MAX.min(self.plan.conf.own_connections as usize) {
             return false;
         }

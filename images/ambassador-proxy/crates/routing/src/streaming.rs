@@ -16,7 +16,8 @@ use cache_protocol::{memcache, resp};
 use crate::client::Client;
 use crate::client::replies::CloseState;
 use crate::connection::upstream::{PendingReply, ReplyTarget};
-use crate::connection::upstreams::Upstreams;
+use crate::connection::upstreams::{Progress, Upstreams};
+use crate::ejection::Version;
 use crate::failure::Failure;
 use crate::forward::{close_without_reply, fail, refuse_bytes, sender};
 use crate::limits::{NEVER, STREAMING_BYTES};
@@ -193,7 +194,9 @@ fn open(
     upstreams.check_memory_to_queue(STREAMING_BYTES)?;
     let server = server?;
     if kind == ReplyKind::Meta {
-        upstreams.pool(client.pool).check_meta(server, true)?;
+        upstreams
+            .pool(client.pool)
+            .check_meta(server, Version::META_SET)?;
     }
     let upstream = upstreams.open_for_streaming(sender(client, STREAMING_BYTES), server)?;
     let up = &mut upstreams.connections[upstream];
@@ -229,7 +232,7 @@ pub(crate) fn pass(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8])
         up.stats.request_bytes.add(taken as u64);
         upstreams.list_for_flush(upstream);
         upstreams.account_upstream(upstream);
-        upstreams.update_streaming_deadline(upstream, false);
+        upstreams.update_streaming_deadline(upstream, Progress::OfClient);
     }
     if streaming.tail.is_done() {
         complete(client, upstreams);

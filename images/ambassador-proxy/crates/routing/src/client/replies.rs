@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use crate::config::Compat;
 use crate::memory::buffer::Buffer;
 use crate::state::fragments::{Merge, MergedReply};
 use crate::state::request::{ExpectedReply, WHOLE};
@@ -193,7 +194,7 @@ impl ReplyQueue {
             };
             return merged.split_fragment(expected.fragment);
         }
-        let mut merged = MergedReply::new(merge, false, 1, vec![0; keys]);
+        let mut merged = MergedReply::new(merge, Compat::Friendly, 1, vec![0; keys]);
         let numbers = merged.split_fragment(0)?;
         let bytes = merged.bytes();
         *self.slot(expected.seq)? = Slot::Merged(Box::new(merged));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cache_protocol::description::Description;
+use cache_protocol::resp::RespVersion;
 
 use crate::failure::Failure;
 use crate::state::ownership::PinnedConnection;
@@ -18,8 +19,7 @@ const NAME_BYTES_MAX: usize = 256;
 pub(crate) struct Session {
     /// Whether the client has sent the right password, or the pool has none.
     authenticated: bool,
-    /// Whether the client has changed to RESP3 with `HELLO 3`.
-    resp3: bool,
+    resp: RespVersion,
     /// The name that the client has set with `CLIENT SETNAME` or `HELLO`.
     name: Vec<u8>,
     /// Whether `SELECT` of another database was refused. The commands after it are meant for that database, so they
@@ -80,12 +80,12 @@ impl Session {
     }
 
     #[inline]
-    pub(crate) fn resp3(&self) -> bool {
-        self.resp3
+    pub(crate) fn resp(&self) -> RespVersion {
+        self.resp
     }
 
-    pub(crate) fn set_resp3(&mut self, resp3: bool) {
-        self.resp3 = resp3;
+    pub(crate) fn set_resp(&mut self, resp: RespVersion) {
+        self.resp = resp;
     }
 
     #[inline]

@@ -59,7 +59,7 @@ impl Upstreams {
         let now = self.now;
         let pool = self.pool(sender.pool);
         let permit = Permit::take(pool, now)?;
-        let upstream = match pool.take_idle(server, sender.resp3) {
+        let upstream = match pool.take_idle(server, sender.resp) {
             Some(upstream) => upstream,
             None => self.open(sender, server)?,
         };
@@ -144,9 +144,9 @@ impl Upstreams {
 
         let is_reusable = up.is_idle() && !up.flow.is_blocked() && up.unread_error.is_none();
         let pool = up.pool;
-        let resp3 = up.resp3;
+        let resp = up.resp;
         let server = up.server_index.filter(|_| is_reusable);
-        if !server.is_some_and(|server| self.pool(pool).keep_idle(server, resp3, upstream)) {
+        if !server.is_some_and(|server| self.pool(pool).keep_idle(server, resp, upstream)) {
             return self.close_dedicated(upstream);
         }
         let idle_until = self.now + IDLE_TIME_MAX;

@@ -1,6 +1,7 @@
 //! The commands with which each connection to a Redis server begins: authentication, protocol, database and role.
 
 use cache_protocol::memcache::ReplyKind;
+use cache_protocol::resp::RespVersion;
 use timestamps::MonotonicUs;
 
 use super::upstream::{PendingReply, ReplyTarget, ServerKind, Upstream};
@@ -21,7 +22,7 @@ impl Upstream {
             command.push(password.expose().as_bytes());
             self.queue_for(ReplyTarget::Handshake, &command, now);
         }
-        if self.resp3 {
+        if self.resp == RespVersion::Three {
             self.queue_for(ReplyTarget::Handshake, &[b"HELLO", b"3"], now);
         }
         if conf.redis_db > 0 {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cache_protocol::Protocol;
+use cache_protocol::resp::RespVersion;
 use timestamps::MonotonicUs;
 
 use self::flow::FlowControl;
@@ -55,8 +56,7 @@ pub(crate) struct Upstream {
     pub(crate) server_index: Option<usize>,
     pub(crate) server: Arc<Server>,
     pub(crate) stats: Arc<ServerStats>,
-    /// Whether the connection speaks RESP3 instead of RESP2.
-    pub(crate) resp3: bool,
+    pub(crate) resp: RespVersion,
     pub(crate) kind: ServerKind,
     /// `None` until a command needs it.
     pub(crate) run_id: Option<RunId>,
@@ -84,7 +84,7 @@ impl Upstream {
         pool: &Pool,
         pool_index: usize,
         server_index: usize,
-        resp3: bool,
+        resp: RespVersion,
         now: MonotonicUs,
     ) -> Upstream {
         let mut up = Upstream {
@@ -92,7 +92,7 @@ impl Upstream {
             server_index: Some(server_index),
             server: Arc::clone(&pool.plan.health.servers[server_index]),
             stats: Arc::clone(&pool.plan.counters.servers[server_index]),
-            resp3,
+            resp,
             kind: if pool.plan.conf.is_replica(server_index) {
                 ServerKind::Replica
             } else if pool.is_cluster() {

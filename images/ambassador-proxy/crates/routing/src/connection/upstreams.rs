@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cache_protocol::resp::RespVersion;
 use timestamps::{MonotonicUs, WallUs};
 
 use super::upstream::{PendingReply, ReplyTarget, Upstream};
@@ -23,6 +24,13 @@ use crate::time::WallClock;
 const SHORT_QUEUE_BYTES: usize = 64 * 1024;
 /// A client that adds to a longer queue waits for its replies, so that its pipeline alone never fills the queue.
 const LONG_QUEUE_BYTES: usize = UPSTREAM_BYTES_MAX / 4;
+
+/// Which side has moved a large request forward.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Progress {
+    OfClient,
+    OfServer,
+}
 
 #[derive(Debug)]
 pub(crate) struct Upstreams {
@@ -111,7 +119,7 @@ impl Upstreams {
         self.check_memory_budget()?;
         for server in servers {
             let pool = self.pool(sender.pool);
-            if let Some(upstream) = pool.connection(server, sender.resp3, sender.id.index) {
+            if let Some(upstream) = pool.connection(server, sender.resp, sender.id.index) {
                 self.check_queue(upstream, sender.request_bytes)?;
             }
         }
@@ -158,7 +166,7 @@ impl Upstreams {
         server: usize,
     ) -> Result<UpstreamIndex, Failure> {
         let pool = self.pool(sender.pool);
-        match pool.connection(server, sender.resp3, sender.id.index) {
+        match pool.connection(server, sender.resp, sender.id.index) {
             Some(upstream) => Ok(upstream),
             None => self.open_shared(sender, server),
         }
@@ -282,7 +290,7 @@ impl Upstreams {
             return Err(failure);
         }
 
-        let up = Upstream::new(pool, sender.pool, server, sender.resp3, now);
+        let up = Upstream::new(pool, sender.pool, server, sender.resp, now);
         self.next_deadline = self.next_deadline.min(up.link.connect_deadline());
         let upstream = self.connections.insert(up);
         self.list_for_flush(upstream);
@@ -294,7 +302,7 @@ impl Upstreams {
         let upstream = self.open(sender, server)?;
         let client = sender.id.index;
         self.pool(sender.pool)
-            .set_connection(server, sender.resp3, client, upstream);
+            .set_connection(server, sender.resp, client, upstream);
 
         // These buffers fill and drain in every turn. To free them each time would cost a page fault per 4 KiB.
         let shared: usize = self
@@ -317,7 +325,7 @@ impl Upstreams {
         server: usize,
     ) -> Result<UpstreamIndex, Failure> {
         // Spare connections speak RESP2.
-        let spare = if sender.resp3 {
+        let spare = if sender.resp == RespVersion::Three {
             None
         } else {
             self.pool(sender.pool).take_spare(server)
@@ -339,7 +347,7 @@ impl Upstreams {
                 generation: 0,
             },
             pool,
-            resp3: false,
+            resp: RespVersion::Two,
             request_bytes: 0,
         };
         for server in 0..self.pool(pool).server_count() {
@@ -353,7 +361,7 @@ impl Upstreams {
         let up = &mut self.connections[upstream];
         up.usage.end_streaming();
 
-        let is_reusable = up.is_idle() && !up.resp3;
+        let is_reusable = up.is_idle() && up.resp == RespVersion::Two;
         let pool = up.pool;
         let server = up.server_index.filter(|_| is_reusable);
         let is_kept = server.is_some_and(|server| self.pool(pool).keep_spare(server, upstream));
@@ -393,8 +401,12 @@ impl Upstreams {
     /// Updates the deadline of a large request that is not complete.
     ///
     /// The timeout runs while bytes wait for the server, and begins again when the server takes
-    /// some of them (`progress`). There is no deadline while the proxy waits for the client.
-    pub(crate) fn update_streaming_deadline(&mut self, upstream: UpstreamIndex, progress: bool) {
+    /// some of them. There is no deadline while the proxy waits for the client.
+    pub(crate) fn update_streaming_deadline(
+        &mut self,
+        upstream: UpstreamIndex,
+        progress: Progress,
+    ) {
         let now = self.now;
         let up = &mut self.connections[upstream];
         let Some(timeout) = up.pending.timeout() else {
@@ -410,7 +422,7 @@ impl Upstreams {
 
         if !server_is_busy {
             pending.deadline = NEVER;
-        } else if progress || pending.deadline == NEVER {
+        } else if progress == Progress::OfServer || pending.deadline == NEVER {
             pending.deadline = now + timeout;
             self.next_deadline = self.next_deadline.min(pending.deadline);
         }

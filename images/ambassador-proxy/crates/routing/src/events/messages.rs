@@ -5,6 +5,7 @@
 
 use cache_protocol::Scan;
 use cache_protocol::memcache::ReplyKind;
+use cache_protocol::resp::RespVersion;
 
 use super::Core;
 use crate::client::Client;
@@ -90,7 +91,11 @@ fn pass_message(client: &mut Client, upstream: UpstreamIndex, piece: &[u8], is_l
         return;
     };
     // A message in RESP3 differs from one in RESP2 only in its first byte.
-    let first_byte = if client.session.resp3() { b">" } else { b"*" };
+    let first_byte = if client.session.resp() == RespVersion::Three {
+        b">"
+    } else {
+        b"*"
+    };
 
     let seq = match started_seq {
         Some(seq) => {

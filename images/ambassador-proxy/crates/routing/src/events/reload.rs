@@ -13,6 +13,13 @@ use crate::ejection::Server;
 use crate::pool::{Generation, Pool, PoolPlan};
 use crate::table::UpstreamIndex;
 
+/// What happens to the remaining connections of a pool when some are abandoned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Others {
+    Keep,
+    Abandon,
+}
+
 impl Core {
     /// Serves the pools in `plans`, and no others. Returns the index that each pool has in the core, in
     /// the order of `plans`.
@@ -103,7 +110,12 @@ impl Core {
         pool.plan.counters.pool.client_connections.set(clients);
         self.upstreams.pools[index] = Some(pool);
         self.wait_for_earlier_replies(index);
-        self.abandon_connections(index, &abandoned, keeps_connections);
+        let others = if keeps_connections {
+            Others::Keep
+        } else {
+            Others::Abandon
+        };
+        self.abandon_connections(index, &abandoned, others);
         self.disconnect_clients(index, |client| {
             (had_primary && !keeps_server)
                 || (client.passthrough.is_some() && !keeps_passthrough)
@@ -152,7 +164,7 @@ impl Core {
             }
         }
         self.wait_for_earlier_replies(index);
-        self.abandon_connections(index, &retired, true);
+        self.abandon_connections(index, &retired, Others::Keep);
         retired
     }
 
@@ -167,12 +179,12 @@ impl Core {
     }
 
     /// Takes connections away from the servers of a pool: those in `abandoned`, those whose server is no
-    /// longer in the pool, and all of them without `keeps_others`. They close when they are idle.
+    /// longer in the pool, and all of them with [`Others::Abandon`]. They close when they are idle.
     fn abandon_connections(
         &mut self,
         pool_index: usize,
         abandoned: &[UpstreamIndex],
-        keeps_others: bool,
+        others: Others,
     ) {
         let pool = self.upstreams.pools[pool_index].as_ref();
         let servers = pool.map_or(&[][..], |pool| &pool.plan.health.servers[..]);
@@ -181,8 +193,9 @@ impl Core {
             if up.pool != pool_index || up.link.is_closed() {
                 continue;
             }
-            let is_kept =
-                keeps_others && up.server_index.is_some() && !abandoned.contains(&(upstream));
+            let is_kept = others == Others::Keep
+                && up.server_index.is_some()
+                && !abandoned.contains(&(upstream));
             // The index may have changed. `replace_pool` has not updated the connections that large
             // requests use alone, because the pool has no list of them.
             up.server_index = position_of(servers, &up.server).filter(|_| is_kept);
@@ -205,7 +218,7 @@ impl Core {
         for server in 0..pool.connections.len() {
             pool.take_connections(server);
         }
-        self.abandon_connections(index, &[], false);
+        self.abandon_connections(index, &[], Others::Abandon);
         self.drop_pool_if_unused(index);
     }
 

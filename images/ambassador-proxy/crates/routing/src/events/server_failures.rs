@@ -108,7 +108,7 @@ impl Core {
             return;
         };
         let pool_index = up.pool;
-        let resp3 = up.resp3;
+        let resp = up.resp;
         let pool = self.upstreams.pool(pool_index);
         if pool.plan.conf.sentinel.is_none() {
             // These clients may use only other shards.
@@ -116,11 +116,11 @@ impl Core {
         }
         let count = pool.plan.connections_per_server;
         let place = (0..count)
-            .find(|&it| pool.connection(server, resp3, ClientIndex::new(it)) == Some(upstream));
+            .find(|&it| pool.connection(server, resp, ClientIndex::new(it)) == Some(upstream));
 
         self.disconnect_clients(pool_index, |client| {
-            let is_sharing = client.session.resp3() == resp3
-                && Some(client.id.index.position() % count) == place;
+            let is_sharing =
+                client.session.resp() == resp && Some(client.id.index.position() % count) == place;
             is_sharing && !client.has_dedicated_connection()
         });
     }

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use cache_protocol::Scan;
 use cache_protocol::memcache::ReplyKind;
+use cache_protocol::resp::RespVersion;
 
 use super::{Core, list_for_flush, list_for_resume};
 use crate::connection::upstream::{ConnectionState, PendingReply, ReplyTarget};
+use crate::connection::upstreams::Progress;
 use crate::ejection::Server;
 use crate::failure::Failure;
 use crate::limits::{OUT_BYTES_HIGH, OUT_BYTES_LOW, REPLY_PIECE_BYTES};
@@ -173,7 +175,8 @@ impl Core {
             list_for_resume(client, &mut self.clients_to_resume);
         }
         if client.streaming.is_some() {
-            self.upstreams.update_streaming_deadline(upstream, true);
+            self.upstreams
+                .update_streaming_deadline(upstream, Progress::OfServer);
         }
     }
 
@@ -234,7 +237,8 @@ impl Core {
                 return Ok(bytes.len());
             }
             let rest = &bytes[used..];
-            let is_push = up.resp3 && rest[0] == b'>' && !up.reader.streams_reply();
+            let is_push =
+                up.resp == RespVersion::Three && rest[0] == b'>' && !up.reader.streams_reply();
             let owner = up.usage.owner().filter(|_| up.out.handshake_replies() == 0);
             if let Some(owner) = owner.filter(|owner| owner.purpose == Purpose::Passthrough) {
                 let id = owner.client;

@@ -2,6 +2,7 @@
 
 use cache_pools::rejections::Remedy;
 use cache_protocol::commands::{Command, Local, Route, lookup};
+use cache_protocol::resp::RespVersion;
 
 use crate::client::Client;
 
@@ -44,7 +45,7 @@ pub(crate) fn admit(
     if client.session.is_in_other_database() {
         return admit_in_other_database(command);
     }
-    if client.session.subscriber().is_some() && !client.session.resp3() {
+    if client.session.subscriber().is_some() && client.session.resp() == RespVersion::Two {
         return admit_for_subscriber(command);
     }
     Ok(command)
@@ -56,7 +57,7 @@ pub(crate) fn is_discoverable(client: &Client, upstreams: &mut Upstreams, name: 
     let session = &client.session;
     let may_send_commands = session.is_authenticated()
         && !session.is_in_other_database()
-        && (client.session.subscriber().is_none() || session.resp3());
+        && (client.session.subscriber().is_none() || session.resp() == RespVersion::Three);
     may_send_commands
         && !upstreams.pool(client.pool).strict
         && name.len() <= COMMAND_NAME_BYTES_MAX

@@ -241,7 +241,7 @@ fn split(
     merge: Merge,
     step: usize,
 ) {
-    let strict = upstreams.pool(client.pool).strict;
+    let compat = upstreams.pool(client.pool).plan.conf.compat;
     let keys = args[1..].iter().step_by(step).map(|span| span.of(frame));
     let mut plan = upstreams.split(client.pool, keys);
     if reader != Reader::Primary {
@@ -253,12 +253,12 @@ fn split(
                 .map(|primary| reader.server(pool, primary, now));
         }
     }
-    if let Some(only) = plan.only(strict) {
+    if let Some(only) = plan.only(compat) {
         let server = only.server;
         upstreams.recycle_plan(plan);
         return forward_to(client, upstreams, server, frame, ReplyKind::Line);
     }
-    let merged = MergedReply::for_plan(merge, strict, &plan);
+    let merged = MergedReply::for_plan(merge, compat, &plan);
     let seq = client.replies.expect_merged(merged);
 
     if upstreams.pool(client.pool).is_cluster() || reader != Reader::Primary {

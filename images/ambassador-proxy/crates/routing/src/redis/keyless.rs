@@ -12,6 +12,7 @@ use super::admission::refuse_unsupported;
 use super::blocking;
 use super::multi_key::locate_keys;
 use crate::client::Client;
+use crate::config::Compat;
 use crate::connection::upstreams::Upstreams;
 use crate::forward::{Handled, close_after_error, forward_to, note_rejection, send_merged};
 use crate::pool::{PLACEHOLDER, Pool};
@@ -138,7 +139,7 @@ fn send_to_all(client: &mut Client, upstreams: &mut Upstreams, merge: Merge, fra
         Err(failure) => return forward_to(client, upstreams, Err(failure), frame, ReplyKind::Line),
     };
 
-    let mut merged = MergedReply::new(merge, false, servers.len() as u16, Vec::new());
+    let mut merged = MergedReply::new(merge, Compat::Friendly, servers.len() as u16, Vec::new());
     if merge == Merge::Names {
         merged = merged.with_owners(pool.owners(servers.clone()));
     }

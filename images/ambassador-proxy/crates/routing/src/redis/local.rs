@@ -4,7 +4,7 @@ use cache_pools::rejections::Remedy;
 use cache_protocol::commands::Local;
 use cache_protocol::decimal;
 use cache_protocol::keys::Arguments;
-use cache_protocol::resp::{push_bulk, push_header};
+use cache_protocol::resp::{RespVersion, push_bulk, push_header};
 
 use super::watch::unwatch;
 use super::{continuity, subscriptions};
@@ -91,10 +91,10 @@ fn reply(client: &mut Client, upstreams: &mut Upstreams, local: Local, args: Arg
         }
         Local::Hello => {
             let words: Vec<&[u8]> = args.words(1).collect();
-            let previous_resp3 = client.session.resp3();
+            let previous_resp = client.session.resp();
             let result = hello(client, upstreams, &words);
             // Requests in the other protocol take another connection. They must not overtake earlier ones.
-            if client.session.resp3() != previous_resp3 {
+            if client.session.resp() != previous_resp {
                 client.flow.await_replies();
             }
             match result {
@@ -144,7 +144,7 @@ fn reply(client: &mut Client, upstreams: &mut Upstreams, local: Local, args: Arg
             push_bulk(&mut out, (micros % 1_000_000).to_string().as_bytes());
         }
         Local::Reset => {
-            if client.session.resp3() {
+            if client.session.resp() == RespVersion::Three {
                 client.flow.await_replies();
             }
             unwatch(client, upstreams);
@@ -238,10 +238,10 @@ fn hello(
     upstreams: &mut Upstreams,
     words: &[&[u8]],
 ) -> Result<(), &'static str> {
-    let resp3 = match words.first() {
-        None => client.session.resp3(),
-        Some(&b"2") => false,
-        Some(&b"3") if grants_resp3(&upstreams.pool(client.pool).plan) => true,
+    let resp = match words.first() {
+        None => client.session.resp(),
+        Some(&b"2") => RespVersion::Two,
+        Some(&b"3") if grants_resp3(&upstreams.pool(client.pool).plan) => RespVersion::Three,
         Some(version) if decimal(version).is_some() => {
             return Err("-NOPROTO unsupported protocol version\r\n");
         }
@@ -269,7 +269,7 @@ fn hello(
              select the RESP protocol version at the same time\r\n",
         );
     }
-    client.session.set_resp3(resp3);
+    client.session.set_resp(resp);
     if let Some(name) = name {
         client.session.set_name(name);
     }
@@ -283,8 +283,8 @@ fn grants_resp3(plan: &PoolPlan) -> bool {
 
 /// Appends the reply to `HELLO`: seven pairs of names and values.
 fn push_hello(out: &mut Vec<u8>, client: &Client, version: Version) {
-    let resp3 = client.session.resp3();
-    if resp3 {
+    let resp = client.session.resp();
+    if resp == RespVersion::Three {
         push_header(out, b'%', 7)
     } else {
         push_header(out, b'*', 14)
@@ -292,7 +292,7 @@ fn push_hello(out: &mut Vec<u8>, client: &Client, version: Version) {
     push_pair(out, "server", "redis");
     push_pair(out, "version", &version.to_string());
     push_bulk(out, b"proto");
-    push_header(out, b':', if resp3 { 3 } else { 2 });
+    push_header(out, b':', if resp == RespVersion::Three { 3 } else { 2 });
     push_bulk(out, b"id");
     push_header(out, b':', u64::from(client.id.generation));
     push_pair(out, "mode", "standalone");
@@ -320,7 +320,7 @@ fn client_command(
             out.extend_from_slice(b"+OK\r\n");
         }
         (b"getname", None) if client.session.name().is_empty() => {
-            out.extend_from_slice(if client.session.resp3() {
+            out.extend_from_slice(if client.session.resp() == RespVersion::Three {
                 b"_\r\n"
             } else {
                 b"$-1\r\n"
@@ -330,7 +330,11 @@ fn client_command(
         (b"id", None) => push_header(out, b':', u64::from(client.id.generation)),
         (b"info", None) => {
             let id = client.id.generation;
-            let resp = if client.session.resp3() { 3 } else { 2 };
+            let resp = if client.session.resp() == RespVersion::Three {
+                3
+            } else {
+                2
+            };
             let name = client.session.name().escape_ascii();
             push_bulk(
                 out,

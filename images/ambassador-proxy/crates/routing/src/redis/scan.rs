@@ -13,6 +13,7 @@ use cache_protocol::resp::push_request;
 
 use super::continuity;
 use crate::client::Client;
+use crate::config::Compat;
 use crate::connection::upstreams::Upstreams;
 use crate::forward::{Handled, close_after_error, fail_by_closing, forward_to, send_merged};
 use crate::state::cursor::Position;
@@ -61,7 +62,7 @@ fn scan_from(
         return scan_from(client, upstreams, args, Cursor::default());
     }
 
-    let merged = MergedReply::new(Merge::Scan, false, 1, Vec::new())
+    let merged = MergedReply::new(Merge::Scan, Compat::Friendly, 1, Vec::new())
         .with_position(position)
         .with_owners(pool.owners(vec![server]));
     let seq = client.replies.expect_merged(merged);

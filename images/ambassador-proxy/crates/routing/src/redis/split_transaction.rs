@@ -12,6 +12,7 @@ use cache_protocol::resp::{RequestScan, push_bulk, push_header};
 
 use super::multi_key::{MultiKeyError, Server, locate_keys};
 use crate::client::Client;
+use crate::config::Compat;
 use crate::connection::upstreams::Upstreams;
 use crate::forward::{fail, fail_fragment, sender};
 use crate::pool::PLACEHOLDER;
@@ -99,7 +100,7 @@ pub(super) fn execute(
 
     let merged = MergedReply::new(
         Merge::Transaction,
-        false,
+        Compat::Friendly,
         parts.all.len() as u16,
         Vec::new(),
     );

@@ -10,7 +10,7 @@
 use cache_protocol::commands::Channels;
 use cache_protocol::memcache::ReplyKind;
 use cache_protocol::redirect::Redirect;
-use cache_protocol::resp::{push_bulk, push_header, push_request};
+use cache_protocol::resp::{RespVersion, push_bulk, push_header, push_request};
 use timestamps::MonotonicUs;
 
 use super::redirects;
@@ -47,7 +47,7 @@ impl Subscriber {
             }
         }
         let sender = Sender {
-            resp3: false,
+            resp: RespVersion::Two,
             ..sender
         };
         let upstream = upstreams.open_dedicated(sender, server, Purpose::Subscribing)?;
@@ -223,7 +223,7 @@ pub(super) fn ping(client: &mut Client, upstreams: &mut Upstreams, text: Option<
         return Handled::Later;
     }
     let mut reply = Vec::new();
-    if !client.session.resp3() {
+    if client.session.resp() == RespVersion::Two {
         reply.extend_from_slice(b"*2\r\n$4\r\npong\r\n");
         push_bulk(&mut reply, text.unwrap_or_default());
     } else if let Some(text) = text {
@@ -295,7 +295,7 @@ pub(crate) fn take_reply(client: &mut Client, upstreams: &mut Upstreams, reply: 
 
 /// Replies to the command of a subscriber if all servers have replied, and frees the connections that are not needed.
 fn finish_change(client: &mut Client, upstreams: &mut Upstreams) {
-    let resp3 = client.session.resp3();
+    let resp = client.session.resp();
     let Some(subscriber) = client.session.subscriber_mut() else {
         return;
     };
@@ -325,7 +325,7 @@ fn finish_change(client: &mut Client, upstreams: &mut Upstreams) {
             for (name, connections) in names {
                 subscriber.insert(kind, name.clone(), connections);
                 let count = subscriber.count(kind);
-                push_confirmation(&mut reply, resp3, kind.subscribe(), Some(&name), count);
+                push_confirmation(&mut reply, resp, kind.subscribe(), Some(&name), count);
             }
             client.replies.reply(seq, &reply);
         }
@@ -333,11 +333,11 @@ fn finish_change(client: &mut Client, upstreams: &mut Upstreams) {
             for name in &names {
                 subscriber.remove(kind, name);
                 let count = subscriber.count(kind);
-                push_confirmation(&mut reply, resp3, kind.unsubscribe(), Some(name), count);
+                push_confirmation(&mut reply, resp, kind.unsubscribe(), Some(name), count);
             }
             if names.is_empty() {
                 let count = subscriber.count(kind);
-                push_confirmation(&mut reply, resp3, kind.unsubscribe(), None, count);
+                push_confirmation(&mut reply, resp, kind.unsubscribe(), None, count);
             }
             client.replies.reply_locally(&reply);
         }
@@ -413,16 +413,24 @@ fn release_unused(client: &mut Client, upstreams: &mut Upstreams) {
 /// Appends a confirmation such as `subscribe news 1`.
 fn push_confirmation(
     out: &mut Vec<u8>,
-    resp3: bool,
+    resp: RespVersion,
     command: &str,
     name: Option<&[u8]>,
     count: usize,
 ) {
-    push_header(out, if resp3 { b'>' } else { b'*' }, 3);
+    push_header(
+        out,
+        if resp == RespVersion::Three {
+            b'>'
+        } else {
+            b'*'
+        },
+        3,
+    );
     push_bulk(out, command.as_bytes());
     match name {
         Some(name) => push_bulk(out, name),
-        None if resp3 => out.extend_from_slice(b"_\r\n"),
+        None if resp == RespVersion::Three => out.extend_from_slice(b"_\r\n"),
         None => out.extend_from_slice(b"$-1\r\n"),
     }
     push_header(out, b':', count as u64);

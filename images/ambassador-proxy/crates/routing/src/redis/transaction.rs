@@ -7,6 +7,7 @@ use cache_pools::rejections::Remedy;
 use cache_protocol::commands::{Command, Local, Route};
 use cache_protocol::keys::{Arguments, Key};
 use cache_protocol::memcache::ReplyKind;
+use cache_protocol::resp::RespVersion;
 
 use super::multi_key::{MultiKeyError, Server, locate_keys};
 use super::watch::{conflict, is_with_watched_keys, unwatch};
@@ -301,10 +302,14 @@ fn execute_watched(
 
     let sender = sender(client, transaction.bytes().len());
     let up = &mut upstreams.connections[claim.upstream];
-    if up.resp3 != sender.resp3 {
+    if up.resp != sender.resp {
         // The client has changed its protocol since `WATCH`.
-        up.resp3 = sender.resp3;
-        let version = if sender.resp3 { b"3" } else { b"2" };
+        up.resp = sender.resp;
+        let version = if sender.resp == RespVersion::Three {
+            b"3"
+        } else {
+            b"2"
+        };
         upstreams.send_unread(claim.upstream, sender, &[b"HELLO", version]);
     }
     // Only the watched keys are known to have left the former node of their slot.

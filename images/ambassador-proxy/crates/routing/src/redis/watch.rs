@@ -6,6 +6,7 @@
 
 use cache_protocol::commands::Command;
 use cache_protocol::keys::{Arguments, Layout};
+use cache_protocol::resp::RespVersion;
 
 use super::admission::refuse_unsupported;
 use super::multi_key::{MultiKeyError, locate_keys};
@@ -123,7 +124,7 @@ pub(super) fn is_with_watched_keys(
 
 /// The reply to `EXEC` if a watched key has changed. The application then tries again.
 pub(crate) fn conflict(client: &Client) -> &'static [u8] {
-    if client.session.resp3() {
+    if client.session.resp() == RespVersion::Three {
         b"_\r\n"
     } else {
         b"*-1\r\n"

@@ -6,6 +6,7 @@ use cache_protocol::{Scan, Span, decimal, memcache};
 
 use super::cursor::Position;
 use super::split::SplitPlan;
+use crate::config::Compat;
 use crate::failure::is_overload_error;
 use crate::pool::Owners;
 
@@ -95,10 +96,15 @@ impl Fragment {
 
 impl MergedReply {
     /// Expects the replies to `fragments` fragments. `order` has the number of the fragment for each key.
-    pub(crate) fn new(merge: Merge, strict: bool, fragments: u16, order: Vec<u16>) -> MergedReply {
+    pub(crate) fn new(
+        merge: Merge,
+        compat: Compat,
+        fragments: u16,
+        order: Vec<u16>,
+    ) -> MergedReply {
         MergedReply {
             merge,
-            strict,
+            strict: compat == Compat::Strict,
             fragments: (0..fragments).map(|_| Fragment::default()).collect(),
             missing_replies: fragments,
             order,
@@ -113,9 +119,9 @@ impl MergedReply {
     }
 
     /// Expects the replies to the fragments of `plan`.
-    pub(crate) fn for_plan(merge: Merge, strict: bool, plan: &SplitPlan) -> MergedReply {
+    pub(crate) fn for_plan(merge: Merge, compat: Compat, plan: &SplitPlan) -> MergedReply {
         let fragments = plan.fragments.len() as u16;
-        MergedReply::new(merge, strict, fragments, plan.order.clone())
+        MergedReply::new(merge, compat, fragments, plan.order.clone())
     }
 
     /// Stores the keys, which [`Merge::Values`] needs.
@@ -365,7 +371,8 @@ impl MergedReply {
                     order,
                 } => {
                     let count = fragments.len() as u16;
-                    let mut merged = MergedReply::new(*merge, false, count, order.clone());
+                    let mut merged =
+                        MergedReply::new(*merge, Compat::Friendly, count, order.clone());
                     for (number, &fragment) in fragments.iter().enumerate() {
                         merged.take(number as u16, next_reply(fragment)?);
                     }

@@ -1,6 +1,7 @@
 //! Identifies a request: its client, its number and its fragment.
 
 use cache_protocol::memcache::ReplyKind;
+use cache_protocol::resp::RespVersion;
 
 use crate::table::ClientIndex;
 
@@ -36,7 +37,7 @@ pub(crate) struct Sender {
     pub(crate) id: ClientId,
     /// Index of the client's pool in [`Upstreams::pools`].
     pub(crate) pool: usize,
-    pub(crate) resp3: bool,
+    pub(crate) resp: RespVersion,
     /// Length of the request as the client has sent it.
     pub(crate) request_bytes: usize,
 }

@@ -3,6 +3,7 @@
 
 use timestamps::MonotonicUs;
 
+use crate::config::Compat;
 use crate::failure::Failure;
 use crate::pool::Pool;
 use crate::table::UpstreamIndex;
@@ -81,8 +82,8 @@ impl SplitPlan {
     ///
     /// A strict pool also splits a request with several keys on the same server, as nutcracker
     /// does. Clients notice the difference when the server fails.
-    pub(crate) fn only(&self, strict: bool) -> Option<Target> {
-        let needs_no_split = if strict {
+    pub(crate) fn only(&self, compat: Compat) -> Option<Target> {
+        let needs_no_split = if compat == Compat::Strict {
             self.order.len() == 1
         } else {
             self.fragments.len() == 1
