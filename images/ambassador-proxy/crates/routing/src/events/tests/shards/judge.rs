@@ -68,6 +68,11 @@ impl World {
 
     fn judge_error(&mut self, expected: &Expected, error: &str) {
         if self.setting.small_budget.is_some() && error.contains("memory limit") {
+            self.cases.insert("refused for memory");
+            return;
+        }
+        // A transaction whose `WATCH` was refused must not run.
+        if error == "*-1\r\n" && self.cases.contains("refused for memory") {
             return;
         }
         let is_lost = self.has_lost_primary && expected.needs_failing_shard();
