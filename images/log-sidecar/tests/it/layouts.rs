@@ -140,29 +140,21 @@ fn logs_of_the_kubelet_are_saved_by_pod_and_day() {
 fn the_configurations_of_the_manifests_are_valid() {
     let rig = Rig::new("");
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../kubernetes/log-saver");
-    let mut checked = 0;
-    for manifest in ["node.yaml", "web.yaml"] {
-        let text = fs::read_to_string(dir.join(manifest)).unwrap();
-        for (_, rest) in text
-            .match_indices("log-sidecar.yml: |\n")
-            .map(|it| text.split_at(it.0))
-        {
-            let config = rest
-                .lines()
-                .skip(1)
-                .take_while(|line| line.is_empty() || line.starts_with("    "));
-            fs::write(
-                rig.config(),
-                config.map(|line| format!("{line}\n")).collect::<String>(),
-            )
-            .unwrap();
-            let output = rig.run(&["check"]);
-            let printed = String::from_utf8_lossy(&output.stderr);
-            assert_eq!(output.status.code(), Some(0), "{manifest}: {printed}");
-            checked += 1;
-        }
+    let of_sidecar = fs::read_to_string(dir.join("log-sidecar.yml")).unwrap();
+    let manifest = fs::read_to_string(dir.join("node.yaml")).unwrap();
+    let (_, block) = manifest.split_once("log-sidecar.yml: |\n").unwrap();
+    let of_node_agent = block
+        .lines()
+        .take_while(|line| line.is_empty() || line.starts_with("    "))
+        .map(|line| format!("{line}\n"))
+        .collect();
+
+    for config in [of_sidecar, of_node_agent] {
+        fs::write(rig.config(), &config).unwrap();
+        let output = rig.run(&["check"]);
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(0), "{config}: {printed}");
     }
-    assert_eq!(checked, 2);
 }
 
 #[test]
