@@ -23,7 +23,7 @@ pub type WallMs = Time<Wall, 1_000>;
 /// Wall-clock time in microseconds.
 pub type WallUs = Time<Wall, 1_000_000>;
 /// Wall-clock time in nanoseconds, as file systems report it.
-pub type WallNs = Time<Wall, NANOS_PER_SECOND>;
+pub type WallNs = Time<Wall, 1_000_000_000>;
 
 /// A clock that never goes back. Its origin is arbitrary, so its times mean nothing to another process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
