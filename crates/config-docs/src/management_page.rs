@@ -11,6 +11,10 @@ use operator_tools::api::{PROBES, admin_endpoints};
 #[derive(Args)]
 struct NoFlags;
 
+impl management::ImageArgs for NoFlags {
+    type Subcommand = ();
+}
+
 /// Updates the tables in the text of `docs/operate/reference.md`: the endpoints, flags and metrics that all images share.
 ///
 /// # Errors

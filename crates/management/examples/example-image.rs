@@ -37,6 +37,18 @@ struct Args {
     auth: Option<Secret>,
 }
 
+/// The subcommands that only this image has.
+#[derive(clap::Subcommand, Debug)]
+enum OwnCommand {
+    /// Write the generated tables of a reference page
+    #[command(hide = true)]
+    Docs(docs::DocsArgs),
+}
+
+impl management::ImageArgs for Args {
+    type Subcommand = OwnCommand;
+}
+
 /// State that the worker thread and the shutdown hooks share.
 struct Work {
     in_flight: AtomicU64,
@@ -85,7 +97,7 @@ fn main() -> ExitCode {
 }
 
 fn load() -> Result<Invocation<Args>, LoadError> {
-    let command = management::command::<Args>(&IMAGE).subcommand(docs::subcommand());
+    let command = management::command::<Args>(&IMAGE);
     let argv = std::env::args_os();
     management::load(
         &IMAGE,
@@ -106,7 +118,9 @@ fn run(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
     match subcommand {
         Subcommand::Run => {}
         Subcommand::Check(_) => return Ok(ExitCode::SUCCESS),
-        Subcommand::Other(_, matches) => return docs::run(&matches, config_docs::management_page),
+        Subcommand::Own(OwnCommand::Docs(page)) => {
+            return docs::run(&page, config_docs::management_page);
+        }
     }
     let second = Duration::from_secs(1);
     let handle = Builder::new(IMAGE, &shared)?.effective(effective).start()?;

@@ -1,9 +1,10 @@
 //! The command line of an image: its own flags, the flags of all images, and the subcommands that every image has.
 
 use std::ffi::OsString;
+use std::fmt::Debug;
 use std::path::Path;
 
-use clap::{Arg, ArgAction, ArgMatches, Args, Command};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches as _, Subcommand as _};
 use operator_tools::{ctl, healthcheck, replicate};
 use settings::{
     CommandLine, ConfigError, Effective, Environment, FileSettings, Image, LoadError, Location,
@@ -18,9 +19,15 @@ mod tests;
 pub use shared::SharedArgs;
 pub(crate) use shared::bare_command;
 
+/// The flags that only one image has.
+pub trait ImageArgs: Args {
+    /// The subcommands that only this image has, or `()` for none.
+    type Subcommand: clap::Subcommand + Debug + Send + Sync;
+}
+
 /// The result of loading the configuration: a health check, a `ctl` command, or a run of the image.
 #[derive(Debug)]
-pub enum Invocation<A> {
+pub enum Invocation<A: ImageArgs> {
     /// The `healthcheck` subcommand, which needs only the probe address. An error is kept apart from the others,
     /// because it needs another exit code.
     Healthcheck(Result<healthcheck::Request, LoadError>),
@@ -32,7 +39,7 @@ pub enum Invocation<A> {
 
 /// A complete, typed configuration.
 #[derive(Debug)]
-pub struct Loaded<A> {
+pub struct Loaded<A: ImageArgs> {
     /// The image's own flags.
     pub args: A,
     /// The flags all images share.
@@ -40,42 +47,41 @@ pub struct Loaded<A> {
     /// Every value with its source, for `/mgmt/v1/config`.
     pub effective: Effective,
     /// The subcommand that was given, or [`Subcommand::Run`] if there was none.
-    pub subcommand: Subcommand,
+    pub subcommand: Subcommand<A::Subcommand>,
 }
 
 /// The action that the command line selects.
 #[derive(Debug)]
-pub enum Subcommand {
+pub enum Subcommand<C> {
     /// Run the image.
     Run,
     /// Validate the configuration, then exit with code 0 or 2. The matches hold any arguments that the image has added
     /// to `check`.
     Check(ArgMatches),
-    /// A subcommand the image added to its command: its name and matches.
-    Other(String, ArgMatches),
+    /// One of the image's own subcommands.
+    Own(C),
 }
 
-/// Builds the clap command of an image, with its own flags, the shared flags, `healthcheck` and `check`.
+/// Builds the clap command of an image, with its own flags and subcommands, the shared flags, `healthcheck` and `check`.
 ///
 /// Optional flags may come before or after a subcommand, unless the subcommand has a flag of the same name.
 ///
-/// An image can adjust the result like any clap command: `.disable_version_flag(true)` frees `-V`,
-/// `.mut_arg("config", |a| a.short('c').visible_alias("conf-file"))` gives a shared flag a short form and an alias, and
-/// `.subcommand(..)` adds a subcommand. The ID of each shared argument is its long name.
+/// An image can adjust the result like any clap command: `.disable_version_flag(true)` frees `-V`, and
+/// `.mut_arg("config", |a| a.short('c').visible_alias("conf-file"))` gives a shared flag a short form and an alias.
+/// The ID of each shared argument is its long name.
 #[must_use]
-pub fn command<A: Args>(image: &Image) -> Command {
+pub fn command<A: ImageArgs>(image: &Image) -> Command {
     let kind = Arg::new("kind")
         .value_parser(clap::value_parser!(healthcheck::Kind))
         .default_value("ready")
         .help("Probe to query: live (liveness) or ready (readiness)");
-    shared::add_flags(A::augment_args(Command::new(image.name)), image)
+    let command = shared::add_flags(A::augment_args(Command::new(image.name)), image)
         .version(image.version)
         .long_version(format!(
             "{}\ncommit {}",
             image.version,
             crate::commit::get()
         ))
-        .about(image.about)
         .mut_args(|arg| {
             let anywhere = arg.get_long().is_some() && !arg.is_required_set();
             arg.global(anywhere)
@@ -100,7 +106,9 @@ pub fn command<A: Args>(image: &Image) -> Command {
                         .hide(true)
                         .help("Print every key that this configuration file may have"),
                 ),
-        )
+        );
+    // The description comes last, because a derived type would replace it with its doc comment.
+    A::Subcommand::augment_subcommands(command).about(image.about)
 }
 
 /// Reads all layers into a typed configuration.
@@ -111,7 +119,7 @@ pub fn command<A: Args>(image: &Image) -> Command {
 /// # Errors
 /// Returns [`LoadError::Usage`] for anything that clap reports, including `--help`, and [`LoadError::Config`] for a
 /// wrong value from the environment or the file.
-pub fn load<A: Args>(
+pub fn load<A: ImageArgs>(
     image: &Image,
     command: Command,
     argv: impl IntoIterator<Item = OsString>,
@@ -125,7 +133,7 @@ pub fn load<A: Args>(
 ///
 /// # Errors
 /// See [`load`].
-pub fn load_with_ctl<A: Args>(
+pub fn load_with_ctl<A: ImageArgs>(
     image: &Image,
     ctl_commands: &[ctl::CtlCommand],
     command: Command,
@@ -203,7 +211,7 @@ pub fn load_with_ctl<A: Args>(
     let subcommand = match matches.subcommand() {
         None => Subcommand::Run,
         Some(("check", matches)) => Subcommand::Check(matches.clone()),
-        Some((name, matches)) => Subcommand::Other(name.to_owned(), matches.clone()),
+        Some(_) => Subcommand::Own(A::Subcommand::from_arg_matches_mut(&mut matches)?),
     };
     Ok(Invocation::Program(Box::new(Loaded {
         args,

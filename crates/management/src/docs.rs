@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::{Arg, ArgAction, ArgMatches, Command};
+use clap::Command;
 use http_server::Endpoint;
 use settings::{Image, settable};
 use telemetry::Metric;
@@ -34,18 +34,14 @@ const FLAG_COLUMNS: [&str; 4] = ["Flag", "Variable", "Default", "Meaning"];
 )]
 pub struct MarkerError(String);
 
-/// The hidden subcommand `docs README [--check]` of an image. [`run`] executes it.
-#[must_use]
-pub fn subcommand() -> Command {
-    Command::new("docs")
-        .hide(true)
-        .about("Write the generated tables of a reference page")
-        .arg(
-            Arg::new("readme")
-                .required(true)
-                .value_parser(clap::value_parser!(PathBuf)),
-        )
-        .arg(Arg::new("check").long("check").action(ArgAction::SetTrue))
+/// The arguments of an image's hidden subcommand `docs README [--check]`. [`run`] executes it.
+#[derive(Debug, clap::Args)]
+#[group(skip)]
+pub struct DocsArgs {
+    #[arg(value_name = "readme")]
+    readme: PathBuf,
+    #[arg(long, num_args = 0)]
+    check: bool,
 }
 
 /// Updates the tables of a page with `splice_all`. With `--check`, only checks that they are up to date.
@@ -53,19 +49,17 @@ pub fn subcommand() -> Command {
 /// # Errors
 /// The page cannot be read or written, or lacks a marker. With `--check`, an outdated table is an error too.
 pub fn run(
-    matches: &ArgMatches,
+    args: &DocsArgs,
     splice_all: impl Fn(&str) -> Result<String, MarkerError>,
 ) -> anyhow::Result<ExitCode> {
-    let path = matches
-        .get_one::<PathBuf>("readme")
-        .context("missing argument README: the file whose tables are written")?;
+    let path = &args.readme;
     let text = std::fs::read_to_string(path)
         .with_context(|| format!("cannot read the page {}", path.display()))?;
     let fresh = splice_all(&text)?;
     if fresh == text {
         return Ok(ExitCode::SUCCESS);
     }
-    if matches.get_flag("check") {
+    if args.check {
         anyhow::bail!(
             "the tables in {} are out of date; run `cargo xtask docs`",
             path.display()

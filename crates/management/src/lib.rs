@@ -20,7 +20,7 @@ mod runtime;
 mod usual_file;
 
 pub use command_line::{
-    Invocation, Loaded, SharedArgs, Subcommand, command, help, load, load_with_ctl,
+    ImageArgs, Invocation, Loaded, SharedArgs, Subcommand, command, help, load, load_with_ctl,
 };
 pub use program::main;
 pub use runtime::{Builder, Handle, StartError, metrics};

@@ -8,7 +8,7 @@ use lifecycle::{network_loss, signals};
 use operator_tools::{ctl, healthcheck, inspect};
 use settings::{ConfigError, Image, LoadError};
 
-use crate::command_line::{Invocation, Loaded, Subcommand};
+use crate::command_line::{ImageArgs, Invocation, Loaded, Subcommand};
 use crate::runtime::StartError;
 
 /// Loads the configuration, runs the image and reports any error. `load` calls [`crate::load`] with the image's own
@@ -19,7 +19,7 @@ use crate::runtime::StartError;
 ///
 /// The subcommands `healthcheck` and `ctl` are handled here. `check` and the image's own subcommands reach `run` in
 /// [`Loaded::subcommand`].
-pub fn main<A>(
+pub fn main<A: ImageArgs>(
     image: &Image,
     load: impl FnOnce() -> Result<Invocation<A>, LoadError>,
     run: impl FnOnce(Loaded<A>) -> anyhow::Result<ExitCode>,
@@ -73,7 +73,7 @@ pub fn main<A>(
 
 /// Calls `run`. For `check`, first prints the warnings and opens the admin token files, which otherwise happens only
 /// when management starts.
-fn run_checked<A>(
+fn run_checked<A: ImageArgs>(
     image: &Image,
     loaded: Loaded<A>,
     run: impl FnOnce(Loaded<A>) -> anyhow::Result<ExitCode>,

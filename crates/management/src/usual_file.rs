@@ -6,7 +6,7 @@ use std::path::Path;
 use clap::Command;
 use settings::LoadError;
 
-use crate::{Invocation, Loaded};
+use crate::{ImageArgs, Invocation, Loaded};
 
 /// The path at which users mount the configuration file of an image.
 #[derive(Clone, Copy, Debug)]
@@ -19,7 +19,7 @@ impl UsualFile {
     ///
     /// # Errors
     /// Returns the error of `load`.
-    pub fn load<A>(
+    pub fn load<A: ImageArgs>(
         self,
         command: impl Fn() -> Command,
         needs_file: impl FnOnce(&Loaded<A>) -> bool,

@@ -6,6 +6,7 @@ mod status;
 mod work;
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +21,7 @@ use tracing::{info, warn};
 
 use crate::IMAGE;
 use crate::config::args::{self, Args};
+use crate::config::subcommands::OwnCommand;
 use crate::config::{self, Config, Pools};
 use crate::reload::{reload, report_findings};
 use crate::stats_port::StatsPort;
@@ -62,12 +64,31 @@ fn dispatch(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
     if loaded.args.version || loaded.args.describe_stats {
         return offline::describe(&loaded.args);
     }
-    if let Subcommand::Other(name, matches) = &loaded.subcommand
-        && name == "docs"
-    {
-        return management::docs::run(matches, docs::splice_all);
+    match &loaded.subcommand {
+        Subcommand::Run => {
+            let (path, file) = read_config_file(&loaded)?;
+            if loaded.args.test_conf {
+                offline::test_conf(&path)
+            } else if loaded.args.daemonize && !loaded.args.background {
+                background::start(loaded.args.pid_file.as_deref())
+            } else {
+                run(loaded, file.pools)
+            }
+        }
+        Subcommand::Check(_) => {
+            let (path, file) = read_config_file(&loaded)?;
+            offline::check(&path, &file)
+        }
+        Subcommand::Own(OwnCommand::Locate(args)) => {
+            let (_, file) = read_config_file(&loaded)?;
+            offline::locate(args, &file)
+        }
+        Subcommand::Own(OwnCommand::Docs(args)) => management::docs::run(args, docs::splice_all),
     }
+}
 
+/// Returns the path and the content of the configuration file.
+fn read_config_file(loaded: &Loaded<Args>) -> anyhow::Result<(PathBuf, Config)> {
     let path = loaded
         .shared
         .config
@@ -84,15 +105,7 @@ fn dispatch(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
     }
 
     let file = Config::load(&path)?;
-    match &loaded.subcommand {
-        Subcommand::Check(_) => offline::check(&path, &file),
-        Subcommand::Other(_, matches) => offline::locate(matches, &file),
-        Subcommand::Run if loaded.args.test_conf => offline::test_conf(&path),
-        Subcommand::Run if loaded.args.daemonize && !loaded.args.background => {
-            background::start(loaded.args.pid_file.as_deref())
-        }
-        Subcommand::Run => run(loaded, file.pools),
-    }
+    Ok((path, file))
 }
 
 /// Serves the pools until a signal or a request stops the process.

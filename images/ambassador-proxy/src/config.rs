@@ -14,6 +14,7 @@ mod generated;
 mod keys;
 pub(crate) mod lint;
 mod pools;
+pub(crate) mod subcommands;
 #[cfg(test)]
 mod tests;
 mod values;

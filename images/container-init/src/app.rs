@@ -14,22 +14,20 @@ mod state;
 mod status;
 mod work;
 
-use std::ffi::OsString;
 use std::io::{self, Write};
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use clap::ArgMatches;
+use clap::FromArgMatches;
 use management::{
     Builder, ConfigError, Loaded, Location, Subcommand, docs, duration, pod_page, published,
 };
 use rustix::process::{Pid, getpid};
 
 use crate::config::emulation::{self, Message};
-use crate::config::{self, Args, Config, Switch, Target, combinations};
+use crate::config::{self, Args, CheckArgs, Config, OwnCommand, Switch, Target, combinations};
 use crate::output::Tee;
 use crate::signal::Signals;
 use crate::supervisor::{OWN_FAILURE, Supervisor};
@@ -60,20 +58,17 @@ fn dispatch(mut loaded: Loaded<Args>) -> Result<ExitCode> {
     let target = match &loaded.subcommand {
         Subcommand::Run if loaded.args.idle => return idle(loaded),
         Subcommand::Run => Target::Command(loaded.args.program.clone()),
-        Subcommand::Check(matches) => return check(&loaded, matches),
-        Subcommand::Other(name, matches) => match name.as_str() {
-            "sidecar" => match matches.get_one("pid") {
-                Some(pid) => external_target(*pid)?,
-                None => followed_target(&loaded)?,
-            },
-            "install" => {
-                let dir: &PathBuf = matches
-                    .get_one("folder")
-                    .context("missing argument DIR: the directory to copy container-init to")?;
-                return Ok(exit_code(install::run(dir).map(|()| 0)));
-            }
-            _ => return docs::run(matches, tables),
+        Subcommand::Check(matches) => {
+            return check(&loaded, &CheckArgs::from_arg_matches(matches)?);
+        }
+        Subcommand::Own(OwnCommand::Sidecar(args)) => match args.pid {
+            Some(pid) => external_target(pid)?,
+            None => followed_target(&loaded)?,
         },
+        Subcommand::Own(OwnCommand::Install(args)) => {
+            return Ok(exit_code(install::run(&args.directory).map(|()| 0)));
+        }
+        Subcommand::Own(OwnCommand::Docs(args)) => return docs::run(args, tables),
     };
     let config = Config::load(&loaded, target)?;
     loaded.shared.check_tokens(&loaded.effective)?;
@@ -204,7 +199,7 @@ fn finish_output(supervisor: &mut Supervisor, tee: &Tee) {
 }
 
 /// Prints the configuration, and looks for the program if one is given.
-fn check(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
+fn check(loaded: &Loaded<Args>, check_args: &CheckArgs) -> Result<ExitCode> {
     let args = &loaded.args;
     Config::load(loaded, Target::Nothing)?;
     let warnings = if args.idle {
@@ -217,7 +212,7 @@ fn check(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
     }
 
     let mut found = Vec::new();
-    if let Some(name) = matches.get_one::<OsString>("checked-program") {
+    if let Some(name) = check_args.program.first() {
         let path = spawn::find(name)
             .and_then(spawn::ensure_runnable)
             .map_err(|error| ConfigError::message(Location::Start, error.to_string()))?;

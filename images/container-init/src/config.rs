@@ -5,15 +5,16 @@ pub(crate) mod combinations;
 pub(crate) mod emulation;
 #[cfg(test)]
 mod generated;
+mod subcommands;
 pub(crate) mod values;
 
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use clap::{Arg, Command, value_parser};
+use clap::{Args as _, Command};
 use management::settings::{ProcessEnvironment, yaml_settings_file};
-use management::{ConfigError, Invocation, LoadError, Loaded, Location, SharedArgs, docs};
+use management::{ConfigError, Invocation, LoadError, Loaded, Location, SharedArgs};
 use rustix::process::Pid;
 
 use crate::IMAGE;
@@ -21,6 +22,7 @@ use crate::signal::Signal;
 use crate::spawn::Isolation;
 pub(crate) use args::{Args, Logs, Switch};
 use emulation::Tool;
+pub(crate) use subcommands::{CheckArgs, OwnCommand};
 use values::{Restart, StopStep};
 
 /// Programs that take SIGWINCH as a request to stop, and so must not learn of a new size of the terminal.
@@ -105,30 +107,16 @@ pub(crate) enum Verbosity {
 
 /// The command line with all flags and subcommands.
 pub(crate) fn command() -> Command {
-    let install = Command::new("install")
-        .about("Copy this binary into a directory, such as a volume shared with another container")
-        .arg(
-            Arg::new("folder")
-                .value_name("DIR")
-                .required(true)
-                .value_parser(value_parser!(PathBuf))
-                .help("Destination directory"),
-        )
-        .defer(|install| management::help::show_only(install, &[]));
-    let pid = Arg::new("pid")
-        .long("pid")
-        .value_name("N")
-        .value_parser(value_parser!(i32).range(1..));
-    let sidecar = Command::new("sidecar")
-        .about("Attach the management interface to another container's program in the same PID namespace")
-        .arg(pid.help("PID to attach to, instead of --process. The sidecar exits with this process"));
     management::command::<Args>(&IMAGE)
         .override_usage("container-init [OPTIONS] -- PROGRAM [ARGUMENT]...\n       container-init [OPTIONS] <COMMAND>")
-        .mut_subcommand("check", |check| {
-            let program = Arg::new("checked-program").value_name("PROGRAM").num_args(1..).trailing_var_arg(true);
-            check.arg(program.value_parser(value_parser!(OsString)).help("Program to locate without starting it"))
+        // `mut_subcommand` would move `check` to the end of the list.
+        .mut_subcommands(|subcommand| {
+            if subcommand.get_name() == "check" {
+                CheckArgs::augment_args(subcommand)
+            } else {
+                subcommand
+            }
         })
-        .subcommands([install, sidecar, docs::subcommand()])
 }
 
 /// Reads flags, environment variables and the configuration file.

@@ -7,13 +7,11 @@ mod work;
 
 use std::ffi::OsString;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
-use clap::ArgMatches;
 use management::settings::ProcessEnvironment;
 use management::{
     Builder, Chart, Critical, Invocation, Listener, LoadError, Loaded, PodReadiness, Subcommand,
@@ -31,7 +29,7 @@ use crate::backend::etcd::Etcd;
 use crate::backend::kubernetes::Kubernetes;
 use crate::backend::single::Single;
 use crate::campaign;
-use crate::config::{self, Args, BackendConfig, Config, ExecConfig};
+use crate::config::{self, Args, BackendConfig, Config, ExecConfig, OwnCommand};
 use crate::exec::{self, EarlySignal, supervisor};
 use crate::leader_label::LeaderLabel;
 use crate::metrics::{self, Parts};
@@ -84,7 +82,7 @@ pub fn main() -> ExitCode {
 fn load(early_signal: &EarlySignal) -> Result<Invocation<Args>, LoadError> {
     let invocation = config::load()?;
     if let Invocation::Program(loaded) = &invocation
-        && matches!(&loaded.subcommand, Subcommand::Other(name, _) if name == "exec")
+        && matches!(&loaded.subcommand, Subcommand::Own(OwnCommand::Exec(_)))
     {
         early_signal.catch();
     }
@@ -92,38 +90,35 @@ fn load(early_signal: &EarlySignal) -> Result<Invocation<Args>, LoadError> {
 }
 
 fn dispatch(loaded: &Loaded<Args>, early_signal: &EarlySignal) -> anyhow::Result<ExitCode> {
-    let args = &loaded.args;
-    let effective = &loaded.effective;
-    if let Subcommand::Other(name, matches) = &loaded.subcommand {
-        return match name.as_str() {
-            "exec" => {
-                let config = ExecConfig::load(args, effective, matches, &ProcessEnvironment)?;
-                exec::main(&config, &loaded.shared, early_signal)
-            }
-            "install" => install(matches),
-            _ => write_docs(matches),
-        };
-    }
-    let config = Config::load(args, effective, &ProcessEnvironment)?;
-    offline::check_files(&config)?;
-    match loaded.subcommand {
-        Subcommand::Check(_) => offline::summarize(loaded, &config),
-        _ => run(loaded, config),
+    match &loaded.subcommand {
+        Subcommand::Run => run(loaded, sidecar_config(loaded)?),
+        Subcommand::Check(_) => offline::summarize(loaded, &sidecar_config(loaded)?),
+        Subcommand::Own(OwnCommand::Exec(args)) => {
+            let config =
+                ExecConfig::load(&loaded.args, &loaded.effective, args, &ProcessEnvironment)?;
+            exec::main(&config, &loaded.shared, early_signal)
+        }
+        Subcommand::Own(OwnCommand::Install(args)) => install(&args.directory),
+        Subcommand::Own(OwnCommand::Docs(args)) => write_docs(args),
     }
 }
 
+/// Validates the configuration of the sidecar, and the files that it names.
+fn sidecar_config(loaded: &Loaded<Args>) -> anyhow::Result<Config> {
+    let config = Config::load(&loaded.args, &loaded.effective, &ProcessEnvironment)?;
+    offline::check_files(&config)?;
+    Ok(config)
+}
+
 /// Copies this binary into a directory, and prints the path of the copy.
-fn install(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let directory = matches
-        .get_one::<PathBuf>("folder")
-        .context("missing argument DIR: the directory to copy the binary to")?;
+fn install(directory: &Path) -> anyhow::Result<ExitCode> {
     let path = own_binary::install(IMAGE.name, directory)?;
     writeln!(std::io::stdout(), "{}", path.display())?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn write_docs(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    docs::run(matches, |text| {
+fn write_docs(args: &docs::DocsArgs) -> anyhow::Result<ExitCode> {
+    docs::run(args, |text| {
         let text = docs::reference_page(
             text,
             &IMAGE,

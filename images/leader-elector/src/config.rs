@@ -14,6 +14,7 @@ mod files;
 mod label;
 mod original;
 mod raft;
+mod subcommands;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -38,6 +39,7 @@ pub(crate) use exec::ExecConfig;
 pub use label::LabelConfig;
 pub use original::translate;
 pub use raft::{DiscoveryConfig, PeerAuth, PeerConfig, RaftConfig, TlsFiles};
+pub use subcommands::{ExecArgs, InstallArgs, OwnCommand};
 
 /// Shortest time to live. With a shorter one, a pause of a busy machine would end leases.
 pub const TTL_MIN: Duration = Duration::from_secs(1);
@@ -116,9 +118,6 @@ pub struct ApiConfig {
 #[must_use]
 pub fn command() -> Command {
     management::command::<Args>(&IMAGE)
-        .subcommand(exec::exec_subcommand())
-        .subcommand(exec::install_subcommand())
-        .subcommand(management::docs::subcommand())
 }
 
 // === impl Config ===

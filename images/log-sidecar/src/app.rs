@@ -22,7 +22,7 @@ use tailing::recovery::KnownFiles;
 use tracing::{info, warn};
 
 use crate::commands;
-use crate::config::{self, Args, Config};
+use crate::config::{self, Args, Config, OwnSubcommand};
 use crate::disk::local::{self, Local};
 use crate::journal::{NamedLock, StateDir};
 use crate::stats::Snapshot;
@@ -62,21 +62,22 @@ pub fn main() -> ExitCode {
 fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
     let config = || Config::of(&loaded);
     match &loaded.subcommand {
-        Subcommand::Run => run(&loaded, config()?, Mode::Follow),
+        Subcommand::Run | Subcommand::Own(OwnSubcommand::Run) => {
+            run(&loaded, config()?, Mode::Follow)
+        }
         Subcommand::Check(_) => Ok(commands::check(&config()?)),
-        Subcommand::Other(name, matches) => match name.as_str() {
-            "docs" => docs::run(matches, reference_page),
-            "run" => run(&loaded, config()?, Mode::Follow),
-            "drain" => {
-                let summary = if matches.get_flag("json") {
-                    Summary::Json
-                } else {
-                    Summary::None
-                };
-                run(&loaded, config()?, Mode::Drain(summary))
-            }
-            name => commands::run(name, matches, &config()?),
-        },
+        Subcommand::Own(OwnSubcommand::Drain(format)) => {
+            let summary = if format.json {
+                Summary::Json
+            } else {
+                Summary::None
+            };
+            run(&loaded, config()?, Mode::Drain(summary))
+        }
+        Subcommand::Own(OwnSubcommand::Archive(subcommand)) => {
+            commands::run(subcommand, &config()?)
+        }
+        Subcommand::Own(OwnSubcommand::Docs(args)) => docs::run(args, reference_page),
     }
 }
 

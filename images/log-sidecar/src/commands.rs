@@ -21,7 +21,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
-use clap::ArgMatches;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use management::Progress;
 use object_storage::Counters;
@@ -29,9 +28,11 @@ use serde_json::json;
 use tailing::archive::{self, GenerationKey, Objects, REQUESTS, Saved};
 use tailing::journal::JournalState;
 use tailing::store::Failure;
+use tokio::runtime::Runtime;
 
 use crate::clock::wall_time;
 use crate::config::Config;
+use crate::config::args::{ArchiveSubcommand, CommonArgs, FormatArgs};
 use crate::journal::StateDir;
 use crate::store::remote::Remote;
 pub(crate) use status::check;
@@ -44,11 +45,12 @@ const STORE_UNAVAILABLE: u8 = 69;
 /// How often a command checks whether the store has stopped responding.
 const SILENCE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A command that reads or changes the store, with its flags.
+/// A command that reads or changes the store, with the flags that such commands share.
 struct StoreCommand<'a> {
-    matches: &'a ArgMatches,
     config: &'a Config,
     store: Remote,
+    /// The stream that `--stream` names.
+    stream: Option<&'a str>,
     /// Whether results are printed as JSON.
     json: bool,
 }
@@ -57,43 +59,85 @@ struct StoreCommand<'a> {
 ///
 /// # Errors
 /// Something else failed, such as writing a file.
-pub(crate) fn run(name: &str, matches: &ArgMatches, config: &Config) -> Result<ExitCode> {
+pub(crate) fn run(subcommand: &ArchiveSubcommand, config: &Config) -> Result<ExitCode> {
     let runtime = management::blocking::runtime(management::blocking::THREADS_MAX)?;
-    if name == "status" {
-        return exit_code(runtime.block_on(status::status(matches, config)));
+    match subcommand {
+        ArchiveSubcommand::Status(args) => {
+            exit_code(runtime.block_on(status::status(args, config)))
+        }
+        ArchiveSubcommand::Probe(format) => {
+            with_store(&runtime, config, format, None, async |command| {
+                command.probe().await
+            })
+        }
+        ArchiveSubcommand::Ls(args) => {
+            with_existing_store(&runtime, config, &args.common, async |command| {
+                command.ls(args).await
+            })
+        }
+        ArchiveSubcommand::Cat(args) => {
+            with_existing_store(&runtime, config, &args.common, async |command| {
+                command.cat(args).await
+            })
+        }
+        ArchiveSubcommand::Verify(args) => {
+            with_existing_store(&runtime, config, &args.common, async |command| {
+                command.verify(args).await
+            })
+        }
+        ArchiveSubcommand::Restore(args) => {
+            with_existing_store(&runtime, config, &args.common, async |command| {
+                command.restore(args).await
+            })
+        }
+        ArchiveSubcommand::Export(args) => {
+            with_existing_store(&runtime, config, &args.common, async |command| {
+                command.export(args).await
+            })
+        }
+        ArchiveSubcommand::Prune(args) => {
+            with_existing_store(&runtime, config, &args.common, async |command| {
+                command.prune(args.keep).await
+            })
+        }
     }
+}
 
+/// Runs a command like [`with_store`], unless the store is a directory that does not exist.
+fn with_existing_store(
+    runtime: &Runtime,
+    config: &Config,
+    args: &CommonArgs,
+    work: impl AsyncFnOnce(&StoreCommand<'_>) -> Result<bool>,
+) -> Result<ExitCode> {
     // A client of a store that is a directory creates the directory. Reading must not do so, as its name may be
     // misspelt.
-    if name != "probe"
-        && let Some(dir) = missing_store_dir(config)
-    {
+    if let Some(dir) = missing_store_dir(config) {
         let reason = format!("the directory {dir} does not exist, so nothing is saved there");
         return Ok(report_store_error(Failure::unavailable(reason).into()));
     }
+    with_store(runtime, config, &args.format, args.stream.as_deref(), work)
+}
 
+/// Opens the store, runs a command on it, and returns the exit code.
+fn with_store(
+    runtime: &Runtime,
+    config: &Config,
+    format: &FormatArgs,
+    stream: Option<&str>,
+    work: impl AsyncFnOnce(&StoreCommand<'_>) -> Result<bool>,
+) -> Result<ExitCode> {
     let store = Remote::new(&config.store, runtime.handle().clone())?;
     let command = StoreCommand {
-        matches,
         config,
         store,
-        json: matches.get_flag("json"),
-    };
-    let work = async {
-        match name {
-            "ls" => command.ls().await,
-            "probe" => command.probe().await,
-            "cat" => command.cat().await,
-            "restore" => command.restore().await,
-            "export" => command.export().await,
-            "verify" => command.verify().await,
-            _ => command.prune().await,
-        }
+        stream,
+        json: format.json,
     };
     let counters = command.store.counters();
     let result = runtime.block_on(async {
         tokio::select! {
-            result = work => result,
+            result = work(&command) => result,
             never = report_silence(&counters) => match never {},
         }
     });
@@ -134,16 +178,11 @@ impl StoreCommand<'_> {
     /// Lists the generations of the stream that `--stream` names, or of all streams.
     async fn listed(&self) -> Result<BTreeMap<GenerationKey, Objects>> {
         let root = self.config.store.root();
-        let listed = archive::list(&self.store, root, self.stream()).await?;
+        let listed = archive::list(&self.store, root, self.stream).await?;
         if listed.is_empty() {
             self.require_stream().await?;
         }
         Ok(listed)
-    }
-
-    /// The stream that `--stream` names.
-    fn stream(&self) -> Option<&str> {
-        self.matches.get_one::<String>("stream").map(String::as_str)
     }
 
     async fn probe(&self) -> Result<bool> {
@@ -157,12 +196,7 @@ impl StoreCommand<'_> {
         Ok(false)
     }
 
-    async fn prune(&self) -> Result<bool> {
-        let keep = self
-            .matches
-            .get_one::<Duration>("keep")
-            .copied()
-            .unwrap_or(Duration::MAX);
+    async fn prune(&self, keep: Duration) -> Result<bool> {
         let age = |saved: &Saved| {
             let stored_at = saved.objects.iter().map(|object| object.listed.stored_at);
             wall_time().since(stored_at.max().unwrap_or_default())

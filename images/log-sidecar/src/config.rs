@@ -1,6 +1,6 @@
 //! Turns the configuration file into a valid [`Config`], and reads the command line.
 
-mod args;
+pub(crate) mod args;
 mod file;
 #[cfg(test)]
 mod generated;
@@ -19,7 +19,7 @@ use tailing::tail::Policy;
 
 use crate::IMAGE;
 use crate::pattern::{Captures, Pattern};
-pub(crate) use args::{Args, command};
+pub(crate) use args::{Args, OwnSubcommand, command};
 pub(crate) use file::read_settings;
 pub(crate) use object_storage::StoreConfig;
 
@@ -171,8 +171,12 @@ pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {
 
 fn needs_file(loaded: &Loaded<Args>) -> bool {
     match &loaded.subcommand {
-        Subcommand::Run | Subcommand::Check(_) => true,
-        Subcommand::Other(name, _) => name != "docs",
+        Subcommand::Run
+        | Subcommand::Check(_)
+        | Subcommand::Own(
+            OwnSubcommand::Run | OwnSubcommand::Drain(_) | OwnSubcommand::Archive(_),
+        ) => true,
+        Subcommand::Own(OwnSubcommand::Docs(_)) => false,
     }
 }
 

@@ -19,7 +19,7 @@ use management::{
 };
 use tracing::{debug, info, warn};
 
-use crate::config::{self, Args, CheckArgs, Config, JmxArgs, Mode, Request, StatsdArgs};
+use crate::config::{self, Args, CheckArgs, Config, Mode, OwnSubcommand, Request, StatsdArgs};
 use crate::ingest::Ingest;
 use crate::state::AppState;
 use crate::{IMAGE, explain, metrics, web};
@@ -79,36 +79,39 @@ pub fn main() -> ExitCode {
 }
 
 fn dispatch(mut loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
-    if let Subcommand::Other(name, matches) = &loaded.subcommand
-        && name == "docs"
-    {
-        let own_metrics = metrics::declared();
-        let statsd_metrics = metrics::declared_as_statsd_exporter();
-        return docs::run(matches, |text| {
-            let text =
-                docs::reference_page(text, &IMAGE, &config::command(), ENDPOINTS, &own_metrics)?;
-            docs::splice(
-                &text,
-                "statsd-metrics",
-                &docs::metrics_table(&statsd_metrics),
-            )
-        });
+    match &loaded.subcommand {
+        Subcommand::Own(OwnSubcommand::Docs(args)) => return docs::run(args, reference_page),
+        Subcommand::Check(matches) => {
+            return check(&loaded, &CheckArgs::from_arg_matches(matches)?);
+        }
+        Subcommand::Own(OwnSubcommand::Statsd(statsd)) => {
+            log_flags(&mut loaded.shared, &loaded.effective, statsd);
+        }
+        Subcommand::Run | Subcommand::Own(OwnSubcommand::Jmx(_)) => {}
     }
-    if let Subcommand::Check(matches) = &loaded.subcommand {
-        let check = CheckArgs::from_arg_matches(matches)?;
-        let config = Config::load(&checked(&loaded, &check), &ProcessEnvironment)?;
-        return if check.explain {
-            explain::run(&config, &check)
-        } else {
-            explain::summary(&config)
-        };
-    }
-    let request = request(&mut loaded)?;
+
+    let request = request(&loaded);
     let config = Config::load(&request, &ProcessEnvironment)?;
     if request.check_only() {
         explain::summary(&config)
     } else {
         run(&loaded, request, config)
+    }
+}
+
+fn reference_page(text: &str) -> Result<String, docs::MarkerError> {
+    let own_metrics = metrics::declared();
+    let text = docs::reference_page(text, &IMAGE, &config::command(), ENDPOINTS, &own_metrics)?;
+    let statsd_table = docs::metrics_table(&metrics::declared_as_statsd_exporter());
+    docs::splice(&text, "statsd-metrics", &statsd_table)
+}
+
+fn check(loaded: &Loaded<Args>, args: &CheckArgs) -> anyhow::Result<ExitCode> {
+    let config = Config::load(&checked(loaded, args), &ProcessEnvironment)?;
+    if args.explain {
+        explain::run(&config, args)
+    } else {
+        explain::summary(&config)
     }
 }
 
@@ -125,27 +128,25 @@ fn checked(loaded: &Loaded<Args>, check: &CheckArgs) -> Request {
     }
 }
 
-/// Converts the command line to a request, and applies the log flags of `statsd_exporter` to the shared settings.
-fn request(loaded: &mut Loaded<Args>) -> anyhow::Result<Request> {
+/// Converts the command line to a request.
+fn request(loaded: &Loaded<Args>) -> Request {
     let args = loaded.args.clone();
-    let Subcommand::Other(name, matches) = &loaded.subcommand else {
-        return Ok(Request::Own {
+    match &loaded.subcommand {
+        Subcommand::Own(OwnSubcommand::Statsd(statsd)) => Request::Statsd {
             args,
-            file: loaded.shared.config.clone(),
-        });
-    };
-    if name == config::args::JMX {
-        return Ok(Request::Jmx {
+            statsd: statsd.clone(),
+        },
+        Subcommand::Own(OwnSubcommand::Jmx(jmx)) => Request::Jmx {
             args,
-            jmx: JmxArgs::from_arg_matches(matches)?,
-        });
+            jmx: jmx.clone(),
+        },
+        Subcommand::Run | Subcommand::Check(_) | Subcommand::Own(OwnSubcommand::Docs(_)) => {
+            Request::Own {
+                args,
+                file: loaded.shared.config.clone(),
+            }
+        }
     }
-    let statsd = StatsdArgs::from_arg_matches(matches)?;
-    log_flags(&mut loaded.shared, &loaded.effective, &statsd);
-    Ok(Request::Statsd {
-        args,
-        statsd: Box::new(statsd),
-    })
 }
 
 /// Applies the log level and format flags of `statsd_exporter`, unless the adapter's own log settings were given.

@@ -33,7 +33,9 @@ use management::{ConfigError, Environment, Invocation, LoadError, Location};
 use crate::IMAGE;
 use crate::ingest::IngestConfig;
 pub use allowlist::AllowedTarget;
-pub use args::{Args, CheckArgs, JmxArgs, PullLimits, StatsdArgs, command, unlinked};
+pub use args::{
+    Args, CheckArgs, JmxArgs, OwnSubcommand, PullLimits, StatsdArgs, command, unlinked,
+};
 pub use fingerprint::Fingerprint;
 pub use keys::INPUTS_MAX;
 pub use native::read_settings;

@@ -9,7 +9,7 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::ArgMatches;
+use crate::config::AdviseArgs;
 
 /// The 99th percentile of the standard normal distribution.
 const NORMAL_P99: f64 = 2.326_347_9;
@@ -18,9 +18,9 @@ const NORMAL_P99: f64 = 2.326_347_9;
 const LEAVES: [u32; 9] = [1, 2, 4, 8, 16, 32, 64, 128, 256];
 
 /// Prints a line for each number of leaves.
-pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let leaf_p50 = millis(matches, "leaf-p50");
-    let leaf_p99 = millis(matches, "leaf-p99");
+pub(crate) fn run(args: &AdviseArgs) -> anyhow::Result<ExitCode> {
+    let leaf_p50 = millis(args.leaf_p50);
+    let leaf_p99 = millis(args.leaf_p99);
     anyhow::ensure!(
         leaf_p50 > 0.0,
         "--leaf-p50 must be longer than 0, such as 5ms"
@@ -30,8 +30,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         "--leaf-p99 is shorter than --leaf-p50; a 99th percentile is never below the median"
     );
 
-    let is_json = matches.get_flag("json");
-    if !is_json {
+    if !args.json {
         // The title goes to standard error, because programs read standard output line by line.
         let title = "latency of requests that wait for n leaves, in milliseconds:";
         writeln!(std::io::stderr(), "{title}")?;
@@ -40,7 +39,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     for n in LEAVES {
         let p50 = request_latency(leaf_p50, leaf_p99, n, 0.5);
         let p99 = request_latency(leaf_p50, leaf_p99, n, 0.99);
-        if is_json {
+        if args.json {
             writeln!(out, r#"{{"n":{n},"p50_ms":{p50:.1},"p99_ms":{p99:.1}}}"#)?;
         } else {
             writeln!(out, "n={n} p50_ms={p50:.1} p99_ms={p99:.1}")?;
@@ -49,10 +48,8 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The value of a flag that is a duration, in milliseconds.
-fn millis(matches: &ArgMatches, flag: &str) -> f64 {
-    let duration = matches.get_one::<Duration>(flag).copied();
-    duration.unwrap_or_default().as_secs_f64() * 1e3
+fn millis(duration: Duration) -> f64 {
+    duration.as_secs_f64() * 1e3
 }
 
 /// A quantile of the latency of requests that wait for `n` leaves.

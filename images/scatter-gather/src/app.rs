@@ -24,7 +24,7 @@ use tracing::warn;
 use self::calls::CALLS;
 use self::certificate::Certificate;
 use self::work::Work;
-use crate::config::{self, Args, Config, Route};
+use crate::config::{self, Args, Config, OwnCommand, Route};
 use crate::load_budget::LoadBudget;
 use crate::root::{Root, connection_limit_response};
 use crate::trace::Exporter;
@@ -55,11 +55,10 @@ pub fn main() -> ExitCode {
 
 fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
     match &loaded.subcommand {
-        Subcommand::Run => run(&loaded),
+        Subcommand::Run | Subcommand::Own(OwnCommand::Run) => run(&loaded),
         Subcommand::Check(_) => check(&loaded),
-        Subcommand::Other(name, _) if name == "run" => run(&loaded),
-        Subcommand::Other(name, matches) if name == "advise" => advise::run(matches),
-        Subcommand::Other(_, matches) => docs::run(matches, |text| {
+        Subcommand::Own(OwnCommand::Advise(args)) => advise::run(args),
+        Subcommand::Own(OwnCommand::Docs(args)) => docs::run(args, |text| {
             docs::reference_page(
                 text,
                 &IMAGE,

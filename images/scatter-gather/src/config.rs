@@ -7,18 +7,19 @@ mod leaf;
 pub(crate) mod leaves_file;
 mod merge;
 mod route;
+mod subcommands;
 #[cfg(test)]
 mod tests;
 mod url;
 
 use std::path::Path;
 
-use clap::{Arg, Command};
+use clap::Command;
 use management::settings::values::Deferred;
 use management::settings::yaml::{Node, read_file};
 use management::settings::{Field, ProcessEnvironment, key_names, yaml_settings_beside};
 use management::{
-    ConfigError, FileSettings, Invocation, LoadError, Loaded, Location, Subcommand, UsualFile, docs,
+    ConfigError, FileSettings, Invocation, LoadError, Loaded, Location, Subcommand, UsualFile,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -28,6 +29,7 @@ pub(crate) use args::Args;
 pub(crate) use leaf::Leaf;
 pub(crate) use merge::{Format, MergeConfig};
 pub(crate) use route::{ANY_ORIGIN, Route};
+pub(crate) use subcommands::{AdviseArgs, OwnCommand};
 pub(crate) use url::{Protocol, Target};
 
 /// The configuration file of scatter-gather.
@@ -40,37 +42,7 @@ struct FileKeys {
 
 /// All commands and flags.
 pub(crate) fn command() -> Command {
-    let run =
-        Command::new("run").about("Serve requests until stopped. This is the default command");
-    let advise = Command::new("advise")
-        .about("Estimate request latency for a fan-out to between 1 and 256 leaves")
-        .arg(latency_flag(
-            "leaf-p50",
-            "Median latency of one leaf, such as 5ms",
-        ))
-        .arg(latency_flag(
-            "leaf-p99",
-            "99th percentile latency of one leaf, such as 40ms",
-        ))
-        .arg(
-            Arg::new("json")
-                .long("json")
-                .action(clap::ArgAction::SetTrue)
-                .help("Print each line as a JSON object"),
-        );
     management::command::<Args>(&IMAGE)
-        .subcommand(run)
-        .subcommand(advise.defer(|advise| management::help::show_only(advise, &[])))
-        .subcommand(docs::subcommand())
-}
-
-fn latency_flag(name: &'static str, help: &'static str) -> Arg {
-    Arg::new(name)
-        .long(name)
-        .required(true)
-        .value_name("DURATION")
-        .value_parser(management::duration::parse)
-        .help(help)
 }
 
 /// Reads the flags, the environment variables and the flags in the configuration file.
@@ -83,8 +55,8 @@ pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {
 
 fn needs_file(loaded: &Loaded<Args>) -> bool {
     match &loaded.subcommand {
-        Subcommand::Run | Subcommand::Check(_) => true,
-        Subcommand::Other(name, _) => name == "run",
+        Subcommand::Run | Subcommand::Check(_) | Subcommand::Own(OwnCommand::Run) => true,
+        Subcommand::Own(OwnCommand::Advise(_) | OwnCommand::Docs(_)) => false,
     }
 }
 

@@ -13,13 +13,12 @@ mod work;
 
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use clap::ArgMatches;
 use management::{
     Builder, Critical, Handle, Listener, Loaded, LoggedReasons, RELOAD, ReloadOn, Reloaded,
     Subcommand, docs, serve_connection,
@@ -36,7 +35,7 @@ use tokio::net::TcpStream;
 use self::saved_queue::SavedQueue;
 use self::work::Work;
 use crate::client::Client;
-use crate::config::{self, Args, Config};
+use crate::config::{self, Args, Config, OwnCommand};
 use crate::exec::shim::Shim;
 use crate::exec::{ExecTarget, supervisor};
 use crate::protocol::source::Source;
@@ -87,22 +86,22 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
             cli::check(&Config::load(loaded.shared.config.as_deref())?.pipeline);
             Ok(ExitCode::SUCCESS)
         }
-        Subcommand::Other(name, matches) => match name.as_str() {
-            "run" => match crate::each::Each::new(matches) {
+        Subcommand::Own(command) => match command {
+            OwnCommand::Run(args) => match crate::each::Each::new(args) {
                 Ok(Some(each)) => directory::run(&loaded, each),
                 Ok(None) => serve(&loaded, Role::Both),
                 Err(error) => Ok(directory::misconfigured(&error)),
             },
-            "make" => make::run(&loaded, matches),
-            "serve" => serve(&loaded, Role::Queue),
-            "work" => serve(&loaded, Role::Worker),
-            "install" => cli::install(matches),
-            "export" => cli::export(matches, &loaded.args),
-            "import" => cli::import(matches, &loaded.args),
-            "scale" => scaling::run(&loaded, matches),
-            "shim" => shim(&loaded, matches),
-            "docs" => document(matches),
-            name => cli::run(name, matches, &config::client_args(&loaded)),
+            OwnCommand::Make(args) => make::run(&loaded, args),
+            OwnCommand::Serve => serve(&loaded, Role::Queue),
+            OwnCommand::Work(_) => serve(&loaded, Role::Worker),
+            OwnCommand::Install(args) => cli::install(&args.dir),
+            OwnCommand::Shim(args) => shim(&loaded, &args.socket),
+            OwnCommand::Export(args) => cli::export(&args.file, &loaded.args),
+            OwnCommand::Import(args) => cli::import(&args.file, &loaded.args),
+            OwnCommand::Scale(args) => scaling::run(&loaded, args),
+            OwnCommand::Client(command) => cli::run(command, &config::client_args(&loaded)),
+            OwnCommand::Docs(args) => document(args),
         },
     }
 }
@@ -113,10 +112,10 @@ fn is_set_by_flag(loaded: &Loaded<Args>, name: &str) -> bool {
     value.is_some_and(|value| value.source == management::settings::Source::Flag)
 }
 
-fn document(matches: &ArgMatches) -> Result<ExitCode> {
+fn document(args: &docs::DocsArgs) -> Result<ExitCode> {
     let command = config::command();
     let metrics = metrics::declared();
-    docs::run(matches, |text| {
+    docs::run(args, |text| {
         docs::reference_page(text, &IMAGE, &command, &[RELOAD], &metrics)
     })
 }
@@ -353,7 +352,7 @@ async fn remove_old(api: Arc<Api>) {
 }
 
 /// Runs commands for a worker in another container.
-fn shim(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
+fn shim(loaded: &Loaded<Args>, socket: &Path) -> Result<ExitCode> {
     let builder = Builder::new(IMAGE, &loaded.shared)?.effective(loaded.effective.clone());
     // The worker is in the same pod, so its ports may be taken.
     let handle = builder.any_port_if_taken().start()?;
@@ -361,9 +360,6 @@ fn shim(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
         "a shim only runs commands; save the state of the process that serves the queue",
     );
     supervisor::adopt_orphans()?;
-    let socket = matches
-        .get_one::<PathBuf>("socket")
-        .context("missing argument SOCKET: where the shim listens for commands")?;
     let shim = Shim::start(socket)?;
     handle.set_ready(true);
     let reason = handle.run(Arc::<Shim>::clone(&shim));

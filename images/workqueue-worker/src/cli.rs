@@ -19,12 +19,11 @@ mod watch;
 use std::fs;
 use std::io;
 use std::os::fd::AsFd;
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use clap::ArgMatches;
+use anyhow::{Result, bail};
 use processes::own_binary;
 use queue::ask::Ask;
 use queue::pipeline::{Kind, Pipeline, Scope};
@@ -35,7 +34,7 @@ use tracing::info;
 
 use self::link::Link;
 use crate::client::Client;
-use crate::config::Args;
+use crate::config::{Args, ClientCommand, ItemArgs, StageArgs, SubmitArgs};
 use crate::protocol::reply::{Unavailable, unless_refused};
 use crate::worker::attempt::Finished;
 use crate::{IMAGE, print};
@@ -53,51 +52,58 @@ const TIMED_OUT: u8 = 124;
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// A client command.
-struct QueueCommand<'a> {
-    matches: &'a ArgMatches,
+struct QueueCommand {
     client: Link,
     /// Whether the response is printed as JSON.
     json: bool,
+    /// Whether the command waits for items, and so outlasts any outage of the queue.
+    waits: bool,
+}
+
+/// A command that submits items: `submit` or `make`.
+struct Submitter<'a> {
+    queue: QueueCommand,
+    args: &'a SubmitArgs,
 }
 
 /// Runs a command, and returns its exit code. If the queue does not respond, that is an exit code too.
 ///
 /// # Errors
 /// The command is wrong, or the queue has refused it.
-pub(crate) fn run(name: &str, matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
+pub(crate) fn run(command: &ClientCommand, args: &Args) -> Result<ExitCode> {
     let runtime = management::blocking::runtime(management::blocking::THREADS_MAX)?;
     let tokens = args.read_tokens()?;
     let client = Client::new(&args.url, &tokens, runtime.handle().clone())?;
-    let command = QueueCommand {
-        matches,
+    let queue = QueueCommand {
         client: Link::Remote(Box::new(client)),
-        json: matches.get_flag("json"),
+        json: command.prints_json(),
+        waits: command.waits(),
     };
     let result = runtime.block_on(async {
-        match name {
-            "submit" => command.submit().await,
-            "status" => command.status().await,
-            "wait" => command.wait().await,
-            "logs" => command.logs().await,
-            "requeue" => {
-                let choice = command.choice_with_stage().await?;
-                command.change(choice, ask::Requeue).await
+        match command {
+            ClientCommand::Submit(args) => Submitter { queue, args }.submit().await,
+            ClientCommand::Status(_) => queue.status().await,
+            ClientCommand::Wait(args) => queue.wait(args).await,
+            ClientCommand::Logs(args) => queue.logs(args).await,
+            ClientCommand::Requeue(args) => {
+                let choice = queue.choice_with_stage(args).await?;
+                queue.change(choice, ask::Requeue).await
             }
-            "cancel" if command.choice().is_all() => {
+            ClientCommand::Cancel(args) if args.choice().is_all() => {
                 bail!(
                     "no items selected to cancel; give their IDs, or use --stage, --run or --error"
                 )
             }
-            "cancel" => command.change(command.choice(), ask::Cancel).await,
-            "pause" => {
-                command
-                    .pause(Some("requested by `workqueue-worker pause`"))
+            ClientCommand::Cancel(args) => queue.change(args.choice(), ask::Cancel).await,
+            ClientCommand::Pause(args) => {
+                queue
+                    .pause(args, Some("requested by `workqueue-worker pause`"))
                     .await
             }
-            "resume" => command.pause(None).await,
-            "drain" => command.drain().await,
-            "gc" => command.collect().await,
-            _ => command.check().await,
+            ClientCommand::Resume(args) => queue.pause(args, None).await,
+            ClientCommand::Drain(args) => queue.drain(args).await,
+            ClientCommand::Gc(args) => queue.collect(args).await,
+            ClientCommand::Fsck(_) => queue.check().await,
         }
     });
     match result {
@@ -196,54 +202,17 @@ pub(crate) fn check(pipeline: &Pipeline) {
 ///
 /// # Errors
 /// The binary cannot be copied or executed.
-pub(crate) fn install(matches: &ArgMatches) -> Result<ExitCode> {
-    let dir = matches
-        .get_one::<PathBuf>("folder")
-        .context("missing argument DIR: the directory to copy this program to")?;
+pub(crate) fn install(dir: &Path) -> Result<ExitCode> {
     let path = own_binary::install(IMAGE.name, dir)?;
     print::result(path.display())?;
     Ok(ExitCode::SUCCESS)
 }
 
-impl QueueCommand<'_> {
-    fn text(&self, name: &str) -> Option<String> {
-        self.optional(name).cloned()
-    }
-
-    fn is_set(&self, flag: &str) -> bool {
-        self.optional(flag) == Some(&true)
-    }
-
-    /// Whether the call waits for the items that it submits.
-    fn waits(&self) -> bool {
-        self.client.is_own() || self.is_set("wait")
-    }
-
-    /// The value of an argument that only some commands have.
-    fn optional<T: Clone + Send + Sync + 'static>(&self, name: &str) -> Option<&T> {
-        self.matches.try_get_one(name).ok().flatten()
-    }
-
-    /// The stage of `pause`, `resume` and `drain`, which is an argument or the value of `--stage`.
-    fn stage(&self) -> Option<String> {
-        self.text("stage").or_else(|| self.text("stage-flag"))
-    }
-
-    fn choice(&self) -> Choice {
-        let ids = self.matches.get_many("id").unwrap_or_default();
-        Choice {
-            ids: ids.cloned().collect(),
-            stage: self.text("stage"),
-            run: self.text("run"),
-            error: self.text("error"),
-            ..Choice::default()
-        }
-    }
-
+impl QueueCommand {
     /// The chosen items. A single argument that is the name of a stage, and of no item, stands for that
     /// stage, as in `pause STAGE`.
-    async fn choice_with_stage(&self) -> Result<Choice> {
-        let mut choice = self.choice();
+    async fn choice_with_stage(&self, args: &ItemArgs) -> Result<Choice> {
+        let mut choice = args.choice();
         let [name] = choice.ids.as_slice() else {
             return Ok(choice);
         };
@@ -312,8 +281,8 @@ impl QueueCommand<'_> {
         Ok(0)
     }
 
-    async fn logs(&self) -> Result<u8> {
-        let mut choice = self.choice_with_stage().await?;
+    async fn logs(&self, args: &ItemArgs) -> Result<u8> {
+        let mut choice = self.choice_with_stage(args).await?;
         if choice.ids.is_empty() {
             choice.state = Some(State::Dead);
         }
@@ -369,9 +338,9 @@ impl QueueCommand<'_> {
         }
     }
 
-    async fn pause(&self, reason: Option<&str>) -> Result<u8> {
+    async fn pause(&self, args: &StageArgs, reason: Option<&str>) -> Result<u8> {
         let pause = Pause {
-            stage: self.stage(),
+            stage: args.stage(),
             reason: reason.map(str::to_owned),
         };
         let stages = self.client.ask(ask::Pause(pause)).await?.changed;
@@ -379,10 +348,10 @@ impl QueueCommand<'_> {
         Ok(0)
     }
 
-    async fn drain(&self) -> Result<u8> {
-        self.pause(Some("requested by `workqueue-worker drain`"))
+    async fn drain(&self, args: &StageArgs) -> Result<u8> {
+        self.pause(args, Some("requested by `workqueue-worker drain`"))
             .await?;
-        let stage = self.stage();
+        let stage = args.stage();
         loop {
             let status = self.client.ask(ask::Status).await?;
             let meant = |name: &str| stage.as_ref().is_none_or(|stage| stage == name);

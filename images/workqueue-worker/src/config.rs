@@ -17,7 +17,10 @@ use management::{Invocation, LoadError, Loaded, Subcommand, UsualFile};
 
 use crate::IMAGE;
 pub(crate) use args::Args;
-pub(crate) use command::command;
+pub(crate) use command::{
+    ClientCommand, GcArgs, ItemArgs, MakeArgs, OwnCommand, RunArgs, StageArgs, SubmitArgs,
+    WaitArgs, command,
+};
 pub(crate) use file::{Config, read_settings};
 pub(crate) use scale::ScaleArgs;
 
@@ -36,8 +39,7 @@ fn load_with(command: Command) -> Result<Invocation<Args>, LoadError> {
 fn needs_file(loaded: &Loaded<Args>) -> bool {
     match &loaded.subcommand {
         Subcommand::Run | Subcommand::Check(_) => true,
-        Subcommand::Other(name, matches) if name == "run" => !matches.contains_id("each"),
-        Subcommand::Other(name, _) => name == "serve" || name == "make",
+        Subcommand::Own(command) => command.needs_file(),
     }
 }
 

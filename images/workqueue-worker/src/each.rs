@@ -18,8 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use clap::ArgMatches;
+use anyhow::{Result, ensure};
 use parking_lot::Mutex;
 use queue::name::{decoded_path, encoded_path, hash};
 use queue::notify::{Event, Target};
@@ -29,6 +28,7 @@ use queue::{Content, File, Item, Outcome, State};
 use self::joblog::JobLog;
 pub(crate) use self::owners::EachSource;
 pub(crate) use self::plan::Planned;
+use crate::config::RunArgs;
 use crate::display::Display;
 use crate::failure::{is_retried, with_last_line};
 use crate::inputs::rows::Row;
@@ -87,29 +87,29 @@ struct Progress {
 
 impl Each {
     /// Reads the arguments after `run`. Without `--each` there is no value.
-    pub(crate) fn new(matches: &ArgMatches) -> Result<Option<Self>> {
-        let Some(mut dirs) = matches.get_many::<PathBuf>("each") else {
+    pub(crate) fn new(args: &RunArgs) -> Result<Option<Self>> {
+        let [input, output] = args.each.as_slice() else {
             return Ok(None);
         };
-        let typed_input = dirs.next();
-        let rows = rows::read(matches, typed_input)?;
-        let input = resolved(typed_input)?;
-        let output = resolved(dirs.next())?;
+        let rows = rows::read(&args.rows, input)?;
+        let input = resolved(input)?;
+        let output = resolved(output)?;
         ensure!(
             input != output,
             "IN and OUT are the same directory, {}; write the results to another one",
             input.display()
         );
-        let command = matches
-            .get_many::<String>("command")
-            .context("missing command; add it at the end, as in `-- cp {in} {out}`")?;
+        ensure!(
+            !args.command.is_empty(),
+            "missing command; add it at the end, as in `-- cp {{in}} {{out}}`"
+        );
         let is_file = |text: &str| Path::new(text).exists();
-        let command = command_quoting::with_shell(command.cloned().collect(), is_file);
+        let command = command_quoting::with_shell(args.command.clone(), is_file);
 
         let display = Arc::new(Display::default());
         if let Some((theirs, ours)) = command_quoting::missing_placeholder(&command) {
             let ours = match &rows {
-                Some(_) if matches.get_flag("lines") => "{meta.line}",
+                Some(_) if args.rows.lines => "{meta.line}",
                 Some(_) => "{meta.COLUMN}",
                 None => ours,
             };
@@ -119,33 +119,31 @@ impl Each {
             ));
         }
 
-        let dry_run = matches.get_flag("dry-run");
-        let joblog = matches
-            .get_one::<PathBuf>("joblog")
+        let dry_run = args.dry_run;
+        let joblog = args
+            .joblog
+            .as_ref()
             .filter(|_| !dry_run)
             .map(|path| JobLog::open(path).map(Mutex::new));
         Ok(Some(Self {
             input,
             output,
-            filter: FileFilter::new(matches)?,
+            filter: FileFilter::new(&args.filter)?,
             rows,
             command,
             retry: Retry {
-                max: matches.get_one("max-attempts").copied().unwrap_or(1),
+                max: args.max_attempts,
                 base_ms: 200,
                 ..Retry::default()
             },
-            timeout: matches
-                .get_one("timeout")
-                .copied()
-                .filter(|limit: &Duration| !limit.is_zero()),
-            prunes: matches.get_flag("prune"),
-            only_missing: matches.get_flag("only-missing"),
-            again: matches.get_flag("again"),
-            halt: matches.get_one("halt").copied(),
+            timeout: args.timeout.filter(|limit| !limit.is_zero()),
+            prunes: args.prune,
+            only_missing: args.only_missing,
+            again: args.again,
+            halt: args.halt,
             dry_run,
             joblog: joblog.transpose()?,
-            notify: matches.get_one("notify").cloned(),
+            notify: args.notify.clone(),
             display,
             known: Mutex::default(),
             progress: Mutex::default(),
@@ -371,8 +369,7 @@ impl Each {
 }
 
 /// A directory without links in its path. One that does not exist yet has none.
-fn resolved(dir: Option<&PathBuf>) -> io::Result<PathBuf> {
-    let dir = dir.map_or(Path::new("."), PathBuf::as_path);
+fn resolved(dir: &Path) -> io::Result<PathBuf> {
     fs::canonicalize(dir).or_else(|_| absolute(dir))
 }
 

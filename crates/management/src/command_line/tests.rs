@@ -44,6 +44,10 @@ struct Own {
     auth: Option<Secret>,
 }
 
+impl ImageArgs for Own {
+    type Subcommand = ();
+}
+
 fn from(argv: &[&str], env: &[(&str, &str)], yaml: &str) -> Result<Invocation<Own>, LoadError> {
     let argv = std::iter::once("example-image")
         .chain(argv.iter().copied())
@@ -248,6 +252,10 @@ fn a_tilde_in_a_path_flag_is_the_home_directory() {
         #[arg(long)]
         state: PathBuf,
     }
+
+    impl ImageArgs for Directories {
+        type Subcommand = ();
+    }
     let state = |argv: &[&str], env: &[(&str, &str)], yaml: &str| {
         let argv = ["e", "--config", "~/e.yml"]
             .iter()
@@ -441,10 +449,17 @@ fn an_image_may_own_short_flags_and_add_subcommands() {
         #[arg(short = 's', long, value_name = "PORT", default_value_t = 22222)]
         stats_port: u16,
     }
+    #[derive(clap::Subcommand, Debug)]
+    enum Action {
+        Locate { key: String },
+    }
+
+    impl ImageArgs for Getopt {
+        type Subcommand = Action;
+    }
     let command = command::<Getopt>(&IMAGE)
         .disable_version_flag(true)
-        .mut_arg("config", |a| a.short('c').visible_alias("conf-file"))
-        .subcommand(Command::new("locate").arg(Arg::new("key")));
+        .mut_arg("config", |a| a.short('c').visible_alias("conf-file"));
     let run = |argv: &[&str]| {
         let argv = std::iter::once("e")
             .chain(argv.iter().copied())
@@ -467,10 +482,7 @@ fn an_image_may_own_short_flags_and_add_subcommands() {
     let loaded = run(&["locate", "k", "-c", "c.yml"]);
     assert_eq!(loaded.effective.file, Some(PathBuf::from("c.yml")));
     match &loaded.subcommand {
-        Subcommand::Other(name, matches) => {
-            assert_eq!(name, "locate");
-            assert_eq!(matches.get_one::<String>("key").unwrap(), "k");
-        }
+        Subcommand::Own(Action::Locate { key }) => assert_eq!(key, "k"),
         other => panic!("{other:?}"),
     }
 }

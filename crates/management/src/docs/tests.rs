@@ -25,6 +25,10 @@ struct Own {
     chatty: bool,
 }
 
+impl crate::ImageArgs for Own {
+    type Subcommand = ();
+}
+
 #[test]
 fn flags_come_from_the_command() {
     let table = flags_table(&IMAGE, &crate::command::<Own>(&IMAGE));

@@ -9,7 +9,7 @@ use settings::LoadError;
 use telemetry::logging;
 
 use super::Handle;
-use crate::command_line::{Invocation, Loaded};
+use crate::command_line::{ImageArgs, Invocation, Loaded};
 
 impl Handle {
     /// Enables reloads, also those of `--watch-interval`, and starts their task on the runtime of the caller.
@@ -28,7 +28,7 @@ impl Handle {
         load: fn() -> Result<Invocation<A>, LoadError>,
         apply: impl Fn(Loaded<A>, bool) -> F + Send + Sync + 'static,
     ) where
-        A: Send + 'static,
+        A: ImageArgs + Send + 'static,
         F: Future<Output = Result<Reloaded, String>> + Send + 'static,
     {
         let apply = Arc::new(apply);
@@ -75,7 +75,7 @@ impl Handle {
 }
 
 /// Reads the configuration on a thread that may block.
-async fn load_again<A: Send + 'static>(
+async fn load_again<A: ImageArgs + Send + 'static>(
     load: fn() -> Result<Invocation<A>, LoadError>,
 ) -> Result<Box<Loaded<A>>, String> {
     let result = tokio::task::spawn_blocking(load)

@@ -21,6 +21,10 @@ struct Args {
     timeout: String,
 }
 
+impl management::ImageArgs for Args {
+    type Subcommand = ();
+}
+
 #[test]
 fn no_endpoint_shows_a_secret_and_every_value_has_its_source() {
     let command = management::command::<Args>(&IMAGE);

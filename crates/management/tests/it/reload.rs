@@ -79,6 +79,10 @@ fn a_changed_config_map_is_reloaded_and_the_effective_values_are_shown() {
 #[derive(clap::Args, Debug)]
 struct NoArgs {}
 
+impl management::ImageArgs for NoArgs {
+    type Subcommand = ();
+}
+
 fn load() -> Result<Invocation<NoArgs>, LoadError> {
     let command = management::command::<NoArgs>(&IMAGE);
     let argv = [IMAGE.name.into()];

@@ -6,12 +6,12 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::ArgMatches;
 use serde::Serialize;
 
 use crate::config::Config;
 use crate::config::args::{Args, asks_for_commit};
 use crate::config::lint::lint;
+use crate::config::subcommands::LocateArgs;
 use crate::{IMAGE, NUTCRACKER_VERSION, locate, stats_port};
 
 /// How `locate` prints a key.
@@ -62,10 +62,8 @@ pub(super) fn check(path: &Path, file: &Config) -> anyhow::Result<ExitCode> {
 }
 
 /// Prints for each key the server that has it, and why (`locate`).
-pub(super) fn locate(matches: &ArgMatches, file: &Config) -> anyhow::Result<ExitCode> {
-    let name = matches
-        .get_one::<String>("pool")
-        .context("missing argument --pool NAME: the pool that has the keys")?;
+pub(super) fn locate(args: &LocateArgs, file: &Config) -> anyhow::Result<ExitCode> {
+    let name = &args.pool;
     let pool = file.pools.get(name).with_context(|| {
         let known: Vec<&str> = file.pools.0.iter().map(|pool| pool.name.as_str()).collect();
         format!(
@@ -73,13 +71,9 @@ pub(super) fn locate(matches: &ArgMatches, file: &Config) -> anyhow::Result<Exit
             known.join(", ")
         )
     })?;
-    let style = if matches.get_flag("json") {
-        Style::Json
-    } else {
-        Style::Text
-    };
+    let style = if args.json { Style::Json } else { Style::Text };
     let mut out = std::io::stdout().lock();
-    for key in matches.get_many::<String>("key").into_iter().flatten() {
+    for key in &args.keys {
         let text = if let Some(sharded) = pool.with_shards_as_servers() {
             format(&locate::locate(&sharded, key.as_bytes()), style)?
         } else if pool.has_discovery() {

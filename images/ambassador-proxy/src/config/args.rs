@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use anyhow::bail;
-use clap::{Arg, ArgAction, Command};
+use clap::Command;
 use management::{bytes, duration};
 
 use crate::{IMAGE, NUTCRACKER_VERSION};
@@ -103,21 +103,6 @@ pub(crate) struct Args {
 
 /// The command line, with the flags and subcommands that all images have.
 pub(crate) fn command() -> Command {
-    let key = Arg::new("key")
-        .required(true)
-        .num_args(1..)
-        .help("Keys to locate");
-    let pool = Arg::new("pool")
-        .long("pool")
-        .required(true)
-        .help("Name of the pool in the configuration file");
-    let json = Arg::new("json")
-        .long("json")
-        .action(ArgAction::SetTrue)
-        .help("Print one JSON object per key");
-    let locate = Command::new("locate")
-        .about("Show which server holds a key, and why")
-        .args([pool, json, key]);
     management::command::<Args>(&IMAGE)
         .disable_version_flag(true)
         .infer_long_args(true)
@@ -127,8 +112,6 @@ pub(crate) fn command() -> Command {
                 .default_value(CONFIG_FILE)
         })
         .mut_arg("watch-interval", |arg| arg.default_value("1s"))
-        .subcommand(locate.defer(|locate| management::help::show_only(locate, &["config"])))
-        .subcommand(management::docs::subcommand())
         .after_help(format!(
             "All flags of nutcracker {NUTCRACKER_VERSION} (twemproxy) are accepted."
         ))

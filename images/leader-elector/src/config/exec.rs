@@ -1,28 +1,11 @@
-//! The subcommands `exec` and `install`, and the configuration of `exec`.
+//! The configuration of the subcommand `exec`.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use management::{
-    ConfigError, Effective, Environment, Location, Secret, WatchedFile, duration, help,
-};
+use management::{ConfigError, Effective, Environment, Location, Secret, WatchedFile};
 
-use super::{Args, Flags, TTL_MAX, TTL_MIN, files, in_units, values};
-
-/// The flags of the image that have an effect on `exec`.
-const IMAGE_FLAGS: [&str; 9] = [
-    "config",
-    "election",
-    "exit-on-network-loss",
-    "http",
-    "http-token-file",
-    "id",
-    "log",
-    "log-format",
-    "ttl",
-];
+use super::{Args, ExecArgs, Flags, TTL_MAX, TTL_MIN, files, in_units, values};
 
 /// The configuration of `leader-elector exec`.
 #[derive(Clone, Debug)]
@@ -47,54 +30,12 @@ pub(crate) struct ExecConfig {
     pub(crate) exit_on_loss: bool,
 }
 
-pub(super) fn exec_subcommand() -> Command {
-    let kill_after = Arg::new("kill-after")
-        .long("kill-after")
-        .value_name("DURATION")
-        .value_parser(duration::parse)
-        .help(
-            "Time between SIGTERM and SIGKILL when the lease is lost; at most \
-             half of --ttl [default: a quarter of --ttl]",
-        );
-    let exit_on_loss = Arg::new("exit-on-loss")
-        .long("exit-on-loss")
-        .action(ArgAction::SetTrue)
-        .help("Exit with code 75 when the lease is lost, instead of waiting to lead again");
-    let command = Arg::new("command")
-        .value_name("COMMAND")
-        .required(true)
-        .num_args(1..)
-        .trailing_var_arg(true)
-        .value_parser(value_parser!(OsString))
-        .help("The program and its arguments. It gets the fencing token in LEADER_TOKEN");
-    Command::new("exec")
-        .about("Run a command only while this instance holds the lease of the sidecar at --http")
-        .after_help("Without --election, --id or --ttl, the settings of the sidecar apply.")
-        .args([kill_after, exit_on_loss, command])
-        .defer(|exec| help::show_only(exec, &IMAGE_FLAGS))
-}
-
-pub(super) fn install_subcommand() -> Command {
-    // The id of this argument is part of the released interface.
-    let directory = Arg::new("folder")
-        .value_name("DIR")
-        .required(true)
-        .value_parser(value_parser!(PathBuf))
-        .help("Target directory, such as a volume that the application's container mounts");
-    Command::new("install")
-        .about(
-            "Copy this binary into a directory, so that the application's container can run `exec`",
-        )
-        .arg(directory)
-        .defer(|install| help::show_only(install, &[]))
-}
-
 impl ExecConfig {
-    /// Checks the flags of the image and those of the subcommand, which are in `matches`.
+    /// Checks the flags of the image and those of the subcommand.
     pub(crate) fn load(
         args: &Args,
         effective: &Effective,
-        matches: &ArgMatches,
+        exec_args: &ExecArgs,
         env: &dyn Environment,
     ) -> Result<Self, ConfigError> {
         let flags = Flags { args, effective };
@@ -116,8 +57,7 @@ impl ExecConfig {
             let expected = format!("from {} to {}", in_units(TTL_MIN), in_units(TTL_MAX));
             return Err(flags.invalid_value("ttl", &in_units(args.ttl), expected));
         }
-        let kill_after = matches.get_one::<Duration>("kill-after").copied();
-        if let Some(kill_after) = kill_after
+        if let Some(kill_after) = exec_args.kill_after
             && let Some(ttl) = ttl
             && kill_after > ttl / 2
         {
@@ -127,17 +67,16 @@ impl ExecConfig {
             return Err(ConfigError::new(location, None, &found, expected));
         }
 
-        let command = matches.get_many::<OsString>("command");
         Ok(Self {
-            command: command.into_iter().flatten().cloned().collect(),
+            command: exec_args.command.clone(),
             search_path: env.get("PATH").map(OsString::from),
             sidecar,
             token,
             election: election.map(ToString::to_string),
             holder,
             ttl,
-            kill_after,
-            exit_on_loss: matches.get_flag("exit-on-loss"),
+            kill_after: exec_args.kill_after,
+            exit_on_loss: exec_args.exit_on_loss,
         })
     }
 }

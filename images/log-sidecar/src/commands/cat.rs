@@ -16,6 +16,7 @@ use super::keys::KeyPattern;
 use super::read::{Part, take_objects};
 use super::request::Request;
 use super::{StoreCommand, print_note};
+use crate::config::args::CatArgs;
 use crate::times::TimeFormat;
 pub(super) use printer::Printer;
 
@@ -32,9 +33,9 @@ pub(super) struct Notes {
 }
 
 impl StoreCommand<'_> {
-    pub(super) async fn cat(&self) -> Result<bool> {
-        let request = self.cat_request()?;
-        let selection = self.selection(Some(&request)).await?;
+    pub(super) async fn cat(&self, args: &CatArgs) -> Result<bool> {
+        let request = Request::for_cat(args)?;
+        let selection = self.selection(&args.owner, Some(&request)).await?;
         let plan = self
             .plan(&request, &selection.saved, &selection.unreadable_prefixes)
             .await?;

@@ -14,15 +14,16 @@ use timestamps::WallMs;
 use super::StoreCommand;
 use super::read::names;
 use super::select::Selection;
+use crate::config::args::LsArgs;
 
 /// First line of the table.
 const TITLES: [&str; 6] = ["UPLOADED", "STREAM", "FILE", "FROM", "TO", "KEY"];
 
 impl StoreCommand<'_> {
-    pub(super) async fn ls(&self) -> Result<bool> {
-        let Selection { saved, owners, .. } = self.selection(None).await?;
+    pub(super) async fn ls(&self, args: &LsArgs) -> Result<bool> {
+        let Selection { saved, owners, .. } = self.selection(&args.owner, None).await?;
         let mut out = io::BufWriter::new(io::stdout().lock());
-        if !self.json && (self.matches.get_flag("long") || io::stdout().is_terminal()) {
+        if !self.json && (args.long || io::stdout().is_terminal()) {
             writeln!(out, "{}", table(&rows(&saved)))?;
             out.flush()?;
             return Ok(false);

@@ -7,9 +7,9 @@ use management::ConfigError;
 use management::settings::Location;
 use regex::bytes::Regex;
 
-use super::StoreCommand;
+use crate::config::args::{CatArgs, TimeArgs};
 use crate::container::Output;
-use crate::times::{TimeArg, TimeFormat};
+use crate::times::TimeFormat;
 
 /// Which lines are printed, and how.
 #[expect(
@@ -45,15 +45,13 @@ pub(super) struct Request<'a> {
     pub(super) is_unordered: bool,
 }
 
-impl StoreCommand<'_> {
+// === impl Request ===
+
+impl<'a> Request<'a> {
     /// Reads the flags that select lines by time, which `cat`, `restore` and `export` share.
-    pub(super) fn time_request(&self) -> Result<Request<'_>> {
-        let matches = self.matches;
-        let format = matches
-            .get_one::<TimeFormat>("times")
-            .copied()
-            .unwrap_or_default();
-        let named_zone = matches.get_one::<TimeZone>("zone");
+    pub(super) fn by_time(args: &TimeArgs) -> Result<Self> {
+        let format = args.times;
+        let named_zone = args.zone.as_ref();
         let zone = match named_zone {
             Some(zone) => zone.clone(),
             None if format == TimeFormat::Rfc3339 => TimeZone::UTC,
@@ -61,11 +59,11 @@ impl StoreCommand<'_> {
         };
         let now = Timestamp::now().to_zoned(zone.clone());
 
-        let since = matches.get_one::<TimeArg>("since");
-        let until = matches.get_one::<TimeArg>("until");
+        let since = args.since.as_ref();
+        let until = args.until.as_ref();
         let mut limits = since.iter().chain(&until);
         let is_zone_guessed = named_zone.is_none() && limits.any(|limit| limit.has_zone());
-        let request = Request {
+        let request = Self {
             since: since.map_or(Ok(Timestamp::MIN), |since| since.resolve(&now))?,
             until: until.map_or(Ok(Timestamp::MAX), |until| until.resolve(&now))?,
             times: (since.is_some() || until.is_some()).then_some(format),
@@ -80,7 +78,7 @@ impl StoreCommand<'_> {
             is_multiline: false,
             lines_before: 0,
             lines_after: 0,
-            is_unordered: matches.get_flag("unordered"),
+            is_unordered: args.unordered,
         };
         if request.since > request.until {
             let message = format!(
@@ -93,38 +91,28 @@ impl StoreCommand<'_> {
     }
 
     /// Reads all flags of `cat`.
-    pub(super) fn cat_request(&self) -> Result<Request<'_>> {
-        let matches = self.matches;
-        let request = self.time_request()?;
-        let is_sorted = matches.get_flag("sort");
-        let format = matches.get_one::<TimeFormat>("times").copied();
-        let context_lines = |flag| {
-            matches
-                .get_one::<usize>(flag)
-                .or(matches.get_one("context"))
-                .copied()
-                .unwrap_or_default()
-        };
-        Ok(Request {
-            times: if is_sorted { format } else { request.times },
-            is_zone_guessed: request.is_zone_guessed || is_sorted && !matches.contains_id("zone"),
-            pattern: matches.get_one::<Regex>("grep"),
-            is_message: matches.get_flag("message") || matches.contains_id("only"),
-            output: matches.get_one::<Output>("only").copied(),
-            is_json: self.json,
-            is_sorted,
-            has_source: matches.get_flag("with-source"),
-            is_multiline: matches.get_flag("multiline"),
-            lines_before: context_lines("before-context"),
-            lines_after: context_lines("after-context"),
+    pub(super) fn for_cat(args: &'a CatArgs) -> Result<Self> {
+        let request = Self::by_time(&args.time)?;
+        Ok(Self {
+            times: if args.sort {
+                Some(args.time.times)
+            } else {
+                request.times
+            },
+            is_zone_guessed: request.is_zone_guessed || args.sort && args.time.zone.is_none(),
+            pattern: args.grep.as_ref(),
+            is_message: args.message || args.only.is_some(),
+            output: args.only,
+            is_json: args.common.format.json,
+            is_sorted: args.sort,
+            has_source: args.with_source,
+            is_multiline: args.multiline,
+            lines_before: args.before_context.or(args.context).unwrap_or_default(),
+            lines_after: args.after_context.or(args.context).unwrap_or_default(),
             ..request
         })
     }
-}
 
-// === impl Request ===
-
-impl Request<'_> {
     pub(super) fn contains(&self, time: Timestamp) -> bool {
         (self.since..self.until).contains(&time)
     }

@@ -14,7 +14,9 @@ use timestamps::WallNs;
 
 use super::cat::{Notes, Printer};
 use super::read::{Part, take_objects};
+use super::request::Request;
 use super::{StoreCommand, print_note};
+use crate::config::args::{ExportArgs, RestoreArgs};
 use crate::owner::Owner;
 
 /// The format of the files that `export` writes.
@@ -26,10 +28,11 @@ enum ExportFormat {
 
 impl StoreCommand<'_> {
     /// Writes each file with the lines that `cat` prints of it.
-    pub(super) async fn restore(&self) -> Result<bool> {
-        let request = self.time_request()?;
+    pub(super) async fn restore(&self, args: &RestoreArgs) -> Result<bool> {
+        let request = Request::by_time(&args.time)?;
         let (saved, unreadable_prefixes) = self.open(self.listed().await?, Some(&request)).await?;
-        let dir = self.dir()?;
+        let dir = &args.dir;
+        create_output_dir(dir)?;
         let mut plan = self.plan(&request, &saved, &unreadable_prefixes).await?;
         plan.files.retain(|log| !log.objects.is_empty());
         for log in &plan.files {
@@ -83,11 +86,12 @@ impl StoreCommand<'_> {
     }
 
     /// Writes each object that has a wanted line. It stays whole, because the name of its file has its offset.
-    pub(super) async fn export(&self) -> Result<bool> {
-        let request = self.time_request()?;
+    pub(super) async fn export(&self, args: &ExportArgs) -> Result<bool> {
+        let request = Request::by_time(&args.time)?;
         let (saved, unreadable_prefixes) = self.open(self.listed().await?, Some(&request)).await?;
-        let dir = self.dir()?;
-        let format = if self.matches.get_flag("gzip") {
+        let dir = &args.dir;
+        create_output_dir(dir)?;
+        let format = if args.gzip {
             ExportFormat::Gzip
         } else {
             ExportFormat::Plain
@@ -122,21 +126,16 @@ impl StoreCommand<'_> {
         self.print_totals("export", &[("objects", count as u64)])?;
         Ok(is_incomplete)
     }
+}
 
-    fn dir(&self) -> Result<&Path> {
-        let dir = self
-            .matches
-            .get_one::<PathBuf>("folder")
-            .context("missing argument DIR: the directory to write to")?;
-        ensure!(
-            dir.is_dir() || !dir.exists(),
-            "{} is a file; name a directory to write to",
-            dir.display()
-        );
-        fs::create_dir_all(dir)
-            .with_context(|| format!("cannot create the output directory {}", dir.display()))?;
-        Ok(dir)
-    }
+fn create_output_dir(dir: &Path) -> Result<()> {
+    ensure!(
+        dir.is_dir() || !dir.exists(),
+        "{} is a file; name a directory to write to",
+        dir.display()
+    );
+    fs::create_dir_all(dir)
+        .with_context(|| format!("cannot create the output directory {}", dir.display()))
 }
 
 fn export_object(part: &Part<'_>, log: &Path, format: ExportFormat) -> Result<()> {

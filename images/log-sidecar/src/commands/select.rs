@@ -11,7 +11,8 @@ use super::request::Request;
 use super::streams::one_of_nearest;
 use super::window::is_before_window;
 use super::{StoreCommand, print_note};
-use crate::owner::{KINDS, Owner, Templates, certain_names};
+use crate::config::args::OwnerArgs;
+use crate::owner::{Owner, Templates, certain_names};
 use crate::pattern::NamePattern;
 
 /// The possible owners of each generation, by its prefix.
@@ -34,10 +35,14 @@ struct Filter<'a> {
 
 impl StoreCommand<'_> {
     /// Finds the selected logs by the list of the store, so no object of other logs is downloaded.
-    pub(super) async fn selection(&self, request: Option<&Request<'_>>) -> Result<Selection> {
+    pub(super) async fn selection(
+        &self,
+        args: &OwnerArgs,
+        request: Option<&Request<'_>>,
+    ) -> Result<Selection> {
         let streams = self.config.logs.iter().map(|logs| logs.stream_template());
         let templates = Templates::new(&self.config.store.prefix, streams);
-        let filters = self.filters(&templates)?;
+        let filters = filters(args, &templates)?;
         let mut listed = self.listed().await?;
 
         let mut candidates = Candidates::new();
@@ -48,7 +53,7 @@ impl StoreCommand<'_> {
             report_foreign_prefixes(&candidates);
         }
         let mut earlier_flags: Vec<String> = Vec::new();
-        earlier_flags.extend(self.stream().map(|stream| format!("--stream {stream}")));
+        earlier_flags.extend(self.stream.map(|stream| format!("--stream {stream}")));
         for filter in filters {
             filter.apply(&mut candidates, &earlier_flags)?;
             earlier_flags.push(format!("--{} {}", filter.kind, filter.pattern));
@@ -77,26 +82,31 @@ impl StoreCommand<'_> {
         }
         Ok(archive::open_all(&self.store, listed).await?)
     }
+}
 
-    /// Reads the flags, and refuses those for which the prefixes in the store have no name.
-    fn filters(&self, templates: &Templates) -> Result<Vec<Filter<'_>>, ConfigError> {
-        let mut filters = Vec::new();
-        for kind in KINDS {
-            let Some(pattern) = self.matches.get_one::<NamePattern>(kind) else {
-                continue;
-            };
-            if !templates.has(kind) {
-                let message = format!(
-                    "logs cannot be selected by {kind}, because neither store.url nor a stream has {{{kind}}}; use \
-                     the configuration with which the logs were saved, or select them with --stream"
-                );
-                let flag = Location::Flag(kind.to_owned());
-                return Err(ConfigError::message(flag, message));
-            }
-            filters.push(Filter { kind, pattern });
+/// Reads the flags, and refuses those for which the prefixes in the store have no name.
+fn filters<'a>(args: &'a OwnerArgs, templates: &Templates) -> Result<Vec<Filter<'a>>, ConfigError> {
+    let flags = [
+        ("namespace", &args.namespace),
+        ("pod", &args.pod),
+        ("container", &args.container),
+    ];
+    let mut filters = Vec::new();
+    for (kind, pattern) in flags {
+        let Some(pattern) = pattern else {
+            continue;
+        };
+        if !templates.has(kind) {
+            let message = format!(
+                "logs cannot be selected by {kind}, because neither store.url nor a stream has {{{kind}}}; use \
+                 the configuration with which the logs were saved, or select them with --stream"
+            );
+            let flag = Location::Flag(kind.to_owned());
+            return Err(ConfigError::message(flag, message));
         }
-        Ok(filters)
+        filters.push(Filter { kind, pattern });
     }
+    Ok(filters)
 }
 
 /// Prints a note about logs that another `store.url` has saved. They may belong to the wanted pod.

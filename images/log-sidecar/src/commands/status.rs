@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use clap::ArgMatches;
 use serde_json::json;
 use tailing::disk::Disk;
 use tailing::generation::Cause;
@@ -19,6 +18,7 @@ use super::streams::{local_streams, require_one_of};
 use super::{missing_store_dir, print_note, read_journal};
 use crate::clock::wall_time;
 use crate::config::Config;
+use crate::config::args::CommonArgs;
 use crate::disk::local::Local;
 
 /// Pause between two looks at compressed files, which are decompressed meanwhile.
@@ -27,8 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const POLLS_MAX: u32 = 1500;
 
 /// Prints how much is not saved yet. The store is not queried, because the journal records its content.
-pub(super) async fn status(matches: &ArgMatches, config: &Config) -> Result<bool> {
-    let stream = matches.get_one::<String>("stream").map(String::as_str);
+pub(super) async fn status(args: &CommonArgs, config: &Config) -> Result<bool> {
+    let stream = args.stream.as_deref();
     if let Some(stream) = stream {
         require_one_of(stream, &local_streams(config))?;
     }
@@ -75,7 +75,7 @@ pub(super) async fn status(matches: &ArgMatches, config: &Config) -> Result<bool
     let lost_bytes: u64 = Cause::ALL.map(|cause| tail.lost(cause)).iter().sum();
     let lag_bytes = tail.overdue_bytes(now);
     let mut out = io::stdout().lock();
-    if matches.get_flag("json") {
+    if args.format.json {
         let unread = tail
             .unread()
             .iter()

@@ -20,7 +20,7 @@ const NAMED_MAX: usize = 20;
 impl StoreCommand<'_> {
     /// Refuses the stream that `--stream` names, unless the store has logs of it or this machine saves it.
     pub(super) async fn require_stream(&self) -> Result<()> {
-        let Some(stream) = self.stream() else {
+        let Some(stream) = self.stream else {
             return Ok(());
         };
         let mut streams = local_streams(self.config);

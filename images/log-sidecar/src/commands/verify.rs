@@ -19,6 +19,7 @@ use tailing::object::{Encoder, Label, PIECE_BYTES};
 use tailing::recovery::same_content;
 use tailing::store::Reader as _;
 
+use crate::config::args::VerifyArgs;
 use crate::disk::local::LocalFile;
 
 /// The totals that `verify` prints.
@@ -35,8 +36,8 @@ struct Findings {
 }
 
 impl StoreCommand<'_> {
-    pub(super) async fn verify(&self) -> Result<bool> {
-        let dir = self.matches.get_one::<PathBuf>("against");
+    pub(super) async fn verify(&self, args: &VerifyArgs) -> Result<bool> {
+        let dir = args.against.as_deref();
         if let Some(dir) = dir {
             // Reading the store may take long, so a misspelt directory is reported first.
             std::fs::read_dir(dir).with_context(|| {
@@ -46,7 +47,7 @@ impl StoreCommand<'_> {
 
         // The journal is read before the store, which may get more objects meanwhile. Only the machine that
         // saves the logs has one.
-        let journal = read_journal(self.config, self.stream()).unwrap_or_default();
+        let journal = read_journal(self.config, self.stream).unwrap_or_default();
         let (saved, unreadable_prefixes) = self.saved().await?;
         let mut findings = Findings::default();
         for prefix in &unreadable_prefixes {
@@ -63,7 +64,7 @@ impl StoreCommand<'_> {
 
         for saved in &saved {
             findings.check_totals(saved);
-            if self.matches.get_flag("deep") {
+            if args.deep {
                 self.deep(saved, &mut findings).await?;
             }
             progress.step(saved.objects.len());

@@ -1,14 +1,15 @@
 //! The command line: the subcommands and their flags.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use clap::{Arg, ArgAction, Command};
-use management::{docs, duration, help};
-use regex::bytes::RegexBuilder;
+use clap::Command;
+use jiff::tz::TimeZone;
+use management::{ImageArgs, docs, duration, help};
+use regex::bytes::{Regex, RegexBuilder};
 
 use crate::IMAGE;
 use crate::container::Output;
-use crate::owner::KINDS;
 use crate::pattern::NamePattern;
 use crate::times::{self, TimeArg, TimeFormat};
 
@@ -20,144 +21,245 @@ pub(crate) struct Args {
     pub(crate) state_dir: Option<PathBuf>,
 }
 
-/// The command line.
-#[must_use]
-pub(crate) fn command() -> Command {
-    let json = || flag("json", "Print JSON, one object per line").action(ArgAction::SetTrue);
-    let stream = || flag("stream", "Use only the logs of this stream").value_name("STREAM");
-    let dir = || {
-        Arg::new("folder")
-            .value_name("DIR")
-            .required(true)
-            .value_parser(clap::value_parser!(PathBuf))
-    };
-    let reading = |name: &'static str, about: &'static str| {
-        Command::new(name)
-            .about(about)
-            .args([json(), stream()])
-            .defer(without_flags_of_process)
-    };
-    management::command::<Args>(&IMAGE)
-        .subcommand(Command::new("run").about("Upload logs continuously (the default)"))
-        .subcommand(Command::new("drain").about("Upload all unsaved lines and exit. Waits for a running log-sidecar to exit first").arg(json()))
-        .subcommand(
-            Command::new("probe").about("Test whether the store is reachable and supports conditional writes").arg(json()).defer(without_flags_of_process),
-        )
-        .subcommand(
-            reading("ls", "List the objects in the store").args(KINDS.map(owner_flag)).arg(
-                flag(
-                    "long",
-                    "Show a table with upload times and file names (the default on a terminal)",
-                )
-                .short('l')
-                .action(ArgAction::SetTrue),
-            ),
-        )
-        .subcommand(reading("status", "Show unsaved bytes, lost bytes and unreadable files"))
-        .subcommand(reading("cat", "Print the saved log lines").args(KINDS.map(owner_flag)).args(time_flags()).args(cat_flags()))
-        .subcommand(
-            reading("verify", "Check for missing or damaged objects; exit with 1 if there are any").args([
-                flag("deep", "Download all objects and check their content too").action(ArgAction::SetTrue),
-                flag("against", "Also check that every file in this directory is saved")
-                    .value_name("DIR")
-                    .value_parser(clap::value_parser!(PathBuf)),
-            ]),
-        )
-        .subcommand(reading("restore", "Recreate the original log files in a directory").arg(dir()).args(time_flags()))
-        .subcommand(
-            reading("export", "Download each object to a separate file")
-                .args([dir(), flag("gzip", "Compress the files with gzip").action(ArgAction::SetTrue)])
-                .args(time_flags()),
-        )
-        .subcommand(
-            reading("prune", "Delete old logs from the store").arg(
-                flag("keep", "Delete logs that have not grown for this long, such as 90d")
-                    .value_name("DURATION")
-                    .required(true)
-                    .value_parser(duration::parse),
-            ),
-        )
-        .subcommand(docs::subcommand())
+/// The subcommands that only this image has.
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum OwnSubcommand {
+    /// Upload logs continuously (the default)
+    Run,
+    /// Upload all unsaved lines and exit. Waits for a running log-sidecar to exit first
+    Drain(FormatArgs),
+    #[command(flatten)]
+    Archive(ArchiveSubcommand),
+    /// Write the generated tables of a reference page
+    #[command(hide = true)]
+    Docs(docs::DocsArgs),
 }
 
-fn flag(name: &'static str, help: &'static str) -> Arg {
-    Arg::new(name).long(name).help(help)
+/// The subcommands that inspect, read or delete saved logs.
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum ArchiveSubcommand {
+    /// Test whether the store is reachable and supports conditional writes
+    #[command(defer(without_flags_of_process))]
+    Probe(FormatArgs),
+    /// List the objects in the store
+    #[command(defer(without_flags_of_process))]
+    Ls(LsArgs),
+    /// Show unsaved bytes, lost bytes and unreadable files
+    #[command(defer(without_flags_of_process))]
+    Status(CommonArgs),
+    /// Print the saved log lines
+    #[command(defer(without_flags_of_process))]
+    Cat(Box<CatArgs>),
+    /// Check for missing or damaged objects; exit with 1 if there are any
+    #[command(defer(without_flags_of_process))]
+    Verify(VerifyArgs),
+    /// Recreate the original log files in a directory
+    #[command(defer(without_flags_of_process))]
+    Restore(RestoreArgs),
+    /// Download each object to a separate file
+    #[command(defer(without_flags_of_process))]
+    Export(ExportArgs),
+    /// Delete old logs from the store
+    #[command(defer(without_flags_of_process))]
+    Prune(PruneArgs),
+}
+
+/// The flag that chooses the format of results.
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub(crate) struct FormatArgs {
+    /// Print JSON, one object per line
+    #[arg(long, num_args = 0)]
+    pub(crate) json: bool,
+}
+
+/// The flags of every subcommand that works on streams.
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub(crate) struct CommonArgs {
+    #[command(flatten)]
+    pub(crate) format: FormatArgs,
+    /// Use only the logs of this stream
+    #[arg(long, value_name = "STREAM")]
+    pub(crate) stream: Option<String>,
+}
+
+/// The flags that select logs by the names in their prefixes.
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub(crate) struct OwnerArgs {
+    /// Use only the logs of this namespace: a name, or a pattern such as 'web-*'
+    #[arg(long, value_name = "NAME", value_parser = |text: &str| NamePattern::new("namespace", text))]
+    pub(crate) namespace: Option<NamePattern>,
+    /// Use only the logs of this pod: a name, or a pattern such as 'web-*'
+    #[arg(long, value_name = "NAME", value_parser = |text: &str| NamePattern::new("pod", text))]
+    pub(crate) pod: Option<NamePattern>,
+    /// Use only the logs of this container: a name, or a pattern such as 'web-*'
+    #[arg(long, value_name = "NAME", value_parser = |text: &str| NamePattern::new("container", text))]
+    pub(crate) container: Option<NamePattern>,
 }
 
 /// The flags that select lines by time.
-fn time_flags() -> Vec<Arg> {
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub(crate) struct TimeArgs {
     // A time such as -1h begins with a hyphen.
-    let time = |name, help| {
-        flag(name, help)
-            .value_name("TIME")
-            .allow_hyphen_values(true)
-            .value_parser(TimeArg::parse)
-    };
-    vec![
-        time(
-            "since",
-            "Select only lines that were written at this time or later: 2026-01-31T12:00:00Z, \"2026-01-31 12:00\", 2026-01-31, yesterday, or 2h for two hours ago",
-        ),
-        time("until", "Select only lines that were written before this time"),
-        flag("times", "Time source for --since and --until")
-            .value_name("FORMAT")
-            .default_value("auto")
-            .value_parser(clap::value_parser!(TimeFormat)),
-        flag(
-            "zone",
-            "Time zone for --since, --until and timestamps without one, such as Europe/Berlin or +05:30 [default: system zone; UTC with --times rfc3339]",
-        )
-        .value_name("ZONE")
-        .allow_hyphen_values(true)
-        .value_parser(times::parse_zone),
-        flag("unordered", "Also search logs whose timestamps go back by more than a day; downloads everything uploaded after --since")
-            .action(ArgAction::SetTrue),
-    ]
+    /// Select only lines that were written at this time or later: 2026-01-31T12:00:00Z, "2026-01-31 12:00",
+    /// 2026-01-31, yesterday, or 2h for two hours ago
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = TimeArg::parse)]
+    pub(crate) since: Option<TimeArg>,
+    /// Select only lines that were written before this time
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = TimeArg::parse)]
+    pub(crate) until: Option<TimeArg>,
+    /// Time source for --since and --until
+    #[arg(long, value_name = "FORMAT", default_value = "auto")]
+    pub(crate) times: TimeFormat,
+    /// Time zone for --since, --until and timestamps without one, such as Europe/Berlin or +05:30
+    /// [default: system zone; UTC with --times rfc3339]
+    #[arg(long, value_name = "ZONE", allow_hyphen_values = true, value_parser = times::parse_zone)]
+    pub(crate) zone: Option<TimeZone>,
+    /// Also search logs whose timestamps go back by more than a day; downloads everything uploaded after --since
+    #[arg(long, num_args = 0)]
+    pub(crate) unordered: bool,
 }
 
-/// The flags of `cat` that select lines by text, and choose how they are printed.
-fn cat_flags() -> Vec<Arg> {
-    let switch = |name, help| flag(name, help).action(ArgAction::SetTrue);
-    let context = |name, letter, help| {
-        flag(name, help)
-            .short(letter)
-            .value_name("LINES")
-            .requires("grep")
-            .value_parser(clap::value_parser!(usize))
-    };
-    vec![
-        flag("grep", "Print only lines that match this regular expression")
-            .value_name("REGEX")
-            .value_parser(|text: &str| RegexBuilder::new(text).multi_line(true).build()),
-        flag(
-            "message",
-            "Print only what containers wrote, like `docker logs`: strip the runtime's fields and join split lines",
-        )
-        .action(ArgAction::SetTrue),
-        flag("only", "Print only what containers wrote to this output; implies --message")
-            .value_name("OUTPUT")
-            .value_parser(clap::value_parser!(Output)),
-        switch("multiline", "Keep a line and its stack trace together, for --grep and --sort"),
-        context("context", 'C', "Also print this many lines before and after each match"),
-        context("before-context", 'B', "Also print this many lines before each match"),
-        context("after-context", 'A', "Also print this many lines after each match"),
-        switch("sort", "Print the lines of all streams and files in time order"),
-        switch("with-source", "Print the stream, replica and file of each line"),
-    ]
+/// Arguments of `ls`.
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub(crate) struct LsArgs {
+    #[command(flatten)]
+    pub(crate) common: CommonArgs,
+    #[command(flatten)]
+    pub(crate) owner: OwnerArgs,
+    /// Show a table with upload times and file names (the default on a terminal)
+    #[arg(long, short, num_args = 0)]
+    pub(crate) long: bool,
 }
 
-/// The flag that selects logs by a name of this kind, such as `--pod`.
-fn owner_flag(kind: &'static str) -> Arg {
-    Arg::new(kind)
-        .long(kind)
-        .help(format!(
-            "Use only the logs of this {kind}: a name, or a pattern such as 'web-*'"
-        ))
-        .value_name("NAME")
-        .value_parser(move |text: &str| NamePattern::new(kind, text))
+/// Arguments of `cat`.
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each one is an independent flag"
+)]
+pub(crate) struct CatArgs {
+    #[command(flatten)]
+    pub(crate) common: CommonArgs,
+    #[command(flatten)]
+    pub(crate) owner: OwnerArgs,
+    #[command(flatten)]
+    pub(crate) time: TimeArgs,
+    /// Print only lines that match this regular expression
+    #[arg(long, value_name = "REGEX", value_parser = line_pattern)]
+    pub(crate) grep: Option<Regex>,
+    /// Print only what containers wrote, like `docker logs`: strip the runtime's fields and join split lines
+    #[arg(long, num_args = 0)]
+    pub(crate) message: bool,
+    /// Print only what containers wrote to this output; implies --message
+    #[arg(long, value_name = "OUTPUT")]
+    pub(crate) only: Option<Output>,
+    /// Keep a line and its stack trace together, for --grep and --sort
+    #[arg(long, num_args = 0)]
+    pub(crate) multiline: bool,
+    /// Also print this many lines before and after each match
+    #[arg(long, short = 'C', value_name = "LINES", requires = "grep")]
+    pub(crate) context: Option<usize>,
+    /// Also print this many lines before each match
+    #[arg(
+        id = "before-context",
+        long,
+        short = 'B',
+        value_name = "LINES",
+        requires = "grep"
+    )]
+    pub(crate) before_context: Option<usize>,
+    /// Also print this many lines after each match
+    #[arg(
+        id = "after-context",
+        long,
+        short = 'A',
+        value_name = "LINES",
+        requires = "grep"
+    )]
+    pub(crate) after_context: Option<usize>,
+    /// Print the lines of all streams and files in time order
+    #[arg(long, num_args = 0)]
+    pub(crate) sort: bool,
+    /// Print the stream, replica and file of each line
+    #[arg(id = "with-source", long, num_args = 0)]
+    pub(crate) with_source: bool,
+}
+
+/// Arguments of `verify`.
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub(crate) struct VerifyArgs {
+    #[command(flatten)]
+    pub(crate) common: CommonArgs,
+    /// Download all objects and check their content too
+    #[arg(long, num_args = 0)]
+    pub(crate) deep: bool,
+    /// Also check that every file in this directory is saved
+    #[arg(long, value_name = "DIR")]
+    pub(crate) against: Option<PathBuf>,
+}
+
+/// Arguments of `restore`.
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub(crate) struct RestoreArgs {
+    #[command(flatten)]
+    pub(crate) common: CommonArgs,
+    #[arg(id = "folder", value_name = "DIR")]
+    pub(crate) dir: PathBuf,
+    #[command(flatten)]
+    pub(crate) time: TimeArgs,
+}
+
+/// Arguments of `export`.
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub(crate) struct ExportArgs {
+    #[command(flatten)]
+    pub(crate) common: CommonArgs,
+    #[arg(id = "folder", value_name = "DIR")]
+    pub(crate) dir: PathBuf,
+    /// Compress the files with gzip
+    #[arg(long, num_args = 0)]
+    pub(crate) gzip: bool,
+    #[command(flatten)]
+    pub(crate) time: TimeArgs,
+}
+
+/// Arguments of `prune`.
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub(crate) struct PruneArgs {
+    #[command(flatten)]
+    pub(crate) common: CommonArgs,
+    /// Delete logs that have not grown for this long, such as 90d
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    pub(crate) keep: Duration,
+}
+
+/// The command line.
+#[must_use]
+pub(crate) fn command() -> Command {
+    management::command::<Args>(&IMAGE)
+}
+
+fn line_pattern(text: &str) -> Result<Regex, regex::Error> {
+    RegexBuilder::new(text).multi_line(true).build()
 }
 
 /// Hides the flags that have no effect on a command that only reads or changes the store.
 fn without_flags_of_process(command: Command) -> Command {
     help::show_only(command, &["config", "state-dir"])
+}
+
+// === impl Args ===
+
+impl ImageArgs for Args {
+    type Subcommand = OwnSubcommand;
 }

@@ -25,13 +25,13 @@ pub(super) struct Reloader {
 impl Reloader {
     /// Loads and applies the configuration. Changed flags take effect only after a restart, but the reload fails if the
     /// process could not start with them.
-    pub(super) async fn reload(&self, mut loaded: Loaded<Args>) -> anyhow::Result<Reloaded> {
+    pub(super) async fn reload(&self, loaded: Loaded<Args>) -> anyhow::Result<Reloaded> {
         if let Some(watched) = &self.app.watched {
             watched.begin_load();
         }
         let request = self.request.clone();
         let load = move || {
-            Config::load(&super::request(&mut loaded)?, &ProcessEnvironment)?;
+            Config::load(&super::request(&loaded), &ProcessEnvironment)?;
             anyhow::Ok(Config::load(&request, &ProcessEnvironment)?)
         };
         let config = tokio::task::spawn_blocking(load).await??;

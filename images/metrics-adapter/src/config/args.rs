@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{anyhow, bail};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Arg, ArgAction, Args as _, Command, FromArgMatches as _};
-use management::{bytes, duration};
+use management::{ImageArgs, bytes, docs, duration};
 use statsd::registry::Overflow;
 
 use crate::IMAGE;
@@ -100,6 +100,20 @@ pub struct PullLimits {
     #[arg(long, value_name = "COUNT", default_value_t = 8,
           value_parser = clap::value_parser!(u64).range(1..=1_000))]
     pub target_scrapes_max: u64,
+}
+
+/// The subcommands that only this image has.
+#[derive(Debug, clap::Subcommand)]
+pub enum OwnSubcommand {
+    /// Replace statsd_exporter: take its flags and its mapping file
+    #[command(name = STATSD, version = IMAGE.version)]
+    Statsd(Box<StatsdArgs>),
+    /// Replace the standalone jmx_exporter: take its arguments and its rules file
+    #[command(name = JMX, version = IMAGE.version)]
+    Jmx(JmxArgs),
+    /// Write the generated tables of a reference page
+    #[command(hide = true)]
+    Docs(docs::DocsArgs),
 }
 
 /// Flags of `statsd_exporter`.
@@ -318,23 +332,20 @@ const SWITCHES: [Switch; 6] = [
 #[must_use]
 pub fn command() -> Command {
     let own = management::command::<Args>(&IMAGE);
-    // A derived command is described by the comment on its type.
-    let check = |command: Command| {
+    let extend_check = |command: Command| {
+        if command.get_name() != "check" {
+            return command;
+        }
+        // A derived command is described by the comment on its type.
         let about = command.get_about().cloned().unwrap_or_default();
         CheckArgs::augment_args(command).about(about)
     };
-    let statsd = StatsdArgs::augment_args(Command::new(STATSD))
-        .about("Replace statsd_exporter: take its flags and its mapping file");
-    let jmx = JmxArgs::augment_args(Command::new(JMX))
-        .about("Replace the standalone jmx_exporter: take its arguments and its rules file");
-    own.mut_subcommand("check", check)
+    // `mut_subcommand` would move `check` to the end.
+    own.mut_subcommands(extend_check)
         .mut_args(|arg| match arg.get_help_heading() {
             Some(_) => arg.global(true),
             None => arg,
         })
-        .subcommand(statsd.version(IMAGE.version))
-        .subcommand(jmx.version(IMAGE.version))
-        .subcommand(management::docs::subcommand())
 }
 
 /// The command line of this process, as if a link's name had been typed as the subcommand.
@@ -382,6 +393,12 @@ fn octal(text: &str) -> anyhow::Result<u32> {
         Ok(mode) if mode <= 0o777 => Ok(mode),
         _ => Err(anyhow!("expected an octal mode such as 755")),
     }
+}
+
+// === impl Args ===
+
+impl ImageArgs for Args {
+    type Subcommand = OwnSubcommand;
 }
 
 // === impl StatsdArgs ===

@@ -10,7 +10,6 @@ use std::thread;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow};
-use clap::ArgMatches;
 use management::{Handle, Loaded};
 use queue::ask;
 use queue::name::{decoded_path, encoded_path};
@@ -19,12 +18,12 @@ use queue::pipeline::Pipeline;
 use tokio::time::{sleep, timeout};
 
 use self::progress::Progress;
-use self::state::{MakeMode, StateDir};
+use self::state::StateDir;
 use super::directory::misconfigured;
 use super::foreground::{self, LEFT};
 use super::{Work, machine, observe, watch};
-use crate::cli::make::{Make, Queued};
-use crate::config::{Args, Config};
+use crate::cli::make::{Make, MakeMode, Queued};
+use crate::config::{Args, Config, MakeArgs};
 use crate::print::{self, explain};
 use crate::protocol::tokens::Tokens;
 use crate::rerun::output_directories;
@@ -50,13 +49,13 @@ struct Session<'a> {
     retention: Duration,
 }
 
-pub(super) fn run(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
+pub(super) fn run(loaded: &Loaded<Args>, args: &MakeArgs) -> Result<ExitCode> {
     let config = Config::load(loaded.shared.config.as_deref())?;
-    Ok(make(loaded, matches, config).map_or_else(|error| misconfigured(&error), ExitCode::from))
+    Ok(make(loaded, args, config).map_or_else(|error| misconfigured(&error), ExitCode::from))
 }
 
-fn make(loaded: &Loaded<Args>, matches: &ArgMatches, mut config: Config) -> Result<u8> {
-    let mode = if matches.get_flag("dry-run") {
+fn make(loaded: &Loaded<Args>, args: &MakeArgs, mut config: Config) -> Result<u8> {
+    let mode = if args.dry_run {
         MakeMode::DryRun
     } else {
         MakeMode::Run
@@ -69,7 +68,8 @@ fn make(loaded: &Loaded<Args>, matches: &ArgMatches, mut config: Config) -> Resu
     let state = StateDir::open(loaded, mode)?;
     let mut excluded = output_directories(&pipeline);
     excluded.push(state.root.clone());
-    let search = Make::new(matches, &pipeline, &state.path, &excluded);
+    let submit_args = args.to_submit_args();
+    let search = Make::new(&submit_args, &pipeline, &state.path, &excluded);
     let make = management::blocking::runtime(1)?.block_on(search)?;
 
     let handle = foreground::start(loaded)?;
@@ -142,7 +142,7 @@ fn adapted(mut pipeline: Pipeline) -> Result<Pipeline> {
 
 impl Session<'_> {
     fn run(&self, make: Make<'_>, mode: MakeMode) -> Result<u8> {
-        let Some(queued) = self.until_stopped(make.enqueue(&self.broker)) else {
+        let Some(queued) = self.until_stopped(make.enqueue(&self.broker, mode)) else {
             return Ok(LEFT);
         };
         match queued? {

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
-use clap::ArgMatches;
 use management::{Builder, Critical, Drain, Load, Loaded, LoggedReasons};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -30,8 +29,8 @@ struct Scaling {
     error: Mutex<Option<String>>,
 }
 
-pub(super) fn run(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCode> {
-    let config = ScaleArgs::read(matches)?;
+pub(super) fn run(loaded: &Loaded<Args>, config: &ScaleArgs) -> Result<ExitCode> {
+    config.check()?;
     let tokens = loaded.args.read_tokens()?;
     let builder = Builder::new(IMAGE, &loaded.shared)?.effective(loaded.effective.clone());
     // A queue or a worker on the same machine may have the ports.
@@ -41,7 +40,7 @@ pub(super) fn run(loaded: &Loaded<Args>, matches: &ArgMatches) -> Result<ExitCod
 
     let queue = Client::new(&loaded.args.url, &tokens, runtime.clone())?;
     observe_client(&handle, &queue);
-    let scaler = Scaler::new(&config, queue)?;
+    let scaler = Scaler::new(config, queue)?;
     let scaling = Arc::new(Scaling::default());
     handle.spawn("scale", Arc::clone(&scaling).repeat(scaler, config.every));
 

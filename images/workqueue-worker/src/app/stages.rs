@@ -9,20 +9,22 @@ use crate::config::Args;
 
 /// The stages that flags, a variable or the configuration file name. Empty for all stages.
 pub(super) fn chosen(loaded: &Loaded<Args>) -> Vec<String> {
-    if let Subcommand::Other(_, matches) = &loaded.subcommand
-        && let Ok(Some(names)) = matches.try_get_many::<String>("stage")
+    if let Subcommand::Own(command) = &loaded.subcommand
+        && let Some(names) = command.worker_stages()
+        && !names.is_empty()
     {
-        return names.cloned().collect();
+        return names.to_vec();
     }
     loaded.args.worker_stages.clone()
 }
 
 /// Refuses `--stage` before the name of a command such as `cancel`, which would then act on all stages.
 pub(super) fn refuse_misplaced(loaded: &Loaded<Args>) -> Result<()> {
-    if let Subcommand::Other(name, _) = &loaded.subcommand
-        && !["run", "work"].contains(&name.as_str())
+    if let Subcommand::Own(command) = &loaded.subcommand
+        && command.worker_stages().is_none()
         && is_set_by_flag(loaded, "stage")
     {
+        let name = command.name();
         bail!("--stage before the name of a command is only for workers; write it after `{name}`");
     }
     Ok(())

@@ -12,7 +12,7 @@ use super::restart::{Restarted, Scope};
 use super::submit::SendOptions;
 use super::versions::{KnownFile, KnownRun, Versioning};
 use super::wait::Awaited;
-use super::{FINDING, QueueCommand, sources};
+use super::{FINDING, Submitter, sources};
 use crate::inputs::walk::print_skipped;
 use crate::print::{count, explain};
 use crate::protocol::reply::unless_refused;
@@ -37,21 +37,21 @@ pub(super) struct Ending {
     pub(super) obsolete: usize,
 }
 
-impl QueueCommand<'_> {
+impl Submitter<'_> {
     pub(super) async fn submit(&self) -> Result<u8> {
-        if self.is_set("watch") {
+        if self.args.watch {
             return self.watch().await;
         }
         // This request makes the queue read its edited file, so it precedes the request for the pipeline.
-        let contact = unless_refused(self.client.ask(ask::Known(Vec::new())).await);
+        let contact = unless_refused(self.queue.client.ask(ask::Known(Vec::new())).await);
         let mut outputs = Vec::new();
         if contact.is_ok() {
-            let pipeline = unless_refused(self.ask_with_retries(&ask::Pipeline).await)?;
+            let pipeline = unless_refused(self.queue.ask_with_retries(&ask::Pipeline).await)?;
             outputs.extend(pipeline.iter().flat_map(output_directories));
         }
 
-        let mut inputs = sources::find(self.matches, &outputs).await?;
-        sources::add_flag_meta(self.matches, &mut inputs.files)?;
+        let mut inputs = sources::find(self.args, &outputs).await?;
+        sources::add_flag_meta(self.args, &mut inputs.files)?;
         print_skipped(&inputs.skipped);
         ensure!(
             !inputs.files.is_empty() || !inputs.is_incomplete(),
@@ -61,7 +61,7 @@ impl QueueCommand<'_> {
         contact?;
 
         let call = self.begin(&mut inputs).await?;
-        if !self.is_set("again") && self.text("from").is_none() {
+        if !self.args.again && self.args.from.is_none() {
             explain_known(&call, &inputs.files);
         }
         if !call.restarted.reasons.is_empty() {
@@ -75,8 +75,9 @@ impl QueueCommand<'_> {
 
     /// Queries what the queue supports, and warns if it does not use its configuration file as saved.
     pub(super) async fn send_options(&self) -> Result<SendOptions> {
-        let known: Known = unless_refused(self.ask_with_retries(&ask::Known(Vec::new())).await)?
-            .unwrap_or_default();
+        let known: Known =
+            unless_refused(self.queue.ask_with_retries(&ask::Known(Vec::new())).await)?
+                .unwrap_or_default();
         if let Some(edit) = &known.unused_edit {
             explain(&edit.message);
         }
@@ -96,7 +97,7 @@ impl QueueCommand<'_> {
         };
         self.ensure_flags_apply(options).await?;
         let files = &mut inputs.files;
-        if self.matches.contains_id("rows") {
+        if self.args.inputs.rows.has_format() {
             self.ensure_columns(files).await?;
         }
         let (run, earlier) = self.submit_files(files, options).await?;
@@ -108,7 +109,7 @@ impl QueueCommand<'_> {
             restarted: Restarted::default(),
             awaited: Awaited::default(),
         };
-        if self.waits() {
+        if self.args.wait {
             let known_runs = self.known_runs(files).await?;
             call.awaited = awaited(&call, &known_runs, files);
             if options.replaces() && !call.earlier.is_empty() {
@@ -120,17 +121,17 @@ impl QueueCommand<'_> {
     }
 
     async fn ensure_flags_apply(&self, options: SendOptions) -> Result<()> {
-        let from = self.text("from");
+        let from = self.args.from.as_ref();
         ensure!(
-            options.tracks_outputs || (from.is_none() && !self.is_set("prune")),
+            options.tracks_outputs || (from.is_none() && !self.args.prune),
             "nothing was submitted, because the queue runs an earlier version without --from and --prune; upgrade the queue"
         );
         ensure!(
-            options.replaces() || !self.is_set("prune"),
+            options.replaces() || !self.args.prune,
             "nothing was submitted: --prune needs a stage with `publish` and `replace: true`"
         );
         if let Some(from) = from {
-            let pipeline = self.ask_with_retries(&ask::Pipeline).await?;
+            let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
             let names: Vec<&str> = pipeline
                 .stages
                 .iter()
@@ -148,7 +149,7 @@ impl QueueCommand<'_> {
     /// Waits for the items if the call asks for that, and reports the result.
     pub(super) async fn end(&self, call: &Call, files: &[Input]) -> Result<Ending> {
         let mut ending = Ending::default();
-        if self.waits() {
+        if self.args.wait {
             ending = self.wait_and_check(call, files).await?;
         }
         if call.options.stays_open {
@@ -166,13 +167,16 @@ impl QueueCommand<'_> {
     async fn wait_and_check(&self, call: &Call, files: &[Input]) -> Result<Ending> {
         let options = call.options;
         let mut ending = Ending {
-            code: self.wait_for(&call.awaited).await?,
+            code: self
+                .queue
+                .wait_for(&call.awaited, None, self.args.notify.as_ref())
+                .await?,
             obsolete: 0,
         };
         let known = self.known_runs(files).await?;
         let warnings: BTreeSet<&String> = known.iter().flat_map(|run| &run.warnings).collect();
         // The warnings concern the file system of the workers. For `make`, that is the user's own.
-        for warning in warnings.into_iter().filter(|_| !self.client.is_own()) {
+        for warning in warnings.into_iter().filter(|_| !self.queue.client.is_own()) {
             explain(warning);
         }
 
@@ -191,8 +195,8 @@ impl QueueCommand<'_> {
             ending.code = FINDING;
         } else if options.replaces() && options.tracks_outputs {
             let ids: Vec<&str> = files.iter().map(|input| input.id.as_str()).collect();
-            let obsolete = Obsolete::find(self, &ids, Path::new("")).await?;
-            ending.obsolete = obsolete.settle(self.is_set("prune"))?;
+            let obsolete = Obsolete::find(&self.queue, &ids, Path::new("")).await?;
+            ending.obsolete = obsolete.settle(self.args.prune)?;
         }
         Ok(ending)
     }
@@ -206,7 +210,8 @@ impl QueueCommand<'_> {
         files: &[Input],
     ) -> Result<Option<String>> {
         for name in runs.iter().filter(|_| versioning.joins) {
-            let Some(run) = unless_refused(self.ask_with_retries(&ask::Run(name.clone())).await)?
+            let Some(run) =
+                unless_refused(self.queue.ask_with_retries(&ask::Run(name.clone())).await)?
             else {
                 continue;
             };

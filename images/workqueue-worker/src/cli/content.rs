@@ -6,13 +6,13 @@ use queue::Content;
 use queue::name::hash;
 use reqwest::Body;
 
-use super::QueueCommand;
+use super::Submitter;
 use super::inputs::{Input, Origin};
 use crate::protocol::calls::SUBMITTED;
 use crate::storage::bucket::Bucket;
 use crate::worker::attempt::{INLINE_BYTES_MAX, inline};
 
-impl QueueCommand<'_> {
+impl Submitter<'_> {
     /// The content of an input as the queue gets it. `moment` is a name that no other call has.
     pub(super) async fn content(
         &self,
@@ -20,7 +20,7 @@ impl QueueCommand<'_> {
         moment: &str,
         is_known: bool,
     ) -> Result<Content> {
-        if self.client.is_own() {
+        if self.queue.client.is_own() {
             return Ok(Content::Blob(input.key_in_place()));
         }
         if is_known {
@@ -38,7 +38,8 @@ impl QueueCommand<'_> {
                 if let Some(text) = inline(path, input.size) {
                     return Ok(Content::Text(text));
                 }
-                self.client
+                self.queue
+                    .client
                     .remote()?
                     .upload(path, &key)
                     .await
@@ -69,7 +70,7 @@ impl QueueCommand<'_> {
             let content = bucket.get(object).await?.into_stream();
             Ok((object.size, Body::wrap_stream(content)))
         };
-        self.client.remote()?.upload_from(open, &key).await?;
+        self.queue.client.remote()?.upload_from(open, &key).await?;
         Ok(Content::Blob(key))
     }
 
@@ -81,7 +82,7 @@ impl QueueCommand<'_> {
             return Ok(Content::Text(text.to_owned()));
         }
         let open = async || Ok((length, Body::from(bytes.clone())));
-        self.client.remote()?.upload_from(open, &key).await?;
+        self.queue.client.remote()?.upload_from(open, &key).await?;
         Ok(Content::Blob(key))
     }
 }

@@ -6,13 +6,14 @@ use reqwest::StatusCode;
 use serde_json::json;
 
 use super::QueueCommand;
+use crate::config::GcArgs;
 use crate::print;
 use crate::print::count;
 use crate::protocol::reply::AskError;
 
-impl QueueCommand<'_> {
-    pub(super) async fn collect(&self) -> Result<u8> {
-        if self.matches.get_flag("dry-run") {
+impl QueueCommand {
+    pub(super) async fn collect(&self, args: &GcArgs) -> Result<u8> {
+        if args.dry_run {
             return self.list_leftovers().await;
         }
         let Collected {

@@ -10,19 +10,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use clap::ArgMatches;
 use queue::pipeline::{Pipeline, Stage};
 use queue::{Choice, Pause, ask};
 
 use self::last_call::LastCall;
 use self::source::InPlace;
-use super::QueueCommand;
 use super::call::Call;
 use super::inputs::Inputs;
 use super::link::Link;
 use super::restart::Scope;
 use super::sources;
 use super::wait::Awaited;
+use super::{QueueCommand, Submitter};
+use crate::config::SubmitArgs;
 use crate::inputs::walk::print_skipped;
 use crate::protocol::source::Source;
 use crate::rerun::requests::{select, small_pages};
@@ -30,9 +30,16 @@ use crate::rerun::{self, Reason};
 use crate::server::broker::Broker;
 use crate::server::local::Local;
 
+/// Whether `make` runs commands, or only says what it would run.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(crate) enum MakeMode {
+    Run,
+    DryRun,
+}
+
 /// A call of `make` that has found its inputs.
 pub(crate) struct Make<'a> {
-    matches: &'a ArgMatches,
+    args: &'a SubmitArgs,
     pipeline: &'a Pipeline,
     inputs: Inputs,
     last_call: LastCall,
@@ -40,7 +47,7 @@ pub(crate) struct Make<'a> {
 
 /// A call of `make` whose work is in the queue.
 pub(crate) struct Queued<'a> {
-    command: QueueCommand<'a>,
+    command: Submitter<'a>,
     inputs: Arc<Inputs>,
     call: Call,
     last_call: LastCall,
@@ -51,22 +58,22 @@ pub(crate) struct Queued<'a> {
 impl<'a> Make<'a> {
     /// Finds the inputs outside the directories `excluded`, and identifies them by their content.
     pub(crate) async fn new(
-        matches: &'a ArgMatches,
+        args: &'a SubmitArgs,
         pipeline: &'a Pipeline,
         state: &Path,
         excluded: &[PathBuf],
     ) -> Result<Self> {
-        let mut inputs = sources::find(matches, excluded).await?;
+        let mut inputs = sources::find(args, excluded).await?;
         print_skipped(&inputs.skipped);
         ensure!(
             !inputs.files.is_empty(),
             "nothing was run, because there are no inputs; check the paths, --include and --exclude"
         );
         digests::identify(&mut inputs.files, state)?;
-        sources::add_flag_meta(matches, &mut inputs.files)?;
+        sources::add_flag_meta(args, &mut inputs.files)?;
         let last_call = LastCall::new(state, pipeline, &inputs.files);
         Ok(Self {
-            matches,
+            args,
             pipeline,
             inputs,
             last_call,
@@ -74,21 +81,28 @@ impl<'a> Make<'a> {
     }
 
     /// Puts the work into the queue. If there is plainly none, prints the result and returns `None`.
-    pub(crate) async fn enqueue(mut self, broker: &Broker) -> Result<Option<Queued<'a>>> {
-        let command = QueueCommand {
-            matches: self.matches,
-            client: Link::Own(broker.clone()),
-            json: false,
+    pub(crate) async fn enqueue(
+        mut self,
+        broker: &Broker,
+        mode: MakeMode,
+    ) -> Result<Option<Queued<'a>>> {
+        let command = Submitter {
+            queue: QueueCommand {
+                client: Link::Own(broker.clone()),
+                json: false,
+                waits: true,
+            },
+            args: self.args,
         };
-        let is_forced = command.is_set("again") || command.text("from").is_some();
+        let is_forced = command.args.again || command.args.from.is_some();
         if !is_forced
             && !self.inputs.is_incomplete()
             && let Some(success) = self.last_call.success_if_same()
             && broker.ask(ask::Status).await?.stages == success.stages
             && self.has_all_outputs(broker, &success.runs).await?
         {
-            if !command.is_set("dry-run") {
-                command.print_tally(&success.tally())?;
+            if mode == MakeMode::Run {
+                command.queue.print_tally(&success.tally())?;
             }
             return Ok(None);
         }
@@ -97,7 +111,7 @@ impl<'a> Make<'a> {
         // An earlier call may have named a program that cannot be run.
         broker.ask(ask::Pause(Pause::default())).await?;
         let mut call = command.begin(&mut self.inputs).await?;
-        if !command.is_set("dry-run") {
+        if mode == MakeMode::Run {
             // Only a dry run needs this list, which has an entry for each input.
             call.earlier = Vec::new();
         }
@@ -172,13 +186,14 @@ impl Queued<'_> {
     pub(crate) async fn end(&self, retention: Duration) -> Result<u8> {
         let ending = self.command.end(&self.call, &self.inputs.files).await?;
         self.command
+            .queue
             .client
             .ask(ask::ForgetReplaced(retention))
             .await?;
         if ending.code == 0 && ending.obsolete == 0 {
             let awaited = &self.call.awaited;
-            let tally = self.command.tally(awaited).await?;
-            let status = self.command.client.ask(ask::Status).await?;
+            let tally = self.command.queue.tally(awaited).await?;
+            let status = self.command.queue.client.ask(ask::Status).await?;
             self.last_call
                 .remember(&awaited.runs, &tally, status.stages)?;
         }

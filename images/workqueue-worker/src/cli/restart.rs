@@ -7,7 +7,7 @@ use queue::name::hash;
 use queue::pipeline::Stage;
 use queue::{Choice, Item, State, ask};
 
-use super::QueueCommand;
+use super::Submitter;
 use super::inputs::Input;
 use super::versions::KnownRun;
 use crate::print::explain;
@@ -49,16 +49,16 @@ impl Scope {
     }
 }
 
-impl QueueCommand<'_> {
+impl Submitter<'_> {
     /// Goes through the stages in their order, because a restart withdraws the items that follow.
     pub(super) async fn restart(&self, scope: &Scope, runs: &[KnownRun]) -> Result<Restarted> {
-        let pipeline = self.ask_with_retries(&ask::Pipeline).await?;
+        let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
         let own_file_system = own_file_system();
         let mut restarted = Restarted::default();
         for stage in &pipeline.stages {
             let directory = rerun::output_directory(stage).filter(|_| stage.replaces());
             let is_visible =
-                self.client.is_own() || directory.as_ref().is_some_and(|it| it.is_dir());
+                self.queue.client.is_own() || directory.as_ref().is_some_and(|it| it.is_dir());
             let mut is_unchecked = false;
             let mut runs_again = |item: &Item| {
                 if !scope.contains(item) {
@@ -77,7 +77,7 @@ impl QueueCommand<'_> {
                 true
             };
             for choice in self.candidates(stage, directory.is_some(), runs) {
-                rerun::restart(self, choice, &mut runs_again).await?;
+                rerun::restart(&self.queue, choice, &mut runs_again).await?;
             }
 
             if let Some(directory) = directory.filter(|it| is_unchecked && !it.is_dir()) {
@@ -93,7 +93,7 @@ impl QueueCommand<'_> {
     /// The lists in which a stage can have items to restart.
     fn candidates(&self, stage: &Stage, publishes: bool, runs: &[KnownRun]) -> Vec<Choice> {
         let mut choices = Vec::new();
-        if self.client.is_own() {
+        if self.queue.client.is_own() {
             choices.push(small_pages(State::Dead));
             choices.extend(publishes.then(|| small_pages(State::Done)));
         } else if publishes {

@@ -6,27 +6,27 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use clap::ArgMatches;
 use object_store::ObjectMeta;
 use queue::Meta;
 use queue::name::{encoded, hash};
 
 use super::inputs::{Input, Inputs, Origin, read_inputs};
+use crate::config::SubmitArgs;
 use crate::inputs::rows::{Row, RowReader};
 use crate::inputs::walk::{FileFilter, SkipReason, Skipped};
 use crate::rerun::fingerprint::input_id;
 use crate::storage::bucket::{self, Bucket};
 
 /// Finds all items of a call, without entering the directories `excluded`. Nothing is sent before all of them are known.
-pub(super) async fn find(matches: &ArgMatches, excluded: &[PathBuf]) -> Result<Inputs> {
+pub(super) async fn find(args: &SubmitArgs, excluded: &[PathBuf]) -> Result<Inputs> {
     const NOTHING: &str = "nothing was submitted";
-    let paths: Vec<&PathBuf> = matches.get_many("path").into_iter().flatten().collect();
-    let filter = FileFilter::new(matches)?;
-    if let Some(reader) = RowReader::new(matches) {
-        return read_rows(reader, &paths, &filter).await.context(NOTHING);
+    let paths = &args.paths;
+    let filter = FileFilter::new(&args.inputs.filter)?;
+    if let Some(reader) = RowReader::new(&args.inputs.rows) {
+        return read_rows(reader, paths, &filter).await.context(NOTHING);
     }
 
-    let local_paths = paths.iter().copied().filter(|path| url(path).is_none());
+    let local_paths = paths.iter().filter(|path| url(path).is_none());
     let mut inputs = read_inputs(local_paths, &filter, excluded)?;
     for url in paths.iter().filter_map(|path| url(path)) {
         let (bucket, objects) = list(url, &filter, &mut inputs.skipped)
@@ -46,17 +46,17 @@ pub(super) async fn find(matches: &ArgMatches, excluded: &[PathBuf]) -> Result<I
 }
 
 /// Adds the values of `--meta` to all items.
-pub(super) fn add_flag_meta(matches: &ArgMatches, inputs: &mut [Input]) -> Result<()> {
-    let meta = flag_meta(matches);
+pub(super) fn add_flag_meta(args: &SubmitArgs, inputs: &mut [Input]) -> Result<()> {
+    let meta = flag_meta(args);
     inputs
         .iter_mut()
         .try_for_each(|input| add_meta(input, &meta))
 }
 
-fn flag_meta(matches: &ArgMatches) -> Meta {
-    matches
-        .get_many::<(String, String)>("meta")
-        .unwrap_or_default()
+fn flag_meta(args: &SubmitArgs) -> Meta {
+    args.inputs
+        .meta
+        .iter()
         .map(|(name, value)| (name.clone(), value.as_str().into()))
         .collect()
 }
@@ -115,7 +115,7 @@ async fn list(
 
 async fn read_rows(
     mut reader: RowReader,
-    paths: &[&PathBuf],
+    paths: &[PathBuf],
     filter: &FileFilter,
 ) -> Result<Inputs> {
     let mut skipped = Vec::new();

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Once;
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -14,7 +13,7 @@ use queue::pipeline::Stage;
 use queue::{Again, Choice, Content, File, Receipt, Submission, Submitted, ask};
 use serde_json::json;
 
-use super::QueueCommand;
+use super::Submitter;
 use super::inputs::{Input, Origin};
 use super::versions::{KnownRun, Versioning};
 use crate::inputs::rows::check_columns;
@@ -63,10 +62,10 @@ impl SendOptions {
     }
 }
 
-impl QueueCommand<'_> {
+impl Submitter<'_> {
     /// Checks that the rows have the columns that the commands of the first stages use.
     pub(super) async fn ensure_columns(&self, inputs: &[Input]) -> Result<()> {
-        let pipeline = self.ask_with_retries(&ask::Pipeline).await?;
+        let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
         for stage in pipeline.entries().map(|index| &pipeline.stages[index]) {
             let Some(run) = &stage.run else { continue };
             let words = [run.command.clone(), run.env.values().cloned().collect()].concat();
@@ -91,27 +90,27 @@ impl QueueCommand<'_> {
         mut options: SendOptions,
     ) -> Result<(String, Vec<KnownRun>)> {
         let mut known_runs = self.compare_with_known(files).await?;
-        let has_from = self.text("from").is_some();
-        let is_repeated = !options.remember && self.matches.get_flag("again");
-        let run = choose_run(self.text("run"), &known_runs, options)?;
+        let has_from = self.args.from.is_some();
+        let is_repeated = !options.remember && self.args.again;
+        let run = choose_run(self.args.run.clone(), &known_runs, options)?;
         if is_repeated || has_from || options.versioning.is_some_and(|it| it.joins || it.renews) {
             // The results of these files have expired.
             known_runs.retain(|known| !known.name.is_empty());
         }
         if let Some(versioning) = &mut options.versioning {
             let wants_new_run =
-                (versioning.replaces && self.text("run").is_some()) || options.stays_open;
+                (versioning.replaces && self.args.run.is_some()) || options.stays_open;
             versioning.joins &=
                 wants_new_run || !versioning.is_repetition(&known_runs, files.len());
         }
         if let Some(continued) = known_runs.iter().find(|known| known.name == run)
-            && self.text("run").is_none()
+            && self.args.run.is_none()
         {
             self.refuse_changes(continued, files).await?;
         }
 
         let again = is_repeated.then(|| {
-            if self.client.is_own() {
+            if self.queue.client.is_own() {
                 Again::All
             } else {
                 results_to_repeat(&known_runs)
@@ -121,8 +120,8 @@ impl QueueCommand<'_> {
             .send_all(run, files, &known_runs, SendOptions { again, ..options })
             .await?;
         let Receipt { run, new, known } = receipt;
-        if !self.client.is_own() {
-            self.print_result(
+        if !self.queue.client.is_own() {
+            self.queue.print_result(
                 &format!("run={run} new={new} known={known}"),
                 &json!({"run": run, "new": new, "known": known}),
             )?;
@@ -150,7 +149,7 @@ impl QueueCommand<'_> {
         }
         let known_count = runs.iter().flatten().count() as u64;
         let is_checked = options.again.is_some()
-            || self.text("from").is_some()
+            || self.args.from.is_some()
             || (options.versioning.is_some() && !options.remember);
         let mut new_files = Vec::new();
         let mut known_files = Vec::new();
@@ -185,7 +184,7 @@ impl QueueCommand<'_> {
 
     /// Prints a note about known files if the queue runs an earlier version, which cannot list or repeat them.
     async fn explain_unlisted(&self, files: u64, is_repeated: bool) -> Result<()> {
-        if self.known(Vec::new()).await?.is_some() {
+        if self.queue.known(Vec::new()).await?.is_some() {
             return Ok(());
         }
         let files = count(files, "file");
@@ -204,7 +203,7 @@ impl QueueCommand<'_> {
     /// Fails if the queue has lost files between two requests of this call, as a queue on Redis can in a failover.
     async fn ensure_kept(&self, receipt: &Receipt) -> Result<()> {
         let request = ask::Run(receipt.run.clone());
-        let Some(run) = unless_refused(self.ask_with_retries(&request).await)? else {
+        let Some(run) = unless_refused(self.queue.ask_with_retries(&request).await)? else {
             return Ok(());
         };
         // Queues of earlier versions do not count submitted files.
@@ -225,7 +224,7 @@ impl QueueCommand<'_> {
         if interrupted.run.submitted <= interrupted.files.len() as u64 {
             return Ok(());
         }
-        let pipeline = self.ask_with_retries(&ask::Pipeline).await?;
+        let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
         if !pipeline.stages.iter().any(Stage::collects_runs) {
             return Ok(());
         }
@@ -238,7 +237,7 @@ impl QueueCommand<'_> {
         };
         loop {
             let request = ask::List(choice.clone());
-            let page = self.ask_with_retries(&request).await?;
+            let page = self.queue.ask_with_retries(&request).await?;
             let submitted = page.items.iter().filter(|item| item.id == item.root);
             for item in submitted.filter(|item| !ids.contains(item.id.as_str())) {
                 if names.contains(item.name.as_str()) {
@@ -289,7 +288,7 @@ impl QueueCommand<'_> {
                 part => part?,
             };
             sent += count;
-            if !self.client.is_own() || files.len() > FILES_MAX {
+            if !self.queue.client.is_own() || files.len() > FILES_MAX {
                 progress.step(count);
             }
             receipt.run = accepted.run;
@@ -313,10 +312,9 @@ impl QueueCommand<'_> {
         let contents =
             stream::iter(part).map(|input| self.content(input, moment, options.are_known));
         let contents: Vec<Content> = contents.buffered(TRANSFERS_MAX).try_collect().await?;
-        let delay = self.optional::<Duration>("delay");
 
         // The ids of `make` cover the content already.
-        let has_fingerprints = options.tracks_outputs && !self.client.is_own();
+        let has_fingerprints = options.tracks_outputs && !self.queue.client.is_own();
         let mut items = Vec::new();
         for (input, content) in part.iter().zip(contents) {
             let file = File {
@@ -329,11 +327,11 @@ impl QueueCommand<'_> {
                 id: input.id.clone(),
                 files: vec![file],
                 meta: input.meta.clone(),
-                priority: self.optional("priority").copied().unwrap_or(0),
-                delay_ms: delay.copied().map_or(0, millis),
+                priority: self.args.priority.unwrap_or(0),
+                delay_ms: self.args.delay.map_or(0, millis),
                 remember: options.remember,
                 again: options.again,
-                again_from: self.text("from").filter(|_| options.are_known),
+                again_from: self.args.from.clone().filter(|_| options.are_known),
                 fingerprint: if has_fingerprints {
                     input.fingerprint()
                 } else {
@@ -358,7 +356,7 @@ impl QueueCommand<'_> {
         static EXPLAINED: Once = Once::new();
 
         let request = ask::Submit(submission.clone());
-        match self.ask_with_retries(&request).await {
+        match self.queue.ask_with_retries(&request).await {
             Err(AskError::Refused(reason)) if LaterMember::Remember.has_caused(&reason) => {}
             reply => return Ok(reply?),
         }
@@ -372,7 +370,7 @@ impl QueueCommand<'_> {
             item.remember = false;
         }
         let request = ask::Submit(submission);
-        Ok(self.ask_with_retries(&request).await?)
+        Ok(self.queue.ask_with_retries(&request).await?)
     }
 }
 

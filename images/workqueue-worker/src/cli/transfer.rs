@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::ArgMatches;
 use queue::IMPORT_UNFINISHED;
 use queue::records::{INCOMPLETE, LAST_KEY};
 use queue_store::QueueStore;
@@ -20,8 +19,7 @@ use crate::{IMAGE, print};
 ///
 /// # Errors
 /// The queue is in use, or the file cannot be written.
-pub(crate) fn export(matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
-    let path = file(matches)?;
+pub(crate) fn export(path: &Path, args: &Args) -> Result<ExitCode> {
     let mut store = args.open_store_alone()?;
     let first_record = store.write(|records| records.scan(&[], LAST_KEY, 1))?;
     match first_record.first() {
@@ -42,8 +40,7 @@ pub(crate) fn export(matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
 ///
 /// # Errors
 /// The queue is in use or not empty, or the file cannot be read, is incomplete or is damaged.
-pub(crate) fn import(matches: &ArgMatches, args: &Args) -> Result<ExitCode> {
-    let path = file(matches)?;
+pub(crate) fn import(path: &Path, args: &Args) -> Result<ExitCode> {
     let name = path.display().to_string();
     // A damaged or incomplete file is refused before anything is written.
     verify(path, &name)?;
@@ -84,12 +81,6 @@ fn open_at_start(path: &Path) -> Result<(BufReader<File>, bool)> {
     let mut input = BufReader::new(File::open(path).with_context(failed)?);
     let is_saved_state = input.fill_buf().with_context(failed)?.starts_with(b"{");
     Ok((input, is_saved_state))
-}
-
-fn file(matches: &ArgMatches) -> Result<&PathBuf> {
-    matches
-        .get_one("file")
-        .context("missing argument FILE: the file to export to or import from")
 }
 
 /// Name of the file until it is complete.

@@ -8,7 +8,7 @@ use queue::name::hash;
 use queue::pipeline::Stage;
 use queue::{IDS_MAX, Known, KnownItem, Run, Staleness, Version, ask};
 
-use super::QueueCommand;
+use super::Submitter;
 use super::inputs::{Input, Origin};
 use crate::protocol::reply::unless_refused;
 use crate::rerun::fingerprint::Fingerprint;
@@ -81,13 +81,13 @@ impl KnownRun {
     }
 }
 
-impl QueueCommand<'_> {
+impl Submitter<'_> {
     /// Queries which submissions have some of the files.
     pub(super) async fn known_runs(&self, files: &[Input]) -> Result<Vec<KnownRun>> {
         let mut by_name: BTreeMap<String, KnownRun> = BTreeMap::new();
         for (number, some) in files.chunks(IDS_MAX).enumerate() {
             let ids = some.iter().map(|input| &input.id);
-            let Some(known) = self.known(ids.clone().cloned().collect()).await? else {
+            let Some(known) = self.queue.known(ids.clone().cloned().collect()).await? else {
                 return Ok(Vec::new());
             };
             let indexes: BTreeMap<&String, usize> = ids.zip(number * IDS_MAX..).collect();
@@ -110,7 +110,7 @@ impl QueueCommand<'_> {
             }
             // A submission is forgotten when all of it ended long ago.
             let request = ask::Run(name.clone());
-            if let Some(run) = unless_refused(self.ask_with_retries(&request).await)? {
+            if let Some(run) = unless_refused(self.queue.ask_with_retries(&request).await)? {
                 runs.push(KnownRun { name, run, ..known });
             }
         }
@@ -139,15 +139,21 @@ impl QueueCommand<'_> {
 
     /// Hash of the arguments that choose the inputs, so that one call never prunes the `reduce` output of another job.
     fn series(&self) -> u64 {
-        let mut arguments: Vec<Vec<PathBuf>> = Vec::new();
-        for name in ["include", "exclude", "meta", "run"] {
-            let values = self.matches.try_get_raw(name).ok().flatten();
-            arguments.push(values.into_iter().flatten().map(PathBuf::from).collect());
-        }
-        let paths = self.matches.get_many::<PathBuf>("path").unwrap_or_default();
+        let inputs = &self.args.inputs;
+        let [include, exclude] = inputs.filter.texts();
+        let meta = inputs
+            .meta
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"));
+        let mut arguments: Vec<Vec<PathBuf>> = vec![
+            include.map(PathBuf::from).collect(),
+            exclude.map(PathBuf::from).collect(),
+            meta.map(PathBuf::from).collect(),
+            self.args.run.iter().map(PathBuf::from).collect(),
+        ];
         // The project of `make` may be moved.
-        let paths = paths.flat_map(|path| {
-            if self.client.is_own() {
+        let paths = self.args.paths.iter().flat_map(|path| {
+            if self.queue.client.is_own() {
                 Ok(path.clone())
             } else {
                 absolute(path)
@@ -163,15 +169,15 @@ impl QueueCommand<'_> {
             return Ok(None);
         }
 
-        let pipeline = self.ask_with_retries(&ask::Pipeline).await?;
-        let replaces = self.client.is_own() || pipeline.stages.iter().any(Stage::replaces);
+        let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
+        let replaces = self.queue.client.is_own() || pipeline.stages.iter().any(Stage::replaces);
         // Each submission of `--watch` has only the files that were found together.
-        let is_watching = self.is_set("watch");
+        let is_watching = self.args.watch;
         let joins = pipeline.stages.iter().any(Stage::collects_runs) && !is_watching;
         Ok((replaces || joins).then(|| Versioning {
             replaces,
             joins,
-            renews: replaces && self.waits(),
+            renews: replaces && self.args.wait,
             series: (known.tracks_outputs && !is_watching).then(|| self.series()),
         }))
     }

@@ -11,6 +11,7 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use super::{FINDING, POLL_INTERVAL, QueueCommand, TIMED_OUT};
+use crate::config::WaitArgs;
 use crate::failure::{name_of, with_last_line};
 use crate::print::explain;
 use crate::protocol::outcome::RunOutcome;
@@ -49,21 +50,25 @@ pub(super) struct Tally {
     open: Option<String>,
 }
 
-impl QueueCommand<'_> {
-    pub(super) async fn wait(&self) -> Result<u8> {
-        let run = self.text("run").unwrap_or_default();
+impl QueueCommand {
+    pub(super) async fn wait(&self, args: &WaitArgs) -> Result<u8> {
+        let run = args.run.clone();
         // A queue that cannot be reached at first is an error. Later the command waits for its return.
         self.client.ask(ask::Run(run.clone())).await?;
         let awaited = Awaited {
             runs: vec![run],
             ..Awaited::default()
         };
-        self.wait_for(&awaited).await
+        self.wait_for(&awaited, args.timeout, None).await
     }
 
     /// Waits until all awaited items have ended, and prints how many have succeeded.
-    pub(super) async fn wait_for(&self, awaited: &Awaited) -> Result<u8> {
-        let limit = self.optional::<Duration>("timeout").copied();
+    pub(super) async fn wait_for(
+        &self,
+        awaited: &Awaited,
+        limit: Option<Duration>,
+        target: Option<&Target>,
+    ) -> Result<u8> {
         let started = Instant::now();
         let mut last_change = Instant::now();
         let mut last_explained = Instant::now();
@@ -93,7 +98,9 @@ impl QueueCommand<'_> {
                     let _ = self.name_failed_items(awaited).await;
                 }
                 self.print_tally(&tally)?;
-                self.notify(awaited, &tally).await;
+                if let Some(target) = target {
+                    Self::notify(target, awaited, &tally).await;
+                }
                 return Ok(FINDING * u8::from(tally.items.dead > 0));
             }
             if limit.is_some_and(|limit| started.elapsed() > limit) {
@@ -174,11 +181,7 @@ impl QueueCommand<'_> {
     }
 
     /// Sends the notification that `submit --notify` requests.
-    async fn notify(&self, awaited: &Awaited, tally: &Tally) {
-        // `wait` has no flag `--notify`.
-        let Some(target) = self.optional::<Target>("notify") else {
-            return;
-        };
+    async fn notify(target: &Target, awaited: &Awaited, tally: &Tally) {
         let run = awaited.runs.first().map_or("", String::as_str);
         let items = &tally.items;
         let event = Event::of_submission(run, items.done, items.dead, items.cancelled);
@@ -236,9 +239,7 @@ impl QueueCommand<'_> {
     /// Sends a request to a queue that has responded before. If it cannot be reached now, because it is being
     /// restarted, the request is repeated.
     pub(super) async fn ask_with_retries<A: Ask + Clone>(&self, request: &A) -> ReplyTo<A> {
-        // `wait` has no flag `--wait`.
-        let waits = self.optional::<bool>("wait");
-        let limit = (waits == Some(&false)).then_some(OUTAGE_MAX);
+        let limit = (!self.waits).then_some(OUTAGE_MAX);
         let started = Instant::now();
         let mut is_announced = false;
         loop {
@@ -266,7 +267,7 @@ impl QueueCommand<'_> {
     }
 }
 
-impl Queue for QueueCommand<'_> {
+impl Queue for QueueCommand {
     async fn request<A: Ask + Clone>(&self, request: A) -> ReplyTo<A> {
         self.ask_with_retries(&request).await
     }

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use queue::ask;
 use tokio::time::sleep;
 
-use super::QueueCommand;
+use super::Submitter;
 use super::inputs::{Input, Origin};
 use super::sources::add_flag_meta;
 use super::submit::SendOptions;
@@ -32,11 +32,11 @@ struct Seen {
     is_submitted: bool,
 }
 
-impl QueueCommand<'_> {
+impl Submitter<'_> {
     /// Watches directories until the process is stopped.
     pub(super) async fn watch(&self) -> Result<u8> {
-        let dirs: Vec<&PathBuf> = self.matches.get_many("path").unwrap_or_default().collect();
-        for dir in &dirs {
+        let dirs = &self.args.paths;
+        for dir in dirs {
             let metadata = fs::metadata(dir)
                 .with_context(|| format!("cannot watch the directory {}", dir.display()))?;
             ensure!(
@@ -45,9 +45,9 @@ impl QueueCommand<'_> {
                 dir.display()
             );
         }
-        let filter = FileFilter::new(self.matches)?;
+        let filter = FileFilter::new(&self.args.inputs.filter)?;
         // A token that is wrong from the start is an error. One that stops working later is being replaced.
-        if let Err(AskError::Refused(reason)) = self.client.ask(ask::Status).await {
+        if let Err(AskError::Refused(reason)) = self.queue.client.ask(ask::Status).await {
             bail!("{reason}");
         }
 
@@ -55,7 +55,7 @@ impl QueueCommand<'_> {
         let mut problems = BTreeSet::new();
         let mut outputs = Vec::new();
         loop {
-            let (found, new_problems) = look(&dirs, &filter, &outputs);
+            let (found, new_problems) = look(dirs, &filter, &outputs);
             for problem in new_problems.difference(&problems) {
                 explain(problem);
             }
@@ -67,7 +67,7 @@ impl QueueCommand<'_> {
             problems = new_problems;
 
             let mut complete = complete_files(&found, &mut files);
-            add_flag_meta(self.matches, &mut complete)?;
+            add_flag_meta(self.args, &mut complete)?;
             if !complete.is_empty() && self.submit_watched(&mut complete, &mut outputs).await? {
                 for input in &complete {
                     if let Origin::File(path, _) = &input.origin
@@ -93,7 +93,7 @@ impl QueueCommand<'_> {
                 remember: true,
                 ..self.send_options().await?
             };
-            let current = output_directories(&self.ask_with_retries(&ask::Pipeline).await?);
+            let current = output_directories(&self.queue.ask_with_retries(&ask::Pipeline).await?);
             if current != *outputs {
                 *outputs = current;
                 return Ok(false);
@@ -113,7 +113,7 @@ impl QueueCommand<'_> {
 
 /// Finds the files of all directories, and describes what cannot be read.
 fn look(
-    dirs: &[&PathBuf],
+    dirs: &[PathBuf],
     filter: &FileFilter,
     outputs: &[PathBuf],
 ) -> (Vec<FoundFile>, BTreeSet<String>) {

@@ -1,14 +1,22 @@
 //! The command line.
 
+mod client;
 mod make;
 mod run;
 mod submit;
 
-use clap::{Arg, ArgAction, Command};
-use management::{docs, help};
+use std::path::PathBuf;
 
-use super::Args;
+use clap::Command;
+use management::docs::DocsArgs;
+use management::{ImageArgs, help};
+
+pub(crate) use self::client::{ClientCommand, GcArgs, ItemArgs, StageArgs, WaitArgs};
+pub(crate) use self::make::MakeArgs;
+pub(crate) use self::run::RunArgs;
+pub(crate) use self::submit::SubmitArgs;
 use super::redis_args::REDIS_FLAGS;
+use super::{Args, ScaleArgs};
 use crate::IMAGE;
 use crate::storage::bucket::local_path;
 
@@ -18,204 +26,169 @@ const QUEUE_FLAGS: &[&str] = &["listen", "store", "advertise-url"];
 const WORKER_FLAGS: &[&str] = &["jobs", "shim"];
 /// Flags with which a command finds the data of a queue.
 const STORE_FLAGS: &[&str] = &["config", "state", "store"];
-/// Flags with which a command reaches a queue.
-const CLIENT_FLAGS: &[&str] = &["config", "url", "token-file"];
 
-/// All subcommands.
+const STAGES_HELP: &str = "Run only this stage's commands. Repeatable, or comma-separated [default: all stages] \
+                           [env: WORKQUEUE_WORKER_STAGE]";
+const PRUNE_HELP: &str =
+    "Delete outputs that only an earlier version of an input wrote, unless they were edited since";
+
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum OwnCommand {
+    /// Serve the queue and run its commands in one process [default command]
+    #[command(defer(|run| run::group_flags(help::hide(run, &["url"]))))]
+    Run(Box<RunArgs>),
+    /// Run the pipeline of --config for some files, without a server. A rerun skips what is unchanged
+    #[command(defer(|make| help::show_only(make, &["config", "state", "jobs", "grace"])))]
+    Make(MakeArgs),
+    /// Serve the queue, and let workers on other machines run the commands
+    #[command(defer(|serve| help::hide(serve, &[WORKER_FLAGS, &["url"]].concat())))]
+    Serve,
+    /// Run commands for the items of the queue at --url
+    #[command(defer(|work| help::hide(work, &[QUEUE_FLAGS, REDIS_FLAGS].concat())))]
+    Work(WorkArgs),
+    /// Copy this binary into a directory, so that other images can run it
+    #[command(defer(|install| help::show_only(install, &[])))]
+    Install(InstallArgs),
+    /// Run commands in this container for a worker in another container (see --shim)
+    #[command(defer(|shim| help::hide(hide_queue_and_worker_flags(shim), &["url", "token-file"])))]
+    Shim(ShimArgs),
+    /// Export the queue in --store to a file. The queue must be stopped
+    #[command(defer(show_store_flags))]
+    Export(ExportArgs),
+    /// Import an exported file into the empty queue in --store
+    #[command(defer(show_store_flags))]
+    Import(ImportArgs),
+    /// Autoscale workers in Docker or Kubernetes by the backlog of the queue at --url
+    #[command(defer(hide_queue_and_worker_flags))]
+    Scale(ScaleArgs),
+    #[command(flatten)]
+    Client(ClientCommand),
+    /// Write the generated tables of a reference page
+    #[command(hide = true)]
+    Docs(DocsArgs),
+}
+
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub(crate) struct WorkArgs {
+    #[arg(id = "stage", long, value_name = "STAGE", value_delimiter = ',', help = STAGES_HELP)]
+    pub(crate) stages: Vec<String>,
+}
+
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub(crate) struct InstallArgs {
+    /// Directory to copy the binary to, such as a mounted volume
+    #[arg(id = "folder", value_name = "DIR", value_parser = local_path())]
+    pub(crate) dir: PathBuf,
+}
+
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub(crate) struct ShimArgs {
+    /// Unix socket to create, on a volume that both containers mount
+    #[arg(value_name = "SOCKET", value_parser = local_path())]
+    pub(crate) socket: PathBuf,
+}
+
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub(crate) struct ExportArgs {
+    /// File to create
+    #[arg(value_name = "FILE", value_parser = local_path())]
+    pub(crate) file: PathBuf,
+}
+
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub(crate) struct ImportArgs {
+    /// File to read
+    #[arg(value_name = "FILE", value_parser = local_path())]
+    pub(crate) file: PathBuf,
+}
+
+impl ImageArgs for Args {
+    type Subcommand = OwnCommand;
+}
+
+impl OwnCommand {
+    /// The name on the command line.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Run(_) => "run",
+            Self::Make(_) => "make",
+            Self::Serve => "serve",
+            Self::Work(_) => "work",
+            Self::Install(_) => "install",
+            Self::Shim(_) => "shim",
+            Self::Export(_) => "export",
+            Self::Import(_) => "import",
+            Self::Scale(_) => "scale",
+            Self::Client(command) => command.name(),
+            Self::Docs(_) => "docs",
+        }
+    }
+
+    /// The values of `--stage` after `run` or `work`. `None` for other commands.
+    pub(crate) fn worker_stages(&self) -> Option<&[String]> {
+        match self {
+            Self::Run(args) => Some(&args.stages),
+            Self::Work(args) => Some(&args.stages),
+            Self::Make(_)
+            | Self::Serve
+            | Self::Install(_)
+            | Self::Shim(_)
+            | Self::Export(_)
+            | Self::Import(_)
+            | Self::Scale(_)
+            | Self::Client(_)
+            | Self::Docs(_) => None,
+        }
+    }
+
+    pub(super) fn needs_file(&self) -> bool {
+        match self {
+            Self::Run(args) => args.each.is_empty(),
+            Self::Make(_) | Self::Serve => true,
+            Self::Work(_)
+            | Self::Install(_)
+            | Self::Shim(_)
+            | Self::Export(_)
+            | Self::Import(_)
+            | Self::Scale(_)
+            | Self::Client(_)
+            | Self::Docs(_) => false,
+        }
+    }
+}
+
+/// All flags and subcommands.
 pub(crate) fn command() -> Command {
-    let stage = || {
-        [
-            Arg::new("stage")
-                .value_name("STAGE")
-                .help("Name of a stage [default: all stages]"),
-            Arg::new("stage-flag")
-                .long("stage")
-                .value_name("STAGE")
-                .help("The same as the argument STAGE")
-                .conflicts_with("stage"),
-        ]
-    };
-    let dir =
-        path("folder", "DIR").help("Directory to copy the binary to, such as a mounted volume");
-    let socket = path("socket", "SOCKET")
-        .help("Unix socket to create, on a volume that both containers mount");
-    management::command::<Args>(&IMAGE)
-        // Commands such as `cancel` have a flag of this name too, which the variable of a worker must not set.
-        .mut_args(|arg| if arg.get_id() == "worker_stages" { arg.global(false) } else { arg })
-        .subcommand(run::command().arg(worker_stages().conflicts_with("each")).defer(|run| run::group_flags(help::hide(run, &["url"]))))
-        .subcommand(make::command())
-        .subcommand(
-            Command::new("serve")
-                .about("Serve the queue, and let workers on other machines run the commands")
-.defer(|serve| help::hide(serve, &[WORKER_FLAGS, &["url"]].concat())),
-        )
-        .subcommand(
-            Command::new("work")
-                .about("Run commands for the items of the queue at --url")
-                .arg(worker_stages())
-                .defer(|work| help::hide(work, &[QUEUE_FLAGS, REDIS_FLAGS].concat())),
-        )
-        .subcommand(
-            Command::new("install")
-                .about(
-                    "Copy this binary into a directory, so that other images can run it",
-                )
-                .arg(dir).defer(|install| help::show_only(install, &[])),
-        )
-        .subcommand(
-            Command::new("shim")
-                .about(
-                    "Run commands in this container for a worker in another container (see --shim)",
-                )
-                .arg(socket)
-                .defer(|shim| help::hide(shim, &[QUEUE_FLAGS, REDIS_FLAGS, WORKER_FLAGS, &["state", "url", "token-file"]].concat())),
-        )
-        .subcommand(
-            Command::new("export")
-                .about(
-                    "Export the queue in --store to a file. The queue must be stopped",
-                )
-                .arg(path("file", "FILE").help("File to create"))
-                .defer(|export| help::show_only(export, &[STORE_FLAGS, REDIS_FLAGS].concat())),
-        )
-        .subcommand(
-            Command::new("import")
-                .about("Import an exported file into the empty queue in --store")
-                .arg(path("file", "FILE").help("File to read"))
-                .defer(|import| help::show_only(import, &[STORE_FLAGS, REDIS_FLAGS].concat())),
-        )
-        .subcommand(super::scale::command().defer(|scale| help::hide(scale, &[QUEUE_FLAGS, REDIS_FLAGS, WORKER_FLAGS, &["state"]].concat())))
-        .subcommand(submit::command())
-        .subcommand(client_command(
-            "status",
-            "Count items by stage and state (`dead` is the dead-letter queue)",
-        ))
-        .subcommand(
-            client_command("wait", "Wait for all items of a submission to finish").args([
-                Arg::new("run")
-                    .required(true)
-                    .value_name("RUN")
-                    .help("Name of the submission, as printed by `submit`"),
-                flag(
-                    "timeout",
-                    "Stop waiting after this time, with exit code 124",
-                )
-                .value_name("DURATION")
-                .value_parser(management::duration::parse),
-            ]),
-        )
-        .subcommand(item_command(
-            "logs",
-            "Print the errors and output of failed attempts [default: all dead-lettered items]",
-        ))
-        .subcommand(item_command(
-            "requeue",
-            "Retry dead-lettered items. Items given by ID rerun even if they are done or cancelled",
-        ))
-        .subcommand(item_command(
-            "cancel",
-            "Cancel waiting, running or dead-lettered items",
-        ))
-        .subcommand(
-            client_command(
-                "pause",
-                "Stop starting items; running commands continue",
-            )
-            .args(stage()),
-        )
-        .subcommand(client_command("resume", "Start items again after a pause").args(stage()))
-        .subcommand(
-            client_command(
-                "drain",
-                "Stop starting items, and wait for the running ones to finish",
-            )
-            .args(stage()),
-        )
-        .subcommand(
-            client_command(
-                "gc",
-                "Remove finished items older than `retention`, and unreferenced blobs. This also runs \
-                 automatically every 10 minutes",
-            )
-            .arg(set(
-                "dry-run",
-                "Only list the blobs that would be removed",
-            )),
-        )
-        .subcommand(client_command(
-            "fsck",
-            "Check the queue for corruption and missing blobs",
-        ))
-        .subcommand(docs::subcommand())
+    // Commands such as `cancel` have a flag of this name too, which the variable of a worker must not set.
+    management::command::<Args>(&IMAGE).mut_args(|arg| {
+        if arg.get_id() == "worker_stages" {
+            arg.global(false)
+        } else {
+            arg
+        }
+    })
 }
 
-/// The flag `--stage` of commands that start a worker.
-fn worker_stages() -> Arg {
-    let help = "Run only this stage's commands. Repeatable, or comma-separated [default: all stages] \
-                [env: WORKQUEUE_WORKER_STAGE]";
-    flag("stage", help)
-        .value_name("STAGE")
-        .value_delimiter(',')
-        .action(ArgAction::Append)
+fn show_store_flags(command: Command) -> Command {
+    help::show_only(command, &[STORE_FLAGS, REDIS_FLAGS].concat())
 }
 
-/// A required argument that is a local path.
-fn path(id: &'static str, value_name: &'static str) -> Arg {
-    Arg::new(id)
-        .required(true)
-        .value_name(value_name)
-        .value_parser(local_path())
-}
-
-/// A command about some items.
-fn item_command(name: &'static str, about: &'static str) -> Command {
-    client_command(name, about).args([
-        Arg::new("id")
-            .num_args(0..)
-            .value_name("ITEM")
-            .help("Item IDs [default: all items that match the filters]"),
-        flag("stage", "Only items of this stage").value_name("STAGE"),
-        flag("run", "Only items of this submission").value_name("RUN"),
-        flag(
-            "error",
-            "Only items whose last error or output contains this text",
-        )
-        .value_name("TEXT"),
-    ])
-}
-
-/// A client command for the queue at `--url`.
-fn client_command(name: &'static str, about: &'static str) -> Command {
-    Command::new(name)
-        .about(about)
-        .arg(set("json", "Print JSON instead of text"))
-        .defer(|command| help::show_only(command, CLIENT_FLAGS))
-}
-
-/// The flag `--notify` of commands that wait for their items. `when` begins its description.
-fn notify(when: &str) -> Arg {
-    let help = format!(
-        "{when}, send a POST with the result to this URL, or run this command in a shell. The \
-         command gets the result in variables such as WQ_TEXT, WQ_DONE and WQ_DEAD"
-    );
-    Arg::new("notify")
-        .long("notify")
-        .value_name("URL|COMMAND")
-        .value_parser(super::notify::read_flag)
-        .help(help)
-}
-
-fn prune() -> Arg {
-    set(
-        "prune",
-        "Delete outputs that only an earlier version of an input wrote, unless they were edited since",
+fn hide_queue_and_worker_flags(command: Command) -> Command {
+    help::hide(
+        command,
+        &[QUEUE_FLAGS, REDIS_FLAGS, WORKER_FLAGS, &["state"]].concat(),
     )
 }
 
-fn flag(name: &'static str, help: &'static str) -> Arg {
-    Arg::new(name).long(name).help(help)
-}
-
-fn set(name: &'static str, help: &'static str) -> Arg {
-    flag(name, help).action(ArgAction::SetTrue)
+/// The description of `--notify`, which begins with `when`.
+fn notify_help(when: &str) -> String {
+    format!(
+        "{when}, send a POST with the result to this URL, or run this command in a shell. The \
+         command gets the result in variables such as WQ_TEXT, WQ_DONE and WQ_DEAD"
+    )
 }

@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::bail;
-use clap::{ArgGroup, ArgMatches, Args, Command, FromArgMatches};
+use clap::ArgGroup;
 use management::{ConfigError, Location};
 
-#[derive(Args)]
+#[derive(clap::Args, Debug)]
+#[command(group = ArgGroup::new("platform").args(["container", "deployment"]).required(true))]
 pub(crate) struct ScaleArgs {
     /// Minimum number of workers
     #[arg(long, value_name = "N", default_value_t = 1)]
@@ -49,30 +50,20 @@ pub(crate) struct ScaleArgs {
     pub(crate) service_account: PathBuf,
 }
 
-pub(super) fn command() -> Command {
-    let platform = ArgGroup::new("platform")
-        .args(["container", "deployment"])
-        .required(true);
-    ScaleArgs::augment_args(Command::new("scale"))
-        .about("Autoscale workers in Docker or Kubernetes by the backlog of the queue at --url")
-        .group(platform)
-}
-
 impl ScaleArgs {
-    /// Reads the flags of the subcommand.
-    pub(crate) fn read(matches: &ArgMatches) -> anyhow::Result<Self> {
-        let args = Self::from_arg_matches(matches)?;
+    /// Checks what clap cannot check.
+    pub(crate) fn check(&self) -> anyhow::Result<()> {
         let wrong =
             |flag: &str, message| ConfigError::message(Location::Flag(flag.into()), message);
-        if args.max < args.min {
-            let message = format!("found {}, expected at least {} (--min)", args.max, args.min);
+        if self.max < self.min {
+            let message = format!("found {}, expected at least {} (--min)", self.max, self.min);
             return Err(wrong("max", message).into());
         }
-        if args.every.is_zero() {
+        if self.every.is_zero() {
             return Err(wrong("every", "found 0, expected a time such as 5s".to_owned()).into());
         }
 
-        Ok(args)
+        Ok(())
     }
 }
 

@@ -1,23 +1,21 @@
 //! `run --each` for the lines of a list or the rows of a table.
 
 use std::ffi::OsStr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use clap::ArgMatches;
 use queue::Item;
 
 use super::{Each, STATE, quoted};
-use crate::inputs::rows::{Row, RowReader};
+use crate::inputs::rows::{Row, RowArgs, RowReader};
 
 pub(super) const NOTHING: &str = "nothing was run";
 /// Directory in that of the queue to which the commands of `--dry-run` and `--joblog` write their rows.
 const SHOWN_ROWS: &str = "rows";
 
 /// Reads the rows of IN. Returns `None` if no flag selects a row format.
-pub(super) fn read(matches: &ArgMatches, input: Option<&PathBuf>) -> Result<Option<Vec<Row>>> {
-    let Some(input) = input else { return Ok(None) };
-    let Some(mut reader) = RowReader::new(matches) else {
+pub(super) fn read(args: &RowArgs, input: &Path) -> Result<Option<Vec<Row>>> {
+    let Some(mut reader) = RowReader::new(args) else {
         ensure!(
             !input.is_file(),
             "{} is not a directory; to run the command for each of its lines or rows, add --lines, --csv or --jsonl",

@@ -18,7 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command};
+use clap::ArgGroup;
 use encoding_rs::Encoding;
 use queue::Meta;
 use queue::exact::{SPELLING, keep_spelling, quote_long_numbers};
@@ -86,49 +86,62 @@ struct Record {
     meta: Meta,
 }
 
-/// Adds the flags that choose a format and say how it is read.
-pub(crate) fn with_flags(command: Command) -> Command {
-    let flag = |name: &'static str, help: &'static str| Arg::new(name).long(name).help(help);
-    let format = |name, help| flag(name, help).action(ArgAction::SetTrue);
-    let formats = ArgGroup::new("rows").args(["lines", "csv", "jsonl"]);
-    command.group(formats).args([
-        format("lines", "Create one item per line of the file, or of standard input for `-`. Commands get the \
-            line as {meta.line}"),
-        format("csv", "Create one item per row of a CSV file with a header. Commands get the columns as {meta.COLUMN}"),
-        format("jsonl", "Create one item per object of a JSON Lines file. Commands get its members as {meta.NAME}"),
-        flag("name", "File name for the item of a row, such as '{meta.id}.txt' or 'row-{number}' [default: the start of the row and a checksum]")
-            .value_name("TEMPLATE")
-            .requires("rows"),
-        flag("delimiter", "Character between the columns of --csv, or `tab` [default: a comma, semicolon or tab, as in the first row]")
-            .value_name("CHARACTER")
-            .value_parser(table::parse_delimiter)
-            .requires("rows")
-            .conflicts_with_all(["lines", "jsonl"]),
-        flag("encoding", "Encoding of a list or table without a byte order mark, such as windows-1252 [default: utf-8]")
-            .value_name("NAME")
-            .value_parser(text::parse_encoding)
-            .requires("rows"),
-    ])
+/// The flags that choose a format and say how it is read.
+#[derive(clap::Args, Clone, Debug, Default)]
+#[group(skip)]
+#[command(group = ArgGroup::new("rows").args(["lines", "csv", "jsonl"]))]
+pub(crate) struct RowArgs {
+    /// Create one item per line of the file, or of standard input for `-`. Commands get the line as {meta.line}
+    #[arg(long, num_args = 0)]
+    pub(crate) lines: bool,
+    /// Create one item per row of a CSV file with a header. Commands get the columns as {meta.COLUMN}
+    #[arg(long, num_args = 0)]
+    csv: bool,
+    /// Create one item per object of a JSON Lines file. Commands get its members as {meta.NAME}
+    #[arg(long, num_args = 0)]
+    jsonl: bool,
+    /// File name for the item of a row, such as '{meta.id}.txt' or 'row-{number}' [default: the start of the row and a
+    /// checksum]
+    #[arg(long, value_name = "TEMPLATE", requires = "rows")]
+    name: Option<String>,
+    /// Character between the columns of --csv, or `tab` [default: a comma, semicolon or tab, as in the first row]
+    #[arg(long, value_name = "CHARACTER", value_parser = table::parse_delimiter)]
+    #[arg(requires = "rows", conflicts_with_all = ["lines", "jsonl"])]
+    delimiter: Option<u8>,
+    /// Encoding of a list or table without a byte order mark, such as windows-1252 [default: utf-8]
+    #[arg(long, value_name = "NAME", value_parser = text::parse_encoding, requires = "rows")]
+    encoding: Option<&'static Encoding>,
+}
+
+// === impl RowArgs ===
+
+impl RowArgs {
+    pub(crate) fn has_format(&self) -> bool {
+        self.format().is_some()
+    }
+
+    fn format(&self) -> Option<Format> {
+        let formats = [
+            (self.lines, Format::Lines),
+            (self.csv, Format::Csv),
+            (self.jsonl, Format::JsonLines),
+        ];
+        formats
+            .into_iter()
+            .find_map(|(is_chosen, format)| is_chosen.then_some(format))
+    }
 }
 
 // === impl RowReader ===
 
 impl RowReader {
-    /// Reads the flags of [`with_flags`]. Returns `None` if they choose no format.
-    pub(crate) fn new(matches: &ArgMatches) -> Option<Self> {
-        let formats = [
-            ("lines", Format::Lines),
-            ("csv", Format::Csv),
-            ("jsonl", Format::JsonLines),
-        ];
-        let (_, format) = formats
-            .into_iter()
-            .find(|(flag, _)| matches.get_flag(flag))?;
+    /// Returns `None` if the flags choose no format.
+    pub(crate) fn new(args: &RowArgs) -> Option<Self> {
         Some(Self {
-            format,
-            delimiter: matches.get_one("delimiter").copied(),
-            encoding: matches.get_one("encoding").copied(),
-            name_template: matches.get_one("name").cloned(),
+            format: args.format()?,
+            delimiter: args.delimiter,
+            encoding: args.encoding,
+            name_template: args.name.clone(),
             rows: Vec::new(),
             names: HashMap::new(),
         })

@@ -15,7 +15,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use queue::name::hash;
 use rustix::io::Errno;
 
-pub(crate) use self::filter::FileFilter;
+pub(crate) use self::filter::{FileFilter, FilterArgs};
 use crate::print;
 
 /// The queue that `run --each` keeps among its results. Its files are never inputs.

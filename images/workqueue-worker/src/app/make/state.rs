@@ -12,18 +12,12 @@ use queue_store::QueueStore;
 
 use crate::app::foreground::is_default;
 use crate::app::is_set_by_flag;
+use crate::cli::make::MakeMode;
 use crate::config::Args;
 use crate::inputs::walk::STATE_DIR;
 
 /// Subdirectory with the copy of the state that a dry run changes.
 const DRY_RUN: &str = "dry-run";
-
-/// Whether `make` runs commands, or only says what it would run.
-#[derive(Clone, Copy, Eq, PartialEq)]
-pub(super) enum MakeMode {
-    Run,
-    DryRun,
-}
 
 pub(super) struct StateDir {
     /// The directory with the states of all pipeline files.

@@ -56,7 +56,7 @@ impl Queued<'_> {
                     let reason = self.reason(&item, &scope, &known);
                     Ok(print::result(format!("{name}: {subject} ({reason})"))?)
                 };
-                for_each(&self.command, choice, show).await?;
+                for_each(&self.command.queue, choice, show).await?;
             }
             if !causes.is_empty() {
                 affected.insert(name.as_str());
@@ -71,10 +71,10 @@ impl Queued<'_> {
         if earlier.is_none() && scope.has_input_of(item) {
             return "new or changed input";
         }
-        if self.command.is_set("again") {
+        if self.command.args.again {
             return "--again";
         }
-        if self.command.text("from").as_ref() == Some(&item.stage) {
+        if self.command.args.from.as_ref() == Some(&item.stage) {
             return "--from";
         }
         match self.call.restarted.reasons.get(&hash(&item.id)) {

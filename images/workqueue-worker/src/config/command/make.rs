@@ -1,31 +1,42 @@
 //! Flags of `make`.
 
-use clap::{Arg, Command};
-use management::help;
+use std::path::PathBuf;
 
-use super::submit::{from, meta};
-use super::{prune, set};
-use crate::inputs::rows;
-use crate::inputs::walk::FileFilter;
+use super::PRUNE_HELP;
+use super::submit::{FROM_HELP, InputArgs, SubmitArgs};
 use crate::storage::bucket::local_path;
 
-pub(super) fn command() -> Command {
-    let command = Command::new("make")
-        .about("Run the pipeline of --config for some files, without a server. A rerun skips what is unchanged")
-        .args([
-            Arg::new("path")
-                .required(true)
-                .num_args(1..)
-                .value_name("FILE")
-                .help("Input files. Directories are searched recursively")
-                .value_parser(local_path()),
-            set("dry-run", "List what would run, and why"),
-            set("again", "Rerun all stages for all inputs"),
-            from(),
-            prune().conflicts_with("dry-run"),
-            meta(),
-        ])
-        .args(FileFilter::args())
-        .defer(|make| help::show_only(make, &["config", "state", "jobs", "grace"]));
-    rows::with_flags(command)
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub(crate) struct MakeArgs {
+    /// Input files. Directories are searched recursively
+    #[arg(id = "path", required = true, value_name = "FILE", value_parser = local_path())]
+    paths: Vec<PathBuf>,
+    /// List what would run, and why
+    #[arg(id = "dry-run", long, num_args = 0)]
+    pub(crate) dry_run: bool,
+    /// Rerun all stages for all inputs
+    #[arg(long, num_args = 0)]
+    again: bool,
+    #[arg(long, value_name = "STAGE", conflicts_with = "again", help = FROM_HELP)]
+    from: Option<String>,
+    #[arg(long, conflicts_with = "dry-run", help = PRUNE_HELP, num_args = 0)]
+    prune: bool,
+    #[command(flatten)]
+    inputs: InputArgs,
+}
+
+impl MakeArgs {
+    /// The arguments of `submit --wait` for the same work.
+    pub(crate) fn to_submit_args(&self) -> SubmitArgs {
+        SubmitArgs {
+            paths: self.paths.clone(),
+            wait: true,
+            again: self.again,
+            from: self.from.clone(),
+            prune: self.prune,
+            inputs: self.inputs.clone(),
+            ..SubmitArgs::default()
+        }
+    }
 }

@@ -1,66 +1,69 @@
 //! Flags of `submit`.
 
-use clap::{Arg, ArgAction, Command};
+use std::path::PathBuf;
+use std::time::Duration;
 
-use super::{client_command, flag, notify, prune, set};
-use crate::inputs::rows;
-use crate::inputs::walk::FileFilter;
+use queue::notify::Target;
 
-pub(super) fn command() -> Command {
-    let command = client_command("submit", "Add files to the queue at --url")
-        .args([
-            Arg::new("path")
-                .required(true)
-                .num_args(1..)
-                .value_name("FILE")
-                .help("Files to submit. Directories and URLs such as s3://BUCKET/PREFIX are searched recursively")
-                .value_parser(clap::value_parser!(std::path::PathBuf)),
-            flag("run", "Name for this submission [default: generated]").value_name("RUN"),
-            set(
-                "wait",
-                "Wait for all items to finish. Exits with 1 if any were dead-lettered",
-            ),
-            notify("When all items have finished").requires("wait"),
-            set(
-                "again",
-                "Reprocess known files. After a pipeline change, only outdated results are recomputed",
-            ),
-            set(
-                "watch",
-                "Keep watching the directories, and submit each new or changed file once it is complete",
-            )
-            .conflicts_with_all(["run", "wait", "again", "from", "rows"]),
-            from(),
-            prune().requires("wait"),
-            flag("delay", "Time to wait before the new items can start, such as 10m")
-                .value_name("DURATION")
-                .value_parser(management::duration::parse),
-            flag("priority", "Priority of the new items from 0 to 9. Each step doubles their share of starts [default: 0]")
-                .value_name("N")
-                .value_parser(clap::value_parser!(u64).range(..=9)),
-            meta(),
-        ])
-        .args(FileFilter::args());
-    rows::with_flags(command)
+use super::client::OutputArgs;
+use super::{PRUNE_HELP, notify_help};
+use crate::config::notify;
+use crate::inputs::rows::RowArgs;
+use crate::inputs::walk::FilterArgs;
+
+pub(super) const FROM_HELP: &str =
+    "Rerun this stage and the later ones, and keep the results of earlier stages";
+
+#[derive(clap::Args, Debug, Default)]
+#[group(skip)]
+pub(crate) struct SubmitArgs {
+    #[command(flatten)]
+    pub(super) output: OutputArgs,
+    #[arg(id = "path", required = true, value_name = "FILE")]
+    #[arg(
+        help = "Files to submit. Directories and URLs such as s3://BUCKET/PREFIX are searched recursively"
+    )]
+    pub(crate) paths: Vec<PathBuf>,
+    /// Name for this submission [default: generated]
+    #[arg(long, value_name = "RUN")]
+    pub(crate) run: Option<String>,
+    /// Wait for all items to finish. Exits with 1 if any were dead-lettered
+    #[arg(long, num_args = 0)]
+    pub(crate) wait: bool,
+    #[arg(long, value_name = "URL|COMMAND", value_parser = notify::read_flag, requires = "wait")]
+    #[arg(help = notify_help("When all items have finished"))]
+    pub(crate) notify: Option<Target>,
+    /// Reprocess known files. After a pipeline change, only outdated results are recomputed
+    #[arg(long, num_args = 0)]
+    pub(crate) again: bool,
+    /// Keep watching the directories, and submit each new or changed file once it is complete
+    #[arg(long, conflicts_with_all = ["run", "wait", "again", "from", "rows"], num_args = 0)]
+    pub(crate) watch: bool,
+    #[arg(long, value_name = "STAGE", conflicts_with = "again", help = FROM_HELP)]
+    pub(crate) from: Option<String>,
+    #[arg(long, requires = "wait", help = PRUNE_HELP, num_args = 0)]
+    pub(crate) prune: bool,
+    /// Time to wait before the new items can start, such as 10m
+    #[arg(long, value_name = "DURATION", value_parser = management::duration::parse)]
+    pub(crate) delay: Option<Duration>,
+    /// Priority of the new items from 0 to 9. Each step doubles their share of starts [default: 0]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=9))]
+    pub(crate) priority: Option<u64>,
+    #[command(flatten)]
+    pub(crate) inputs: InputArgs,
 }
 
-pub(super) fn meta() -> Arg {
-    flag(
-        "meta",
-        "Metadata for all items, which commands get as {meta.NAME}. Repeatable",
-    )
-    .value_name("NAME=VALUE")
-    .action(ArgAction::Append)
-    .value_parser(name_and_value)
-}
-
-pub(super) fn from() -> Arg {
-    flag(
-        "from",
-        "Rerun this stage and the later ones, and keep the results of earlier stages",
-    )
-    .value_name("STAGE")
-    .conflicts_with("again")
+/// The flags with which `submit` and `make` turn paths into items.
+#[derive(clap::Args, Clone, Debug, Default)]
+#[group(skip)]
+pub(crate) struct InputArgs {
+    /// Metadata for all items, which commands get as {meta.NAME}. Repeatable
+    #[arg(long, value_name = "NAME=VALUE", value_parser = name_and_value)]
+    pub(crate) meta: Vec<(String, String)>,
+    #[command(flatten)]
+    pub(crate) filter: FilterArgs,
+    #[command(flatten)]
+    pub(crate) rows: RowArgs,
 }
 
 fn name_and_value(text: &str) -> Result<(String, String), &'static str> {

@@ -1,18 +1,14 @@
-use clap::Command;
+use clap::{Args, Command, FromArgMatches};
 use serde_json::json;
 
-use super::{Row, RowReader, check_columns, with_flags};
-use crate::inputs::walk::FileFilter;
+use super::{Row, RowArgs, RowReader, check_columns};
 
 const CLEAN: &str = "id,note\n007,\"Zoë, \"\"Z\"\"\nSmith\"\n1.10,$(date)\n";
 
 fn read(flags: &[&str], bytes: impl AsRef<[u8]>) -> Result<Vec<Row>, String> {
-    let command = with_flags(
-        Command::new("test")
-            .no_binary_name(true)
-            .args(FileFilter::args()),
-    );
-    let mut reader = RowReader::new(&command.get_matches_from(flags)).unwrap();
+    let command = RowArgs::augment_args(Command::new("test").no_binary_name(true));
+    let args = RowArgs::from_arg_matches(&command.get_matches_from(flags)).unwrap();
+    let mut reader = RowReader::new(&args).unwrap();
     reader
         .add("t", "", bytes.as_ref())
         .map_err(|error| format!("{error:#}"))?;

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail};
-use clap::{Arg, ArgAction, ArgMatches};
 use globset::{Glob, GlobBuilder, GlobSet};
 
 /// Files and directories that desktops and file systems create by themselves. Users rarely know of them, and
@@ -30,6 +29,18 @@ const SYSTEM_FILES: [&str; 16] = [
     "@eaDir",
 ];
 
+/// The flags of each command that walks a directory.
+#[derive(clap::Args, Clone, Debug, Default)]
+#[group(skip)]
+pub(crate) struct FilterArgs {
+    /// Use only files whose names match, such as '*.jpg' or 'photos/**'. Repeatable
+    #[arg(long, value_name = "PATTERN", value_parser = Pattern::parse)]
+    include: Vec<Pattern>,
+    /// Skip files and directories whose names match, such as '.*' for hidden ones. Repeatable
+    #[arg(long, value_name = "PATTERN", value_parser = Pattern::parse)]
+    exclude: Vec<Pattern>,
+}
+
 /// Decides by their names which files are wanted.
 #[derive(Clone, Debug)]
 pub(crate) struct FileFilter {
@@ -45,53 +56,29 @@ pub(crate) struct FileFilter {
 /// A pattern as in a shell: `*` and `?` do not match `/`, and `**` does.
 #[derive(Clone, Debug)]
 struct Pattern {
+    text: String,
     glob: Glob,
     in_any_case: Glob,
     /// The pattern begins with text, so `Thumbs.db` and `.nfs*` mean just these files.
     names_a_file: bool,
 }
 
+// === impl FilterArgs ===
+
+impl FilterArgs {
+    /// The values of `--include` and of `--exclude`, as they were typed.
+    pub(crate) fn texts(&self) -> [impl Iterator<Item = &str>; 2] {
+        [&self.include, &self.exclude].map(|patterns| patterns.iter().map(|it| it.text.as_str()))
+    }
+}
+
 // === impl FileFilter ===
 
 impl FileFilter {
-    /// The flags `--include` and `--exclude`, for each command that walks a directory.
-    pub(crate) fn args() -> [Arg; 2] {
-        let patterns = |name, help| {
-            Arg::new(name)
-                .long(name)
-                .value_name("PATTERN")
-                .help(help)
-                .action(ArgAction::Append)
-                .value_parser(Pattern::parse)
-        };
-        [
-            patterns(
-                "include",
-                "Use only files whose names match, such as '*.jpg' or 'photos/**'. Repeatable",
-            ),
-            patterns(
-                "exclude",
-                "Skip files and directories whose names match, such as '.*' for hidden ones. Repeatable",
-            ),
-        ]
-    }
-
-    /// Reads the values of [`Self::args`].
-    ///
     /// # Errors
     /// The patterns are too large together.
-    pub(crate) fn new(matches: &ArgMatches) -> Result<Self> {
-        let patterns = |name| -> Vec<&Pattern> {
-            matches
-                .get_many::<Pattern>(name)
-                .into_iter()
-                .flatten()
-                .collect()
-        };
-        Self::from_patterns(&patterns("include"), &patterns("exclude"))
-    }
-
-    fn from_patterns(include: &[&Pattern], exclude: &[&Pattern]) -> Result<Self> {
+    pub(crate) fn new(args: &FilterArgs) -> Result<Self> {
+        let FilterArgs { include, exclude } = args;
         let system_files: Vec<Pattern> = SYSTEM_FILES
             .iter()
             .filter_map(|name| Pattern::parse(name).ok())
@@ -168,6 +155,7 @@ impl Pattern {
         };
         let last = path.rsplit('/').next().unwrap_or(path);
         Ok(Self {
+            text: text.to_owned(),
             glob: build(false)?,
             in_any_case: build(true)?,
             names_a_file: !last.starts_with(['*', '?', '[', '{']),
@@ -179,13 +167,14 @@ impl Pattern {
 pub(super) mod tests {
     use std::path::Path;
 
-    use clap::Command;
+    use clap::{Args, Command, FromArgMatches};
 
-    use super::FileFilter;
+    use super::{FileFilter, FilterArgs};
 
     pub(in crate::inputs::walk) fn filter(args: &[&str]) -> FileFilter {
         let command = Command::new("walk").no_binary_name(true);
-        FileFilter::new(&command.args(FileFilter::args()).get_matches_from(args)).unwrap()
+        let matches = FilterArgs::augment_args(command).get_matches_from(args);
+        FileFilter::new(&FilterArgs::from_arg_matches(&matches).unwrap()).unwrap()
     }
 
     fn takes(filter: &FileFilter, name: &str) -> bool {
