@@ -135,7 +135,7 @@ mod tests {
 
         let waiter = waiter.expect("the thread waits");
         let position = |name: &str| waiter.frames.iter().position(|it| it.contains(name));
-        let positions = ["lock_contended", "waits_for_the_lock", "start_thread"].map(position);
+        let positions = ["lock_slow", "waits_for_the_lock", "start_thread"].map(position);
         assert!(
             positions[0].is_some() && positions.is_sorted(),
             "{waiter:#?}"
