@@ -2,6 +2,7 @@
 
 mod client;
 mod make;
+mod output;
 mod run;
 mod submit;
 

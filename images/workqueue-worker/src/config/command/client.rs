@@ -7,6 +7,7 @@ use management::help;
 use queue::Choice;
 
 use super::SubmitArgs;
+use super::output::OutputArgs;
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum ClientCommand {
@@ -44,14 +45,6 @@ pub(crate) enum ClientCommand {
     /// Check the queue for corruption and missing blobs
     #[command(defer(show_client_flags))]
     Fsck(OutputArgs),
-}
-
-#[derive(clap::Args, Debug, Default)]
-#[group(skip)]
-pub(crate) struct OutputArgs {
-    /// Print JSON instead of text
-    #[arg(long, num_args = 0)]
-    json: bool,
 }
 
 #[derive(clap::Args, Debug)]

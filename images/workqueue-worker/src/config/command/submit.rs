@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use queue::notify::Target;
 
-use super::client::OutputArgs;
+use super::output::OutputArgs;
 use super::{PRUNE_HELP, notify_help};
 use crate::config::notify;
 use crate::inputs::rows::RowArgs;
