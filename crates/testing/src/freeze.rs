@@ -110,6 +110,17 @@ impl Drop for Frozen {
     }
 }
 
+// === impl Thread ===
+
+impl Thread {
+    /// Whether the thread waits for an event, instead of running or waiting for a CPU.
+    #[must_use]
+    pub fn is_sleeping(&self) -> bool {
+        std::fs::read_to_string(format!("/proc/{}/status", self.id))
+            .is_ok_and(|status| status.contains("State:\tS"))
+    }
+}
+
 impl fmt::Display for Thread {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)

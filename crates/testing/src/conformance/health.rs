@@ -138,6 +138,8 @@ fn test_blocked_thread(subject: &Subject, name: &str) -> Result<(), String> {
         MAIN => finished_main_thread(&instance, &child),
         _ => find(&child, name),
     };
+    // A running thread may hold a lock that a health check needs. `/livez` would then time out instead of naming it.
+    wait::until("the thread sleeps", || thread.is_sleeping());
     let frozen = Frozen::new(&thread);
     let is_noticed = wait::came(|| {
         let livez = http::get(instance.probe, "/livez").unwrap();
