@@ -47,7 +47,7 @@ enum Mode {
     Drain(Summary),
 }
 
-/// What the command `drain` prints to standard output when it ends.
+/// The format of the summary that `drain` prints to standard output.
 #[derive(Clone, Copy, PartialEq)]
 enum Summary {
     None,

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use management::Handle;
 use parking_lot::Mutex;
 
-/// What to do with a version of the file that has already failed to load.
+/// Whether a reload retries a version of the file that has already failed to load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FailedVersion {
     /// Load it again.

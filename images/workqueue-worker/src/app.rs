@@ -59,7 +59,7 @@ const STOP_TIMEOUT: Duration = management::CLEANUP_TIME;
 /// Time between two removals of old items and blobs.
 const COLLECT_EVERY: Duration = Duration::from_mins(10);
 
-/// What a process runs.
+/// Whether a process runs the queue, a worker, or both.
 #[derive(Clone, Copy, Eq, PartialEq)]
 enum Role {
     Queue,

@@ -19,7 +19,7 @@ pub(super) const SERVER_FORM: &str =
     "host:port:weight or /path:weight, with an optional name after a space";
 pub(super) const SHARD_FORM: &str = "the name from `sentinel monitor`, with an optional :weight, and an optional name after a space";
 
-/// What a value should have been, in words for the user.
+/// The error for an invalid setting: a description of the values that are valid.
 #[derive(Debug)]
 pub(super) struct Expected(String);
 

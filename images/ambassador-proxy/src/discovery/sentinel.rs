@@ -219,7 +219,7 @@ async fn query(
     })
 }
 
-/// A value in a Sentinel's description of a server. Empty if there is none.
+/// Returns a field of a Sentinel's reply about a server, or an empty value if the field is missing.
 fn field<'a>(description: &'a Reply, name: &str) -> &'a str {
     description
         .items()

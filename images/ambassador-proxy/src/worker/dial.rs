@@ -160,7 +160,7 @@ impl Worker {
         Ok(Dial::Confirming(address, Box::pin(lookup)))
     }
 
-    /// Begins to connect to the first of these addresses. Returns `last_error` if there is none.
+    /// Begins to connect to the first of these addresses. Returns `last_error` if no address is left.
     fn connect_tcp(
         &mut self,
         index: UpstreamIndex,

@@ -37,7 +37,7 @@ enum Intake {
 
 /// How far the hooks have followed the requests to drain and undrain.
 struct Status {
-    /// What the last request has asked for.
+    /// Whether the latest request was to drain or to undrain.
     requested: Intake,
     /// How many requests have not been carried out yet.
     unfinished: usize,

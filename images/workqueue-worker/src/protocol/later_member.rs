@@ -1,6 +1,6 @@
 //! Members of requests that the first release refuses.
 //!
-//! Its refusal has the status of any other invalid request, so only the text names the member. That text cannot change
+//! The first release answers an unknown JSON member with a plain 400, and names it only in a text that cannot change
 //! any more, and all later releases accept these members.
 
 /// A member that a client leaves out for a queue of the first release.

@@ -103,7 +103,7 @@ struct PendingRequest {
     response: ReplySender,
 }
 
-/// What the queue does with requests after an export.
+/// Whether the queue keeps serving requests after an export.
 #[derive(Clone, Copy, Eq, PartialEq)]
 pub(crate) enum AfterExport {
     Serve,

@@ -58,7 +58,7 @@ pub const LOOKUP: Method = Method {
     hash: 4_905_912_898_345_647_071,
 };
 
-/// What a successful reply to a call contains.
+/// The kind of return value that an RMI call has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Returns {
     /// One object, which may be null.

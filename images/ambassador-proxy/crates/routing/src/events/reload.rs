@@ -13,7 +13,7 @@ use crate::ejection::Server;
 use crate::pool::{Generation, Pool, PoolPlan};
 use crate::table::UpstreamIndex;
 
-/// What happens to the remaining connections of a pool when some are abandoned.
+/// Whether abandoning some of a pool's server connections also abandons the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Others {
     Keep,

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::Boottime;
 use crate::election::{Command, Session, Table};
 
-/// What a check of the sessions does about expired ones.
+/// Whether this member proposes to end sessions that have expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OnExpiry {
     /// Returns the commands that end them.

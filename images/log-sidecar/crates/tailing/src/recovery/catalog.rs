@@ -366,7 +366,7 @@ impl Dir {
             Some(hour) => child.hour = hour,
             // An earlier `store.url` has ended before this segment.
             None if name == stream => child.rest.clear(),
-            // It may also have written the date in another way.
+            // An earlier `store.url` may have used another date format.
             None => {
                 child.hour = self.hour.refined_by_numbers(name)?;
                 child.rest = vec![ANY_NOTATION.to_owned()];

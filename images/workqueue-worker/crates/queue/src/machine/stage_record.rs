@@ -1,4 +1,4 @@
-//! What the queue stores for a stage: its numbers of items, and its limit on starts.
+//! The stored state of a stage: its item counts and its rate limit.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What is written to a server, in this order: the handshake, the requests, and the end of the stream.
+//! Buffers the output to a server, in this order: the handshake, the requests, and the end of the stream.
 
 use cache_protocol::resp;
 
