@@ -9,6 +9,8 @@ pub use round_trip::round_trip;
 use std::collections::HashSet;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, bail};
+
 use super::{Format, Kind};
 
 /// A family as it was read.
@@ -63,11 +65,11 @@ pub struct Native {
 ///
 /// # Errors
 /// Returns a message that says what is wrong with the page, and where.
-pub fn page(format: Format, bytes: &[u8]) -> Result<Vec<ReadFamily>, String> {
+pub fn page(format: Format, bytes: &[u8]) -> Result<Vec<ReadFamily>> {
     let families = match format {
         Format::Protobuf => protobuf::read(bytes)?,
         Format::Text | Format::OpenMetrics => {
-            let text = std::str::from_utf8(bytes).map_err(|error| error.to_string())?;
+            let text = std::str::from_utf8(bytes)?;
             text::read(text, format)?
         }
     };
@@ -96,7 +98,7 @@ fn suffixes(kind: Kind, format: Format) -> &'static [&'static str] {
 }
 
 /// Checks the rules that all formats have in common.
-fn check(format: Format, families: &[ReadFamily]) -> Result<(), String> {
+fn check(format: Format, families: &[ReadFamily]) -> Result<()> {
     let open_metrics = format == Format::OpenMetrics;
     let mut names = HashSet::new();
     let mut series = HashSet::new();
@@ -109,7 +111,7 @@ fn check(format: Format, families: &[ReadFamily]) -> Result<(), String> {
             .collect();
         for name in own {
             if !names.insert(name.clone()) {
-                return Err(format!("the metric {name} is declared twice"));
+                bail!("the metric {name} is declared twice");
             }
         }
         for Sample {
@@ -119,30 +121,28 @@ fn check(format: Format, families: &[ReadFamily]) -> Result<(), String> {
         } in &family.samples
         {
             if !super::labels::is_metric_name(name) {
-                return Err(format!("{name:?} is not a valid metric name"));
+                bail!("{name:?} is not a valid metric name");
             }
             let distinct: HashSet<&String> = labels.iter().map(|(name, _)| name).collect();
             if distinct.len() != labels.len() {
-                return Err(format!("the metric {name} has two labels of the same name"));
+                bail!("the metric {name} has two labels of the same name");
             }
             if let Some((label, _)) = labels
                 .iter()
                 .find(|(n, _)| !super::labels::is_label_name(n))
             {
-                return Err(format!("{label:?} is not a valid label name"));
+                bail!("{label:?} is not a valid label name");
             }
             let mut sorted = labels.clone();
             sorted.sort();
             if !series.insert((name.clone(), sorted)) {
-                return Err(format!("{name} with the labels {labels:?} occurs twice"));
+                bail!("{name} with the labels {labels:?} occurs twice");
             }
             let counts = open_metrics
                 && (*kind == Kind::Counter
                     || matches!(kind, Kind::Summary | Kind::Histogram) && *name != family.name);
             if counts && (value.is_nan() || *value < 0.0) {
-                return Err(format!(
-                    "{name} is {value}, expected a number that is not negative"
-                ));
+                bail!("{name} is {value}, expected a number that is not negative");
             }
         }
         if *kind == Kind::Histogram {
@@ -153,35 +153,33 @@ fn check(format: Format, families: &[ReadFamily]) -> Result<(), String> {
 }
 
 /// Buckets rise, end with infinity, and agree with the count.
-fn check_buckets(family: &ReadFamily) -> Result<(), String> {
+fn check_buckets(family: &ReadFamily) -> Result<()> {
     let bucket = format!("{}_bucket", family.name);
     let mut before = None;
     for sample in &family.samples {
         if sample.name == bucket {
             let Some(((name, bound), rest)) = sample.labels.split_last() else {
-                return Err(format!("{bucket} has no label le"));
+                bail!("{bucket} has no label le");
             };
-            let bound: f64 = bound
-                .parse()
-                .map_err(|_| format!("the label le of {bucket} is {bound:?}, expected a number"))?;
+            let bound: f64 = bound.parse().with_context(|| {
+                format!("the label le of {bucket} is {bound:?}, expected a number")
+            })?;
             if name != "le" {
-                return Err(format!("{bucket} has no label le"));
+                bail!("{bucket} has no label le");
             }
             if let Some((labels, lower, count)) = before
                 && labels == rest
                 && !(lower < bound && count <= sample.value)
             {
-                return Err(format!(
-                    "{bucket} with le={bound} is smaller than the bucket before it"
-                ));
+                bail!("{bucket} with le={bound} is smaller than the bucket before it");
             }
             before = Some((rest, bound, sample.value));
         } else if sample.name.ends_with("_count") {
             let Some((labels, f64::INFINITY, count)) = before else {
-                return Err(format!("{bucket} has no last bucket with le=+Inf"));
+                bail!("{bucket} has no last bucket with le=+Inf");
             };
             if labels != sample.labels || count != sample.value {
-                return Err(format!("{} differs from its last bucket", sample.name));
+                bail!("{} differs from its last bucket", sample.name);
             }
         }
     }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow, bail};
+
 use super::{Kind, Native, Pairs, ReadFamily, Sample};
 use crate::number;
 
@@ -16,7 +18,7 @@ enum Field<'a> {
 }
 
 /// Reads a sequence of families.
-pub(super) fn read(mut rest: &[u8]) -> Result<Vec<ReadFamily>, String> {
+pub(super) fn read(mut rest: &[u8]) -> Result<Vec<ReadFamily>> {
     let mut families = Vec::new();
     while !rest.is_empty() {
         let length = varint(&mut rest)?;
@@ -32,7 +34,7 @@ pub(super) fn format_number(value: f64) -> String {
     String::from_utf8(text).expect("numbers are ASCII")
 }
 
-fn family(bytes: &[u8]) -> Result<ReadFamily, String> {
+fn family(bytes: &[u8]) -> Result<ReadFamily> {
     let mut family = ReadFamily {
         kind: Kind::Counter,
         ..ReadFamily::default()
@@ -46,10 +48,10 @@ fn family(bytes: &[u8]) -> Result<ReadFamily, String> {
                 use Kind::{Counter, Gauge, Histogram, Summary, Untyped};
                 let kinds = [Counter, Gauge, Summary, Untyped, Histogram];
                 let kind = usize::try_from(kind).ok().and_then(|kind| kinds.get(kind));
-                family.kind = *kind.ok_or("unknown metric type")?;
+                family.kind = *kind.context("unknown metric type")?;
             }
             (4, Field::Bytes(metric)) => metrics.push(metric),
-            _ => return Err(format!("unexpected field {number} of a family")),
+            _ => bail!("unexpected field {number} of a family"),
         }
         Ok(())
     })?;
@@ -59,28 +61,28 @@ fn family(bytes: &[u8]) -> Result<ReadFamily, String> {
     Ok(family)
 }
 
-fn metric(family: &mut ReadFamily, bytes: &[u8]) -> Result<(), String> {
+fn metric(family: &mut ReadFamily, bytes: &[u8]) -> Result<()> {
     let mut labels = Pairs::new();
     let mut value = None;
     each(bytes, |number, field| {
         let Field::Bytes(bytes) = field else {
-            return Err(format!("unexpected field {number} of a metric"));
+            bail!("unexpected field {number} of a metric");
         };
         if number == 1 {
             let mut pair = (String::new(), String::new());
             each(bytes, |number, field| match (number, field) {
                 (1, Field::Bytes(name)) => text(name).map(|name| pair.0 = name),
                 (2, Field::Bytes(value)) => text(value).map(|value| pair.1 = value),
-                _ => Err(format!("unexpected field {number} of a label")),
+                _ => Err(anyhow!("unexpected field {number} of a label")),
             })?;
             labels.push(pair);
             return Ok(());
         }
         value
             .replace((number, bytes))
-            .map_or(Ok(()), |_| Err("a metric has two values".to_owned()))
+            .map_or(Ok(()), |_| Err(anyhow!("a metric has two values")))
     })?;
-    let (number, bytes) = value.ok_or("a metric has no value")?;
+    let (number, bytes) = value.context("a metric has no value")?;
     let expected_field = match family.kind {
         Kind::Gauge => 2,
         Kind::Counter => 3,
@@ -89,7 +91,7 @@ fn metric(family: &mut ReadFamily, bytes: &[u8]) -> Result<(), String> {
         Kind::Histogram => 7,
     };
     if number != expected_field {
-        return Err(format!("unexpected field {number} in a {:?}", family.kind));
+        bail!("unexpected field {number} in a {:?}", family.kind);
     }
     let created_field = match family.kind {
         Kind::Counter => Some(3),
@@ -127,7 +129,7 @@ fn metric(family: &mut ReadFamily, bytes: &[u8]) -> Result<(), String> {
                     Ok(())
                 }
                 (4, Field::Bytes(_)) => Ok(()),
-                _ => Err(format!("unexpected field {number} of a summary")),
+                _ => Err(anyhow!("unexpected field {number} of a summary")),
             })?;
             push("_sum", None, sum);
             push("_count", None, count);
@@ -152,7 +154,7 @@ fn metric(family: &mut ReadFamily, bytes: &[u8]) -> Result<(), String> {
             each(bytes, |number, field| match (number, field) {
                 (1, Field::Double(found)) => set(&mut value, found),
                 (3, Field::Bytes(_)) if created_field.is_some() => Ok(()),
-                _ => Err(format!("unexpected field {number} of a number")),
+                _ => Err(anyhow!("unexpected field {number} of a number")),
             })?;
             push("", None, value);
         }
@@ -167,7 +169,7 @@ struct Histogram {
     native: Native,
 }
 
-fn histogram(bytes: &[u8]) -> Result<Histogram, String> {
+fn histogram(bytes: &[u8]) -> Result<Histogram> {
     let mut all = Histogram::default();
     let mut native = Native::default();
     let mut spans = [Vec::new(), Vec::new()];
@@ -182,7 +184,7 @@ fn histogram(bytes: &[u8]) -> Result<Histogram, String> {
             (3, Field::Bytes(bytes)) => all.buckets.push(bucket(bytes)?),
             (5, Field::Integer(schema)) => {
                 native.schema =
-                    i32::try_from(zigzag(schema)).map_err(|_| "the schema is out of range")?;
+                    i32::try_from(zigzag(schema)).context("the schema is out of range")?;
             }
             (6, Field::Double(value)) => native.zero_threshold = value,
             (7, Field::Integer(count)) => native.zero_count = count as f64,
@@ -192,19 +194,19 @@ fn histogram(bytes: &[u8]) -> Result<Histogram, String> {
                 while !rest.is_empty() {
                     count = count
                         .checked_add(zigzag(varint(&mut rest)?))
-                        .ok_or("a count is out of range")?;
+                        .context("a count is out of range")?;
                     counts[side].push(count as f64);
                 }
             }
             (11 | 14, Field::Bytes(bytes)) => {
                 let (values, rest) = bytes.as_chunks::<8>();
                 if !rest.is_empty() {
-                    return Err("a list of doubles ends within one".to_owned());
+                    bail!("a list of doubles ends within one");
                 }
                 counts[side].extend(values.iter().map(|bytes| f64::from_le_bytes(*bytes)));
             }
             (15, Field::Bytes(_)) => {}
-            _ => return Err(format!("unexpected field {number} of a histogram")),
+            _ => bail!("unexpected field {number} of a histogram"),
         }
         Ok(())
     })?;
@@ -214,7 +216,7 @@ fn histogram(bytes: &[u8]) -> Result<Histogram, String> {
     Ok(all)
 }
 
-fn bucket(bytes: &[u8]) -> Result<(f64, f64), String> {
+fn bucket(bytes: &[u8]) -> Result<(f64, f64)> {
     let mut bound = 0.0;
     let mut count = 0.0;
     let mut exact = None;
@@ -225,64 +227,64 @@ fn bucket(bytes: &[u8]) -> Result<(f64, f64), String> {
             exact = Some(value);
             Ok(())
         }
-        _ => Err(format!("unexpected field {number} of a bucket")),
+        _ => Err(anyhow!("unexpected field {number} of a bucket")),
     })?;
     Ok((bound, exact.unwrap_or(count)))
 }
 
-fn span(bytes: &[u8]) -> Result<(i32, u64), String> {
+fn span(bytes: &[u8]) -> Result<(i32, u64)> {
     let mut offset = 0;
     let mut length = 0;
     each(bytes, |number, field| match (number, field) {
         (1, Field::Integer(value)) => {
-            offset = i32::try_from(zigzag(value)).map_err(|_| "an offset is out of range")?;
+            offset = i32::try_from(zigzag(value)).context("an offset is out of range")?;
             Ok(())
         }
         (2, Field::Integer(value)) if value <= SPAN_MAX => {
             length = value;
             Ok(())
         }
-        _ => Err(format!("unexpected field {number} of a span")),
+        _ => Err(anyhow!("unexpected field {number} of a span")),
     })?;
     Ok((offset, length))
 }
 
 /// Pairs each count with the bucket index that the spans give it, and drops empty buckets.
-fn join(spans: &[(i32, u64)], counts: &[f64]) -> Result<Vec<(i32, f64)>, String> {
+fn join(spans: &[(i32, u64)], counts: &[f64]) -> Result<Vec<(i32, f64)>> {
     let mut counts = counts.iter();
     let mut buckets = Vec::new();
     let mut index = 0_i32;
     for &(offset, length) in spans {
         index = index
             .checked_add(offset)
-            .ok_or("an offset is out of range")?;
+            .context("an offset is out of range")?;
         for _ in 0..length {
             buckets.push((
                 index,
                 *counts
                     .next()
-                    .ok_or("the spans need more counts than there are")?,
+                    .context("the spans need more counts than there are")?,
             ));
             index = index
                 .checked_add(1)
-                .ok_or("a bucket index is out of range")?;
+                .context("a bucket index is out of range")?;
         }
     }
     buckets.retain(|(_, count)| *count != 0.0);
     if counts.next().is_some() {
-        Err("there are more counts than the spans need".to_owned())
+        Err(anyhow!("there are more counts than the spans need"))
     } else {
         Ok(buckets)
     }
 }
 
-fn timestamp(bytes: &[u8]) -> Result<Duration, String> {
+fn timestamp(bytes: &[u8]) -> Result<Duration> {
     let mut time = Duration::ZERO;
     each(bytes, |number, field| {
         time = time.saturating_add(match (number, field) {
             (1, Field::Integer(seconds)) => Duration::from_secs(seconds),
             (2, Field::Integer(nanos @ ..1_000_000_000)) => Duration::from_nanos(nanos),
-            _ => return Err(format!("unexpected field {number} of a timestamp")),
+            _ => bail!("unexpected field {number} of a timestamp"),
         });
         Ok(())
     })?;
@@ -290,12 +292,12 @@ fn timestamp(bytes: &[u8]) -> Result<Duration, String> {
 }
 
 /// Reads a message of up to two doubles.
-fn doubles(bytes: &[u8]) -> Result<[f64; 2], String> {
+fn doubles(bytes: &[u8]) -> Result<[f64; 2]> {
     let mut values = [0.0; 2];
     each(bytes, |number, field| match (number, field) {
         (1, Field::Double(value)) => set(&mut values[0], value),
         (2, Field::Double(value)) => set(&mut values[1], value),
-        _ => Err(format!(
+        _ => Err(anyhow!(
             "unexpected field {number} where doubles were expected"
         )),
     })?;
@@ -306,15 +308,15 @@ fn doubles(bytes: &[u8]) -> Result<[f64; 2], String> {
     clippy::unnecessary_wraps,
     reason = "ends arms of a match that can fail"
 )]
-fn set(to: &mut f64, value: f64) -> Result<(), String> {
+fn set(to: &mut f64, value: f64) -> Result<()> {
     *to = value;
     Ok(())
 }
 
 fn each<'a>(
     mut rest: &'a [u8],
-    mut take_field: impl FnMut(u64, Field<'a>) -> Result<(), String>,
-) -> Result<(), String> {
+    mut take_field: impl FnMut(u64, Field<'a>) -> Result<()>,
+) -> Result<()> {
     while !rest.is_empty() {
         let key = varint(&mut rest)?;
         let field = match key & 7 {
@@ -322,36 +324,38 @@ fn each<'a>(
             1 => {
                 let bytes = take(&mut rest, 8)?
                     .try_into()
-                    .map_err(|_| "a double is not 8 bytes long")?;
+                    .context("a double is not 8 bytes long")?;
                 Field::Double(f64::from_le_bytes(bytes))
             }
             2 => {
                 let length = varint(&mut rest)?;
                 Field::Bytes(take(&mut rest, length)?)
             }
-            wire => return Err(format!("unknown wire type {wire}")),
+            wire => bail!("unknown wire type {wire}"),
         };
         take_field(key >> 3, field)?;
     }
     Ok(())
 }
 
-fn varint(rest: &mut &[u8]) -> Result<u64, String> {
+fn varint(rest: &mut &[u8]) -> Result<u64> {
     let mut value = 0;
     for shift in (0..64).step_by(7) {
-        let (byte, tail) = rest.split_first().ok_or("the data ends too early")?;
+        let (byte, tail) = rest.split_first().context("the data ends too early")?;
         *rest = tail;
         value |= u64::from(byte & 0x7f) << shift;
         if byte & 0x80 == 0 {
             return Ok(value);
         }
     }
-    Err("an integer is longer than 64 bits".to_owned())
+    Err(anyhow!("an integer is longer than 64 bits"))
 }
 
-fn take<'a>(rest: &mut &'a [u8], length: u64) -> Result<&'a [u8], String> {
-    let at = usize::try_from(length).map_err(|_| "a length is out of range")?;
-    let (bytes, tail) = rest.split_at_checked(at).ok_or("the data ends too early")?;
+fn take<'a>(rest: &mut &'a [u8], length: u64) -> Result<&'a [u8]> {
+    let at = usize::try_from(length).context("a length is out of range")?;
+    let (bytes, tail) = rest
+        .split_at_checked(at)
+        .context("the data ends too early")?;
     *rest = tail;
     Ok(bytes)
 }
@@ -360,6 +364,6 @@ fn zigzag(value: u64) -> i64 {
     (value >> 1) as i64 ^ -((value & 1) as i64)
 }
 
-fn text(bytes: &[u8]) -> Result<String, String> {
-    String::from_utf8(bytes.to_vec()).map_err(|error| error.to_string())
+fn text(bytes: &[u8]) -> Result<String> {
+    Ok(String::from_utf8(bytes.to_vec())?)
 }

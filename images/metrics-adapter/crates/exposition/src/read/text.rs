@@ -1,23 +1,25 @@
 //! The text formats.
 
+use anyhow::{Result, anyhow, bail};
+
 use super::{Kind, Pairs, ReadFamily, Sample, suffixes};
 use crate::{Format, labels};
 
 /// Reads the families of a text.
-pub(super) fn read(text: &str, format: Format) -> Result<Vec<ReadFamily>, String> {
+pub(super) fn read(text: &str, format: Format) -> Result<Vec<ReadFamily>> {
     let text = match (text.strip_suffix("# EOF\n"), format == Format::OpenMetrics) {
         (Some(text), true) => text,
-        (None, true) => return Err("the page does not end with # EOF".to_owned()),
+        (None, true) => bail!("the page does not end with # EOF"),
         (_, false) => text,
     };
     if !text.is_empty() && !text.ends_with('\n') {
-        return Err("the last line does not end with a line feed".to_owned());
+        bail!("the last line does not end with a line feed");
     }
     let mut families: Vec<ReadFamily> = Vec::new();
     // Help stands before the type, and only once.
     let mut help = None;
     for line in text.split_terminator('\n') {
-        let wrong = |what: &str| Err(format!("{what}: {line:?}"));
+        let wrong = |what: &str| Err(anyhow!("{what}: {line:?}"));
         if let Some(rest) = line.strip_prefix("# HELP ") {
             let Some((name, text)) = rest.split_once(' ') else {
                 return wrong("a HELP line has no text");
@@ -63,14 +65,14 @@ pub(super) fn read(text: &str, format: Format) -> Result<Vec<ReadFamily>, String
         }
     }
     if help.is_some() {
-        Err("the page ends with a HELP line".to_owned())
+        Err(anyhow!("the page ends with a HELP line"))
     } else {
         Ok(families)
     }
 }
 
-fn sample(line: &str, format: Format) -> Result<Sample, String> {
-    let wrong = |what: &str| format!("{what}: {line:?}");
+fn sample(line: &str, format: Format) -> Result<Sample> {
+    let wrong = |what: &str| anyhow!("{what}: {line:?}");
     let (name, mut labels, value) = match line.split_once('{') {
         Some((name, rest)) => {
             let (labels, rest) = pairs(rest).ok_or_else(|| wrong("the labels are not valid"))?;
@@ -128,7 +130,7 @@ fn pairs(mut rest: &str) -> Option<(Pairs, &str)> {
     }
 }
 
-fn unescape(text: &str) -> Result<String, String> {
+fn unescape(text: &str) -> Result<String> {
     let mut out = String::new();
     let mut chars = text.chars();
     while let Some(char) = chars.next() {
@@ -136,7 +138,7 @@ fn unescape(text: &str) -> Result<String, String> {
             '\\' => match chars.next() {
                 Some('n') => '\n',
                 Some(char @ ('\\' | '"')) => char,
-                other => return Err(format!("unknown escape {other:?} in {text:?}")),
+                other => bail!("unknown escape {other:?} in {text:?}"),
             },
             char => char,
         });
