@@ -15,6 +15,7 @@ use exposition::Family;
 use jmx::session::{Session, SessionError, Target};
 use jmx::{AttributeInfo, ObjectName, Value};
 use jmx_rules::{JmxConfig, RuleCounters, Rules, Selection};
+use nix::unistd::Pid;
 
 use beans::Beans;
 use details::DetailsReader;
@@ -33,7 +34,7 @@ pub struct Collector {
     /// Present if the JVM metrics are turned on.
     details: Option<DetailsReader>,
     /// Process id of the JVM, if it is known to run in the same PID namespace.
-    pid: Option<i32>,
+    pid: Option<Pid>,
 }
 
 // === impl Collector ===
@@ -58,7 +59,7 @@ impl Collector {
 
     /// Names the process of the JVM, so that its resident memory can be read.
     #[must_use]
-    pub fn with_pid(self, pid: i32) -> Self {
+    pub fn with_pid(self, pid: Pid) -> Self {
         Self {
             pid: Some(pid),
             ..self

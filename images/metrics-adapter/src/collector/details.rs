@@ -7,6 +7,7 @@ use std::time::Instant;
 use jmx::session::{Parameter, Session, SessionError};
 use jmx::{Number, Value};
 use jmx_rules::{JvmDetails, NativeMemory, RuntimeProperties};
+use nix::unistd::Pid;
 use tracing::{debug, info};
 
 const RUNTIME: &str = "java.lang:type=Runtime";
@@ -167,7 +168,7 @@ fn native_pool(line: &str) -> Option<NativeMemory> {
 }
 
 /// Reads the resident memory of a process on this machine. JMX has no attribute for it.
-pub(super) fn resident_bytes(pid: i32) -> Option<u64> {
+pub(super) fn resident_bytes(pid: Pid) -> Option<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let line = status
         .lines()

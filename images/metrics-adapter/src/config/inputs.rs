@@ -12,6 +12,7 @@ use keystore::NameCheck;
 use management::settings::Field;
 use management::settings::values::Entries;
 use management::{ConfigError, Environment};
+use nix::unistd::Pid;
 
 use super::keys::inputs::{
     AttachKeys, JmxKeys, JsonKeys, ModuleKeys, PulledKeys, PulledSource, RegistryKeys, RulesKeys,
@@ -154,7 +155,7 @@ fn jmx_target(
 fn process(at: &Field<'_>) -> Result<Selector, ConfigError> {
     let keys: AttachKeys = at.deserialize()?;
     match (keys.pid, keys.command) {
-        (Some(pid), None) => Ok(Selector::Pid(pid.to_u32().cast_signed())),
+        (Some(pid), None) => Ok(Selector::Pid(Pid::from_raw(pid.to_u32().cast_signed()))),
         (None, Some(pattern)) => Ok(Selector::Pattern(pattern.0)),
         _ => Err(at.error(
             "expected either pid or command, but not both, to choose the process of the JVM",

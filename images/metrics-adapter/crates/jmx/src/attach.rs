@@ -23,6 +23,8 @@ mod socket;
 use std::path::PathBuf;
 use std::time::Instant;
 
+use nix::unistd::Pid;
+
 pub use backoff::SignalBackoff;
 use process::Process;
 
@@ -33,7 +35,7 @@ mod tests;
 #[derive(Clone, Debug)]
 pub enum Selector {
     /// The process with this number, as we see it.
-    Pid(i32),
+    Pid(Pid),
     /// The only JVM whose command line, arguments joined by spaces, the pattern is found in. The adapter's own process
     /// is excluded.
     Pattern(regex::Regex),
@@ -43,7 +45,7 @@ pub enum Selector {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attached {
     /// The process as we see it.
-    pub pid: i32,
+    pub pid: Pid,
     /// `service:jmx:rmi://127.0.0.1/stub/…`, for [`Target::from_url`]: where the agent is and what
     /// to log in at, without password and TLS. It holds for as long as the process lives.
     ///
@@ -58,12 +60,15 @@ pub enum AttachError {
     #[error("found no JVM {0}; it must run on this machine, in the same PID namespace")]
     None(String),
     /// More than one fits.
-    #[error("found more than one JVM {pattern}: processes {pids:?}; narrow the pattern")]
+    #[error(
+        "found more than one JVM {pattern}: processes {:?}; narrow the pattern",
+        numbers(pids)
+    )]
     Many {
         /// The pattern that no command line matched.
         pattern: String,
         /// The processes.
-        pids: Vec<i32>,
+        pids: Vec<Pid>,
     },
     /// The kernel does not let us look at the process.
     #[error(
@@ -72,7 +77,7 @@ pub enum AttachError {
     )]
     Inaccessible {
         /// The process.
-        pid: i32,
+        pid: Pid,
         /// The file in `/proc`.
         path: PathBuf,
         /// The system's reason.
@@ -80,13 +85,13 @@ pub enum AttachError {
     },
     /// The process does not run on HotSpot.
     #[error("process {0} does not run on a HotSpot JVM (it has not loaded libjvm.so)")]
-    NotHotSpot(i32),
+    NotHotSpot(Pid),
     /// SIGQUIT would terminate the process.
     #[error(
         "cannot attach to process {0}: it does not handle SIGQUIT, which would kill it; start the JVM \
          without -Xrs"
     )]
-    WouldDie(i32),
+    WouldDie(Pid),
     /// The process belongs to another user.
     #[error(
         "cannot attach to process {pid}: it runs as {theirs}, and this process as {ours}; a JVM \
@@ -94,7 +99,7 @@ pub enum AttachError {
     )]
     OtherUser {
         /// The process.
-        pid: i32,
+        pid: Pid,
         /// Effective user and group of the process.
         theirs: String,
         /// Effective user and group of the adapter.
@@ -112,7 +117,7 @@ pub enum AttachError {
     #[error("process {pid}: {doing}: {source}")]
     Io {
         /// The process.
-        pid: i32,
+        pid: Pid,
         /// The operation that failed.
         doing: &'static str,
         /// The system's reason.
@@ -125,7 +130,7 @@ pub enum AttachError {
     )]
     Deadline {
         /// The process.
-        pid: i32,
+        pid: Pid,
         /// The event that did not happen in time.
         what: &'static str,
     },
@@ -133,7 +138,7 @@ pub enum AttachError {
     #[error("the JVM with process ID {pid} refused the command {command}: {text} (code {code})")]
     Refused {
         /// The process.
-        pid: i32,
+        pid: Pid,
         /// The command.
         command: &'static str,
         /// The error code of the JVM.
@@ -143,7 +148,7 @@ pub enum AttachError {
     },
     /// The JVM has no agent after the command to start one.
     #[error("the JVM with process ID {0} started its JMX agent, but does not say at which address")]
-    NoAddress(i32),
+    NoAddress(Pid),
 }
 
 /// Starts the local agent of a JVM, unless it runs already, and returns its address.
@@ -176,4 +181,8 @@ pub fn attach_with_backoff(
     let url =
         command::address(&execute(&command::PROPERTIES)?).ok_or(AttachError::NoAddress(pid))?;
     Ok(Attached { pid, url })
+}
+
+fn numbers(pids: &[Pid]) -> Vec<i32> {
+    pids.iter().copied().map(Pid::as_raw).collect()
 }

@@ -10,6 +10,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use nix::unistd::Pid;
 use testing::wait::{until, until_some};
 use testing::{Child, Signal, java, skip};
 
@@ -223,8 +224,8 @@ impl Jvm {
         self.port
     }
 
-    pub(crate) fn pid(&self) -> i32 {
-        self.child.pid().as_raw()
+    pub(crate) fn pid(&self) -> Pid {
+        self.child.pid()
     }
 
     /// How many lines of its output contain the text.

@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::time::{Duration, Instant};
 
+use nix::unistd::Pid;
 use rustix::fs::{AtFlags, statat};
 
 /// Pause after the first failure. The JVM may only have been starting, or frozen.
@@ -18,7 +19,7 @@ pub struct SignalBackoff(Option<Failure>);
 
 #[derive(Debug)]
 struct Failure {
-    pid: i32,
+    pid: Pid,
     /// The open directory `/proc/PID`. It is empty after the process has exited, even if the PID is used again.
     directory: File,
     at: Instant,
@@ -29,13 +30,13 @@ struct Failure {
 
 impl SignalBackoff {
     /// Whether the process may be signalled.
-    pub(super) fn allows(&self, pid: i32, now: Instant) -> bool {
+    pub(super) fn allows(&self, pid: Pid, now: Instant) -> bool {
         self.failure_of(pid)
             .is_none_or(|failure| now >= failure.at + failure.pause)
     }
 
     /// Notes that the process was signalled and did not open its socket.
-    pub(super) fn failed(&mut self, pid: i32, now: Instant) {
+    pub(super) fn failed(&mut self, pid: Pid, now: Instant) {
         let pause = match self.failure_of(pid) {
             Some(previous) => (previous.pause * PAUSE_FACTOR).min(PAUSE_MAX),
             None => PAUSE_MIN,
@@ -49,7 +50,7 @@ impl SignalBackoff {
         });
     }
 
-    fn failure_of(&self, pid: i32) -> Option<&Failure> {
+    fn failure_of(&self, pid: Pid) -> Option<&Failure> {
         let failure = self.0.as_ref()?;
         let is_alive = statat(&failure.directory, "status", AtFlags::empty()).is_ok();
         (failure.pid == pid && is_alive).then_some(failure)

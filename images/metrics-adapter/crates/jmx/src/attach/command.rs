@@ -7,6 +7,8 @@ use std::io::{ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
+use nix::unistd::Pid;
+
 use super::AttachError;
 
 /// Maximum size of a response. The properties of an agent take about a kilobyte.
@@ -36,7 +38,7 @@ pub(super) const PROPERTIES: Command = Command {
 /// Sends a command and returns the text of the response.
 pub(super) fn execute(
     mut stream: UnixStream,
-    pid: i32,
+    pid: Pid,
     command: &Command,
     deadline: Instant,
 ) -> Result<String, AttachError> {

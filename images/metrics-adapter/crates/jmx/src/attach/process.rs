@@ -4,8 +4,9 @@ use std::io::Read;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 
+use nix::unistd::Pid;
 use rustix::process::{
-    Pid, PidfdFlags, Signal, getegid, geteuid, getpid, pidfd_open, pidfd_send_signal,
+    PidfdFlags, Signal, getegid, geteuid, getpid, pidfd_open, pidfd_send_signal,
 };
 
 use super::{AttachError, Selector};
@@ -22,7 +23,7 @@ const SIGQUIT_BIT: u64 = 1 << 2;
 #[derive(Debug)]
 pub(super) struct Process {
     /// Process id in the namespace of this process.
-    pub(super) pid: i32,
+    pub(super) pid: Pid,
     /// The status at the time when the process was found.
     pub(super) status: Status,
     fd: OwnedFd,
@@ -34,7 +35,7 @@ pub(super) struct Status {
     pub(super) uid: u32,
     pub(super) gid: u32,
     /// Process id in the namespace of the JVM.
-    pub(super) inner_pid: i32,
+    pub(super) inner_pid: Pid,
     pub(super) catches_sigquit: bool,
 }
 
@@ -62,11 +63,11 @@ impl Process {
         }
     }
 
-    fn open(pid: i32) -> Result<Self, AttachError> {
+    fn open(pid: Pid) -> Result<Self, AttachError> {
         let none = || AttachError::None(format!("with process ID {pid}"));
-        let number = Some(pid)
+        let number = Some(pid.as_raw())
             .filter(|pid| *pid > 0)
-            .and_then(Pid::from_raw)
+            .and_then(rustix::process::Pid::from_raw)
             .ok_or_else(none)?;
         // The pidfd is opened first, so that the checks below see the process that would get the
         // signal.
@@ -133,13 +134,13 @@ impl Status {
         Some(Self {
             uid: effective("Uid")?,
             gid: effective("Gid")?,
-            inner_pid: inner_pid.parse().ok()?,
+            inner_pid: Pid::from_raw(inner_pid.parse().ok()?),
             catches_sigquit: caught & SIGQUIT_BIT != 0,
         })
     }
 }
 
-fn status(pid: i32) -> Result<Status, AttachError> {
+fn status(pid: Pid) -> Result<Status, AttachError> {
     let bytes = read(pid, "status", STATUS_BYTES_MAX)?;
     Status::parse(&String::from_utf8_lossy(&bytes)).ok_or_else(|| AttachError::Inaccessible {
         pid,
@@ -151,7 +152,7 @@ fn status(pid: i32) -> Result<Status, AttachError> {
 /// Selects the processes that run on HotSpot. Without such a process, selects those that cannot be examined, because
 /// the reason for that helps the user. A program that starts a JVM for another user has the same command line as the
 /// JVM.
-pub(super) fn jvms(found: impl Iterator<Item = (i32, Option<bool>)>) -> Vec<i32> {
+pub(super) fn jvms(found: impl Iterator<Item = (Pid, Option<bool>)>) -> Vec<Pid> {
     let mut known = Vec::new();
     let mut hidden = Vec::new();
     for (pid, is_jvm) in found {
@@ -166,12 +167,12 @@ pub(super) fn jvms(found: impl Iterator<Item = (i32, Option<bool>)>) -> Vec<i32>
 
 /// Whether HotSpot's library is mapped. Other virtual machines name their library differently, or have no attach
 /// interface.
-fn runs_hotspot(pid: i32) -> Result<bool, AttachError> {
+fn runs_hotspot(pid: Pid) -> Result<bool, AttachError> {
     let maps = read(pid, "maps", MAPS_BYTES_MAX)?;
     Ok(memchr::memmem::find(&maps, b"/libjvm.so").is_some())
 }
 
-fn read(pid: i32, name: &str, bytes_max: u64) -> Result<Vec<u8>, AttachError> {
+fn read(pid: Pid, name: &str, bytes_max: u64) -> Result<Vec<u8>, AttachError> {
     let path = PathBuf::from(format!("/proc/{pid}/{name}"));
     let mut bytes = Vec::new();
     match std::fs::File::open(&path).and_then(|file| file.take(bytes_max).read_to_end(&mut bytes)) {
@@ -181,14 +182,14 @@ fn read(pid: i32, name: &str, bytes_max: u64) -> Result<Vec<u8>, AttachError> {
 }
 
 /// All processes but ours.
-fn pids() -> impl Iterator<Item = i32> {
+fn pids() -> impl Iterator<Item = Pid> {
     let own = getpid();
     processes::pids()
         .filter(move |pid| *pid != own)
-        .map(Pid::as_raw_pid)
+        .map(|pid| Pid::from_raw(pid.as_raw_pid()))
 }
 
-fn command_line(pid: i32) -> Option<String> {
+fn command_line(pid: Pid) -> Option<String> {
     let bytes = read(pid, "cmdline", COMMAND_BYTES_MAX).ok()?;
     let line = String::from_utf8_lossy(&bytes).replace('\0', " ");
     (!line.trim().is_empty()).then(|| line.trim_end().to_owned())

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use nix::sys::socket::{getsockopt, sockopt};
+use nix::unistd::Pid;
 use rustix::fs::OFlags;
 use socket2::{Domain, SockAddr, Socket, Type};
 
@@ -39,7 +40,7 @@ pub(super) fn open(
     // The socket file may have been replaced in the meantime, so the peer must be the JVM itself.
     let peer = getsockopt(&stream, sockopt::PeerCredentials)
         .map_err(|error| connect_error(pid, error.into()))?;
-    if peer.pid() != pid {
+    if peer.pid() != pid.as_raw() {
         return Err(unusable(format!(
             "process {} listens on this socket instead of the JVM {pid}",
             peer.pid()
@@ -49,7 +50,7 @@ pub(super) fn open(
 }
 
 /// Connects, and waits for room in the queue of a JVM that is busy or stopped.
-pub(super) fn connect(pid: i32, path: &Path, deadline: Instant) -> Result<UnixStream, AttachError> {
+pub(super) fn connect(pid: Pid, path: &Path, deadline: Instant) -> Result<UnixStream, AttachError> {
     let failed = |source| connect_error(pid, source);
     let address = SockAddr::unix(path).map_err(failed)?;
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None).map_err(failed)?;
@@ -70,7 +71,7 @@ pub(super) fn connect(pid: i32, path: &Path, deadline: Instant) -> Result<UnixSt
     Ok(OwnedFd::from(socket).into())
 }
 
-fn connect_error(pid: i32, source: std::io::Error) -> AttachError {
+fn connect_error(pid: Pid, source: std::io::Error) -> AttachError {
     let doing = "connecting to the JVM failed";
     AttachError::Io { pid, doing, source }
 }

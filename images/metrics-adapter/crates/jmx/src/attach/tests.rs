@@ -26,8 +26,8 @@ impl Bystander {
         Self(child)
     }
 
-    fn pid(&self) -> i32 {
-        i32::try_from(self.0.id()).unwrap()
+    fn pid(&self) -> Pid {
+        Pid::from_raw(self.0.id().cast_signed())
     }
 }
 
@@ -45,7 +45,7 @@ fn the_status_file_of_a_process_is_parsed() {
     let status = Status {
         uid: 1001,
         gid: 8,
-        inner_pid: 1,
+        inner_pid: Pid::from_raw(1),
         catches_sigquit: true,
     };
     assert_eq!(Status::parse(text), Some(status));
@@ -55,7 +55,7 @@ fn the_status_file_of_a_process_is_parsed() {
     let status = Status {
         uid: 1001,
         gid: 8,
-        inner_pid: 412,
+        inner_pid: Pid::from_raw(412),
         catches_sigquit: false,
     };
     assert_eq!(Status::parse(&deaf), Some(status));
@@ -82,7 +82,10 @@ fn a_launcher_such_as_su_is_not_taken_for_the_jvm() {
         (&[(3, Some(false))], &[]),
     ];
     for (found, expected) in table {
-        assert_eq!(jvms(found.iter().copied()), expected, "{found:?}");
+        let processes = found
+            .iter()
+            .map(|&(pid, is_jvm)| (Pid::from_raw(pid), is_jvm));
+        assert_eq!(numbers(&jvms(processes)), expected, "{found:?}");
     }
 }
 
@@ -117,7 +120,7 @@ fn a_process_without_a_socket_is_signalled_ever_more_rarely() {
 
     // Another process does not wait, even if it gets the same PID.
     backoff.failed(pid, now);
-    assert!(backoff.allows(pid + 1, now));
+    assert!(backoff.allows(Pid::this(), now));
     drop(bystander);
     assert!(backoff.allows(pid, now));
 }
@@ -125,7 +128,7 @@ fn a_process_without_a_socket_is_signalled_ever_more_rarely() {
 #[test]
 fn attaching_to_a_missing_process_fails() {
     // Above the highest number that a kernel gives.
-    for pid in [0, -1, i32::MAX] {
+    for pid in [0, -1, i32::MAX].map(Pid::from_raw) {
         let error = attach(&Selector::Pid(pid), soon()).unwrap_err();
         assert!(matches!(error, AttachError::None(_)), "{pid}: {error}");
     }
@@ -141,7 +144,7 @@ fn connecting_to_a_full_accept_queue_ends_at_the_deadline() {
     let shortly = || Instant::now() + Duration::from_millis(30);
     let mut waiting = Vec::new();
     let error = loop {
-        match socket::connect(7, &path, shortly()) {
+        match socket::connect(Pid::from_raw(7), &path, shortly()) {
             Ok(stream) => waiting.push(stream),
             Err(error) => break error,
         }
@@ -149,11 +152,11 @@ fn connecting_to_a_full_accept_queue_ends_at_the_deadline() {
     };
     assert!(!waiting.is_empty());
     assert!(
-        matches!(error, AttachError::Deadline { pid: 7, .. }),
+        matches!(error, AttachError::Deadline { pid, .. } if pid.as_raw() == 7),
         "{error}"
     );
     // One that is taken in makes room for one that waits already.
-    let late = std::thread::spawn(move || socket::connect(7, &path, soon()));
+    let late = std::thread::spawn(move || socket::connect(Pid::from_raw(7), &path, soon()));
     let taken = listener.accept().unwrap();
     let stream = late.join().unwrap().unwrap();
     let socket = Socket::from(std::os::fd::OwnedFd::from(stream));
@@ -192,7 +195,7 @@ fn parse_response(bytes: &'static [u8]) -> Result<String, AttachError> {
         let _ = theirs.write_all(bytes);
         request[..count].to_vec()
     });
-    let result = execute(ours, 1, &START, soon());
+    let result = execute(ours, Pid::from_raw(1), &START, soon());
     assert_eq!(
         peer.join().unwrap(),
         b"1\0jcmd\0ManagementAgent.start_local\0\0\0"
@@ -223,6 +226,6 @@ fn an_endless_response_and_a_missing_response_are_errors() {
     ));
     let (ours, _theirs) = UnixStream::pair().unwrap();
     let deadline = Instant::now() + Duration::from_millis(50);
-    let error = execute(ours, 1, &START, deadline).unwrap_err();
+    let error = execute(ours, Pid::from_raw(1), &START, deadline).unwrap_err();
     assert!(matches!(error, AttachError::Deadline { .. }), "{error}");
 }
