@@ -124,7 +124,7 @@ struct Locked<'a> {
     core: MutexGuard<'a, Core>,
     registry: MutexGuard<'a, Registry>,
     now: MonotonicSecs,
-    unix_now: Duration,
+    wall_time: SystemTime,
 }
 
 // === impl Ingest ===
@@ -280,15 +280,13 @@ impl Ingest {
         HELD.set(true);
         // After a panic, some counters may be wrong, but all data is valid.
         let mut registry = self.registry.lock();
-        let unix_now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        registry.set_wall_time(unix_now);
+        let wall_time = SystemTime::now();
+        registry.set_wall_time(wall_time.duration_since(UNIX_EPOCH).unwrap_or_default());
         Locked {
             core: self.core(),
             registry,
             now: self.now(),
-            unix_now,
+            wall_time,
         }
     }
 
@@ -406,9 +404,8 @@ impl Locked<'_> {
         match protocol {
             Protocol::Statsd => self.core.datagram(&mut self.registry, lines, self.now),
             Protocol::Graphite => {
-                let unix_now = self.unix_now.as_secs();
                 self.core
-                    .graphite(&mut self.registry, lines, self.now, unix_now);
+                    .graphite(&mut self.registry, lines, self.now, self.wall_time);
             }
         }
         self.core.rejections.count() - rejected_before

@@ -16,6 +16,20 @@ pub struct Rejection {
     line: Vec<u8>,
 }
 
+/// Why a line is rejected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RejectReason {
+    /// The statsd parser refuses the line.
+    Statsd(statsd::Reason),
+    /// The Graphite parser refuses the line.
+    Graphite(statsd::graphite::Reason),
+    EmptyName,
+    NegativeCounter,
+    TypeConflict,
+    OverLimit,
+    ExpiredTimestamp,
+}
+
 /// The rejected lines of all inputs.
 #[derive(Debug, Default)]
 pub(super) struct Rejections {
@@ -41,18 +55,35 @@ impl Rejection {
     }
 }
 
+// === impl RejectReason ===
+
+impl RejectReason {
+    /// The name in the log and in the status.
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Statsd(reason) => reason.as_str(),
+            Self::Graphite(reason) => reason.as_str(),
+            Self::EmptyName => "empty_metric_name",
+            Self::NegativeCounter => "illegal_negative_counter",
+            Self::TypeConflict => "type_conflict",
+            Self::OverLimit => "over_limit",
+            Self::ExpiredTimestamp => "expired_timestamp",
+        }
+    }
+}
+
 // === impl Rejections ===
 
 impl Rejections {
     /// Counts a line. It is kept only once, so that a frequent line does not hide the others.
     #[cold]
-    pub(super) fn add(&mut self, protocol: Protocol, reason: &'static str, line: &[u8]) {
+    pub(super) fn add(&mut self, protocol: Protocol, reason: RejectReason, line: &[u8]) {
         self.count += 1;
         let line = &line[..line.len().min(LINE_BYTES_MAX)];
         if self.examples.len() < EXAMPLES_MAX && self.examples.iter().all(|it| it.line != line) {
             self.examples.push(Rejection {
                 protocol,
-                reason,
+                reason: reason.as_str(),
                 line: line.to_vec(),
             });
         }

@@ -137,6 +137,6 @@ fn parse_lines(text: &str) -> impl Iterator<Item = Result<SavedSeries>> {
 /// Parses and checks a line.
 fn parse_line(line: &str) -> Result<SavedSeries> {
     let series: SavedSeries = serde_json::from_str(line)?;
-    series.check().map_err(anyhow::Error::msg)?;
+    series.check()?;
     Ok(series)
 }

@@ -46,11 +46,11 @@ use std::time::Duration;
 use hashbrown::{DefaultHashBuilder, HashTable};
 
 use cell::Cell;
-pub use clock::MonotonicSecs;
-use families::{Families, Family};
+pub use clock::{MonotonicSecs, TtlSecs};
+use families::{Families, Family, FamilyId};
 pub use gauge_sum::GaugeChange;
 pub use page::Cursor;
-pub use saved::CopyCursor;
+pub use saved::{CopyCursor, InvalidSeries};
 pub use saved_format::SavedSeries;
 pub use spec::{
     Counters, HistogramOptions, Limits, Overflow, Refused, Shape, Spec, SummaryOptions,
@@ -121,10 +121,9 @@ pub struct Registry {
 #[derive(Debug)]
 struct Slot {
     generation: u32,
-    family: u32,
+    family: FamilyId,
     touched: MonotonicSecs,
-    /// Seconds; 0 for never.
-    ttl: u32,
+    ttl: TtlSecs,
     /// Second in [`Registry::due`]; 0 when it is not there.
     due: MonotonicSecs,
     /// Bytes of the cell, as they were counted.
@@ -239,10 +238,10 @@ impl Registry {
         true
     }
 
-    /// Sets the time to live of a series, in seconds as [`whole_seconds`] returns them. Some series must have been
-    /// interned with this time to live. The last call wins. Nothing happens when the series has gone.
+    /// Sets the time to live of a series. Some series must have been interned with this time to live.
+    /// The last call wins. Nothing happens when the series has gone.
     #[inline]
-    pub fn keep(&mut self, id: SeriesId, ttl: u32) {
+    pub fn keep(&mut self, id: SeriesId, ttl: TtlSecs) {
         if self.has_ttl
             && let Some(slot) = self.slots.get(id.index as usize)
             && slot.ttl != ttl
@@ -322,8 +321,8 @@ impl Registry {
         self.full = !self.has_room(1, 0);
     }
 
-    fn family(&self, index: u32) -> &Family {
-        self.families.get(index)
+    fn family(&self, id: FamilyId) -> &Family {
+        self.families.get(id)
     }
 }
 
@@ -331,13 +330,6 @@ impl Registry {
 const DUE_BYTES: usize = 16;
 /// Estimated bytes of a series' entries in the table and in its family's list, in addition to the [`Slot`].
 const SLOT_OVERHEAD: usize = 16;
-
-/// Whole seconds, rounded up, so that nothing is forgotten early.
-#[must_use]
-pub fn whole_seconds(ttl: Duration) -> u32 {
-    let started_second = u64::from(ttl.subsec_nanos() > 0);
-    u32::try_from(ttl.as_secs().saturating_add(started_second)).unwrap_or(u32::MAX)
-}
 
 /// Rounds a weight down to whole observations, as all formats require, and carries the remainder to
 /// the next call. A line sampled at 0.3 counts three times, and every third one four times.

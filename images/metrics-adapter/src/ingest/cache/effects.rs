@@ -5,6 +5,7 @@ use std::hash::{BuildHasher as _, Hash, Hasher};
 
 use hashbrown::{DefaultHashBuilder, HashTable};
 use statsd::Repeat;
+use statsd::registry::TtlSecs;
 
 #[cfg(test)]
 mod tests;
@@ -16,8 +17,8 @@ pub(in crate::ingest) struct Effect {
     pub(in crate::ingest) repeat: Repeat,
     /// Factor of the rule.
     pub(in crate::ingest) scale: f64,
-    /// Time to live that the rule gives its series, in seconds; zero for never.
-    pub(in crate::ingest) ttl: u32,
+    /// Time to live that the rule gives its series.
+    pub(in crate::ingest) ttl: TtlSecs,
     /// A rule made the name.
     pub(in crate::ingest) mapped: bool,
     /// The series has at least one label.
@@ -109,7 +110,7 @@ impl Effect {
         let flags =
             u64::from(self.replaced) << 2 | u64::from(self.mapped) << 1 | u64::from(self.tagged);
         [
-            u64::from(self.ttl) << 32 | flags << 8 | kind,
+            u64::from(self.ttl.0) << 32 | flags << 8 | kind,
             self.scale.to_bits(),
             f64::to_bits(first),
             f64::to_bits(second),

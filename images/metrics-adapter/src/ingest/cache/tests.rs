@@ -2,7 +2,7 @@ use std::collections::HashMap;
 
 use proptest::prelude::*;
 use statsd::Repeat;
-use statsd::registry::SeriesId;
+use statsd::registry::{SeriesId, TtlSecs};
 
 use super::{Cache, Effect, KEY_BYTES_MAX, KEY_BYTES_MEAN, Key, Target};
 
@@ -11,7 +11,7 @@ fn effect(index: u32) -> Effect {
     Effect {
         repeat: Repeat::Gauge,
         scale: 1.0,
-        ttl: index % 3,
+        ttl: TtlSecs(index % 3),
         mapped: false,
         tagged: false,
         replaced: false,

@@ -2,7 +2,7 @@
 //!
 //! Graphite lines are not cached, because clients send each path only once in ten seconds or a minute.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use statsd::EventKind;
 use statsd::graphite::{self, Graphite};
@@ -10,25 +10,25 @@ use statsd::mapping::{Action, MetricType};
 use statsd::registry::{GaugeChange, MonotonicSecs, Registry, Shape, Spec};
 
 use super::labels::{SeriesLabels, is_replaced};
-use super::{Core, EMPTY_NAME, OVER_LIMIT, Protocol};
+use super::{Core, Protocol, RejectReason};
 
 impl Core {
-    /// Adds Graphite lines to the registry. Timestamps are compared with `unix_now`: a sample that is older than the
+    /// Adds Graphite lines to the registry. Timestamps are compared with `wall_time`: a sample that is older than the
     /// time to live of its series is dropped.
     pub fn graphite(
         &mut self,
         registry: &mut Registry,
         bytes: &[u8],
         now: MonotonicSecs,
-        unix_now: u64,
+        wall_time: SystemTime,
     ) {
         for line in bytes.split(|&byte| byte == b'\n') {
             let result = match graphite::parse(line) {
                 Ok(None) => continue,
-                Ok(Some(sample)) => self.graphite_sample(registry, &sample, now, unix_now),
+                Ok(Some(sample)) => self.graphite_sample(registry, &sample, now, wall_time),
                 Err(reason) => {
                     self.counters.graphite_errors[reason as usize] += 1;
-                    Err(reason.as_str())
+                    Err(RejectReason::Graphite(reason))
                 }
             };
             if let Err(reason) = result {
@@ -44,8 +44,8 @@ impl Core {
         registry: &mut Registry,
         sample: &Graphite<'_>,
         now: MonotonicSecs,
-        unix_now: u64,
-    ) -> Result<(), &'static str> {
+        wall_time: SystemTime,
+    ) -> Result<(), RejectReason> {
         let counters = &mut self.counters;
         counters.graphite_tag_errors += sample.bad_tags as u64;
         let mapping = &self.graphite_mapping;
@@ -58,10 +58,9 @@ impl Core {
         } else {
             settings.ttl
         };
-        let sent = Duration::from_secs(sample.timestamp.unwrap_or(unix_now));
-        if !ttl.is_zero() && sent.saturating_add(ttl) < Duration::from_secs(unix_now) {
+        if !ttl.is_zero() && age(sample, wall_time) > ttl {
             counters.graphite_expired += 1;
-            return Err("expired_timestamp");
+            return Err(RejectReason::ExpiredTimestamp);
         }
         let (name, labels) = match &found {
             Some(found) if found.rule.action == Action::Drop => {
@@ -70,7 +69,7 @@ impl Core {
             }
             Some(found) if found.name.is_empty() => {
                 counters.empty_metric_name += 1;
-                return Err(EMPTY_NAME);
+                return Err(RejectReason::EmptyName);
             }
             Some(found) => (found.name.as_str(), &found.labels[..]),
             None => (sample.name, &[][..]),
@@ -102,9 +101,15 @@ impl Core {
             let changed = registry.change_part(id, &labels.dropped, GaugeChange::Set(value), now);
             if changed.is_err() {
                 counters.events_over_limit += 1;
-                return Err(OVER_LIMIT);
+                return Err(RejectReason::OverLimit);
             }
         }
         Ok(())
     }
+}
+
+/// The age of a sample in whole seconds. It is zero without a timestamp, and for a timestamp in the future.
+fn age(sample: &Graphite<'_>, now: SystemTime) -> Duration {
+    let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    Duration::from_secs(now.saturating_sub(sample.timestamp.unwrap_or(now)))
 }

@@ -1,7 +1,7 @@
 mod own_keys;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use proptest::prelude::*;
 use statsd::mapping::Mapping;
@@ -436,7 +436,12 @@ mappings:
     let mut registry = Registry::new(LIMITS);
     let lines = "servers.a.load 2 1000\nservers.b.load;server=mine 3 1e30\nnoise.x 1\nslow.x 4 945\n\
                  plain-path:x;k=v;bad 5 990\nold 1 989\n\n x\nnan NaN";
-    core.graphite(&mut registry, lines.as_bytes(), MonotonicSecs(100), 1000);
+    core.graphite(
+        &mut registry,
+        lines.as_bytes(),
+        MonotonicSecs(100),
+        UNIX_EPOCH + Duration::from_secs(1000),
+    );
     let mut page = samples(&registry, 100);
     page.sort();
     let expected = [
@@ -465,7 +470,12 @@ fn rejected_lines_are_kept_with_their_reasons() {
     let (mut core, mut registry) = core(1000);
     let lines = b"a:1|c\ndrop.x:1|c\nb=\x1b1\na:x|c\na:-1|c\na:nan|c\na:1|g\na:1|g\na:2|c";
     core.datagram(&mut registry, lines, MonotonicSecs(1));
-    core.graphite(&mut registry, b"good 1\nbad\na 1", MonotonicSecs(1), 0);
+    core.graphite(
+        &mut registry,
+        b"good 1\nbad\na 1",
+        MonotonicSecs(1),
+        UNIX_EPOCH,
+    );
 
     let kept = core.rejections.take();
     let kept: Vec<String> = kept

@@ -4,7 +4,8 @@
 //! each series and time to live, and none without a time to live.
 
 use super::cell::Cell;
-use super::{MonotonicSecs, Registry};
+use super::families::FamilyId;
+use super::{MonotonicSecs, Registry, TtlSecs};
 
 impl Registry {
     /// Removes expired series. Should be called about once a second.
@@ -16,7 +17,7 @@ impl Registry {
             && due <= now
         {
             let slot = &self.slots[index as usize];
-            if slot.ttl > 0 && slot.expires_at() <= now {
+            if slot.ttl.is_limited() && slot.expires_at() <= now {
                 families.push(slot.family);
                 self.remove(index);
                 self.counters.expired += 1;
@@ -36,7 +37,7 @@ impl Registry {
     /// Schedules the next expiry check of a series.
     pub(super) fn watch(&mut self, index: u32) {
         let slot = &mut self.slots[index as usize];
-        let goes = if slot.ttl > 0 {
+        let goes = if slot.ttl.is_limited() {
             slot.expires_at()
         } else {
             MonotonicSecs::ZERO
@@ -51,23 +52,23 @@ impl Registry {
     /// Changes the time to live of a series. If a check of the series is due before the new expiry,
     /// that check finds the change.
     #[cold]
-    pub(super) fn set_ttl(&mut self, index: u32, ttl: u32) {
+    pub(super) fn set_ttl(&mut self, index: u32, ttl: TtlSecs) {
         let slot = &mut self.slots[index as usize];
         slot.ttl = ttl;
-        self.has_ttl |= ttl > 0;
-        if ttl > 0 && (slot.due == MonotonicSecs::ZERO || slot.expires_at() < slot.due) {
+        self.has_ttl |= ttl.is_limited();
+        if ttl.is_limited() && (slot.due == MonotonicSecs::ZERO || slot.expires_at() < slot.due) {
             self.watch(index);
         }
     }
 
     /// Drops removed series from the list of a family, and the family itself if it becomes empty.
-    pub(super) fn prune_family(&mut self, index: u32) {
-        let family = self.families.get_mut(index);
+    pub(super) fn prune_family(&mut self, id: FamilyId) {
+        let family = self.families.get_mut(id);
         let is_live = |member: u32| !matches!(self.slots[member as usize].cell, Cell::Free);
         family.members.retain(is_live);
         if family.members.as_slice().is_empty() {
             self.name_bytes -= family.bytes as usize;
-            self.families.remove(index);
+            self.families.remove(id);
         }
     }
 }

@@ -41,13 +41,17 @@ pub(super) enum Members {
     Many(Vec<u32>),
 }
 
-/// All families, each at an index that stays the same.
+/// Identifies a family until it is removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct FamilyId(u32);
+
+/// All families, each with an id that stays the same.
 #[derive(Debug, Default)]
 pub(super) struct Families {
     places: Vec<Option<Family>>,
-    free: Vec<u32>,
-    /// Indexes in the order of names, in blocks. No block is empty.
-    blocks: Vec<Vec<u32>>,
+    free: Vec<FamilyId>,
+    /// Ids in the order of names, in blocks. No block is empty.
+    blocks: Vec<Vec<FamilyId>>,
 }
 
 // === impl Families ===
@@ -61,37 +65,37 @@ impl Families {
     /// Bytes for all families, without their texts.
     pub(super) fn bytes(&self) -> usize {
         self.places.capacity() * size_of::<Option<Family>>()
-            + self.blocks.len() * BLOCK_FAMILIES_MAX * size_of::<u32>()
+            + self.blocks.len() * BLOCK_FAMILIES_MAX * size_of::<FamilyId>()
     }
 
-    pub(super) fn get(&self, index: u32) -> &Family {
-        self.places[index as usize]
+    pub(super) fn get(&self, id: FamilyId) -> &Family {
+        self.places[id.0 as usize]
             .as_ref()
             .expect("a series keeps its family")
     }
 
     /// The name must not be changed.
-    pub(super) fn get_mut(&mut self, index: u32) -> &mut Family {
-        self.places[index as usize]
+    pub(super) fn get_mut(&mut self, id: FamilyId) -> &mut Family {
+        self.places[id.0 as usize]
             .as_mut()
             .expect("a series keeps its family")
     }
 
-    /// Returns the index of the family with a name.
-    pub(super) fn find(&self, name: &str) -> Option<u32> {
+    /// Returns the id of the family with a name.
+    pub(super) fn find(&self, name: &str) -> Option<FamilyId> {
         let (block, position) = self.search(name).ok()?;
         Some(self.blocks[block][position])
     }
 
-    /// Adds a family whose name no other one has, and returns its index.
-    pub(super) fn insert(&mut self, family: Family) -> u32 {
+    /// Adds a family whose name no other one has, and returns its id.
+    pub(super) fn insert(&mut self, family: Family) -> FamilyId {
         let place = self.search(&family.name);
         debug_assert!(place.is_err(), "{} is there already", family.name);
         let (Ok((block, position)) | Err((block, position))) = place;
-        let index = match self.free.pop() {
-            Some(index) => {
-                self.places[index as usize] = Some(family);
-                index
+        let id = match self.free.pop() {
+            Some(id) => {
+                self.places[id.0 as usize] = Some(family);
+                id
             }
             None => {
                 if self.places.len() == self.places.capacity() {
@@ -99,24 +103,24 @@ impl Families {
                     self.places.reserve_exact((self.places.len() / 4).max(16));
                 }
                 self.places.push(Some(family));
-                self.places.len() as u32 - 1
+                FamilyId(self.places.len() as u32 - 1)
             }
         };
-        self.insert_at(block, position, index);
-        index
+        self.insert_at(block, position, id);
+        id
     }
 
-    /// Removes the family at an index, if there is one.
-    pub(super) fn remove(&mut self, index: u32) -> Option<Family> {
-        let name = &self.places[index as usize].as_ref()?.name;
+    /// Removes the family with an id, if there is one.
+    pub(super) fn remove(&mut self, id: FamilyId) -> Option<Family> {
+        let name = &self.places[id.0 as usize].as_ref()?.name;
         if let Ok((block, position)) = self.search(name) {
             self.blocks[block].remove(position);
             if self.blocks[block].is_empty() {
                 self.blocks.remove(block);
             }
         }
-        self.free.push(index);
-        self.places[index as usize].take()
+        self.free.push(id);
+        self.places[id.0 as usize].take()
     }
 
     /// Returns the families in the order of their names, beginning with the first one that is not below `name`.
@@ -126,36 +130,36 @@ impl Families {
             .iter()
             .flatten()
             .skip(position)
-            .map(|&index| self.get(index))
+            .map(|&id| self.get(id))
     }
 
     /// Returns the block of a name and the position in it; as an error, if no family has the name.
     fn search(&self, name: &str) -> Result<(usize, usize), (usize, usize)> {
-        let compare = |index: u32| (*self.get(index).name).cmp(name);
+        let compare = |id: FamilyId| (*self.get(id).name).cmp(name);
         let following = self
             .blocks
             .partition_point(|block| compare(block[0]) != Ordering::Greater);
         // A name below all others belongs to the first block.
         let block = following.saturating_sub(1);
-        let Some(indexes) = self.blocks.get(block) else {
+        let Some(ids) = self.blocks.get(block) else {
             return Err((0, 0));
         };
-        match indexes.binary_search_by(|&index| compare(index)) {
+        match ids.binary_search_by(|&id| compare(id)) {
             Ok(position) => Ok((block, position)),
             Err(position) => Err((block, position)),
         }
     }
 
-    fn insert_at(&mut self, block: usize, position: usize, index: u32) {
+    fn insert_at(&mut self, block: usize, position: usize, id: FamilyId) {
         let new_block = || Vec::with_capacity(BLOCK_FAMILIES_MAX);
-        let Some(indexes) = self.blocks.get_mut(block) else {
-            let mut indexes = new_block();
-            indexes.push(index);
-            self.blocks.push(indexes);
+        let Some(ids) = self.blocks.get_mut(block) else {
+            let mut ids = new_block();
+            ids.push(id);
+            self.blocks.push(ids);
             return;
         };
-        if indexes.len() < BLOCK_FAMILIES_MAX {
-            indexes.insert(position, index);
+        if ids.len() < BLOCK_FAMILIES_MAX {
+            ids.insert(position, id);
             return;
         }
 
@@ -166,11 +170,11 @@ impl Families {
             BLOCK_FAMILIES_MAX / 2
         };
         let mut upper = new_block();
-        upper.extend(indexes.drain(middle..));
+        upper.extend(ids.drain(middle..));
         if position < middle {
-            indexes.insert(position, index);
+            ids.insert(position, id);
         } else {
-            upper.insert(position - middle, index);
+            upper.insert(position - middle, id);
         }
         self.blocks.insert(block + 1, upper);
     }

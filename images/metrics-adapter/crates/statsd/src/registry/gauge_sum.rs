@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::saved_format::{Number, Part as SavedPart};
-use super::{MonotonicSecs, saturating_add};
+use super::{MonotonicSecs, TtlSecs, saturating_add};
 
 /// Estimated bytes of a part in the map, without its name.
 const PART_BYTES: usize = 80;
@@ -41,9 +41,9 @@ struct Part {
 }
 
 /// The second in which a part expires. Like a series, it never expires early.
-pub(super) fn expiry(now: MonotonicSecs, ttl: u32) -> MonotonicSecs {
+pub(super) fn expiry(now: MonotonicSecs, ttl: TtlSecs) -> MonotonicSecs {
     match ttl {
-        0 => NEVER,
+        TtlSecs::UNLIMITED => NEVER,
         ttl => now.after_ttl(ttl),
     }
 }
@@ -54,7 +54,7 @@ impl GaugeSum {
     pub(super) fn restore(parts: &[SavedPart], now: MonotonicSecs) -> Self {
         let mut sum = Self::default();
         for part in parts {
-            let expires_at = expiry(now, part.expires_in_seconds);
+            let expires_at = expiry(now, TtlSecs(part.expires_in_seconds));
             let change = GaugeChange::Set(part.value.0);
             sum.change(&part.dropped_labels, change, expires_at);
         }

@@ -5,11 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::cell::{Cell, CellKind, Options};
-use super::families::{Family, Members};
+use super::families::{Family, FamilyId, Members};
 use super::render::{self, LabelChanges};
-use super::{
-    MonotonicSecs, Overflow, Refused, Registry, SeriesId, Shape, Slot, Spec, whole_seconds,
-};
+use super::{MonotonicSecs, Overflow, Refused, Registry, SeriesId, Shape, Slot, Spec, TtlSecs};
 
 /// Labels of the overflow series, which gets the samples of series that exceed a limit.
 const OVERFLOW: &str = "overflow=\"true\"";
@@ -94,7 +92,7 @@ impl Registry {
 
     /// Finds a family whose name a new summary or histogram would need for its lines, or a summary or histogram
     /// whose lines have the name of the new family.
-    pub(super) fn find_implied(&self, name: &str, stored: CellKind) -> Option<u32> {
+    pub(super) fn find_implied(&self, name: &str, stored: CellKind) -> Option<FamilyId> {
         let with_suffix = |suffix: &&str| self.families.find(&format!("{name}{suffix}"));
         let without_suffix = |suffix: &&str| {
             let family = self.families.find(name.strip_suffix(suffix)?)?;
@@ -106,11 +104,11 @@ impl Registry {
         longer.or_else(|| all_suffixes.iter().find_map(without_suffix))
     }
 
-    fn hash(&self, family: u32, text: &str) -> u64 {
+    fn hash(&self, family: FamilyId, text: &str) -> u64 {
         self.hasher.hash_one((family, text))
     }
 
-    fn find(&self, family: u32, text: &str) -> Option<u32> {
+    fn find(&self, family: FamilyId, text: &str) -> Option<u32> {
         let same = |index: &u32| {
             let slot = &self.slots[*index as usize];
             slot.family == family && *slot.labels == *text
@@ -123,10 +121,10 @@ impl Registry {
         if self.remapped == 0 {
             return;
         }
-        let Some(index) = self.families.find(name) else {
+        let Some(id) = self.families.find(name) else {
             return;
         };
-        let family = self.family(index);
+        let family = self.family(id);
         let has_changed = matches!(
             (family.stored, stored),
             (CellKind::Summary, CellKind::Histogram) | (CellKind::Histogram, CellKind::Summary)
@@ -135,16 +133,16 @@ impl Registry {
             return;
         }
         self.counters.renewed += family.members.as_slice().len() as u64;
-        self.remove_family(index);
+        self.remove_family(id);
     }
 
     /// Removes a family with all its series.
-    pub(super) fn remove_family(&mut self, index: u32) {
-        let members = self.family(index).members.as_slice().to_vec();
+    pub(super) fn remove_family(&mut self, id: FamilyId) {
+        let members = self.family(id).members.as_slice().to_vec();
         for member in members {
             self.remove(member);
         }
-        self.prune_family(index);
+        self.prune_family(id);
     }
 
     /// Resets a summary or histogram whose options have changed with the mapping.
@@ -182,7 +180,7 @@ impl Registry {
             index,
             generation: slot.generation,
         };
-        let ttl = whole_seconds(ttl);
+        let ttl = TtlSecs::rounded_up(ttl);
         if slot.ttl != ttl {
             self.set_ttl(index, ttl);
         }
@@ -190,8 +188,8 @@ impl Registry {
     }
 
     /// Changes the help of a family.
-    pub(super) fn set_help(&mut self, index: u32, help: &str) {
-        let family = self.family(index);
+    pub(super) fn set_help(&mut self, id: FamilyId, help: &str) {
+        let family = self.family(id);
         if *family.help == help {
             return;
         }
@@ -199,7 +197,7 @@ impl Registry {
         self.name_bytes -= family.bytes as usize;
         let bytes = self.count_texts(name_length, help);
 
-        let family = self.families.get_mut(index);
+        let family = self.families.get_mut(id);
         family.help = Arc::clone(&self.help);
         family.bytes = bytes;
     }
@@ -216,7 +214,7 @@ impl Registry {
         bytes
     }
 
-    fn make_family(&mut self, spec: &Spec<'_>, stored: CellKind) -> u32 {
+    fn make_family(&mut self, spec: &Spec<'_>, stored: CellKind) -> FamilyId {
         let bytes = self.count_texts(spec.name.len(), spec.help);
         self.serial += 1;
         self.families.insert(Family {
@@ -231,7 +229,13 @@ impl Registry {
         })
     }
 
-    fn make(&mut self, family: u32, text: &str, spec: &Spec<'_>, now: MonotonicSecs) -> SeriesId {
+    fn make(
+        &mut self,
+        family: FamilyId,
+        text: &str,
+        spec: &Spec<'_>,
+        now: MonotonicSecs,
+    ) -> SeriesId {
         self.serial += 1;
         let index = self.free.pop();
         let owner = self.families.get_mut(family);
@@ -239,7 +243,7 @@ impl Registry {
             generation: 0,
             family,
             touched: now,
-            ttl: whole_seconds(spec.ttl),
+            ttl: TtlSecs::rounded_up(spec.ttl),
             due: MonotonicSecs::ZERO,
             bytes: 0,
             serial: self.serial,
@@ -297,7 +301,7 @@ impl Registry {
         slot.cell = Cell::Free;
         slot.bytes = 0;
         let due = std::mem::take(&mut slot.due);
-        slot.ttl = 0;
+        slot.ttl = TtlSecs::UNLIMITED;
         let generation = slot.generation.wrapping_add(1);
         slot.generation = generation;
         self.due.remove(&(due, index));

@@ -11,7 +11,7 @@ use super::gauge_sum::GaugeSum;
 use super::saved_format::{Native, Number, SavedSeries, Value};
 use super::{
     Growth, HistogramOptions, MonotonicSecs, Overflow, Refused, Registry, Shape, Slot, Spec,
-    SummaryOptions,
+    SummaryOptions, TtlSecs,
 };
 
 /// The position at which [`Registry::copy`] continues.
@@ -21,6 +21,11 @@ pub struct CopyCursor {
     name: String,
     serial: u64,
 }
+
+/// Error: no registry could have had a saved series.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidSeries(&'static str);
 
 // === impl Registry ===
 
@@ -194,23 +199,23 @@ impl Registry {
     /// Lets the first line for a restored metric decide its type and its help, as if nothing had been restored.
     /// Otherwise a saved state would keep a corrected application or mapping from taking effect for ever.
     pub(super) fn yield_restored(&mut self, spec: &Spec<'_>, stored: CellKind) {
-        if let Some(index) = self.families.find(spec.name) {
-            let family = self.family(index);
+        if let Some(id) = self.families.find(spec.name) {
+            let family = self.family(id);
             if !family.is_only_restored {
                 return;
             }
             if family.stored == stored {
-                self.families.get_mut(index).is_only_restored = false;
-                self.set_help(index, spec.help);
+                self.families.get_mut(id).is_only_restored = false;
+                self.set_help(id, spec.help);
                 return;
             }
-            self.remove_family(index);
+            self.remove_family(id);
         }
 
-        while let Some(index) = self.find_implied(spec.name, stored)
-            && self.family(index).is_only_restored
+        while let Some(id) = self.find_implied(spec.name, stored)
+            && self.family(id).is_only_restored
         {
-            self.remove_family(index);
+            self.remove_family(id);
         }
     }
 }
@@ -220,8 +225,8 @@ impl Registry {
 impl SavedSeries {
     fn of(family: &Family, slot: &Slot, now: MonotonicSecs) -> Option<Self> {
         let expires_in_seconds = match slot.ttl {
-            0 => 0,
-            ttl => ttl.saturating_sub(now.seconds_since(slot.touched)).max(1),
+            TtlSecs::UNLIMITED => 0,
+            TtlSecs(ttl) => ttl.saturating_sub(now.seconds_since(slot.touched)).max(1),
         };
         Some(Self {
             name: family.name.to_string(),
@@ -249,7 +254,7 @@ impl SavedSeries {
     ///
     /// # Errors
     /// Says which part of the series is invalid.
-    pub fn check(&self) -> Result<(), &'static str> {
+    pub fn check(&self) -> Result<(), InvalidSeries> {
         require(
             is_metric_name(&self.name),
             "the name of the metric is invalid",
@@ -349,7 +354,7 @@ impl Native {
         }
     }
 
-    fn check(&self, buckets_max: u32) -> Result<(), &'static str> {
+    fn check(&self, buckets_max: u32) -> Result<(), InvalidSeries> {
         check_observations(self.zero_count)?;
         for (_, count) in self.positive.iter().chain(&self.negative) {
             check_observations(*count)?;
@@ -387,14 +392,14 @@ fn convert<A: Copy, B>(items: &[A], convert_item: impl Fn(A) -> B) -> Vec<B> {
     items.iter().copied().map(convert_item).collect()
 }
 
-fn check_count(count: Number) -> Result<(), &'static str> {
+fn check_count(count: Number) -> Result<(), InvalidSeries> {
     require(
         (0.0..f64::INFINITY).contains(&count.0),
         "a count is negative or not finite",
     )
 }
 
-fn check_observations(count: Number) -> Result<(), &'static str> {
+fn check_observations(count: Number) -> Result<(), InvalidSeries> {
     check_count(count)?;
     require(
         count.0.fract() == 0.0,
@@ -402,6 +407,10 @@ fn check_observations(count: Number) -> Result<(), &'static str> {
     )
 }
 
-fn require(is_valid: bool, error: &'static str) -> Result<(), &'static str> {
-    if is_valid { Ok(()) } else { Err(error) }
+fn require(is_valid: bool, error: &'static str) -> Result<(), InvalidSeries> {
+    if is_valid {
+        Ok(())
+    } else {
+        Err(InvalidSeries(error))
+    }
 }

@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use timestamps::MonotonicMs;
+
 use super::quantiles::{Stream, TUPLES_MAX};
 use super::{Growth, MonotonicSecs, SummaryOptions, saturating_add, whole};
 
@@ -42,8 +44,8 @@ pub(super) struct Summary {
     streams: Vec<Stream>,
     /// Index of the oldest stream.
     head: usize,
-    /// When the oldest stream expires, in milliseconds.
-    head_ends: u64,
+    /// When the oldest stream expires.
+    head_ends: MonotonicMs,
 }
 
 /// Buffers that quantile queries reuse.
@@ -97,7 +99,7 @@ fn fixed_bytes(buckets: usize) -> usize {
 impl Summary {
     /// Creates an empty summary. `options` must come from [`checked`].
     pub(super) fn new(options: Arc<SummaryOptions>, now: MonotonicSecs, serial: u64) -> Self {
-        let head_ends = milliseconds(now) + bucket_millis(&options);
+        let head_ends = milliseconds(now) + Duration::from_millis(bucket_millis(&options));
         Self {
             options,
             serial,
@@ -224,13 +226,16 @@ impl Summary {
             }
             self.head = (self.head + 1) % buckets as usize;
         }
-        self.head_ends += expired * bucket_millis(&self.options);
+        self.head_ends += Duration::from_millis(expired * bucket_millis(&self.options));
         true
     }
 
     /// Number of age buckets that have expired since the last rotation.
     fn expired_buckets(&self, now: MonotonicSecs) -> u64 {
-        match milliseconds(now).checked_sub(self.head_ends) {
+        match milliseconds(now)
+            .ticks()
+            .checked_sub(self.head_ends.ticks())
+        {
             Some(over) => over / bucket_millis(&self.options) + 1,
             None => 0,
         }
@@ -261,8 +266,8 @@ impl Summary {
     }
 }
 
-fn milliseconds(now: MonotonicSecs) -> u64 {
-    u64::from(now.0) * 1_000
+fn milliseconds(now: MonotonicSecs) -> MonotonicMs {
+    MonotonicMs::new(u64::from(now.0) * 1_000)
 }
 
 /// Length of one age bucket, in milliseconds.

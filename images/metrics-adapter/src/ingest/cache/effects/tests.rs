@@ -1,11 +1,12 @@
 use statsd::Repeat;
+use statsd::registry::TtlSecs;
 
 use super::{Effect, Effects};
 
 const PLAIN: Effect = Effect {
     repeat: Repeat::Count { rate: 1.0 },
     scale: 1.0,
-    ttl: 0,
+    ttl: TtlSecs(0),
     mapped: false,
     tagged: false,
     replaced: false,
@@ -37,7 +38,10 @@ fn lines_that_do_the_same_share_an_effect() {
             scale: -0.0,
             ..PLAIN
         },
-        Effect { ttl: 1, ..PLAIN },
+        Effect {
+            ttl: TtlSecs(1),
+            ..PLAIN
+        },
         Effect {
             mapped: true,
             ..PLAIN
@@ -71,7 +75,10 @@ fn the_place_of_an_effect_is_reused_when_its_last_line_has_gone() {
     effects.release(index);
     assert_eq!(effects.table.len(), 0);
 
-    let other = Effect { ttl: 1, ..PLAIN };
+    let other = Effect {
+        ttl: TtlSecs(1),
+        ..PLAIN
+    };
     assert_eq!(effects.add(other), index);
     assert_eq!(*effects.get(index), other);
     assert_eq!(effects.list.len(), 1);

@@ -166,6 +166,6 @@ fn graphite_gauges_are_added_up() {
     core.remap_graphite(Arc::new(mapping), Duration::ZERO);
     let mut registry = Registry::new(LIMITS);
     let lines = b"g;host.name=a 1\ng;host.name=b 2\ng;host.name=a 5";
-    core.graphite(&mut registry, lines, MonotonicSecs(0), 0);
+    core.graphite(&mut registry, lines, MonotonicSecs(0), UNIX_EPOCH);
     assert_eq!(samples(&registry, 0), ["g 7"]);
 }

@@ -380,13 +380,13 @@ fn a_time_to_live_that_changes_all_the_time_takes_no_memory() {
         }
         registry.sweep(MonotonicSecs(now));
     }
-    registry.keep(id, 7);
+    registry.keep(id, TtlSecs(7));
     registry.sweep(MonotonicSecs(106));
     assert!(registry.is_live(id) && registry.due.len() == 1);
     registry.sweep(MonotonicSecs(107));
     assert!(!registry.is_live(id) && registry.due.is_empty());
     // Keeping an expired series schedules nothing.
-    registry.keep(id, 9);
+    registry.keep(id, TtlSecs(9));
     assert!(registry.due.is_empty());
 }
 
