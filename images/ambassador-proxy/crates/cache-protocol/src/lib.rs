@@ -6,12 +6,13 @@
 //!
 //! Reading order: [`resp`] and [`memcache`] (the scanners of each protocol), [`replies`] (one scanner for the replies
 //! of both), [`commands`] (how each Redis command is routed), [`keys`] (where a command has its keys), [`description`]
-//! (a server's description of a command that is not in the table).
+//! (a server's description of a command that is not in the table), [`failure`] (the errors that clients get).
 
 pub mod commands;
 pub mod description;
 #[cfg(any(test, feature = "differential"))]
 pub mod differential;
+pub mod failure;
 pub mod keys;
 pub mod memcache;
 pub mod redirect;

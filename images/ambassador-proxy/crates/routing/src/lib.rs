@@ -14,7 +14,7 @@
 //!
 //! | modules | job |
 //! | --- | --- |
-//! | `limits`, `failure`, `refusal`, `latency`, `memory`, `table`, `time` | constants and basic types |
+//! | `limits`, `refusal`, `latency`, `memory`, `table`, `time` | constants and basic types |
 //! | `pool` | the way from a key to a server |
 //! | `state` | transactions, subscriptions, redirects and split requests that are in progress |
 //! | `client` | one client: its reply queue, flow control and Redis session |
@@ -28,7 +28,6 @@
 mod client;
 mod connection;
 mod events;
-mod failure;
 mod forward;
 mod latency;
 mod limits;
@@ -43,6 +42,8 @@ mod state;
 mod streaming;
 mod table;
 mod time;
+
+use cache_protocol::failure;
 
 pub use cache_pools::{config, counters, ejection, placement, slots};
 pub use connection::upstream::ConnectionState;

@@ -1,6 +1,6 @@
 //! The reasons for which a request fails, and the errors that clients get.
 
-use cache_protocol::Protocol;
+use crate::Protocol;
 
 /// Errors of Redis servers that cannot serve any request at present.
 const OVERLOAD_ERRORS: [&[u8]; 3] = [b"-OOM", b"-BUSY ", b"-LOADING"];
@@ -126,7 +126,7 @@ impl Failure {
     }
 
     /// Whether a direct client would see a connection error, after which libraries reconnect.
-    pub(crate) fn is_lost_server(self) -> bool {
+    pub fn is_lost_server(self) -> bool {
         matches!(
             self,
             Failure::Refused
@@ -144,7 +144,7 @@ impl Failure {
     }
 
     /// The error reply for a client.
-    pub(crate) fn reply(self, protocol: Protocol) -> String {
+    pub fn reply(self, protocol: Protocol) -> String {
         match protocol {
             Protocol::Redis => format!("-ERR {self}\r\n"),
             Protocol::Memcache => format!("SERVER_ERROR {self}\r\n"),
@@ -154,12 +154,12 @@ impl Failure {
 
 /// Whether this reply means that the server cannot serve any request at present.
 #[inline]
-pub(crate) fn is_overload_error(reply: &[u8]) -> bool {
+pub fn is_overload_error(reply: &[u8]) -> bool {
     reply.first() == Some(&b'-') && OVERLOAD_ERRORS.iter().any(|error| reply.starts_with(error))
 }
 
 /// Whether an error means that the server has become a replica.
-pub(crate) fn is_demotion(error: &[u8]) -> bool {
+pub fn is_demotion(error: &[u8]) -> bool {
     // Errors of scripts and transactions quote the original one.
     error.starts_with(b"-READONLY ")
         || memchr::memmem::find(error, b"READONLY You can't write").is_some()
@@ -167,17 +167,17 @@ pub(crate) fn is_demotion(error: &[u8]) -> bool {
 }
 
 /// Whether an error ends a blocking command because of a failover. Redis closes the connection after it.
-pub(crate) fn is_forced_unblock(error: &[u8]) -> bool {
+pub fn is_forced_unblock(error: &[u8]) -> bool {
     error.starts_with(b"-UNBLOCKED force unblock")
 }
 
 /// Whether a node has refused a request because its cluster has lost a primary, or because it has just started.
-pub(crate) fn is_cluster_down(reply: &[u8]) -> bool {
+pub fn is_cluster_down(reply: &[u8]) -> bool {
     reply.starts_with(b"-CLUSTERDOWN ")
 }
 
 /// Whether an error of a replica describes the replica itself, so that its primary may still serve the request.
-pub(crate) fn is_replica_error(reply: &[u8]) -> bool {
+pub fn is_replica_error(reply: &[u8]) -> bool {
     is_overload_error(reply)
         || is_cluster_down(reply)
         || reply.starts_with(b"-MASTERDOWN ")
