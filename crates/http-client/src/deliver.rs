@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use anyhow::bail;
 use reqwest::{RequestBuilder, StatusCode};
 use retry_policy::RetryPolicy;
 
@@ -23,7 +24,7 @@ pub async fn deliver(
     time_limit: Duration,
     is_transient: impl Fn(StatusCode) -> bool,
     mut on_repeat: impl FnMut(String),
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let begun = Instant::now();
     let mut backoff = policy.backoff();
     let mut errors = BTreeSet::new();
@@ -38,7 +39,7 @@ pub async fn deliver(
             Err(error) => (Error::from(error).to_string(), true, None),
         };
         if !may_repeat || begun.elapsed() >= time_limit {
-            return Err(error);
+            bail!(error);
         }
         if errors.insert(error.clone()) {
             on_repeat(error);

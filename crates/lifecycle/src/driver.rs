@@ -126,7 +126,7 @@ async fn drive(
             Step::Undrain => {
                 let result = drain.as_ref().map_or(Ok(()), |drain| drain.undrain());
                 lifecycle.with_machine(|machine, now| machine.undrained(now, result.is_ok()));
-                let error = result.err();
+                let error = result.err().map(|error| format!("{error:#}"));
                 let previous_error =
                     std::mem::replace(&mut *lifecycle.undrain_error.lock(), error.clone());
                 match error {

@@ -37,7 +37,7 @@ pub enum Critical {
 pub struct Heartbeat(Arc<AtomicU64>);
 
 /// One run of a health check. `Err` gives the reason for a failure.
-pub type CheckFuture = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
+pub type CheckFuture = Pin<Box<dyn Future<Output = anyhow::Result<()>> + Send>>;
 
 /// A health check that the image has registered.
 pub struct Check {
@@ -57,9 +57,19 @@ pub struct Check {
 #[derive(Clone, Debug)]
 pub(crate) struct Outcome {
     pub(crate) critical: Critical,
-    /// `None` until the first response.
-    pub(crate) result: Option<Result<(), String>>,
+    pub(crate) result: CheckResult,
     at: Instant,
+}
+
+/// Whether a check passes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum CheckResult {
+    /// The check has not finished its first run.
+    Unknown,
+    Pass,
+    Fail {
+        reason: String,
+    },
 }
 
 /// The last result of one health check, as `/readyz` shows it.
@@ -202,27 +212,32 @@ impl Check {
         let mut logged_reasons = LoggedReasons::default();
         loop {
             let result = match tokio::time::timeout(self.timeout, (self.probe)()).await {
-                Ok(result) => result,
+                Ok(Ok(())) => CheckResult::Pass,
+                Ok(Err(error)) => CheckResult::Fail {
+                    reason: format!("{error:#}"),
+                },
                 Err(_) => {
                     let waited = settings::duration::format(self.timeout);
-                    Err(format!("no response within {waited}"))
+                    CheckResult::Fail {
+                        reason: format!("no response within {waited}"),
+                    }
                 }
             };
 
-            let last_result = outcomes.set(&self.name, self.critical, Some(result.clone()));
+            let last_result = outcomes.set(&self.name, self.critical, result.clone());
 
             // The log shows when the check begins to pass, and each reason for which it fails.
             match result {
-                Ok(()) => {
+                CheckResult::Pass => {
                     logged_reasons.clear();
-                    if !matches!(last_result, Some(Ok(()))) {
+                    if last_result != CheckResult::Pass {
                         tracing::info!(target: "management::health", check = self.name, "health check passes");
                     }
                 }
-                Err(error) if logged_reasons.is_new(&error) => {
-                    tracing::warn!(target: "management::health", check = self.name, error, "health check fails");
+                CheckResult::Fail { reason } if logged_reasons.is_new(&reason) => {
+                    tracing::warn!(target: "management::health", check = self.name, error = reason, "health check fails");
                 }
-                Err(_) => {}
+                CheckResult::Fail { .. } | CheckResult::Unknown => {}
             }
 
             moment(start, self.interval).await;
@@ -234,12 +249,7 @@ impl Check {
 
 impl Outcomes {
     /// Stores the result of a check and returns its previous result.
-    pub(crate) fn set(
-        &self,
-        name: &str,
-        critical: Critical,
-        result: Option<Result<(), String>>,
-    ) -> Option<Result<(), String>> {
+    pub(crate) fn set(&self, name: &str, critical: Critical, result: CheckResult) -> CheckResult {
         let outcome = Outcome {
             critical,
             result,
@@ -248,7 +258,7 @@ impl Outcomes {
         self.0
             .lock()
             .insert(name.to_owned(), outcome)
-            .and_then(|previous| previous.result)
+            .map_or(CheckResult::Unknown, |previous| previous.result)
     }
 
     pub(crate) fn all(&self) -> BTreeMap<String, Outcome> {
@@ -261,9 +271,9 @@ impl Outcomes {
         let mut status = Status::Pass;
         for outcome in self.0.lock().values() {
             match (&outcome.result, outcome.critical) {
-                (Some(Ok(())), _) | (None, Critical::No) => {}
+                (CheckResult::Pass, _) | (CheckResult::Unknown, Critical::No) => {}
                 (_, Critical::Yes) => return Status::Fail,
-                (Some(Err(_)), Critical::No) => status = Status::Warn,
+                (CheckResult::Fail { .. }, Critical::No) => status = Status::Warn,
             }
         }
         status
@@ -273,9 +283,11 @@ impl Outcomes {
         let mut checks = BTreeMap::new();
         for (name, outcome) in self.all() {
             let (status, error) = match &outcome.result {
-                None => ("unknown", None),
-                Some(Ok(())) => ("pass", None),
-                Some(Err(error)) => ("fail", Some(settings::secret::redact_text(error))),
+                CheckResult::Unknown => ("unknown", None),
+                CheckResult::Pass => ("pass", None),
+                CheckResult::Fail { reason } => {
+                    ("fail", Some(settings::secret::redact_text(reason)))
+                }
             };
             let entry = CheckReport {
                 status: status.to_owned(),

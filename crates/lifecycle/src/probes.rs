@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::control::Lifecycle;
 use crate::health::{
-    Check, CheckReport, Critical, Heartbeat, Heartbeats, Outcomes, Status, moment,
+    Check, CheckReport, CheckResult, Critical, Heartbeat, Heartbeats, Outcomes, Status, moment,
 };
 use crate::sequence::State;
 
@@ -21,7 +21,7 @@ pub(crate) const NETWORK_LOST: &str = "this container has lost its network, prob
     container whose network it uses was restarted or replaced; to connect this container again, \
     create it anew: docker compose up -d --force-recreate SERVICE";
 
-type LivenessCheck = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
+type LivenessCheck = Arc<dyn Fn() -> anyhow::Result<()> + Send + Sync>;
 
 type PodCheck = Arc<dyn Fn() -> PodReadiness + Send + Sync>;
 
@@ -89,7 +89,8 @@ impl Health {
 
     /// Registers a health check, which has no result until the returned future runs. That future never ends.
     pub fn add_check(self: &Arc<Self>, check: Check) -> impl Future<Output = ()> + use<> {
-        self.outcomes.set(&check.name, check.critical, None);
+        self.outcomes
+            .set(&check.name, check.critical, CheckResult::Unknown);
         let health = Arc::clone(self);
         async move { check.run(&health.outcomes, health.lifecycle.started).await }
     }
@@ -113,7 +114,7 @@ impl Health {
     }
 
     /// Sets an extra liveness check, which returns `Err` with a reason to make `/livez` fail.
-    pub fn set_liveness(&self, check: impl Fn() -> Result<(), String> + Send + Sync + 'static) {
+    pub fn set_liveness(&self, check: impl Fn() -> anyhow::Result<()> + Send + Sync + 'static) {
         *self.liveness.lock() = Some(Arc::new(check));
     }
 
@@ -198,7 +199,7 @@ impl Health {
             .into_iter()
             .map(describe)
             .chain(network_lost)
-            .chain(image_error)
+            .chain(image_error.map(|error| format!("{error:#}")))
             .collect()
     }
 
@@ -238,7 +239,7 @@ impl Health {
         );
         let checks = self.outcomes.all().into_iter().map(|(name, outcome)| {
             let is_critical = outcome.critical == Critical::Yes;
-            let passes = matches!(outcome.result, Some(Ok(())));
+            let passes = outcome.result == CheckResult::Pass;
             ([name, is_critical.to_string()], passes)
         });
         let help = "1 if the health check passes, otherwise 0. Only critical checks fail /readyz";

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use anyhow::{Context, anyhow};
 use parking_lot::Mutex;
 use serde_json::Value;
 use settings::{Effective, config_files, duration};
@@ -15,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{error, info, warn};
 
-use crate::health::Critical;
+use crate::health::{CheckResult, Critical};
 use crate::probes::Health;
 use crate::signals::Signal;
 
@@ -77,7 +78,7 @@ pub struct Reloader {
 struct Request {
     cause: String,
     trigger: Trigger,
-    reply: Option<oneshot::Sender<Result<Value, String>>>,
+    reply: Option<oneshot::Sender<anyhow::Result<Value>>>,
 }
 
 /// Decides which changes a reload accepts.
@@ -119,7 +120,7 @@ impl Reloader {
     ) -> impl Future<Output = ()> + use<L, F>
     where
         L: Fn(bool) -> F + Send + 'static,
-        F: Future<Output = Result<(Effective, Reloaded), String>> + Send + 'static,
+        F: Future<Output = anyhow::Result<(Effective, Reloaded)>> + Send + 'static,
     {
         let (sender, mut requests) = mpsc::channel(QUEUE);
         // An image has one configuration, so only the first call sets the queue.
@@ -143,7 +144,7 @@ impl Reloader {
     ///
     /// # Errors
     /// The reload failed, was refused, or could not be queued. The message gives the reason.
-    pub async fn reload(&self, cause: &str, force: bool) -> Result<Value, String> {
+    pub async fn reload(&self, cause: &str, force: bool) -> anyhow::Result<Value> {
         let trigger = if force {
             Trigger::ForcedRequest
         } else {
@@ -187,7 +188,7 @@ impl Reloader {
     }
 
     /// Requests a reload, and waits for its result.
-    async fn run(&self, cause: &str, trigger: Trigger) -> Result<Value, String> {
+    async fn run(&self, cause: &str, trigger: Trigger) -> anyhow::Result<Value> {
         let (reply, response) = oneshot::channel();
         self.submit(Request {
             cause: cause.to_owned(),
@@ -196,28 +197,26 @@ impl Reloader {
         })?;
         response
             .await
-            .unwrap_or_else(|_| Err("the process is exiting".to_owned()))
+            .map_err(|_| anyhow!("the process is exiting"))?
     }
 
-    fn submit(&self, request: Request) -> Result<(), String> {
+    fn submit(&self, request: Request) -> anyhow::Result<()> {
         let requests = self
             .requests
             .get()
-            .ok_or("the process is still starting and cannot reload yet; try again later")?;
+            .context("the process is still starting and cannot reload yet; try again later")?;
         requests
             .try_send(request)
-            .map_err(|_| format!("{QUEUE} reloads are waiting already; try again later"))
+            .map_err(|_| anyhow!("{QUEUE} reloads are waiting already; try again later"))
     }
 
     /// Runs one reload: checks the files, lets the image apply them, and updates the effective configuration.
     async fn attempt(
         self: Arc<Self>,
         trigger: Trigger,
-        applying: impl Future<Output = Result<(Effective, Reloaded), String>>,
-    ) -> Result<Value, String> {
-        let emptied = tokio::task::spawn_blocking(config_files::begin_reload)
-            .await
-            .map_err(|error| error.to_string())?;
+        applying: impl Future<Output = anyhow::Result<(Effective, Reloaded)>>,
+    ) -> anyhow::Result<Value> {
+        let emptied = tokio::task::spawn_blocking(config_files::begin_reload).await?;
         self.refuse_emptied(&emptied, trigger)?;
 
         let (effective, mut reloaded) = applying.await?;
@@ -235,22 +234,24 @@ impl Reloader {
     }
 
     /// Logs and counts the result of a reload.
-    fn record(&self, cause: &str, result: &Result<Value, String>) {
-        *self.last_failure.lock() = result.as_ref().err().cloned();
+    fn record(&self, cause: &str, result: &anyhow::Result<Value>) {
+        *self.last_failure.lock() = result.as_ref().err().map(|error| format!("{error:#}"));
         match result {
             Ok(report) => {
                 info!(target: "management", cause, %report, "configuration reloaded");
                 self.succeeded.fetch_add(1, Ordering::Relaxed);
             }
-            Err(reason) => {
-                let failed = Some(Err(FAILED.to_owned()));
+            Err(error) => {
+                let failed = CheckResult::Fail {
+                    reason: FAILED.to_owned(),
+                };
                 self.health
                     .outcomes
                     .set(CONFIGURATION_CHECK, Critical::No, failed);
                 error!(
                     target: "management",
                     cause,
-                    reason,
+                    reason = format!("{error:#}"),
                     "reloading the configuration failed; the old one stays in use"
                 );
                 self.failed.fetch_add(1, Ordering::Relaxed);
@@ -260,12 +261,12 @@ impl Reloader {
 
     /// Refuses a file that has lost its whole content: the program that writes it has failed, or is not done. A user
     /// who requests the reload may have emptied a file on purpose, unless it is the configuration file itself.
-    fn refuse_emptied(&self, emptied: &[PathBuf], trigger: Trigger) -> Result<(), String> {
+    fn refuse_emptied(&self, emptied: &[PathBuf], trigger: Trigger) -> anyhow::Result<()> {
         let main_file = self.effective.lock().file.clone();
         let is_refused =
             |file: &&PathBuf| trigger == Trigger::Watch || main_file.as_ref() == Some(file);
         match emptied.iter().find(is_refused) {
-            Some(file) => Err(format!(
+            Some(file) => Err(anyhow!(
                 "{}:1: found an empty file, expected a configuration",
                 file.display()
             )),
@@ -278,15 +279,17 @@ impl Reloader {
         if names.is_empty() {
             self.health
                 .outcomes
-                .set(CONFIGURATION_CHECK, Critical::No, Some(Ok(())));
+                .set(CONFIGURATION_CHECK, Critical::No, CheckResult::Pass);
             return;
         }
 
         let changed = names.join(", ");
-        let error = format!("{NEEDS_RESTART}: {changed}");
-        self.health
-            .outcomes
-            .set(CONFIGURATION_CHECK, Critical::No, Some(Err(error)));
+        let reason = format!("{NEEDS_RESTART}: {changed}");
+        self.health.outcomes.set(
+            CONFIGURATION_CHECK,
+            Critical::No,
+            CheckResult::Fail { reason },
+        );
         warn!(target: "management", changed, "{NEEDS_RESTART}");
     }
 }
@@ -295,8 +298,8 @@ impl Reloader {
 /// does not block the caller.
 async fn with_timeout(
     limit: Duration,
-    attempt: impl Future<Output = Result<Value, String>> + Send + 'static,
-) -> Result<Value, String> {
+    attempt: impl Future<Output = anyhow::Result<Value>> + Send + 'static,
+) -> anyhow::Result<Value> {
     #[expect(
         clippy::disallowed_methods,
         reason = "the task is awaited here, so its end is noticed"
@@ -304,9 +307,8 @@ async fn with_timeout(
     let task = tokio::spawn(attempt);
     let task = AbortOnDropHandle::new(task);
     match tokio::time::timeout(limit, task).await {
-        Ok(Ok(result)) => result,
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!(
+        Ok(joined) => joined?,
+        Err(_) => Err(anyhow!(
             "reading the configuration took longer than {} and was cancelled; check the file systems and \
              the servers that it names",
             duration::format(limit)

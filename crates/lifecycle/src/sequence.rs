@@ -44,12 +44,12 @@ pub trait Drain: Send + Sync {
     ///
     /// # Errors
     /// Returns why a pause would have no effect. The request is refused then, and changes nothing.
-    fn ensure_pausable(&self) -> Result<(), String> {
+    fn ensure_pausable(&self) -> anyhow::Result<()> {
         Ok(())
     }
     /// Whether a drain, an undrain or a pause has been carried out. The response to the client waits for this result.
     /// An image needs this method only if such a request takes time or can fail.
-    fn outcome(&self, _request: &Request) -> Poll<Result<(), String>> {
+    fn outcome(&self, _request: &Request) -> Poll<anyhow::Result<()>> {
         Poll::Ready(Ok(()))
     }
     /// Called once, when the process shuts down and accepts no more work. The image must now stop work that would never
@@ -67,7 +67,7 @@ pub trait Drain: Send + Sync {
     ///
     /// # Errors
     /// Returns why work cannot be accepted, such as a port that another process has taken.
-    fn undrain(&self) -> Result<(), String> {
+    fn undrain(&self) -> anyhow::Result<()> {
         Ok(())
     }
 }

@@ -148,7 +148,7 @@ impl Builder {
     fn build(image: Image, shared: &SharedArgs, role: Role) -> Result<Self, StartError> {
         let location = || Location::Flag("log".to_owned());
         let filter = logging::parse_filter(&shared.log)
-            .map_err(|expected| ConfigError::message(location(), expected))?;
+            .map_err(|error| ConfigError::message(location(), error.to_string()))?;
         let log_options = logging::Options {
             level: &shared.log,
             format: shared.log_format,

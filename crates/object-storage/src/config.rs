@@ -9,7 +9,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use settings::values::{Deferred, Time};
-use settings::{ConfigError, Environment, Field, scalar};
+use settings::{ConfigError, Environment, Expected, Field, scalar};
 
 use crate::objects::{self, ObjectSettings, RetentionKeys, StorageClass};
 
@@ -223,9 +223,9 @@ impl Default for Timeout {
     }
 }
 
-fn timeout(text: &str) -> Result<Time, String> {
+fn timeout(text: &str) -> Result<Time, Expected> {
     match Time::parse(text)? {
-        Duration::ZERO => Err("a duration above zero, such as 30s".to_owned()),
+        Duration::ZERO => Err("a duration above zero, such as 30s".into()),
         timeout => Ok(Time(timeout)),
     }
 }

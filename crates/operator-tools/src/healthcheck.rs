@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use clap::ValueEnum;
 use settings::Image;
 
@@ -42,14 +43,14 @@ pub struct Request {
 pub fn main(image: &Image, request: &Request) -> ExitCode {
     let (text, code) = match check(image, request) {
         Ok(body) => (body, ExitCode::SUCCESS),
-        Err(reason) => (reason, ExitCode::FAILURE),
+        Err(error) => (format!("{error:#}"), ExitCode::FAILURE),
     };
     // The exit code reports the health even if standard output is closed.
     let _ = writeln!(std::io::stdout(), "{text}");
     code
 }
 
-fn check(image: &Image, request: &Request) -> Result<String, String> {
+fn check(image: &Image, request: &Request) -> anyhow::Result<String> {
     let addr = if request.typed {
         request.addr
     } else {
@@ -61,15 +62,15 @@ fn check(image: &Image, request: &Request) -> Result<String, String> {
     };
     match query(addr, request.kind) {
         Ok((200, body)) => Ok(body),
-        Ok((status, body)) => Err(format!("{status} {body}")),
-        Err(error) => Err(format!("no health check response from {addr}: {error}")),
+        Ok((status, body)) => Err(anyhow!("{status} {body}")),
+        Err(error) => Err(anyhow!("no health check response from {addr}: {error}")),
     }
 }
 
 /// Chooses the probe address of the process that the command means.
-fn choose(processes: &[published::Process], configured: SocketAddr) -> Result<SocketAddr, String> {
+fn choose(processes: &[published::Process], configured: SocketAddr) -> anyhow::Result<SocketAddr> {
     if published::lack_interface(processes) {
-        return Err(published::INTERFACE_IS_OFF.to_owned());
+        bail!(published::INTERFACE_IS_OFF);
     }
     let probes: Vec<SocketAddr> = processes.iter().filter_map(|it| it.probe).collect();
     let is_configured = |probe: &SocketAddr| probe.port() == configured.port();
@@ -80,7 +81,7 @@ fn choose(processes: &[published::Process], configured: SocketAddr) -> Result<So
         // The configured port belongs to none of them, so it can only be that of a neighbour.
         _ => {
             let probes: Vec<String> = probes.iter().map(ToString::to_string).collect();
-            Err(format!(
+            Err(anyhow!(
                 "several processes of this image are running, at {}; choose one with --probe-addr",
                 probes.join(" and ")
             ))

@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Context, bail};
 use axum::http::header::RETRY_AFTER;
 use http_server::Problem;
 use rustix::process::{PTracer, Pid, set_ptracer};
@@ -122,8 +123,9 @@ impl Inspector {
 
         let duration = job.duration;
         let profile = Helper::run(&Job::Profile(job), duration).await;
-        profile
-            .map_err(|reason| Problem::unsupported(format!("no profile can be recorded: {reason}")))
+        profile.map_err(|reason| {
+            Problem::unsupported(format!("no profile can be recorded: {reason:#}"))
+        })
     }
 }
 
@@ -131,9 +133,9 @@ impl Inspector {
 
 impl Helper {
     /// Runs a job that takes at least `duration`, and returns its result.
-    async fn run(job: &Job, duration: Duration) -> Result<Vec<u8>, String> {
-        let (_helper, mut output) = Self::start(job)
-            .map_err(|error| format!("starting the helper process failed: {error}"))?;
+    async fn run(job: &Job, duration: Duration) -> anyhow::Result<Vec<u8>> {
+        let (_helper, mut output) =
+            Self::start(job).context("starting the helper process failed")?;
 
         let mut bytes = Vec::new();
         let reading = output.read_to_end(&mut bytes);
@@ -141,7 +143,7 @@ impl Helper {
             .await
             .is_err()
         {
-            return Err("the helper process timed out".to_owned());
+            bail!("the helper process timed out");
         }
         helper::result(bytes)
     }

@@ -5,6 +5,8 @@
 
 use std::ops::RangeInclusive;
 
+use anyhow::anyhow;
+
 #[cfg(test)]
 mod tests;
 
@@ -75,11 +77,11 @@ pub fn format(bytes: u64) -> String {
 
 /// Returns a parser for clap that accepts a number of bytes within `range`:
 /// `value_parser = management::bytes::within(1 << 20..=1 << 40)`.
-pub fn within(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u64, String> + Clone {
+pub fn within(range: RangeInclusive<u64>) -> impl Fn(&str) -> anyhow::Result<u64> + Clone {
     move |text| {
         parse(text)
             .filter(|bytes| range.contains(bytes))
-            .ok_or_else(|| format!("expected {}", expected(&range)))
+            .ok_or_else(|| anyhow!("expected {}", expected(&range)))
     }
 }
 

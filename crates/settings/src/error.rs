@@ -32,6 +32,18 @@ pub struct ConfigError {
     more: Vec<ConfigError>,
 }
 
+/// The error of a function that reads one value. It describes the valid values, such as "a duration such as 10s", and
+/// follows the word "expected" in a [`ConfigError`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Expected(pub String);
+
+impl From<&str> for Expected {
+    fn from(description: &str) -> Self {
+        Self(description.to_owned())
+    }
+}
+
 /// Why loading returned no configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {

@@ -12,7 +12,7 @@ pub use self::deserializer::key_names;
 pub(crate) use self::deserializer::{DEFERRED, EXACT_TEXT, FILE_PATH};
 use crate::secret::{redact_one, secret_name};
 use crate::yaml::{Key, Node, Value};
-use crate::{ConfigError, Environment, Location, ProcessEnvironment, Secret};
+use crate::{ConfigError, Environment, Expected, Location, ProcessEnvironment, Secret};
 use crate::{known, look_alike, number, one_of, path};
 
 /// A value in a YAML file, with the path of keys that leads to it.
@@ -357,8 +357,11 @@ impl<'a> Field<'a> {
     ///
     /// # Errors
     /// `read` refuses the text.
-    pub fn parse<T>(&self, read: impl FnOnce(&str) -> Result<T, String>) -> Result<T, ConfigError> {
-        read(self.written().unwrap_or_default()).map_err(|expected| self.wrong_value(&expected))
+    pub fn parse<T>(
+        &self,
+        read: impl FnOnce(&str) -> Result<T, Expected>,
+    ) -> Result<T, ConfigError> {
+        read(self.written().unwrap_or_default()).map_err(|expected| self.wrong_value(&expected.0))
     }
 
     /// Reads a whole number whose range depends on another key.
@@ -379,7 +382,7 @@ impl<'a> Field<'a> {
         let home = ProcessEnvironment.get("HOME");
         let dir = self.file.parent().unwrap_or(Path::new(""));
         let path = path::parse(&text, home.as_deref(), dir);
-        Ok(dir.join(path.map_err(|expected| self.invalid_value(expected))?))
+        Ok(dir.join(path.map_err(|expected| self.invalid_value(expected.0))?))
     }
 
     /// Returns the secret of this mapping. `text` is the value of the key `name`: the secret itself or `${VARIABLE}`.

@@ -47,7 +47,7 @@ pub use command_line::{CommandLine, Resolved, typed_value};
 pub use config_files::{needs_restart_on_change, reload_on_change};
 pub use effective::{ConfigEntry, ConfigReport, Effective, EffectiveValue, Source};
 pub use environment::{Environment, ProcessEnvironment};
-pub use error::{ConfigError, LoadError, Location};
+pub use error::{ConfigError, Expected, LoadError, Location};
 pub use field::{Field, key_names};
 pub use file_settings::{
     FileSettings, FileValue, yaml_settings, yaml_settings_beside, yaml_settings_file,

@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use crate::Expected;
 use crate::yaml::integer;
 
 /// Largest exponent that is accepted. No setting needs a larger one.
@@ -16,11 +17,17 @@ pub(crate) fn whole_number(text: &str) -> Option<i128> {
     integer(text).or_else(|| scientific(text))
 }
 
-/// Reads a whole number within a range. The error describes the expected value.
-pub(crate) fn within(text: &str, range: RangeInclusive<usize>) -> Result<usize, String> {
+/// Reads a whole number within a range.
+pub(crate) fn within(text: &str, range: RangeInclusive<usize>) -> Result<usize, Expected> {
     let number = whole_number(text.trim()).and_then(|number| usize::try_from(number).ok());
     let number = number.filter(|number| range.contains(number));
-    number.ok_or_else(|| format!("a whole number from {} to {}", range.start(), range.end()))
+    number.ok_or_else(|| {
+        Expected(format!(
+            "a whole number from {} to {}",
+            range.start(),
+            range.end()
+        ))
+    })
 }
 
 fn scientific(text: &str) -> Option<i128> {

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 
+use crate::Expected;
+
 /// The warnings about paths, each with whether it was shown. A path is read several times, and its warning is shown
 /// once.
 static WARNINGS: Mutex<BTreeMap<String, bool>> = Mutex::new(BTreeMap::new());
@@ -25,7 +27,7 @@ struct Reading {
 ///
 /// # Errors
 /// The text is a URL or a path of Windows, or two directories with data fit it. The error describes the expected value.
-pub(crate) fn parse(text: &str, home: Option<&str>, base: &Path) -> Result<PathBuf, String> {
+pub(crate) fn parse(text: &str, home: Option<&str>, base: &Path) -> Result<PathBuf, Expected> {
     let reading = read(text, home, &|path| holds_data(&base.join(path)))?;
     if let Some(warning) = reading.warning {
         warn(warning);
@@ -70,7 +72,7 @@ fn read(
     text: &str,
     home: Option<&str>,
     holds_data: &dyn Fn(&Path) -> bool,
-) -> Result<Reading, String> {
+) -> Result<Reading, Expected> {
     if text.starts_with("./") || text.contains("/./") {
         return Ok(Reading::plain(text));
     }
@@ -93,7 +95,7 @@ fn read(
             let reason = "a local directory of this name holds data";
             Ok(Reading::as_written(text, reason))
         }
-        Some(expected) => Err(expected),
+        Some(expected) => Err(Expected(expected)),
     }
 }
 
@@ -102,7 +104,7 @@ fn read_in_home(
     text: &str,
     home: Option<&str>,
     holds_data: &dyn Fn(&Path) -> bool,
-) -> Result<Reading, String> {
+) -> Result<Reading, Expected> {
     let Some(home) = home.filter(|home| !home.is_empty()) else {
         return Ok(Reading::as_written(text, "the variable HOME is not set"));
     };
@@ -111,9 +113,9 @@ fn read_in_home(
         return Ok(Reading::plain(&in_home));
     }
     if holds_data(Path::new(&in_home)) {
-        return Err(format!(
+        return Err(Expected(format!(
             "either ./{text} or {in_home}, because both hold data; write the one that you mean"
-        ));
+        )));
     }
     let reason = "the directory named ~ holds data, and the home directory does not";
     Ok(Reading::as_written(text, reason))

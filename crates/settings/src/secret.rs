@@ -8,6 +8,7 @@ use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use anyhow::{anyhow, bail};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
@@ -110,9 +111,9 @@ impl Serialize for Secret {
 /// # Errors
 /// The token is empty or has characters that cannot be sent, and would never be accepted. The message does not
 /// show the token.
-pub fn check_token(token: &str) -> Result<(), String> {
+pub fn check_token(token: &str) -> anyhow::Result<()> {
     if token.is_empty() {
-        return Err("the token is empty".to_owned());
+        bail!("the token is empty");
     }
     // Spaces can be sent, though few programs make such tokens.
     let can_be_sent = |c: char| c.is_ascii_graphic() || c == ' ' || c == '\t';
@@ -126,7 +127,7 @@ pub fn check_token(token: &str) -> Result<(), String> {
             u32::from(character)
         ),
     };
-    Err(format!(
+    Err(anyhow!(
         "a token can only have characters of ASCII, but character {} is {name}",
         index + 1
     ))

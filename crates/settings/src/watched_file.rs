@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use anyhow::anyhow;
 use parking_lot::{Mutex, MutexGuard};
 
 /// The times of a file are coarse, so a second change within this time may leave them as they are.
 const TIME_RESOLUTION: Duration = Duration::from_secs(1);
 
-type Read<T> = dyn Fn(&Path) -> Result<T, String> + Send + Sync;
+type Read<T> = dyn Fn(&Path) -> anyhow::Result<T> + Send + Sync;
 
 /// The content of a file, such as a token. Clones share their state.
 pub struct WatchedFile<T>(Arc<Shared<T>>);
@@ -60,7 +61,7 @@ impl<T> WatchedFile<T> {
         Ok(Self(Arc::new(Shared {
             path: path.to_owned(),
             is_pipe: !path.is_file(),
-            read: Box::new(move |path| read(path).map_err(|error| format!("{error:#}"))),
+            read: Box::new(move |path| read(path).map_err(|error| anyhow!("{error:#}"))),
             state: Mutex::new(state),
         })))
     }
@@ -116,6 +117,7 @@ impl<T> Shared<T> {
                 state.error = None;
             }
             Err(error) => {
+                let error = error.to_string();
                 if state.error.as_ref() != Some(&error) {
                     tracing::warn!(
                         target: "management",

@@ -20,6 +20,19 @@ pub struct ThreadDump {
     pub error: Option<String>,
 }
 
+/// Why the stack of a thread cannot be read.
+#[derive(Debug, thiserror::Error)]
+enum NoStack {
+    #[error(
+        "reading this stack needs to stop the thread, which is not possible during a profile or without ptrace"
+    )]
+    MayNotStop,
+    #[error("the thread has ended")]
+    ThreadEnded,
+    #[error(transparent)]
+    System(#[from] Error),
+}
+
 /// Reads all threads of a process with their stacks.
 ///
 /// A running thread must be stopped for a moment, which no process can do to itself. So if `pid` is the caller, or if
@@ -38,7 +51,7 @@ pub fn dump(pid: u32, may_stop: bool) -> Result<Vec<ThreadDump>, Error> {
     };
 
     let may_stop = may_stop && pid != std::process::id();
-    let traces: Vec<Result<Trace, String>> = threads
+    let traces: Vec<Result<Trace, NoStack>> = threads
         .iter()
         .map(|thread| trace(&mut process, thread.tid, may_stop))
         .collect();
@@ -55,23 +68,19 @@ pub fn dump(pid: u32, may_stop: bool) -> Result<Vec<ThreadDump>, Error> {
                 partial: !trace.is_complete,
                 error: None,
             },
-            Err(error) => ThreadDump::without_stack(thread, error),
+            Err(error) => ThreadDump::without_stack(thread, error.to_string()),
         });
     Ok(dumps.collect())
 }
 
-fn trace(process: &mut Process, tid: u32, may_stop: bool) -> Result<Trace, String> {
+fn trace(process: &mut Process, tid: u32, may_stop: bool) -> Result<Trace, NoStack> {
     if let Some(trace) = process.trace_waiting(tid) {
         return Ok(trace);
     }
     if !may_stop {
-        return Err("reading this stack needs to stop the thread, which is not possible during a profile or without ptrace".to_owned());
+        return Err(NoStack::MayNotStop);
     }
-    match process.trace_running(tid) {
-        Ok(Some(trace)) => Ok(trace),
-        Ok(None) => Err("the thread has ended".to_owned()),
-        Err(error) => Err(error.to_string()),
-    }
+    process.trace_running(tid)?.ok_or(NoStack::ThreadEnded)
 }
 
 impl ThreadDump {

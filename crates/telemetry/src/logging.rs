@@ -83,12 +83,19 @@ struct Current {
     expires: Option<Instant>,
 }
 
+/// A text is neither a log level nor a list of directives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "expected a log level (off, error, warn, info, debug, trace) or directives such as info,hyper=warn"
+)]
+pub struct InvalidFilter;
+
 /// Why a level could not be set.
 #[derive(Debug, thiserror::Error)]
 pub enum LevelError {
     /// The filter is not valid.
     #[error("{0}")]
-    Filter(String),
+    Filter(InvalidFilter),
     /// The level would stay for too long.
     #[error("`for` is too long: a log level can be changed for at most 24h")]
     TooLong,
@@ -262,11 +269,11 @@ impl Logging {
 ///
 /// The library's `EnvFilter` is not used: it would take a misspelled level for a target, and its regular expressions
 /// would add half a megabyte to each image.
-pub fn parse_filter(text: &str) -> Result<Targets, String> {
-    let mut directives = text.split(',').map(str::trim);
-    directives.try_fold(Targets::new(), add_directive).ok_or_else(|| {
-        "expected a log level (off, error, warn, info, debug, trace) or directives such as info,hyper=warn".to_owned()
-    })
+pub fn parse_filter(text: &str) -> Result<Targets, InvalidFilter> {
+    text.split(',')
+        .map(str::trim)
+        .try_fold(Targets::new(), add_directive)
+        .ok_or(InvalidFilter)
 }
 
 /// Returns `None` if the directive is invalid.

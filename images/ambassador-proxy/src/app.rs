@@ -210,7 +210,7 @@ fn connect_management(handle: &Handle, workers: &Arc<Workers>) {
         "check the server, and its address and password in the pool",
     );
     handle.check("servers", Critical::No, second, second, move || {
-        std::future::ready(check_servers(&source).map_err(|error| error.to_string()))
+        std::future::ready(check_servers(&source))
     });
 
     let source = Arc::clone(workers);
@@ -231,12 +231,7 @@ fn reload_on_changes(handle: &Handle, workers: &Arc<Workers>, args: &Args) {
     };
     handle.on_reload(triggers, config::load, move |loaded, force| {
         let moved_max = if force { 1.0 } else { moved_max };
-        let workers = Arc::clone(&workers);
-        async move {
-            reload(workers, loaded, moved_max)
-                .await
-                .map_err(|error| error.to_string())
-        }
+        reload(Arc::clone(&workers), loaded, moved_max)
     });
 }
 

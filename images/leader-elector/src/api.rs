@@ -61,7 +61,7 @@ const SLEEP_MAX: Duration = Duration::from_millis(500);
 const RETRY_LATER: Duration = Duration::from_secs(1);
 
 /// Checks whether the rest of the process works. The error names the part that does not.
-pub type Live = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
+pub type Live = Arc<dyn Fn() -> anyhow::Result<()> + Send + Sync>;
 
 /// Configuration of the API.
 pub struct ApiConfig {

@@ -151,7 +151,7 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
     let http = listener.addr();
     let agent = Agent::new(Arc::clone(&backend), config.agent.clone());
     let agent_of_check = Arc::clone(&agent);
-    handle.set_liveness(move || agent_of_check.liveness().map_err(|error| error.to_string()));
+    handle.set_liveness(move || agent_of_check.liveness());
     let handle_of_check = handle.clone();
     let api_config = ApiConfig {
         token: config.api.token.clone(),
@@ -191,7 +191,7 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
         Critical::No
     };
     handle.check("quorum", critical, second / 4, second, move || {
-        std::future::ready(backend_of_check.ready().map_err(|reason| reason.0))
+        std::future::ready(backend_of_check.ready().map_err(anyhow::Error::from))
     });
     if !config.api.ready_needs_quorum {
         match group.and_then(|group| group.rollout_gate()) {

@@ -9,6 +9,7 @@ mod pods;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use management::{Critical, Handle};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -218,6 +219,6 @@ fn add_check(
     );
     let health = Arc::clone(health);
     handle.check(name, critical, CHECK_INTERVAL, CHECK_INTERVAL, move || {
-        std::future::ready(read(&health.lock()).map_err(|failure| failure.0))
+        std::future::ready(read(&health.lock()).map_err(|failure| anyhow!(failure.0)))
     });
 }

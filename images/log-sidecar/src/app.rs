@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use management::{Builder, Critical, Handle, Loaded, PodReadiness, ReloadOn, Subcommand, docs};
 use serde_json::json;
 use tailing::disk::Disk;
@@ -230,7 +230,7 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
         std::future::ready(
             tailer_to_reload
                 .reload(&loaded)
-                .map_err(|error| error.to_string()),
+                .map_err(anyhow::Error::from),
         )
     });
     let metrics_tailer = Arc::clone(tailer);
@@ -265,23 +265,27 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
     let store_tailer = Arc::clone(tailer);
     handle.check("store", Critical::No, second, second, move || {
         let snapshot = store_tailer.snapshot.lock();
-        let error = snapshot.store_failure().map(str::to_owned);
+        let error = snapshot.store_failure().map(|error| anyhow!("{error}"));
         std::future::ready(error.map_or(Ok(()), Err))
     });
     let journal = Arc::clone(&tailer.journal);
     handle.check("journal", Critical::No, second, second, move || {
-        std::future::ready(journal.last_error().map_or(Ok(()), Err))
+        std::future::ready(
+            journal
+                .last_error()
+                .map_or(Ok(()), |error| Err(anyhow!(error))),
+        )
     });
 }
 
 /// The health check `saving`: fails if a file cannot be read, or if uploads are overdue by more than `max_lag`.
 /// The time of pauses does not count.
-fn keeps_up(snapshot: &Snapshot, tailer: &Tailer) -> Result<(), String> {
+fn keeps_up(snapshot: &Snapshot, tailer: &Tailer) -> Result<()> {
     if let Some((path, reason)) = snapshot.unread.first_key_value() {
         let first = format!("cannot read {}: {reason}", path.display());
         return Err(match snapshot.unread.len() {
-            1 => first,
-            count => format!("{first}; {count} files or directories are unreadable in total"),
+            1 => anyhow!(first),
+            count => anyhow!("{first}; {count} files or directories are unreadable in total"),
         });
     }
 
@@ -293,7 +297,7 @@ fn keeps_up(snapshot: &Snapshot, tailer: &Tailer) -> Result<(), String> {
         .store_error
         .as_deref()
         .unwrap_or("logs grow faster than they are uploaded");
-    Err(format!(
+    Err(anyhow!(
         "lines have waited {} s longer than `cut.age` allows: {cause}",
         overdue.as_secs()
     ))

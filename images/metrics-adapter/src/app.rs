@@ -226,12 +226,7 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
     });
     handle.on_reload(ReloadOn::default(), config::load, move |loaded, _| {
         let reloader = Arc::clone(&reloader);
-        async move {
-            reloader
-                .reload(loaded)
-                .await
-                .map_err(|error| format!("{error:#}"))
-        }
+        async move { reloader.reload(loaded).await }
     });
     for pulled in &app.live().pulled {
         pulled.keep_alive();

@@ -221,7 +221,7 @@ fn add_reload(handle: &Handle, root: &Arc<Root>, certificate: Option<Arc<Certifi
         let _entered = runtime.enter();
         let config = loaded.shared.config.as_deref();
         let result = reload(&root, certificate.as_deref(), config);
-        std::future::ready(result.map_err(|error| format!("{error:#}")))
+        std::future::ready(result)
     });
 }
 

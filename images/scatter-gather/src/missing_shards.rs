@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use futures_util::future::join_all;
 
 use crate::client::{CONNECT_TIMEOUT, ConnectLimits, Peer};
@@ -24,14 +25,12 @@ const SHARDS_MAX: usize = 16;
 ///
 /// # Errors
 /// A shard has no leaf with a known address, or no leaf that accepts connections. The error names the shard.
-pub(crate) async fn check(served_routes: &[Arc<ServedRoute>]) -> Result<(), String> {
+pub(crate) async fn check(served_routes: &[Arc<ServedRoute>]) -> anyhow::Result<()> {
     for served in served_routes {
         if let Some(shard) = served.leaves.shard_without_address() {
             let path = &served.route.path;
             let reason = served.leaves.why_no_address(shard);
-            return Err(format!(
-                "no address is known for shard {shard} of the route {path}: {reason}"
-            ));
+            bail!("no address is known for shard {shard} of the route {path}: {reason}");
         }
     }
 
@@ -49,7 +48,7 @@ pub(crate) async fn check(served_routes: &[Arc<ServedRoute>]) -> Result<(), Stri
         return Ok(());
     }
     let missing = missing.join(", ");
-    Err(format!("no leaf accepts connections for {missing}"))
+    Err(anyhow!("no leaf accepts connections for {missing}"))
 }
 
 /// Whether none of the leaves of a shard accepts a connection.

@@ -1,6 +1,7 @@
 //! Tracing: passes `traceparent` (W3C Trace Context) to leaves, and sends spans to an OTLP
 //! collector.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -42,6 +43,10 @@ const SAMPLED: u8 = 1;
 /// Generates trace and span ids, which are never zero.
 pub(crate) struct Ids(AtomicU64);
 
+/// Identifies a span. It is displayed as in `traceparent`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SpanId(u64);
+
 /// A request's place in a trace.
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
@@ -49,7 +54,7 @@ pub(crate) struct Context {
     /// The span of the client, if it has sent one.
     parent: Option<String>,
     /// The root's own span.
-    pub(crate) span: u64,
+    pub(crate) span: SpanId,
     flags: u8,
     /// Whether the trace context is propagated to the leaves.
     is_passed_on: bool,
@@ -69,7 +74,7 @@ pub(crate) type Attributes = Vec<(&'static str, Attribute)>;
 #[derive(Debug)]
 pub(crate) struct Span {
     trace: String,
-    id: u64,
+    id: SpanId,
     parent: String,
     name: String,
     kind: u8,
@@ -95,13 +100,25 @@ impl Ids {
         Self(AtomicU64::new(getrandom::u64().unwrap_or(1)))
     }
 
+    pub(crate) fn span(&self) -> SpanId {
+SpanId(self.draw())
+}
+
     /// Returns the next id, using splitmix64 (Steele, Lea and Flood, 2014).
-    pub(crate) fn draw(&self) -> u64 {
+    fn draw(&self) -> u64 {
         let mut z = self.0.fetch_add(0x9e37_79b9_7f4a_7c15, Relaxed);
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         (z ^ (z >> 31)).max(1)
     }
+}
+
+// === impl SpanId ===
+
+impl fmt::Display for SpanId {
+fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+write!(f, "{:016x}", self.0)
+}
 }
 
 // === impl Context ===
@@ -113,7 +130,7 @@ impl Context {
         let given = headers
             .get("traceparent")
             .and_then(|value| value.to_str().ok());
-        let span = ids.draw();
+        let span = ids.span();
         if let Some((trace, parent, flags)) = given.and_then(parse) {
             return Self {
                 trace: trace.to_owned(),
@@ -138,8 +155,8 @@ impl Context {
     }
 
     /// The header for calls that are made under a span.
-    pub(crate) fn header(&self, span: u64) -> Option<HeaderValue> {
-        let text = format!("00-{}-{span:016x}-{:02x}", self.trace, self.flags);
+    pub(crate) fn header(&self, span: SpanId) -> Option<HeaderValue> {
+        let text = format!("00-{}-{span}-{:02x}", self.trace, self.flags);
         HeaderValue::try_from(text)
             .ok()
             .filter(|_| self.is_passed_on)
@@ -147,7 +164,7 @@ impl Context {
 
     /// A unique name for the request.
     pub(crate) fn id(&self) -> String {
-        format!("{}-{:016x}", self.trace, self.span)
+        format!("{}-{}", self.trace, self.span)
     }
 
     /// The root's own span, which ends now.
@@ -168,7 +185,7 @@ impl Context {
     /// The span of a call, which ends now.
     pub(crate) fn call(
         &self,
-        id: u64,
+        id: SpanId,
         name: &str,
         took: Duration,
         attributes: Attributes,
@@ -177,7 +194,7 @@ impl Context {
         Span {
             trace: self.trace.clone(),
             id,
-            parent: format!("{:016x}", self.span),
+            parent: self.span.to_string(),
             name: name.to_owned(),
             kind: CLIENT,
             begun: SystemTime::now() - took,
@@ -277,7 +294,7 @@ async fn deliver(client: &reqwest::Client, url: &Url, message: &Value) -> bool {
         return true;
     };
     warn!(
-        error,
+        error = error.to_string(),
         "sending trace spans to the collector of --otlp failed; these spans are lost"
     );
     false
@@ -320,7 +337,7 @@ fn message(spans: &[Span]) -> Value {
         });
         json!({
             "traceId": span.trace,
-            "spanId": format!("{:016x}", span.id),
+            "spanId": span.id.to_string(),
             "parentSpanId": span.parent,
             "name": span.name,
             "kind": span.kind,
@@ -349,7 +366,7 @@ mod tests {
         let header = |text: &str| {
             let value = HeaderValue::from_str(text).unwrap();
             let headers = HeaderMap::from_iter([(http_name(), value)]);
-            Context::of(&headers, &ids, true).header(7).unwrap()
+            Context::of(&headers, &ids, true).header(SpanId(7)).unwrap()
         };
         let trace = "4bf92f3577b34da6a3ce929d0e0e4736";
         let given = header(&format!("00-{trace}-00f067aa0ba902b7-00"));
@@ -374,9 +391,9 @@ mod tests {
     fn no_trace_is_started_without_a_collector() {
         let ids = Ids::new();
         let new = Context::of(&HeaderMap::new(), &ids, false);
-        assert_eq!(new.header(7), None);
+        assert_eq!(new.header(SpanId(7)), None);
         let new = Context::of(&HeaderMap::new(), &ids, true);
-        assert!(new.is_sampled() && new.header(7).is_some());
+        assert!(new.is_sampled() && new.header(SpanId(7)).is_some());
     }
 
     fn http_name() -> axum::http::HeaderName {

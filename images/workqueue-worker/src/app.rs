@@ -18,7 +18,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use management::{
     Builder, Critical, Handle, Listener, Loaded, LoggedReasons, RELOAD, ReloadOn, Reloaded,
     Subcommand, docs, serve_connection,
@@ -380,22 +380,15 @@ fn reload(handle: &Handle, broker: &Broker, config: &Config) {
         let before = before.clone();
         let stages = Arc::clone(&stages);
         async move {
-            let config =
-                Config::load(loaded.shared.config.as_deref()).map_err(|error| error.to_string())?;
-            loaded
-                .args
-                .read_tokens()
-                .map_err(|error| format!("{error:#}"))?;
+            let config = Config::load(loaded.shared.config.as_deref())?;
+            loaded.args.read_tokens()?;
             let others = [
                 ("retention", config.retention != before.retention),
                 ("blobs", config.blobs != before.blobs),
             ];
             let version = config.pipeline.version.clone();
             let new_stages = status::stages_json(&config.pipeline);
-            broker
-                .ask(ask::Adopt(config.pipeline))
-                .await
-                .map_err(|error| error.to_string())?;
+            broker.ask(ask::Adopt(config.pipeline)).await?;
             *stages.lock() = new_stages;
             let needs_restart = others
                 .into_iter()
@@ -423,7 +416,8 @@ fn add_check(
     problem: impl Fn() -> Option<String> + Send + Sync + 'static,
 ) {
     let second = Duration::from_secs(1);
-    let check = move || std::future::ready(problem().map_or(Ok(()), Err));
+    let check =
+        move || std::future::ready(problem().map_or(Ok(()), |problem| Err(anyhow!(problem))));
     handle.check(name, critical, second, second, check);
     handle.set_remedy(name, remedy);
 }

@@ -46,8 +46,8 @@ async fn a_hanging_check_times_out_and_does_not_delay_other_checks() {
     let outcomes = Outcomes::default();
     let hangs = check("hangs", Critical::No, || Box::pin(std::future::pending()));
     let works = check("works", Critical::Yes, || Box::pin(async { Ok(()) }));
-    outcomes.set("hangs", Critical::No, None);
-    outcomes.set("works", Critical::Yes, None);
+    outcomes.set("hangs", Critical::No, CheckResult::Unknown);
+    outcomes.set("works", Critical::Yes, CheckResult::Unknown);
     assert_eq!(outcomes.status(), Status::Fail);
     let sleep_ms = |millis| tokio::time::sleep(Duration::from_millis(millis));
     tokio::select! {
@@ -64,6 +64,12 @@ async fn a_hanging_check_times_out_and_does_not_delay_other_checks() {
     let shown = serde_json::json!(outcomes.reports(Instant::now()));
     assert_eq!(shown["hangs"]["error"], "no response within 1s");
     assert_eq!(shown["works"]["status"], "pass");
-    outcomes.set("works", Critical::Yes, Some(Err("down".to_owned())));
+    outcomes.set(
+        "works",
+        Critical::Yes,
+        CheckResult::Fail {
+            reason: "down".to_owned(),
+        },
+    );
     assert_eq!(outcomes.status(), Status::Fail);
 }

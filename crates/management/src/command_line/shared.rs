@@ -4,6 +4,7 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use http_server::token::{Scope, TokenFile, Tokens};
 use lifecycle::Plan;
@@ -222,21 +223,22 @@ impl SharedArgs {
     }
 }
 
-fn address(text: &str) -> Result<SocketAddr, String> {
+fn address(text: &str) -> anyhow::Result<SocketAddr> {
     text.parse()
-        .map_err(|_| format!("expected {ADDRESS_EXPECTED}"))
+        .map_err(|_| anyhow!("expected {ADDRESS_EXPECTED}"))
 }
 
-fn filter(text: &str) -> Result<String, String> {
-    telemetry::logging::parse_filter(text).map(|_| text.to_owned())
+fn filter(text: &str) -> anyhow::Result<String> {
+    telemetry::logging::parse_filter(text)?;
+    Ok(text.to_owned())
 }
 
 /// Parses `--grace`. Less than 100 ms is too short to drain anything, and more than an hour is longer than anyone
 /// waits.
-fn grace(text: &str) -> Result<Duration, String> {
-    let grace = duration::parse(text).map_err(|error| error.to_string())?;
+fn grace(text: &str) -> anyhow::Result<Duration> {
+    let grace = duration::parse(text)?;
     if grace < Duration::from_millis(100) || grace > Duration::from_hours(1) {
-        return Err("expected a duration from 100ms to 1h".to_owned());
+        bail!("expected a duration from 100ms to 1h");
     }
     Ok(grace)
 }

@@ -6,6 +6,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{fmt, io};
 
+use anyhow::anyhow;
 use http_server::page::Chart;
 use http_server::{AdminCall, Listener};
 use lifecycle::{
@@ -69,7 +70,7 @@ impl Handle {
         probe: F,
     ) where
         F: Fn() -> A + Send + 'static,
-        A: Future<Output = Result<(), String>> + Send + 'static,
+        A: Future<Output = anyhow::Result<()>> + Send + 'static,
     {
         let probe = Box::new(move || -> CheckFuture { Box::pin(probe()) });
         // A zero interval would be a busy loop.
@@ -203,7 +204,7 @@ impl Handle {
     ///
     /// This is for an image that serves probes on behalf of an application and wants that application restarted. For
     /// the image's own dependencies, use [`Handle::check`].
-    pub fn set_liveness(&self, check: impl Fn() -> Result<(), String> + Send + Sync + 'static) {
+    pub fn set_liveness(&self, check: impl Fn() -> anyhow::Result<()> + Send + Sync + 'static) {
         self.parts.api.health.set_liveness(check);
     }
 
@@ -217,12 +218,12 @@ impl Handle {
     ///
     /// # Errors
     /// Returns the reasons why the process is not alive, separated by commas.
-    pub fn live(&self) -> Result<(), String> {
+    pub fn live(&self) -> anyhow::Result<()> {
         let stalled = self.parts.api.health.stalled(Instant::now());
         if stalled.is_empty() {
             Ok(())
         } else {
-            Err(stalled.join(", "))
+            Err(anyhow!(stalled.join(", ")))
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use anyhow::anyhow;
 use lifecycle::{ReloadOn, Reloaded, Signal};
 use operator_tools::api::RELOAD_CALL;
 use serde_json::Value;
@@ -29,7 +30,7 @@ impl Handle {
         apply: impl Fn(Loaded<A>, bool) -> F + Send + Sync + 'static,
     ) where
         A: ImageArgs + Send + 'static,
-        F: Future<Output = Result<Reloaded, String>> + Send + 'static,
+        F: Future<Output = anyhow::Result<Reloaded>> + Send + 'static,
     {
         let apply = Arc::new(apply);
         let load_and_apply = move |force| {
@@ -54,7 +55,7 @@ impl Handle {
     ///
     /// # Errors
     /// The reload failed, was refused, or could not be queued. The message gives the reason.
-    pub async fn reload(&self, cause: &str, force: bool) -> Result<Value, String> {
+    pub async fn reload(&self, cause: &str, force: bool) -> anyhow::Result<Value> {
         self.parts.api.reloader.reload(cause, force).await
     }
 
@@ -77,12 +78,11 @@ impl Handle {
 /// Reads the configuration on a thread that may block.
 async fn load_again<A: ImageArgs + Send + 'static>(
     load: fn() -> Result<Invocation<A>, LoadError>,
-) -> Result<Box<Loaded<A>>, String> {
-    let result = tokio::task::spawn_blocking(load)
-        .await
-        .map_err(|error| error.to_string())?;
-    match result.map_err(|error| error.to_string())? {
+) -> anyhow::Result<Box<Loaded<A>>> {
+    let result = tokio::task::spawn_blocking(load).await?;
+    // The message of a `LoadError` includes its source, which a chain would repeat.
+    match result.map_err(|error| anyhow!("{error}"))? {
         Invocation::Program(loaded) => Ok(loaded),
-        _ => Err("a health check has no configuration to reload".to_owned()),
+        _ => Err(anyhow!("a health check has no configuration to reload")),
     }
 }

@@ -5,6 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use management::{Critical, Traffic, TrafficKind, TrafficSource};
 use parking_lot::Mutex;
 use testing::wait::until;
@@ -58,7 +59,7 @@ fn readiness_follows_the_image_and_its_critical_checks() {
                 if up {
                     Ok(())
                 } else {
-                    Err("redis://u:canary@h refused".to_owned())
+                    Err(anyhow!("redis://u:canary@h refused"))
                 }
             }
         }

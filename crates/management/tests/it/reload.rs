@@ -136,7 +136,7 @@ fn named_files_are_reloaded_and_a_missing_or_emptied_one_changes_nothing() {
             *applied.lock() = text;
             Reloaded::default()
         });
-        std::future::ready(result.map_err(|error| error.to_string()))
+        std::future::ready(result.map_err(anyhow::Error::from))
     });
 
     fs::remove_file(&rules).unwrap();

@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use anyhow::bail;
 use management::{Builder, Drain, ExitReason, Handle, Image, Load, SharedArgs, Signal};
 use testing::http::{self, Response};
 use testing::wait::LONGEST;
@@ -82,9 +83,9 @@ impl Drain for Work {
         self.closed.store(true, Ordering::SeqCst);
     }
 
-    fn undrain(&self) -> Result<(), String> {
+    fn undrain(&self) -> anyhow::Result<()> {
         if self.taken_over.load(Ordering::SeqCst) {
-            return Err("the port is taken".to_owned());
+            bail!("the port is taken");
         }
         self.accepting.store(true, Ordering::SeqCst);
         Ok(())

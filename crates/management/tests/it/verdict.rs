@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use anyhow::anyhow;
 use management::Critical;
 use management::facts::Level;
 use testing::{http, wait};
@@ -24,7 +25,7 @@ fn each_change_of_level_is_logged_once_and_leaves_the_process_ready() {
     let fails = Arc::clone(&check_fails);
     let interval = Duration::from_millis(10);
     handle.check("disk", Critical::No, interval, wait::LONGEST, move || {
-        let error = fails.load(Ordering::SeqCst).then(|| "is full".to_owned());
+        let error = fails.load(Ordering::SeqCst).then(|| anyhow!("is full"));
         std::future::ready(error.map_or(Ok(()), Err))
     });
     handle.set_remedy("disk", "delete files");

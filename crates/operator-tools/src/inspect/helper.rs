@@ -7,6 +7,7 @@ use std::io::{self, Read, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use settings::Image;
@@ -66,17 +67,16 @@ pub fn main(image: &Image) -> Option<ExitCode> {
 }
 
 /// Reads the output of a helper.
-pub(super) fn result(mut output: Vec<u8>) -> Result<Vec<u8>, String> {
+pub(super) fn result(mut output: Vec<u8>) -> anyhow::Result<Vec<u8>> {
     if output.ends_with(SUCCESS) {
         output.truncate(output.len() - SUCCESS.len());
         return Ok(output);
     }
     match output.strip_suffix(FAILURE) {
-        Some(message) => Err(String::from_utf8_lossy(message).into_owned()),
-        None => Err(
+        Some(message) => Err(anyhow!("{}", String::from_utf8_lossy(message))),
+        None => Err(anyhow!(
             "the helper process was killed; a seccomp profile or the memory limit may be the cause"
-                .to_owned(),
-        ),
+        )),
     }
 }
 

@@ -146,15 +146,15 @@ async fn pause(
     }
     let refuse = |reason: &str| Problem::conflict(format!("cannot pause: {reason}"));
     let drain = lifecycle.drain();
-    if let Some(Err(reason)) = drain.map(|drain| drain.ensure_pausable()) {
-        return Err(refuse(&reason));
+    if let Some(Err(error)) = drain.map(|drain| drain.ensure_pausable()) {
+        return Err(refuse(&format!("{error:#}")));
     }
 
     let request = Request::Pause(time);
     let response = apply(&lifecycle, request.clone())?;
     let reason = match outcome(&lifecycle, &request).await {
         Poll::Ready(Ok(())) => return Ok(response),
-        Poll::Ready(Err(reason)) => reason,
+        Poll::Ready(Err(error)) => format!("{error:#}"),
         Poll::Pending => format!(
             "the work has not stopped within {}",
             duration::format(OUTCOME_WITHIN)
@@ -231,13 +231,13 @@ pub(super) fn apply(lifecycle: &Lifecycle, request: Request) -> LifecycleRespons
 async fn apply_and_wait(lifecycle: &Lifecycle, request: Request) -> LifecycleResponse {
     let (status, _) = apply(lifecycle, request.clone())?;
     match outcome(lifecycle, &request).await {
-        Poll::Ready(Err(reason)) => Err(Problem::conflict(reason)),
+        Poll::Ready(Err(error)) => Err(Problem::conflict(format!("{error:#}"))),
         Poll::Ready(Ok(())) | Poll::Pending => Ok((status, json_response(&lifecycle.report()))),
     }
 }
 
 /// Waits until the image has carried out the request that was just applied, or until a later request has replaced it.
-async fn outcome(lifecycle: &Lifecycle, request: &Request) -> Poll<Result<(), String>> {
+async fn outcome(lifecycle: &Lifecycle, request: &Request) -> Poll<anyhow::Result<()>> {
     let Some(drain) = lifecycle.drain() else {
         return Poll::Ready(Ok(()));
     };

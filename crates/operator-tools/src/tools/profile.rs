@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anyhow::Context;
 use axum::extract::{Extension, Query, State};
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE,
@@ -180,10 +181,13 @@ struct ProfileArgs {
     output: Option<PathBuf>,
 }
 
-fn seconds(text: &str) -> Result<f64, String> {
-    let seconds = text.strip_suffix('s').unwrap_or(text).parse().ok();
-    let seconds = seconds.filter(|seconds| (0.001..=SECONDS_MAX).contains(seconds));
-    seconds.ok_or_else(|| "expected a number of seconds, above 0 and at most 60".to_owned())
+fn seconds(text: &str) -> anyhow::Result<f64> {
+    text.strip_suffix('s')
+        .unwrap_or(text)
+        .parse()
+        .ok()
+        .filter(|seconds| (0.001..=SECONDS_MAX).contains(seconds))
+        .context("expected a number of seconds, above 0 and at most 60")
 }
 
 async fn run_profile(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {

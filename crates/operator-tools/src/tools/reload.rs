@@ -52,7 +52,7 @@ async fn reload(
         .reload("request", force)
         .await
         .map(Json)
-        .map_err(Problem::unprocessable)
+        .map_err(|error| Problem::unprocessable(format!("{error:#}")))
 }
 
 async fn run_reload(ctl: &Ctl<'_>) -> Result<(), Failure> {

@@ -67,6 +67,7 @@ fn invalid_sizes_are_refused() {
         assert_eq!(parse(text), None, "{text}");
     }
     let read = within(1 << 20..=1 << 30);
-    assert_eq!(read("1M"), Ok(1 << 20));
-    assert!(read("1K").unwrap_err().contains("from 1M to 1G"));
+    assert_eq!(read("1M").unwrap(), 1 << 20);
+    let error = read("1K").unwrap_err().to_string();
+    assert!(error.contains("from 1M to 1G"), "{error}");
 }

@@ -1,7 +1,7 @@
 use super::*;
 
 /// Reads a path on a machine where only these paths hold data.
-fn read_beside(text: &str, with_data: &[&str]) -> Result<Reading, String> {
+fn read_beside(text: &str, with_data: &[&str]) -> Result<Reading, Expected> {
     let holds_data = |path: &Path| with_data.iter().any(|it| Path::new(it) == path);
     read(text, Some("/srv/ann"), &holds_data)
 }
@@ -29,7 +29,7 @@ fn data_in_a_directory_named_tilde_is_never_abandoned() {
     assert_eq!(old.path, Path::new("~/queue"));
     assert!(old.warning.unwrap().contains("write ./~/queue"));
 
-    let error = read_beside("~/queue", &["~/queue", "/srv/ann/queue"]).unwrap_err();
+    let Expected(error) = read_beside("~/queue", &["~/queue", "/srv/ann/queue"]).unwrap_err();
     assert!(error.contains("./~/queue or /srv/ann/queue"), "{error}");
 
     let without_home = read("~/queue", None, &|_| false).unwrap();
@@ -57,7 +57,7 @@ fn urls_and_windows_paths_are_refused_unless_such_a_directory_holds_data() {
         ("file:///data", "such as /data"),
         ("C:\\Users\\ann", "/mnt/c"),
     ] {
-        let error = read_beside(text, &[]).unwrap_err();
+        let Expected(error) = read_beside(text, &[]).unwrap_err();
         assert!(error.contains(expected), "{text}: {error}");
         assert!(read_beside(text, &[text]).unwrap().warning.is_some());
     }

@@ -3,11 +3,13 @@
 use schemars::{Schema, json_schema};
 use serde_json::Value;
 
+use crate::Expected;
+
 /// Defines a newtype that is read from one text.
 ///
 /// - `scalar!(Share(f64), "a number from 0 to 1", parse)` has the text for "expected", and `parse` returns an `Option`.
-/// - In `scalar!(Url(Target), parse)`, the error of `parse` is that text. For a list or a mapping, `parse` gets an
-///   empty text.
+/// - In `scalar!(Url(Target), parse)`, `parse` returns that text as an [`Expected`]. For a list or a mapping,
+///   `parse` gets an empty text.
 ///
 /// The schema allows each text. `Timeout(Duration) as Time` takes the schema of another type.
 #[macro_export]
@@ -15,13 +17,13 @@ macro_rules! scalar {
     ($(#[$attribute:meta])* $visibility:vis $name:ident($type:ty) $(as $like:ty)?, $expected:expr, $parse:expr $(,)?) => {
         $crate::scalar!(@define $(#[$attribute])* $visibility $name($type), |text| {
             let parse: fn(&str) -> Option<$type> = $parse;
-            text.and_then(parse).ok_or_else(|| $expected.to_string())
+            text.and_then(parse).ok_or_else(|| $crate::Expected($expected.to_string()))
         });
         $crate::scalar!(@schema $name $($like)?);
     };
     ($(#[$attribute:meta])* $visibility:vis $name:ident($type:ty) $(as $like:ty)?, $parse:expr $(,)?) => {
         $crate::scalar!(@define $(#[$attribute])* $visibility $name($type), |text| {
-            let parse: fn(&str) -> Result<$type, String> = $parse;
+            let parse: fn(&str) -> Result<$type, $crate::Expected> = $parse;
             parse(text.unwrap_or_default())
         });
         $crate::scalar!(@schema $name $($like)?);
@@ -51,7 +53,7 @@ macro_rules! scalar {
 macro_rules! words {
     ($(#[$attribute:meta])* $visibility:vis $name:ident($type:ty), $words:expr $(, $expected:expr)? $(,)?) => {
         $crate::scalar!(@define $(#[$attribute])* $visibility $name($type), |text| {
-            $crate::values::choose(text, $words.into())$(.map_err(|_| $expected.to_string()))?
+            $crate::values::choose(text, $words.into())$(.map_err(|_| $crate::Expected($expected.to_string())))?
         });
         $crate::schema!($name, |_| $crate::values::words_schema(&$words.map(|(word, _)| word)));
 
@@ -95,13 +97,13 @@ macro_rules! schema {
 ///
 /// # Errors
 /// The text is not one of the words. The error lists them.
-pub fn choose<T>(text: Option<&str>, mut words: Vec<(&str, T)>) -> Result<T, String> {
+pub fn choose<T>(text: Option<&str>, mut words: Vec<(&str, T)>) -> Result<T, Expected> {
     if let Some(index) = words.iter().position(|(word, _)| Some(*word) == text) {
         return Ok(words.swap_remove(index).1);
     }
     let mut names: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
     names.retain(|name| !name.is_empty());
-    Err(names.join(" or "))
+    Err(Expected(names.join(" or ")))
 }
 
 /// The schema of a value that is one of these words.

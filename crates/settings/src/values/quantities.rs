@@ -8,7 +8,7 @@ use schemars::json_schema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::text::scalar;
-use crate::{bytes, duration, number};
+use crate::{Expected, bytes, duration, number};
 
 /// A whole number from `MIN` to `MAX`, such as `1000`, `1_000` or `1e3`.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -72,7 +72,7 @@ impl<'de, const MIN: u64, const MAX: u64> Deserialize<'de> for Bytes<MIN, MAX> {
             let count = text.and_then(bytes::parse);
             count
                 .filter(|count| (MIN..=MAX).contains(count))
-                .ok_or_else(|| bytes::expected(&(MIN..=MAX)))
+                .ok_or_else(|| Expected(bytes::expected(&(MIN..=MAX))))
         };
         scalar(deserializer, parse).map(Self)
     }
@@ -112,16 +112,18 @@ impl Time {
     ///
     /// # Errors
     /// The text is not a duration. The error describes the expected value, with advice for common mistakes.
-    pub fn parse(text: &str) -> Result<Duration, String> {
+    pub fn parse(text: &str) -> Result<Duration, Expected> {
         let text = text.trim();
         duration::parse(text).map_err(|_| {
             let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
             if is_number {
-                format!("a duration with its unit, such as {text}s or {text}m")
+                Expected(format!(
+                    "a duration with its unit, such as {text}s or {text}m"
+                ))
             } else if text.contains(',') {
-                "a duration with a point instead of the comma, such as 1.5h".to_owned()
+                "a duration with a point instead of the comma, such as 1.5h".into()
             } else {
-                "a duration such as 10s".to_owned()
+                "a duration such as 10s".into()
             }
         })
     }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use serde::de::{Deserialize, Deserializer, Error, Unexpected, Visitor};
 
+use crate::Expected;
 use crate::field::{EXACT_TEXT, FILE_PATH};
 
 /// A text that another program gets exactly as written: see [`Field::exact_text`](crate::Field::exact_text).
@@ -40,11 +41,11 @@ impl<'de> Deserialize<'de> for FilePath {
 /// `parse` refuses the value.
 pub fn scalar<'de, D: Deserializer<'de>, T>(
     deserializer: D,
-    parse: impl FnOnce(Option<&str>) -> Result<T, String>,
+    parse: impl FnOnce(Option<&str>) -> Result<T, Expected>,
 ) -> Result<T, D::Error> {
     let text = deserializer.deserialize_str(TextVisitor)?;
     parse(text.as_deref())
-        .map_err(|expected| D::Error::invalid_value(Unexpected::Unit, &expected.as_str()))
+        .map_err(|Expected(expected)| D::Error::invalid_value(Unexpected::Unit, &expected.as_str()))
 }
 
 pub(super) struct TextVisitor;

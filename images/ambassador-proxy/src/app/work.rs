@@ -30,7 +30,7 @@ impl Drain for Workers {
         self.broadcast(|| Command::Close);
     }
 
-    fn undrain(&self) -> Result<(), String> {
-        self.rebind().map_err(|error| error.to_string())
+    fn undrain(&self) -> anyhow::Result<()> {
+        Ok(self.rebind()?)
     }
 }

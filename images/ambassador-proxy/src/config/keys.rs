@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cache_protocol::Protocol;
 use management::settings::values::{Bytes, Deferred, FilePath};
-use management::settings::{one_of, scalar, words};
+use management::settings::{Expected, one_of, scalar, words};
 use routing::config::{Compat, EjectMode, Listen, Password, PoolConfig};
 use routing::placement::{Distribution, Hash, KeyBytes};
 use schemars::JsonSchema;
@@ -151,18 +151,18 @@ pub(super) enum TlsValue {
     Files(TlsKeys),
 }
 
-scalar!(ListenValue(Listen), |text| Ok(listen(text)?));
-scalar!(HashTag([u8; 2]), |text| Ok(hash_tag(text)?));
-scalar!(Millis(Duration), |text| Ok(duration(text)?));
+scalar!(ListenValue(Listen), listen);
+scalar!(HashTag([u8; 2]), hash_tag);
+scalar!(Millis(Duration), duration);
 scalar!(
     #[derive(Serialize)]
     Count(u32) as u32,
-    |text| Ok(number(text, 0)?)
+    |text| number(text, 0)
 );
 scalar!(
     #[derive(Serialize)]
     PositiveCount(u32) as std::num::NonZeroU32,
-    |text| Ok(number(text, 1)?)
+    |text| number(text, 1)
 );
 // The only booleans that nutcracker accepts. `yes` and `True` are errors.
 words!(Flag(bool), [("true", true), ("false", false)]);
@@ -226,10 +226,10 @@ fn named<T: Copy, const N: usize>(
     text: &str,
     names: [&str; N],
     values: [T; N],
-) -> Result<T, String> {
+) -> Result<T, Expected> {
     names
         .iter()
         .position(|name| *name == text)
         .map(|index| values[index])
-        .ok_or_else(|| one_of(text, &names))
+        .ok_or_else(|| Expected(one_of(text, &names)))
 }

@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use management::settings::yaml::{Key, Node, Value};
-use management::settings::{Field, FileSettings, key_names};
+use management::settings::{Expected, Field, FileSettings, key_names};
 use management::{ConfigError, Location};
 use routing::config::{Listen, PoolConfig, ServerConfig};
 
 use super::keys::PoolKeys;
-use super::values::{Expected, SERVER_FORM, SHARD_FORM, seed_server, server, shard};
+use super::values::{SERVER_FORM, SHARD_FORM, seed_server, server, shard};
 use super::{Config, Pools, access, conflicts};
 
 /// The key in the configuration file under which the settings of the process stand. If it has `servers`, it is a pool
@@ -240,7 +240,7 @@ impl Reader {
         }
         for item in items {
             let read = match item.written() {
-                Some(_) => item.parse(|text| Ok(parse(text, item.node().line)?)),
+                Some(_) => item.parse(|text| parse(text, item.node().line)),
                 None => Err(item.invalid_value(form)),
             };
             match read {

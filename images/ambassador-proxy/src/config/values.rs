@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use management::settings::Expected;
 use routing::config::{Address, Listen, ServerConfig};
 
 /// Longest path of a Unix socket that the kernel accepts, in bytes.
@@ -18,22 +19,6 @@ pub(super) const LISTEN_FORM: &str = "host:port with a port from 1 to 65535, or 
 pub(super) const SERVER_FORM: &str =
     "host:port:weight or /path:weight, with an optional name after a space";
 pub(super) const SHARD_FORM: &str = "the name from `sentinel monitor`, with an optional :weight, and an optional name after a space";
-
-/// The error for an invalid setting: a description of the values that are valid.
-#[derive(Debug)]
-pub(super) struct Expected(String);
-
-impl From<&str> for Expected {
-    fn from(form: &str) -> Expected {
-        Expected(form.to_owned())
-    }
-}
-
-impl From<Expected> for String {
-    fn from(expected: Expected) -> String {
-        expected.0
-    }
-}
 
 /// Reads a number as nutcracker does: only digits, without a sign or spaces. Leading zeros are ignored.
 pub(super) fn digits(text: &str) -> Option<u32> {

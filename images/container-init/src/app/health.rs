@@ -66,7 +66,7 @@ impl Health {
                 "read the program's log, and check that --ready fits the program",
             );
             handle.check("ready", Critical::Yes, every, limit, move || {
-                with_error_text(Arc::clone(&health).ready(probe.clone()))
+                Arc::clone(&health).ready(probe.clone())
             });
         }
         if let Some(probe) = args.live.clone() {
@@ -76,7 +76,7 @@ impl Health {
                 "read the program's log, and check that --live fits the program",
             );
             handle.check("live", Critical::No, every, limit, move || {
-                with_error_text(Arc::clone(&health).live(probe.clone()))
+                Arc::clone(&health).live(probe.clone())
             });
         }
         if args.startup.is_some() || state.is_some() {
@@ -84,11 +84,7 @@ impl Health {
             handle.add_status(move |facts| health.describe_start(facts));
         }
         let liveness_health = Arc::clone(&health);
-        handle.set_liveness(move || {
-            liveness_health
-                .liveness()
-                .map_err(|error| error.to_string())
-        });
+        handle.set_liveness(move || liveness_health.liveness());
 
         // A sidecar that cannot identify the program reports the pod as ready, unless it has a check or a restore to
         // run.
@@ -273,11 +269,6 @@ impl Health {
         }
         Ok(())
     }
-}
-
-/// Gives a check the form that the management interface takes.
-async fn with_error_text(check: impl Future<Output = anyhow::Result<()>>) -> Result<(), String> {
-    check.await.map_err(|error| error.to_string())
 }
 
 /// Whether this process is so close to its limit of open files that it cannot run a check.

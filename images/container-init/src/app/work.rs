@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use anyhow::anyhow;
 use management::lifecycle::Request;
 use management::{Critical, Drain, Load};
 use parking_lot::Mutex;
@@ -41,7 +42,8 @@ struct Status {
     requested: Intake,
     /// How many requests have not been carried out yet.
     unfinished: usize,
-    last_result: Result<(), String>,
+    /// Why the latest hook failed, if it did.
+    last_failure: Option<String>,
 }
 
 /// A request to the task that runs the drain hooks in order.
@@ -64,6 +66,15 @@ struct Hooks {
     status: Arc<Mutex<Status>>,
 }
 
+impl Status {
+    fn last_result(&self) -> anyhow::Result<()> {
+        match &self.last_failure {
+            Some(failure) => Err(anyhow!("{failure}")),
+            None => Ok(()),
+        }
+    }
+}
+
 impl Work {
     pub(super) fn new(context: &Arc<Context>, state: Option<Arc<State>>) -> Self {
         let Context { handle, args, .. } = &**context;
@@ -71,12 +82,12 @@ impl Work {
         let status = Arc::new(Mutex::new(Status {
             requested: Intake::Open,
             unfinished: 0,
-            last_result: Ok(()),
+            last_failure: None,
         }));
         if args.drain.is_some() || args.undrain.is_some() {
             // After a failed undrain, the program takes no work, and so is not ready.
             let status = Arc::clone(&status);
-            let last_result = move || std::future::ready(status.lock().last_result.clone());
+            let last_result = move || std::future::ready(status.lock().last_result());
             handle.set_remedy(
                 "hooks",
                 "correct the hook, then run `ctl drain` and `ctl undrain`",
@@ -119,7 +130,7 @@ impl Work {
     }
 
     /// The result of `--drain` or `--undrain`, once the hook has finished.
-    fn hook_outcome(&self, intake: Intake) -> Poll<Result<(), String>> {
+    fn hook_outcome(&self, intake: Intake) -> Poll<anyhow::Result<()>> {
         let status = self.status.lock();
         if status.requested != intake || status.unfinished > 0 {
             return Poll::Pending;
@@ -130,8 +141,8 @@ impl Work {
             }
             Intake::Open => "to run the hook again, run `ctl drain` and then `ctl undrain`",
         };
-        let result = status.last_result.clone();
-        Poll::Ready(result.map_err(|error| format!("{error}; {remedy}")))
+        let result = status.last_result();
+        Poll::Ready(result.map_err(|error| anyhow!("{error}; {remedy}")))
     }
 
     fn queue(&self, task: Task) {
@@ -166,7 +177,7 @@ impl Hooks {
             return;
         }
         self.wanted = wanted;
-        self.status.lock().last_result = Ok(());
+        self.status.lock().last_failure = None;
         match wanted {
             Intake::Drained => self.drain().await,
             Intake::Open => self.undrain().await,
@@ -240,8 +251,9 @@ impl Hooks {
             Ok(()) => tracing::info!("the {flag} hook succeeded"),
             Err(error) => tracing::error!(%error, "the {flag} hook failed"),
         }
-        self.status.lock().last_result =
-            result.map_err(|error| format!("the {flag} hook failed: {error}"));
+        self.status.lock().last_failure = result
+            .err()
+            .map(|error| format!("the {flag} hook failed: {error}"));
     }
 }
 
@@ -258,7 +270,7 @@ impl Drain for Work {
         self.request_intake(Intake::Drained);
     }
 
-    fn undrain(&self) -> Result<(), String> {
+    fn undrain(&self) -> anyhow::Result<()> {
         self.request_intake(Intake::Open);
         Ok(())
     }
@@ -288,17 +300,14 @@ impl Drain for Work {
         self.context.args.drain.is_none().then_some(effect)
     }
 
-    fn ensure_pausable(&self) -> Result<(), String> {
-        self.context
-            .program
-            .ensure_pausable()
-            .map_err(|error| error.to_string())
+    fn ensure_pausable(&self) -> anyhow::Result<()> {
+        self.context.program.ensure_pausable()
     }
 
-    fn outcome(&self, request: &Request) -> Poll<Result<(), String>> {
+    fn outcome(&self, request: &Request) -> Poll<anyhow::Result<()>> {
         let Context { program, args, .. } = &*self.context;
         match request {
-            Request::Pause(_) => program.pause_outcome().map_err(|error| error.to_string()),
+            Request::Pause(_) => program.pause_outcome(),
             Request::Drain if args.drain.is_some() => self.hook_outcome(Intake::Drained),
             Request::Undrain if args.undrain.is_some() => self.hook_outcome(Intake::Open),
             _ => Poll::Ready(Ok(())),

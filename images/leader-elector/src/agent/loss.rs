@@ -140,7 +140,8 @@ async fn call_webhook(client: &reqwest::Client, url: &str, loss: &Loss) {
         Ok(()) => info!(election, event, "called the --on-lost webhook"),
         Err(error) => warn!(
             election,
-            error, "failed to call the --on-lost webhook; not retrying"
+            error = error.to_string(),
+            "failed to call the --on-lost webhook; not retrying"
         ),
     }
 }

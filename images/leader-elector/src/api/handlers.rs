@@ -310,8 +310,14 @@ impl Api {
 
     fn health(&self) -> ApiResult {
         (self.config.live)()
-            .and_then(|()| self.agent.liveness().map_err(|error| error.to_string()))
-            .map_err(|reason| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not_live", reason))?;
+            .and_then(|()| self.agent.liveness())
+            .map_err(|error| {
+                Problem::new(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "not_live",
+                    error.to_string(),
+                )
+            })?;
         Ok(ok(&Alive { live: true }))
     }
 

@@ -139,7 +139,7 @@ impl Group {
                 backend
                     .check_membership(self.follows_pods)
                     .await
-                    .map_err(|reason| reason.0)
+                    .map_err(anyhow::Error::from)
             }
         };
         handle.set_remedy(

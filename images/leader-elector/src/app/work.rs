@@ -139,7 +139,7 @@ impl Drain for Work {
         self.apply_state();
     }
 
-    fn undrain(&self) -> Result<(), String> {
+    fn undrain(&self) -> anyhow::Result<()> {
         self.agent.resume();
         Ok(())
     }

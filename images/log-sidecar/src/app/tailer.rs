@@ -304,7 +304,7 @@ impl Drain for Tailer {
         self.wake();
     }
 
-    fn undrain(&self) -> Result<(), String> {
+    fn undrain(&self) -> anyhow::Result<()> {
         self.draining_ms.store(0, Ordering::Relaxed);
         self.store.set_draining(false);
         self.wake();

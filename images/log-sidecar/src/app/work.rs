@@ -83,7 +83,7 @@ impl Drain for Work {
         }
     }
 
-    fn undrain(&self) -> Result<(), String> {
+    fn undrain(&self) -> anyhow::Result<()> {
         let mut opened = self.0.lock();
         opened.stopping = false;
         match &opened.tailer {

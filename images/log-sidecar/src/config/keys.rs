@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use management::settings::values::{Bytes, Deferred, Entries, FilePath, Number, Texts, Time};
-use management::settings::{scalar, schema, words};
+use management::settings::{Expected, scalar, schema, words};
 use object_storage::StoreKeys;
 use schemars::{JsonSchema, json_schema};
 use serde::Deserialize;
@@ -211,12 +211,12 @@ impl Preset {
     }
 }
 
-fn files(path: &str) -> Result<Pattern, String> {
-    let pattern = Pattern::new(path).map_err(|expected| expected.to_string())?;
+fn files(path: &str) -> Result<Pattern, Expected> {
+    let pattern = Pattern::new(path).map_err(|expected| Expected(expected.to_string()))?;
     if Path::new(path).is_dir() {
-        Err(format!(
+        Err(Expected(format!(
             "a pattern for the files in this directory, such as {path}/*.log*"
-        ))
+        )))
     } else {
         Ok(pattern)
     }

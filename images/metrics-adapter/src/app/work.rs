@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use anyhow::Context;
 use management::Drain;
 
 use crate::pull;
@@ -37,10 +38,8 @@ impl Drain for Work {
         pull::close(&inputs);
     }
 
-    fn undrain(&self) -> Result<(), String> {
+    fn undrain(&self) -> anyhow::Result<()> {
         let listener = &self.app.listener;
-        listener
-            .reopen()
-            .map_err(|error| format!("{}: {error}", listener.addr()))
+        listener.reopen().with_context(|| listener.addr())
     }
 }

@@ -126,8 +126,9 @@ async fn reload(app: &AppState) -> Response {
     match app.handle.reload("request", false).await {
         Ok(_) => "the configuration was reloaded\n".into_response(),
         Err(error) => {
-            let text =
-                format!("reloading failed, and the previous configuration stays in use: {error}\n");
+            let text = format!(
+                "reloading failed, and the previous configuration stays in use: {error:#}\n"
+            );
             (StatusCode::INTERNAL_SERVER_ERROR, text).into_response()
         }
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use anyhow::anyhow;
 use management::{Drain, Listener};
 
 use crate::root::Root;
@@ -26,9 +27,9 @@ impl Drain for Work {
         self.root.set_paused(false);
     }
 
-    fn undrain(&self) -> Result<(), String> {
+    fn undrain(&self) -> anyhow::Result<()> {
         self.listener.reopen().map_err(|error| {
-            format!(
+            anyhow!(
                 "cannot listen on {} again after the drain: {error}; trying until it works",
                 self.listener.addr()
             )

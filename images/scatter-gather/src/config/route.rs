@@ -11,7 +11,7 @@ use gathering::merge::nested::EqualLists;
 use gathering::policy::{Policy, Quorum};
 use management::ConfigError;
 use management::settings::values::{Bytes, Deferred, Number, OneOrList, Time};
-use management::settings::{Field, scalar, words};
+use management::settings::{Expected, Field, scalar, words};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -299,9 +299,9 @@ impl Default for Timeout {
     }
 }
 
-fn timeout(text: &str) -> Result<Time, String> {
+fn timeout(text: &str) -> Result<Time, Expected> {
     match Time::parse(text)? {
-        Duration::ZERO => Err("a timeout longer than 0, such as 1s".to_owned()),
+        Duration::ZERO => Err("a timeout longer than 0, such as 1s".into()),
         timeout => Ok(Time(timeout)),
     }
 }

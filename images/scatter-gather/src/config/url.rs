@@ -8,9 +8,11 @@ use std::net::SocketAddrV6;
 
 use axum::http::Uri;
 use axum::http::uri::PathAndQuery;
+use management::settings::Expected;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio_rustls::rustls::pki_types::{InvalidDnsNameError, ServerName};
+use gathering::shard::ShardNumber;
 
 /// Describes a valid URL, for error messages.
 pub(super) const URL: &str = "a URL such as http://leaf:8000/search or https://leaf/";
@@ -57,10 +59,9 @@ pub(crate) struct Target {
 #[error("{0}")]
 pub(crate) struct InvalidUrl(String);
 
-/// The reader of configuration files takes the expectation as a text.
-impl From<InvalidUrl> for String {
+impl From<InvalidUrl> for Expected {
     fn from(error: InvalidUrl) -> Self {
-        error.0
+        Self(error.0)
     }
 }
 
@@ -130,11 +131,11 @@ impl Template {
     /// The resulting URL is invalid. The error describes what was expected.
     pub(crate) fn fill(
         &self,
-        shard: usize,
+        shard: ShardNumber,
         shards: usize,
         replica: usize,
     ) -> Result<Target, InvalidUrl> {
-        let numbers = [shard, shards, replica].map(|number| number.to_string());
+        let numbers = [shard.0, shards, replica].map(|number| number.to_string());
         let fill = |part: &str| {
             let mut filled = part.to_owned();
             for (placeholder, number) in PLACEHOLDERS.iter().zip(&numbers) {
@@ -176,7 +177,7 @@ impl Target {
                 "a URL without {name}; placeholders work only in the `url` of `leaf`"
             )));
         }
-        template.fill(0, 1, 0)
+        template.fill(ShardNumber(0), 1, 0)
     }
 
     /// The URI of a request to this server. In HTTP/2 it includes the host, in HTTP/1.1 only path and query.

@@ -151,7 +151,7 @@ impl Drain for Interruptible {
         self.work.resume();
     }
 
-    fn undrain(&self) -> Result<(), String> {
+    fn undrain(&self) -> Result<()> {
         self.work.undrain()
     }
 }

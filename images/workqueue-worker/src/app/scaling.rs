@@ -122,7 +122,7 @@ impl Drain for Scaling {
         self.is_paused.store(false, Ordering::Relaxed);
     }
 
-    fn undrain(&self) -> Result<(), String> {
+    fn undrain(&self) -> Result<()> {
         self.is_drained.send_replace(false);
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use anyhow::Context;
 use management::{Drain, Listener, Load};
 
 use crate::server::broker::Broker;
@@ -38,11 +39,11 @@ impl Drain for Work {
         self.queue.iter().for_each(Broker::resume);
     }
 
-    fn undrain(&self) -> Result<(), String> {
+    fn undrain(&self) -> anyhow::Result<()> {
         self.worker.iter().for_each(|worker| worker.resume());
         let reopen = |it: &Arc<Listener>| {
             it.reopen()
-                .map_err(|error| format!("listening on {} again failed: {error}", it.addr()))
+                .with_context(|| format!("listening on {} again failed", it.addr()))
         };
         self.listener.as_ref().map_or(Ok(()), reopen)
     }

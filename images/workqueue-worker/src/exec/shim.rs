@@ -209,15 +209,15 @@ impl Drain for Shim {
     fn resume(&self) {
         if let Err(error) = self.undrain() {
             tracing::error!(
-                error,
+                error = error.to_string(),
                 socket = %self.socket.display(),
                 "putting the socket back after a pause failed; workers cannot reach this shim until it is restarted"
             );
         }
     }
 
-    fn undrain(&self) -> Result<(), String> {
-        fs::rename(self.aside(), &self.socket).map_err(|error| error.to_string())
+    fn undrain(&self) -> Result<()> {
+        Ok(fs::rename(self.aside(), &self.socket)?)
     }
 }
 

@@ -150,7 +150,7 @@ fn token(line: &str) -> Result<(Scope, Secret)> {
     if token.contains(char::is_whitespace) {
         bail!("invalid line; {EXPECTED}");
     }
-    management::secret::check_token(token).map_err(anyhow::Error::msg)?;
+    management::secret::check_token(token)?;
     Ok((scope, Secret::from(token.to_owned())))
 }
 

@@ -153,7 +153,12 @@ impl PipelineFile {
         {
             seen.refusal = None;
             if seen.version != Ok(in_use) {
-                seen.refusal = self.handle.reload("submission", false).await.err();
+                seen.refusal = self
+                    .handle
+                    .reload("submission", false)
+                    .await
+                    .err()
+                    .map(|error| format!("{error:#}"));
             }
             seen.needs_reload = false;
         }

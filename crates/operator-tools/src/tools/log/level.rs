@@ -110,7 +110,7 @@ struct LevelArgs {
     time: Option<Duration>,
 }
 
-fn filter(text: &str) -> Result<String, String> {
+fn filter(text: &str) -> Result<String, logging::InvalidFilter> {
     let parts: Vec<&str> = text.split(',').map(str::trim).collect();
     let text = parts.join(",");
     if text != RESET {

@@ -24,7 +24,7 @@ use telemetry::logging::parse_filter;
 use telemetry::logging::ring::{Cursor, Next, Ring};
 use tokio::sync::mpsc;
 use tokio_util::task::TaskTracker;
-use tracing_subscriber::filter::{ParseError, Targets};
+use tracing_subscriber::filter::Targets;
 
 use crate::client::http::REQUEST_TIMEOUT;
 use crate::client::output::print;
@@ -122,9 +122,9 @@ pub(super) async fn logs(
     Ok((response_headers, body).into_response())
 }
 
-fn targets(text: &str) -> Result<Targets, String> {
+fn targets(text: &str) -> anyhow::Result<Targets> {
     parse_filter(text)?;
-    text.parse().map_err(|error: ParseError| error.to_string())
+    Ok(text.parse()?)
 }
 
 /// Sends log lines to the channel as they are written, until the client disconnects.

@@ -321,7 +321,7 @@ async fn a_token_is_demanded_by_all_but_the_probes() {
 #[tokio::test]
 async fn health_checks_cover_the_whole_process() {
     let api = ApiConfig {
-        live: Arc::new(|| Err("the driver stands still".to_owned())),
+        live: Arc::new(|| Err(anyhow::anyhow!("the driver stands still"))),
         ..ApiConfig::default()
     };
     let (_store, sidecar) = one_with(api).await;

@@ -2,7 +2,7 @@
 
 use management::duration::millis;
 use management::settings::values::{ExactText, Time};
-use management::settings::{scalar, words};
+use management::settings::{Expected, scalar, words};
 use queue::pipeline::{Condition, Property};
 use serde::Deserialize;
 
@@ -23,7 +23,7 @@ pub(super) enum CommandValue {
     Text(NotAList),
 }
 
-scalar!(pub(super) NotAList(std::convert::Infallible), |text| Err(as_list(text)));
+scalar!(pub(super) NotAList(std::convert::Infallible), |text| Err(Expected(as_list(text))));
 scalar!(pub(super) ConditionValue(Condition), CONDITION, parse_condition);
 scalar!(pub(super) PropertyValue(Property), PROPERTY, parse_property);
 scalar!(pub(super) Url(String), URL, |text| http_url(text).ok());
@@ -62,7 +62,7 @@ fn as_list(command: &str) -> String {
 }
 
 /// Reads the longest time for a command, in milliseconds. `0` means no limit, as for `timeout` of coreutils.
-fn time_limit(text: &str) -> Result<Option<u64>, String> {
+fn time_limit(text: &str) -> Result<Option<u64>, Expected> {
     if text == "none" {
         return Ok(None);
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use ::jmx::url::Address;
 use settings::Field;
 use settings::values::{Deferred, Texts};
-use settings::{ConfigError, Environment, Secret};
+use settings::{ConfigError, Environment, Expected, Secret};
 
 use super::keys::{KeyStoreKeys, SslValue};
 
@@ -49,12 +49,12 @@ pub(super) fn address(
     match (host_port, url.map(|value| value.field(top))) {
         (Some(_), Some(at)) => Err(at.error("found hostPort as well: expected only one of them")),
         (Some(at), None) => at
-            .parse(|text| Address::from_host_port(text.trim()).map_err(|error| error.0))
+            .parse(|text| Address::from_host_port(text.trim()).map_err(|error| Expected(error.0)))
             .map(Some),
         // `jmx_exporter` treats an empty value as missing.
         (None, Some(at)) if at.written().is_some_and(|text| text.trim().is_empty()) => Ok(None),
         (None, Some(at)) => at
-            .parse(|text| Address::from_url(text.trim()).map_err(|error| error.0))
+            .parse(|text| Address::from_url(text.trim()).map_err(|error| Expected(error.0)))
             .map(Some),
         (None, None) => Ok(None),
     }

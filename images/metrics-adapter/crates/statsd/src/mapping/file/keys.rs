@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::Deserialize;
 use settings::values::{Deferred, Entries, List};
-use settings::{scalar, words};
+use settings::{Expected, scalar, words};
 
 use super::numbers::{Bound, Count, Finite, GoDuration, Share};
 use crate::mapping::{Action, MatchType, MetricType, NonAsciiNames, Observer, SignedGauges};
@@ -170,11 +170,11 @@ words!(
     [("replace", NonAsciiNames::Replace), ("encode", NonAsciiNames::Encode)]
 );
 
-fn name_template(text: &str) -> Result<String, String> {
+fn name_template(text: &str) -> Result<String, Expected> {
     match text {
-        "" => Err("the name of the metric".to_owned()),
+        "" => Err("the name of the metric".into()),
         name if is_name_template(name) => Ok(name.to_owned()),
-        _ => Err(NAME.to_owned()),
+        _ => Err(NAME.into()),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
-use settings::{scalar, schema, values};
+use settings::{Expected, scalar, schema, values};
 
 use crate::number;
 
@@ -29,7 +29,7 @@ impl<'de, const MAX: u32> Deserialize<'de> for Count<MAX> {
             Some(count) if count.fract() == 0.0 && (0.0..=f64::from(MAX)).contains(&count) => {
                 Ok(Self(count as u32))
             }
-            _ => Err(format!("a whole number from 0 to {MAX}")),
+            _ => Err(Expected(format!("a whole number from 0 to {MAX}"))),
         })
     }
 }
