@@ -33,7 +33,7 @@ pub fn management_page(text: &str) -> Result<String, MarkerError> {
 
 /// Renders the commands of `ctl` as a table.
 fn commands_table(image: &Image) -> String {
-    let ctl = operator_tools::ctl::full_command(image, &[]);
+    let ctl = operator_tools::ctl::full_command::<()>(image);
     let rows = ctl
         .get_subcommands()
         .filter(|it| !it.is_hide_set())

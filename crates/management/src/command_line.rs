@@ -126,16 +126,15 @@ pub fn load<A: ImageArgs>(
     env: &dyn Environment,
     file: impl FnOnce(&Path) -> Result<FileSettings, ConfigError>,
 ) -> Result<Invocation<A>, LoadError> {
-    load_with_ctl(image, &[], command, argv, env, file)
+    load_with_ctl::<A, ctl::NoCommand>(image, command, argv, env, file)
 }
 
-/// Does the same as [`load`] for an image that adds its own subcommands to `ctl`.
+/// Does the same as [`load`] for an image that adds its own subcommands `C` to `ctl`.
 ///
 /// # Errors
 /// See [`load`].
-pub fn load_with_ctl<A: ImageArgs>(
+pub fn load_with_ctl<A: ImageArgs, C: clap::Subcommand + ctl::ImageCommand>(
     image: &Image,
-    ctl_commands: &[ctl::CtlCommand],
     command: Command,
     argv: impl IntoIterator<Item = OsString>,
     env: &dyn Environment,
@@ -153,15 +152,14 @@ pub fn load_with_ctl<A: ImageArgs>(
     // The flags of `ctl` are read apart, because an image may have flags with the same names and other meanings, such
     // as `--url`.
     if let Some((typed, words)) = command_line.split_at_subcommand("ctl") {
-        let matches = ctl::full_command(image, ctl_commands).try_get_matches_from(words)?;
+        let matches = ctl::full_command::<C>(image).try_get_matches_from(words)?;
         let settings = command_line
             .config_path(&typed)
             .and_then(|path| file(&path).ok())
             .unwrap_or_default();
         let configured = |name: &str| Some(command_line.configured_value(name, &settings)?.1);
-        let request = ctl::Request::new(
+        let request = ctl::Request::new::<C>(
             image,
-            ctl_commands,
             &matches,
             |name| typed_value(&typed, name),
             configured,

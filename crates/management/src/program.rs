@@ -45,7 +45,7 @@ pub fn main<A: ImageArgs>(
         }
         Ok(Invocation::Ctl(request)) => {
             signals::release();
-            ctl::main(image, &request)
+            ctl::main(image, *request)
         }
         Ok(Invocation::Program(loaded)) => {
             if !matches!(loaded.subcommand, Subcommand::Run) {

@@ -13,7 +13,7 @@ pub(crate) mod options;
 pub(crate) mod output;
 pub(crate) mod text;
 
-pub use command::{CommandFuture, CtlCommand};
+pub use command::{CommandFuture, ImageCommand, NoCommand};
 use http::{Client, REQUEST_TIMEOUT};
 use output::{Output, print};
 use text::printable;
@@ -39,12 +39,6 @@ pub enum Failure {
     /// A signal has interrupted the command. The value is the exit code that shells use for that.
     #[error("interrupted")]
     Interrupted(u8),
-}
-
-impl From<clap::Error> for Failure {
-    fn from(error: clap::Error) -> Self {
-        Self::Usage(error.to_string())
-    }
 }
 
 /// A command that is being run, with its client of the admin interface. Paths are relative to `/mgmt/v1/`.

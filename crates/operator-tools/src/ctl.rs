@@ -12,12 +12,13 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::client::http::Client;
 use crate::client::note;
 pub use crate::client::text::{row, table};
-pub use crate::client::{CommandFuture, Ctl, CtlCommand, Failure};
-use crate::tools::pod;
+pub use crate::client::{CommandFuture, Ctl, Failure, ImageCommand, NoCommand};
+use crate::tools::{ToolCommand, pod};
+use arguments::Action;
 pub use arguments::{Request, command, full_command};
 
 /// Runs the command, and returns its exit code. 69 and 77 have the meanings of sysexits.h.
-pub fn main(image: &Image, request: &Request) -> ExitCode {
+pub fn main(image: &Image, request: Request) -> ExitCode {
     let runtime = resource_limits::blocking::runtime(resource_limits::blocking::THREADS_MAX);
     let result = match runtime {
         Ok(runtime) => {
@@ -44,7 +45,7 @@ pub fn main(image: &Image, request: &Request) -> ExitCode {
 }
 
 /// Cancels the command after Ctrl-C or SIGTERM, so that an incomplete file is removed.
-async fn run_until_interrupted(image: &Image, request: &Request) -> Result<(), Failure> {
+async fn run_until_interrupted(image: &Image, request: Request) -> Result<(), Failure> {
     let listen = |kind| signal(kind).map_err(|error| Failure::Refused(error.to_string()));
     let mut interrupt = listen(SignalKind::interrupt())?;
     let mut terminate = listen(SignalKind::terminate())?;
@@ -55,10 +56,10 @@ async fn run_until_interrupted(image: &Image, request: &Request) -> Result<(), F
     }
 }
 
-async fn run(image: &Image, request: &Request) -> Result<(), Failure> {
+async fn run(image: &Image, request: Request) -> Result<(), Failure> {
     let args = &request.options.args;
     let names_interface = args.url.is_some() || args.socket.is_some() || args.token_file.is_some();
-    if request.command.name == pod::COMMAND && !names_interface {
+    if matches!(request.action, Action::Tool(ToolCommand::Pod)) && !names_interface {
         return pod::run_here(args.json).await;
     }
 
@@ -67,5 +68,8 @@ async fn run(image: &Image, request: &Request) -> Result<(), Failure> {
         client: Client::new(image, &request.options)?,
         json: request.options.args.json,
     };
-    (request.command.run)(&ctl, &request.arguments).await
+    match request.action {
+        Action::Tool(command) => command.run(&ctl).await,
+        Action::Image(command) => command.run(&ctl).await,
+    }
 }

@@ -1,5 +1,6 @@
 //! The tools that every image has. The module of a tool has its admin calls, its commands of `ctl` and its section of
-//! the web UI. To add a tool, write such a module and name it in [`TOOLS`]. `locks` is a short example.
+//! the web UI. To add a tool, write such a module and name it in [`TOOLS`] and its commands in [`ToolCommand`].
+//! `locks` is a short example.
 //!
 //! `ctl` may be newer or older than the process, so the types that both use follow these rules:
 //!
@@ -13,8 +14,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::client::CtlCommand;
 use crate::parts::ApiParts;
+
+mod command;
 
 mod charts;
 mod config;
@@ -34,7 +36,9 @@ mod status;
 mod support_bundle;
 mod threads;
 
-/// All tools, in the order in which help texts and the list of endpoints show them.
+pub(crate) use command::ToolCommand;
+
+/// All tools, in the order in which the list of endpoints shows them.
 pub(crate) const TOOLS: &[Tool] = &[
     index::TOOL,
     status::TOOL,
@@ -51,17 +55,15 @@ pub(crate) const TOOLS: &[Tool] = &[
     replicate::TOOL,
     login::TOOL,
     quit::TOOL,
-    support_bundle::TOOL,
 ];
 
 type Call = AdminCall<ApiParts>;
 
-/// The admin calls, `ctl` commands and web UI script of one tool for operators.
+/// The admin calls and web UI script of one tool for operators.
 pub(crate) struct Tool {
     pub(crate) calls: &'static [Call],
     /// The paths whose calls may take longer than the usual time limit.
     pub(crate) slow_paths: &'static [&'static str],
-    pub(crate) commands: &'static [CtlCommand],
     /// The names that `/mgmt/v1/info` lists in every image.
     capabilities: &'static [&'static str],
     /// The file name and the text of a script that adds a section to the web UI.
@@ -72,7 +74,6 @@ impl Tool {
     const EMPTY: Self = Self {
         calls: &[],
         slow_paths: &[],
-        commands: &[],
         capabilities: &[],
         section: None,
     };

@@ -18,6 +18,7 @@ use management::{ConfigError, Invocation, LoadError, Loaded, Location, SharedArg
 use rustix::process::Pid;
 
 use crate::IMAGE;
+use crate::ctl::CtlCommand;
 use crate::signal::Signal;
 use crate::spawn::Isolation;
 pub(crate) use args::{Args, Logs, Switch};
@@ -122,9 +123,8 @@ pub(crate) fn command() -> Command {
 /// Reads flags, environment variables and the configuration file.
 pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {
     let argv = std::env::args_os();
-    management::load_with_ctl(
+    management::load_with_ctl::<Args, CtlCommand>(
         &IMAGE,
-        crate::ctl::COMMANDS,
         command(),
         argv,
         &ProcessEnvironment,

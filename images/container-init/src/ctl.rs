@@ -1,34 +1,31 @@
 //! `ctl signal`, which sends a signal to the program.
 
-use clap::{Arg, ArgMatches, Command};
-use management::ctl::{Ctl, CtlCommand, Failure};
+use clap::Subcommand;
+use management::ctl::{CommandFuture, Ctl, Failure, ImageCommand};
 use serde_json::{Value, json};
 
 use crate::signal::{self, Signal};
 
 /// The commands that this image adds to `ctl`.
-pub(crate) const COMMANDS: &[CtlCommand] = &[CtlCommand {
-    name: "signal",
-    describe,
-    run: |ctl, arguments| Box::pin(run(ctl, arguments)),
-}];
-
-fn describe(command: Command) -> Command {
-    let name = Arg::new("name")
-        .value_name("NAME")
-        .required(true)
-        .value_parser(signal::parse)
-        .help("Name or number of the signal, such as HUP, SIGUSR1 or 15");
-    command
-        .about("Send a signal to the program, such as HUP to make it reload its configuration")
-        .arg(name)
+#[derive(Debug, Subcommand)]
+pub(crate) enum CtlCommand {
+    /// Send a signal to the program, such as HUP to make it reload its configuration
+    Signal {
+        /// Name or number of the signal, such as HUP, SIGUSR1 or 15
+        #[arg(value_name = "NAME", value_parser = signal::parse)]
+        signal: Signal,
+    },
 }
 
-async fn run(ctl: &Ctl<'_>, arguments: &ArgMatches) -> Result<(), Failure> {
-    let name = arguments
-        .get_one::<Signal>("name")
-        .copied()
-        .map(signal::name);
+impl ImageCommand for CtlCommand {
+    fn run<'a>(&'a self, ctl: &'a Ctl<'a>) -> CommandFuture<'a> {
+        let Self::Signal { signal } = self;
+        Box::pin(send(ctl, *signal))
+    }
+}
+
+async fn send(ctl: &Ctl<'_>, signal: Signal) -> Result<(), Failure> {
+    let name = signal::name(signal);
     let response = ctl.post("signal", json!({"signal": name})).await?;
     ctl.print(response, |sent: &Value| {
         let name = sent["signal"].as_str().unwrap_or_default();

@@ -32,6 +32,7 @@ use management::{
 use crate::IMAGE;
 use crate::agent::AgentConfig;
 use crate::campaign::CampaignConfig;
+use crate::ctl::CtlCommand;
 pub use args::{Args, BackendKind, Mode};
 use args::{OnLost, Storage};
 pub use backend::BackendConfig;
@@ -62,9 +63,8 @@ pub const TOKEN_END: u64 = 1 << 53;
 pub fn load() -> Result<Invocation<Args>, LoadError> {
     UsualFile("/etc/leader-elector/leader-elector.yml").load(command, needs_file, |command| {
         let argv = translate(std::env::args_os(), &ProcessEnvironment);
-        management::load_with_ctl(
+        management::load_with_ctl::<Args, CtlCommand>(
             &IMAGE,
-            crate::ctl::COMMANDS,
             command,
             argv,
             &ProcessEnvironment,

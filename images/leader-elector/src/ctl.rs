@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
-use clap::{Arg, ArgMatches, Command};
-use management::ctl::{Ctl, CtlCommand, Failure, row, table};
+use clap::Subcommand;
+use management::ctl::{CommandFuture, Ctl, Failure, ImageCommand, row, table};
 use serde::Deserialize;
 
 use crate::names::is_name;
@@ -15,11 +15,24 @@ const REMOVAL_WITHIN: Duration = Duration::from_secs(10);
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 
 /// The commands that this image adds to `ctl`.
-pub(crate) const COMMANDS: &[CtlCommand] = &[CtlCommand {
-    name: "members",
-    describe,
-    run: |ctl, arguments| Box::pin(run(ctl, arguments)),
-}];
+#[derive(Debug, Subcommand)]
+pub(crate) enum CtlCommand {
+    /// Show the members of the group, or remove one
+    Members {
+        #[command(subcommand)]
+        action: Option<MembersAction>,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum MembersAction {
+    /// Remove a dead member. Stop it first, because a running member rejoins
+    Remove {
+        /// Name of the member
+        #[arg(value_parser = member_name)]
+        name: String,
+    },
+}
 
 /// A [`crate::backend::MemberStatus`] from a process of any version.
 #[derive(Debug, Default, Deserialize)]
@@ -32,18 +45,14 @@ struct Member {
     reachable: bool,
 }
 
-fn describe(command: Command) -> Command {
-    let name = Arg::new("name")
-        .value_name("NAME")
-        .required(true)
-        .value_parser(member_name)
-        .help("Name of the member");
-    let remove = Command::new("remove")
-        .about("Remove a dead member. Stop it first, because a running member rejoins")
-        .arg(name);
-    command
-        .about("Show the members of the group, or remove one")
-        .subcommand(remove)
+impl ImageCommand for CtlCommand {
+    fn run<'a>(&'a self, ctl: &'a Ctl<'a>) -> CommandFuture<'a> {
+        let Self::Members { action } = self;
+        match action {
+            Some(MembersAction::Remove { name }) => Box::pin(remove(ctl, name)),
+            None => Box::pin(ctl.show(PATH, |members: &Vec<_>| render(members))),
+        }
+    }
 }
 
 /// The name becomes a part of a URL, in which other characters could make it name another member.
@@ -52,14 +61,6 @@ fn member_name(text: &str) -> anyhow::Result<String> {
         return Ok(text.to_owned());
     }
     Err(anyhow!("expected a name that `ctl members` shows"))
-}
-
-async fn run(ctl: &Ctl<'_>, arguments: &ArgMatches) -> Result<(), Failure> {
-    let removal = arguments.subcommand_matches("remove");
-    match removal.and_then(|removal| removal.get_one::<String>("name")) {
-        Some(name) => remove(ctl, name).await,
-        None => ctl.show(PATH, |members: &Vec<_>| render(members)).await,
-    }
 }
 
 /// Requests the removal of a member, waits until the group has removed it, and shows the remaining members.

@@ -1,27 +1,25 @@
-//! Describes a subcommand of `ctl`.
+//! Lets an image add its own subcommands to `ctl`.
 
+use std::fmt::Debug;
 use std::pin::Pin;
-
-use clap::{ArgMatches, Command};
 
 use super::{Ctl, Failure};
 
-/// A subcommand of `ctl` that a tool or an image adds.
-#[derive(Clone, Copy, Debug)]
-pub struct CtlCommand {
-    /// The word after `ctl`.
-    pub name: &'static str,
-    /// Adds the help and the arguments to an empty command of this name.
-    pub describe: fn(Command) -> Command,
-    /// Runs the command with the arguments that follow its name.
-    pub run: for<'a> fn(&'a Ctl<'a>, &'a ArgMatches) -> CommandFuture<'a>,
+/// The subcommands that an image adds to `ctl`: an enum that also derives [`clap::Subcommand`].
+pub trait ImageCommand: Debug + Send + Sync + 'static {
+    /// Runs the subcommand.
+    fn run<'a>(&'a self, ctl: &'a Ctl<'a>) -> CommandFuture<'a>;
 }
 
-/// A running [`CtlCommand`].
+/// A running [`ImageCommand`].
 pub type CommandFuture<'a> = Pin<Box<dyn Future<Output = Result<(), Failure>> + 'a>>;
 
-impl CtlCommand {
-    pub(crate) fn command(&self) -> Command {
-        (self.describe)(Command::new(self.name))
+/// The [`ImageCommand`] of an image that adds nothing to `ctl`.
+#[derive(Clone, Copy, Debug, clap::Subcommand)]
+pub enum NoCommand {}
+
+impl ImageCommand for NoCommand {
+    fn run<'a>(&'a self, _: &'a Ctl<'a>) -> CommandFuture<'a> {
+        match *self {}
     }
 }

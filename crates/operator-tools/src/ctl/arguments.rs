@@ -2,13 +2,12 @@
 
 use std::path::PathBuf;
 
-use clap::error::ErrorKind;
-use clap::{ArgMatches, Args, Command, FromArgMatches};
+use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
 use settings::{Image, LoadError};
 
-use crate::client::CtlCommand;
+use crate::client::ImageCommand;
 use crate::client::options::{CtlArgs, Options};
-use crate::tools::TOOLS;
+use crate::tools::ToolCommand;
 
 const ABOUT: &str =
     "Manage the running process: status, logs, threads, profile, drain, pause and more";
@@ -19,9 +18,14 @@ const EXIT_CODES: &str = "Exit codes: 0 success; 1 request refused; 2 usage erro
 #[derive(Debug)]
 pub struct Request {
     pub(super) options: Options,
-    pub(super) command: CtlCommand,
-    /// The arguments that follow the name of the command.
-    pub(super) arguments: ArgMatches,
+    pub(super) action: Action,
+}
+
+/// The subcommand of `ctl`, with its arguments.
+#[derive(Debug)]
+pub(super) enum Action {
+    Tool(ToolCommand),
+    Image(Box<dyn ImageCommand>),
 }
 
 /// The entry of `ctl` among the subcommands of an image. [`full_command`] reads what follows it.
@@ -31,23 +35,15 @@ pub fn command() -> Command {
         .after_help("Run `ctl --help` for its commands.")
 }
 
-/// The command with all its flags and subcommands, including those of the image.
-pub fn full_command(image: &Image, image_commands: &[CtlCommand]) -> Command {
-    CtlArgs::augment_args(Command::new("ctl"))
-        .subcommands(all_commands(image_commands).map(CtlCommand::command))
+/// The command with all its flags and subcommands, including the subcommands `C` of the image.
+pub fn full_command<C: Subcommand>(image: &Image) -> Command {
+    let command = CtlArgs::augment_args(Command::new("ctl"));
+    C::augment_subcommands(ToolCommand::augment_subcommands(command))
         .bin_name(format!("{} ctl", image.name))
         .about(ABOUT)
         .after_help(EXIT_CODES)
         .subcommand_required(true)
         .arg_required_else_help(true)
-}
-
-/// The commands of all images, and then those of this image.
-fn all_commands(image_commands: &[CtlCommand]) -> impl Iterator<Item = &CtlCommand> {
-    TOOLS
-        .iter()
-        .flat_map(|tool| tool.commands)
-        .chain(image_commands)
 }
 
 impl Request {
@@ -56,9 +52,8 @@ impl Request {
     ///
     /// # Errors
     /// `matches` does not come from [`full_command`].
-    pub fn new(
+    pub fn new<C: Subcommand + ImageCommand>(
         image: &Image,
-        image_commands: &[CtlCommand],
         matches: &ArgMatches,
         typed: impl Fn(&str) -> Option<String>,
         configured: impl Fn(&str) -> Option<String>,
@@ -90,13 +85,11 @@ impl Request {
                 .map(PathBuf::from),
         };
 
-        let unknown = || clap::Error::new(ErrorKind::InvalidSubcommand);
-        let (name, arguments) = matches.subcommand().ok_or_else(unknown)?;
-        let command = all_commands(image_commands).find(|command| command.name == name);
-        Ok(Self {
-            options,
-            command: *command.ok_or_else(unknown)?,
-            arguments: arguments.clone(),
-        })
+        let action = if matches.subcommand_name().is_some_and(C::has_subcommand) {
+            Action::Image(Box::new(C::from_arg_matches(matches)?))
+        } else {
+            Action::Tool(ToolCommand::from_arg_matches(matches)?)
+        };
+        Ok(Self { options, action })
     }
 }

@@ -10,8 +10,8 @@ use serde_json::Value;
 use settings::ConfigReport;
 
 use super::{Call, Tool};
-use crate::client::CtlCommand;
 use crate::client::text::{MISSING, or_dash, plain, row, table};
+use crate::client::{Ctl, Failure};
 use crate::config_endpoint::ConfigEndpoint;
 use crate::parts::Part;
 
@@ -22,13 +22,6 @@ pub(super) const TOOL: Tool = Tool {
         "Effective settings and their sources, with secrets redacted",
         |method| on(method, config),
     )],
-    commands: &[CtlCommand {
-        name: "config",
-        describe: |command| {
-            command.about("Show the effective settings and their sources, with secrets redacted")
-        },
-        run: |ctl, _| Box::pin(ctl.show("config", config_text)),
-    }],
     capabilities: &["config"],
     section: Some(("config.js", include_str!("config.js"))),
     ..Tool::EMPTY
@@ -40,6 +33,10 @@ async fn config(
 ) -> Result<impl IntoResponse, Problem> {
     let body = config.respond(slot).await?;
     Ok(([(CONTENT_TYPE, "application/json")], body))
+}
+
+pub(super) async fn run_config(ctl: &Ctl<'_>) -> Result<(), Failure> {
+    ctl.show("config", config_text).await
 }
 
 fn config_text(config: &ConfigReport) -> String {

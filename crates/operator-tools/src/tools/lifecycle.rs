@@ -67,7 +67,6 @@ pub(super) const TOOL: Tool = Tool {
             |method| on(method, shutdown),
         ),
     ],
-    commands: commands::ALL,
     capabilities: &["lifecycle", "pause", "preempt"],
     ..Tool::EMPTY
 };

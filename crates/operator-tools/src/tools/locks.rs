@@ -7,8 +7,8 @@ use serde_json::Value;
 use telemetry::locks::LocksReport;
 
 use super::{Call, Tool, json_response};
-use crate::client::CtlCommand;
 use crate::client::text::{milliseconds, row, table};
+use crate::client::{Ctl, Failure};
 
 pub(super) const TOOL: Tool = Tool {
     calls: &[Call::get(
@@ -17,11 +17,6 @@ pub(super) const TOOL: Tool = Tool {
         "Lock contention: acquisitions and wait times",
         |method| on(method, locks),
     )],
-    commands: &[CtlCommand {
-        name: "locks",
-        describe: |command| command.about("Show lock contention"),
-        run: |ctl, _| Box::pin(ctl.show("locks", locks_text)),
-    }],
     capabilities: &["locks"],
     section: Some(("locks.js", include_str!("locks.js"))),
     ..Tool::EMPTY
@@ -29,6 +24,10 @@ pub(super) const TOOL: Tool = Tool {
 
 async fn locks() -> Json<Value> {
     json_response(&telemetry::locks::report())
+}
+
+pub(super) async fn run_locks(ctl: &Ctl<'_>) -> Result<(), Failure> {
+    ctl.show("locks", locks_text).await
 }
 
 fn locks_text(report: &LocksReport) -> String {

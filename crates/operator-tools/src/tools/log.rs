@@ -6,7 +6,7 @@ use http_server::Scope::{Operate, Read};
 use super::{Call, Tool};
 
 pub(super) mod level;
-mod lines;
+pub(super) mod lines;
 
 pub(super) const TOOL: Tool = Tool {
     calls: &[
@@ -36,7 +36,6 @@ pub(super) const TOOL: Tool = Tool {
             |method| on(method, lines::logs),
         ),
     ],
-    commands: &[lines::COMMAND, level::COMMAND],
     capabilities: &["log-level", "logs"],
     ..Tool::EMPTY
 };

@@ -9,8 +9,8 @@ use http_server::{Problem, Slot};
 use telemetry::traffic::{NetworkReport, TrafficReport};
 
 use super::{Call, Tool};
-use crate::client::CtlCommand;
 use crate::client::text::{count, milliseconds, row, table};
+use crate::client::{Ctl, Failure};
 use crate::network_endpoint::NetworkEndpoint;
 use crate::parts::Part;
 
@@ -21,13 +21,6 @@ pub(super) const TOOL: Tool = Tool {
         "Traffic, errors, round-trip times and retransmissions per listener and upstream",
         |method| on(method, network_counters),
     )],
-    commands: &[CtlCommand {
-        name: "network",
-        describe: |command| {
-            command.about("Show connections, traffic, round-trip times and retransmissions")
-        },
-        run: |ctl, _| Box::pin(ctl.show("network", network_text)),
-    }],
     capabilities: &["network"],
     section: Some(("network.js", include_str!("network.js"))),
     ..Tool::EMPTY
@@ -39,6 +32,10 @@ async fn network_counters(
 ) -> Result<impl IntoResponse, Problem> {
     let body = network.respond(slot).await?;
     Ok(([(CONTENT_TYPE, "application/json")], body))
+}
+
+pub(super) async fn run_network(ctl: &Ctl<'_>) -> Result<(), Failure> {
+    ctl.show("network", network_text).await
 }
 
 fn network_text(network: &NetworkReport) -> String {

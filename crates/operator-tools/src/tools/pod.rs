@@ -9,11 +9,9 @@ use serde_json::{Value, json};
 
 use super::{Call, Tool, json_response};
 use crate::client::text::{row, table};
-use crate::client::{CtlCommand, Failure, print_response};
+use crate::client::{Ctl, Failure, print_response};
 use crate::parts::ApiParts;
 use crate::pod::overview::{self, OK, Overview, OwnStatus};
-
-pub(crate) const COMMAND: &str = "pod";
 
 pub(super) const TOOL: Tool = Tool {
     calls: &[Call::get(
@@ -22,13 +20,6 @@ pub(super) const TOOL: Tool = Tool {
         "Level and findings of each process in the pod",
         |method| on(method, pod),
     )],
-    commands: &[CtlCommand {
-        name: COMMAND,
-        describe: |command| {
-            command.about("Show the pod's processes; exit with 1 unless all are ok")
-        },
-        run: |ctl, _| Box::pin(async { show(ctl.get("pod").await?, ctl.json) }),
-    }],
     ..Tool::EMPTY
 };
 
@@ -39,6 +30,10 @@ async fn pod(State(parts): State<ApiParts>) -> Result<Json<Value>, Problem> {
         facts: crate::verdict::assess(&parts).await,
     };
     Ok(json_response(&overview::collect(Some(own)).await?))
+}
+
+pub(super) async fn run_pod(ctl: &Ctl<'_>) -> Result<(), Failure> {
+    show(ctl.get("pod").await?, ctl.json)
 }
 
 /// Runs `ctl pod` without the process of this container, which may hang or have no admin interface.

@@ -12,7 +12,7 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::on;
-use clap::{ArgMatches, Args, FromArgMatches};
+use clap::Args;
 use http_server::Scope::Read;
 use http_server::{Problem, Slot};
 use lifecycle::Lifecycle;
@@ -24,7 +24,7 @@ use super::{Call, Tool};
 use crate::client::http::REQUEST_TIMEOUT;
 use crate::client::output::Output;
 use crate::client::text::{row, table};
-use crate::client::{Ctl, CtlCommand, Failure, note};
+use crate::client::{Ctl, Failure, note};
 use crate::inspect::helper::{Format, ProfileJob};
 use crate::inspect::report::ProfileReport;
 use crate::inspect::{FLAME_GRAPH_BEGINNING, Inspector};
@@ -60,11 +60,6 @@ pub(super) const TOOL: Tool = Tool {
     ],
     // A profile has its own time limit.
     slow_paths: &["/mgmt/v1/profile", "/debug/pprof/profile"],
-    commands: &[CtlCommand {
-        name: "profile",
-        describe: ProfileArgs::augment_args,
-        run: |ctl, matches| Box::pin(run_profile(ctl, matches)),
-    }],
     capabilities: &["profile"],
     ..Tool::EMPTY
 };
@@ -171,8 +166,8 @@ async fn other_profile() -> Problem {
 }
 
 /// Record a CPU profile and show the hottest functions
-#[derive(Args)]
-struct ProfileArgs {
+#[derive(Args, Debug)]
+pub(crate) struct ProfileArgs {
     /// How long to record, at most 60
     #[arg(long, value_name = "N", default_value = "10", value_parser = seconds)]
     seconds: f64,
@@ -190,8 +185,8 @@ fn seconds(text: &str) -> anyhow::Result<f64> {
         .context("expected a number of seconds, above 0 and at most 60")
 }
 
-async fn run_profile(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
-    let ProfileArgs { seconds, output } = ProfileArgs::from_arg_matches(matches)?;
+pub(super) async fn run_profile(ctl: &Ctl<'_>, args: ProfileArgs) -> Result<(), Failure> {
+    let ProfileArgs { seconds, output } = args;
     let path = output.as_deref();
     let extension = path.and_then(Path::extension).unwrap_or_default();
     let extension = extension.to_ascii_lowercase();

@@ -12,7 +12,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use crate::client::{Ctl, CtlCommand, Failure};
+use crate::client::{Ctl, Failure};
 
 /// The endpoint of images that can read their configuration again.
 pub const RELOAD: Endpoint = RELOAD_CALL.endpoint();
@@ -25,12 +25,6 @@ pub const RELOAD_CALL: AdminCall<Arc<Reloader>> = AdminCall::post(
      large",
     |method| on(method, reload),
 );
-
-pub(super) const COMMAND: CtlCommand = CtlCommand {
-    name: "reload",
-    describe: |command| command.about("Reload the configuration, if the image supports it"),
-    run: |ctl, _| Box::pin(run_reload(ctl)),
-};
 
 /// The query of `POST /mgmt/v1/reload`.
 #[derive(Debug, Default, Deserialize)]
@@ -55,7 +49,7 @@ async fn reload(
         .map_err(|error| Problem::unprocessable(format!("{error:#}")))
 }
 
-async fn run_reload(ctl: &Ctl<'_>) -> Result<(), Failure> {
+pub(super) async fn run_reload(ctl: &Ctl<'_>) -> Result<(), Failure> {
     match ctl.client.json(Method::POST, "reload", None).await {
         Ok(response) => ctl.print(response, |report: &Value| {
             format!("the configuration is reloaded: {report}")

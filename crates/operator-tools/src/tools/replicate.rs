@@ -7,14 +7,14 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::on;
-use clap::{ArgMatches, Args, FromArgMatches};
+use clap::Args;
 use http_server::Problem;
 use http_server::Scope::Admin;
 use serde_json::{Value, json};
 
 use super::{Call, Tool, json_body, json_response};
 use crate::client::text::or_dash;
-use crate::client::{Ctl, CtlCommand, Failure};
+use crate::client::{Ctl, Failure};
 use crate::replicate::Replicator;
 use crate::replicate::messages::{Replicas, Replicate};
 
@@ -28,11 +28,6 @@ pub(super) const TOOL: Tool = Tool {
     )],
     // A request for replicas has its own time limit.
     slow_paths: &["/mgmt/v1/replicate"],
-    commands: &[CtlCommand {
-        name: "replicate",
-        describe: ReplicateArgs::augment_args,
-        run: |ctl, matches| Box::pin(run_replicate(ctl, matches)),
-    }],
     ..Tool::EMPTY
 };
 
@@ -51,8 +46,8 @@ async fn replicate(
 }
 
 /// Scale the --replicate target to this number of containers
-#[derive(Args)]
-struct ReplicateArgs {
+#[derive(Args, Debug)]
+pub(crate) struct ReplicateArgs {
     /// Number of containers, including this one
     #[arg(value_name = "COUNT")]
     count: u64,
@@ -61,8 +56,8 @@ struct ReplicateArgs {
     dry_run: bool,
 }
 
-async fn run_replicate(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
-    let ReplicateArgs { count, dry_run } = ReplicateArgs::from_arg_matches(matches)?;
+pub(super) async fn run_replicate(ctl: &Ctl<'_>, args: ReplicateArgs) -> Result<(), Failure> {
+    let ReplicateArgs { count, dry_run } = args;
     let body = json!(Replicate {
         replicas: count,
         reason: None,

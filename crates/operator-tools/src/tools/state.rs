@@ -12,7 +12,7 @@ use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::on;
-use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
+use clap::{Args, Subcommand};
 use http_body_util::BodyExt;
 use http_server::Problem;
 use http_server::Scope::{Admin, Operate, Read};
@@ -28,7 +28,7 @@ use super::lifecycle::PAUSE_MAX;
 use super::{Call, Tool, json_response};
 use crate::client::output::{self, Output};
 use crate::client::text::{row, table};
-use crate::client::{Ctl, CtlCommand, Failure};
+use crate::client::{Ctl, Failure};
 use crate::parts::Part;
 
 pub(super) const TOOL: Tool = Tool {
@@ -66,11 +66,6 @@ pub(super) const TOOL: Tool = Tool {
     ],
     // Saves and restores have no time limit.
     slow_paths: &["/mgmt/v1/state", "/mgmt/v1/state/snapshot"],
-    commands: &[CtlCommand {
-        name: "state",
-        describe: StateArgs::augment_args,
-        run: |ctl, matches| Box::pin(run_state(ctl, matches)),
-    }],
     ..Tool::EMPTY
 };
 
@@ -209,8 +204,8 @@ fn file_failed(error: std::io::Error) -> Problem {
 }
 
 /// Show, save or restore the state
-#[derive(Args)]
-struct StateArgs {
+#[derive(Args, Debug)]
+pub(crate) struct StateArgs {
     #[command(subcommand)]
     action: Option<StateAction>,
 }
@@ -229,8 +224,8 @@ enum StateAction {
     },
 }
 
-async fn run_state(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
-    let StateArgs { action } = StateArgs::from_arg_matches(matches)?;
+pub(super) async fn run_state(ctl: &Ctl<'_>, args: StateArgs) -> Result<(), Failure> {
+    let StateArgs { action } = args;
     match action {
         None => ctl.show("state", state_text).await,
         Some(StateAction::Save { file }) => run_save(ctl, file.as_deref()).await,

@@ -20,7 +20,7 @@ use super::log::level::{LogLevel, level_text, log_level};
 use super::{Call, Tool, json_response};
 use crate::client::output::print;
 use crate::client::text::{MISSING, count, or_dash, printable, row, table};
-use crate::client::{Ctl, CtlCommand, Failure};
+use crate::client::{Ctl, Failure};
 use crate::facts::{Facts, Level, Table, rough_duration};
 use crate::parts::ApiParts;
 use crate::process_info::API_VERSION;
@@ -40,11 +40,6 @@ pub(super) const TOOL: Tool = Tool {
             |method| on(method, info),
         ),
     ],
-    commands: &[CtlCommand {
-        name: "status",
-        describe: |command| command.about("Show status and health"),
-        run: |ctl, _| Box::pin(run_status(ctl)),
-    }],
     ..Tool::EMPTY
 };
 
@@ -148,7 +143,7 @@ fn process_info(parts: &ApiParts) -> Info {
     }
 }
 
-async fn run_status(ctl: &Ctl<'_>) -> Result<(), Failure> {
+pub(super) async fn run_status(ctl: &Ctl<'_>) -> Result<(), Failure> {
     let response = ctl.get("status").await?;
     let refuses_colour = ProcessEnvironment
         .get("NO_COLOR")

@@ -4,24 +4,14 @@ use std::io;
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use clap::{ArgMatches, Args, FromArgMatches};
+use clap::Args;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use reqwest::Method;
 
-use super::Tool;
 use crate::client::http::REQUEST_TIMEOUT;
 use crate::client::output::Output;
-use crate::client::{Ctl, CtlCommand, Failure, note};
-
-pub(super) const TOOL: Tool = Tool {
-    commands: &[CtlCommand {
-        name: "support-bundle",
-        describe: SupportBundleArgs::augment_args,
-        run: |ctl, matches| Box::pin(run_support_bundle(ctl, matches)),
-    }],
-    ..Tool::EMPTY
-};
+use crate::client::{Ctl, Failure, note};
 
 /// The files of the archive, and the paths from which they come. The saved state is left out, because it has the
 /// user's data.
@@ -37,18 +27,21 @@ const FILES: [(&str, &str); 8] = [
 ];
 
 /// Archive status, configuration, metrics, logs, threads and a short profile for a bug report
-#[derive(Args)]
+#[derive(Args, Debug)]
 // The commands of an image are listed before this one.
 #[command(display_order = 100)]
-struct SupportBundleArgs {
+pub(crate) struct SupportBundleArgs {
     /// Output file, or - for stdout. Default: IMAGE-support-TIME.tar.gz
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
 
 /// Writes the archive. Each part that cannot be fetched is listed in the file `errors.txt`.
-async fn run_support_bundle(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
-    let SupportBundleArgs { output: path } = SupportBundleArgs::from_arg_matches(matches)?;
+pub(super) async fn run_support_bundle(
+    ctl: &Ctl<'_>,
+    args: SupportBundleArgs,
+) -> Result<(), Failure> {
+    let SupportBundleArgs { output: path } = args;
     let now = SystemTime::now();
     let time: String = telemetry::rfc3339(now)
         .chars()

@@ -6,7 +6,7 @@ use axum::http::header::ACCEPT;
 use axum::http::{HeaderMap, Method};
 use axum::response::{IntoResponse, Response};
 use axum::routing::on;
-use clap::{ArgMatches, Args, FromArgMatches};
+use clap::Args;
 use http_server::Problem;
 use http_server::Scope::Read;
 use serde::Deserialize;
@@ -15,7 +15,7 @@ use settings::flag_value;
 use stacks::ThreadDump;
 
 use super::{Call, Tool};
-use crate::client::{Ctl, CtlCommand, Failure};
+use crate::client::{Ctl, Failure};
 use crate::inspect::{Inspector, text};
 use crate::parts::Part;
 
@@ -34,11 +34,6 @@ pub(super) const TOOL: Tool = Tool {
             |method| on(method, threads),
         ),
     ],
-    commands: &[CtlCommand {
-        name: "threads",
-        describe: ThreadsArgs::augment_args,
-        run: |ctl, matches| Box::pin(run_threads(ctl, matches)),
-    }],
     capabilities: &["threads"],
     section: Some(("threads.js", include_str!("threads.js"))),
     ..Tool::EMPTY
@@ -112,8 +107,8 @@ async fn dump(
 }
 
 /// Show each thread with its CPU time and its stack
-#[derive(Args)]
-struct ThreadsArgs {
+#[derive(Args, Debug)]
+pub(crate) struct ThreadsArgs {
     /// In container-init: also read the program's native stacks
     #[arg(long)]
     native: bool,
@@ -122,8 +117,8 @@ struct ThreadsArgs {
     dump: bool,
 }
 
-async fn run_threads(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
-    let ThreadsArgs { native, dump } = ThreadsArgs::from_arg_matches(matches)?;
+pub(super) async fn run_threads(ctl: &Ctl<'_>, args: ThreadsArgs) -> Result<(), Failure> {
+    let ThreadsArgs { native, dump } = args;
     if dump {
         let response = ctl.client.json(Method::POST, "threads/dump", None).await?;
         return ctl.print(response, |dump: &Value| {

@@ -2,64 +2,25 @@
 
 use std::time::Duration;
 
-use clap::{ArgMatches, Args, FromArgMatches};
+use clap::Args;
 use lifecycle::LifecycleReport;
 use serde_json::{Value, json};
 use settings::duration;
 
 use super::{Pause, Preempt};
 use crate::client::text::or_dash;
-use crate::client::{Ctl, CtlCommand, Failure, note};
-use crate::tools::reload;
-
-pub(super) const ALL: &[CtlCommand] = &[
-    CtlCommand {
-        name: "drain",
-        describe: |command| {
-            command.about(
-                "Fail readiness, stop accepting work and finish in-flight work, without exiting",
-            )
-        },
-        run: |ctl, _| Box::pin(change(ctl, "drain", json!({}))),
-    },
-    CtlCommand {
-        name: "undrain",
-        describe: |command| command.about("Accept work again after a drain"),
-        run: |ctl, _| Box::pin(change(ctl, "undrain", json!({}))),
-    },
-    CtlCommand {
-        name: "pause",
-        describe: PauseArgs::augment_args,
-        run: |ctl, matches| Box::pin(run_pause(ctl, matches)),
-    },
-    CtlCommand {
-        name: "resume",
-        describe: |command| command.about("End a pause early"),
-        run: |ctl, _| Box::pin(change(ctl, "resume", json!({}))),
-    },
-    CtlCommand {
-        name: "shutdown",
-        describe: |command| command.about("Shut down gracefully, as on SIGTERM"),
-        run: |ctl, _| Box::pin(change(ctl, "shutdown", json!({}))),
-    },
-    reload::COMMAND,
-    CtlCommand {
-        name: "preempt",
-        describe: PreemptArgs::augment_args,
-        run: |ctl, matches| Box::pin(run_preempt(ctl, matches)),
-    },
-];
+use crate::client::{Ctl, Failure, note};
 
 /// Start no new work for a time. Ports stay open
-#[derive(Args)]
-struct PauseArgs {
+#[derive(Args, Debug)]
+pub(crate) struct PauseArgs {
     /// Resume after this time, at most 10m
     #[arg(long = "for", value_name = "DURATION", default_value = "1m", value_parser = duration::parse)]
     time: Duration,
 }
 
-async fn run_pause(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
-    let PauseArgs { time } = PauseArgs::from_arg_matches(matches)?;
+pub(in crate::tools) async fn run_pause(ctl: &Ctl<'_>, args: PauseArgs) -> Result<(), Failure> {
+    let PauseArgs { time } = args;
     let body = Pause {
         time: Some(duration::format(time)),
     };
@@ -67,8 +28,8 @@ async fn run_pause(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Save state, finish in-flight work and exit before a deadline
-#[derive(Args)]
-struct PreemptArgs {
+#[derive(Args, Debug)]
+pub(crate) struct PreemptArgs {
     /// Time within which the process must exit, such as 20s
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     deadline: Duration,
@@ -77,8 +38,8 @@ struct PreemptArgs {
     reason: Option<String>,
 }
 
-async fn run_preempt(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
-    let PreemptArgs { deadline, reason } = PreemptArgs::from_arg_matches(matches)?;
+pub(in crate::tools) async fn run_preempt(ctl: &Ctl<'_>, args: PreemptArgs) -> Result<(), Failure> {
+    let PreemptArgs { deadline, reason } = args;
     let body = Preempt {
         deadline: None,
         deadline_ms: Some(duration::millis(deadline)),
@@ -86,6 +47,11 @@ async fn run_preempt(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure>
         by: None,
     };
     change(ctl, "preempt", json!(body)).await
+}
+
+/// Requests a change that has no parameters. `name` is the last part of its path.
+pub(in crate::tools) async fn run_change(ctl: &Ctl<'_>, name: &str) -> Result<(), Failure> {
+    change(ctl, name, json!({})).await
 }
 
 async fn change(ctl: &Ctl<'_>, change: &str, body: Value) -> Result<(), Failure> {

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, Method};
-use clap::{ArgMatches, Args, FromArgMatches};
+use clap::Args;
 use http_server::Problem;
 use http_server::security::is_json;
 use serde::{Deserialize, Serialize};
@@ -16,16 +16,10 @@ use telemetry::logging;
 use telemetry::logging::Logging;
 
 use crate::client::text::or_dash;
-use crate::client::{Ctl, CtlCommand, Failure};
+use crate::client::{Ctl, Failure};
 use crate::log_readers::LogReaders;
 use crate::parts::Part;
 use crate::tools::{json_body, json_response};
-
-pub(super) const COMMAND: CtlCommand = CtlCommand {
-    name: "level",
-    describe: LevelArgs::augment_args,
-    run: |ctl, matches| Box::pin(run_level(ctl, matches)),
-};
 
 /// The word that `level` takes instead of a filter, to return to the configured one.
 const RESET: &str = "reset";
@@ -100,8 +94,8 @@ pub(in crate::tools) fn log_level(logs: &Logging) -> LogLevel {
 }
 
 /// Show or change the log level. `reset` restores the configured level
-#[derive(Args)]
-struct LevelArgs {
+#[derive(Args, Debug)]
+pub(crate) struct LevelArgs {
     /// A level such as debug, or a filter such as info,hyper=warn
     #[arg(value_name = "FILTER", value_parser = filter)]
     filter: Option<String>,
@@ -119,8 +113,8 @@ fn filter(text: &str) -> Result<String, logging::InvalidFilter> {
     Ok(text)
 }
 
-async fn run_level(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
-    let LevelArgs { filter, time } = LevelArgs::from_arg_matches(matches)?;
+pub(in crate::tools) async fn run_level(ctl: &Ctl<'_>, args: LevelArgs) -> Result<(), Failure> {
+    let LevelArgs { filter, time } = args;
     let (method, body) = match filter.as_deref() {
         None => (Method::GET, None),
         Some(RESET) => (Method::DELETE, None),

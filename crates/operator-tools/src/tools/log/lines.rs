@@ -13,7 +13,7 @@ use axum::extract::{Extension, Query, State};
 use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use clap::{ArgMatches, Args, FromArgMatches};
+use clap::Args;
 use http_server::LongPollGuard;
 use http_server::listener::{Busy, Slot};
 use http_server::problem::Problem;
@@ -29,15 +29,9 @@ use tracing_subscriber::filter::Targets;
 use crate::client::http::REQUEST_TIMEOUT;
 use crate::client::output::print;
 use crate::client::text::{plain, printable};
-use crate::client::{Ctl, CtlCommand, Failure, note};
+use crate::client::{Ctl, Failure, note};
 use crate::log_readers::{LOG_STREAMS_MAX, LogReaders};
 use crate::parts::Part;
-
-pub(super) const COMMAND: CtlCommand = CtlCommand {
-    name: "logs",
-    describe: LogsArgs::augment_args,
-    run: |ctl, matches| Box::pin(run_logs(ctl, matches)),
-};
 
 /// Size limit of a response without `follow`. It fits the ring buffer and lines that are written while it is read.
 const RESPONSE_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -200,8 +194,8 @@ impl hyper::body::Body for Chunks {
 }
 
 /// Show recent log lines
-#[derive(Args)]
-struct LogsArgs {
+#[derive(Args, Debug)]
+pub(crate) struct LogsArgs {
     /// Follow the log
     #[arg(short, long)]
     follow: bool,
@@ -210,8 +204,8 @@ struct LogsArgs {
     tail: usize,
 }
 
-async fn run_logs(ctl: &Ctl<'_>, matches: &ArgMatches) -> Result<(), Failure> {
-    let LogsArgs { follow, tail } = LogsArgs::from_arg_matches(matches)?;
+pub(in crate::tools) async fn run_logs(ctl: &Ctl<'_>, args: LogsArgs) -> Result<(), Failure> {
+    let LogsArgs { follow, tail } = args;
     let path = format!("logs?tail={tail}&follow={follow}");
     let mut request = ctl.client.request(Method::GET, &path);
     if !follow {
