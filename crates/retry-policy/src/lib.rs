@@ -31,12 +31,6 @@ impl RetryPolicy {
         self.first_pause.saturating_mul(factor).min(self.pause_max)
     }
 
-    /// The same as [`RetryPolicy::pause`], in microseconds.
-    #[must_use]
-    pub fn pause_us(self, earlier_failures: u32) -> u64 {
-        u64::try_from(self.pause(earlier_failures).as_micros()).unwrap_or(u64::MAX)
-    }
-
     /// Begins to count failures.
     #[must_use]
     pub fn backoff(self) -> Backoff {
@@ -85,7 +79,7 @@ mod tests {
     #[test]
     fn any_number_of_failures_gives_the_longest_pause() {
         for failures in [31, 32, 64, u32::MAX] {
-            assert_eq!(POLICY.pause_us(failures), 500_000);
+            assert_eq!(POLICY.pause(failures), POLICY.pause_max);
         }
     }
 }

@@ -8,7 +8,7 @@ use processes::Stat;
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
-use crate::threads::{Ticks, cpu_ns, run_delay_ns, stat, thread_ids, ticks};
+use crate::threads::{Ticks, cpu_time, run_delay, stat, thread_ids, ticks};
 use crate::unwind::Process;
 
 /// How often the list of threads and their CPU times are read.
@@ -53,8 +53,8 @@ struct Recording {
     name: String,
     /// The file `stat` of the thread, while the thread exists.
     stat: Option<File>,
-    cpu_ns_at_start: u64,
-    cpu_ns_last: u64,
+    cpu_time_at_start: Duration,
+    cpu_time_last: Duration,
     ticks_at_start: Ticks,
     ticks_last: Ticks,
     /// The samples in which the thread ran its own code.
@@ -162,7 +162,7 @@ impl Recorded {
             if !is_wanted(recording) || !recording.is_running() {
                 continue;
             }
-            let previous_delay = run_delay_ns(self.pid, *tid);
+            let previous_delay = run_delay(self.pid, *tid);
             // A thread that a debugger holds cannot be stopped, and is left out.
             let Ok(Some(trace)) = self.process.trace_running(*tid) else {
                 continue;
@@ -171,7 +171,7 @@ impl Recorded {
             let instruction = trace.addresses.first();
             if !instruction.is_some_and(|it| self.process.is_in_system_call(*it)) {
                 recording.in_own_code.add(trace.addresses);
-            } else if trace.is_waiting_call && run_delay_ns(self.pid, *tid) > previous_delay {
+            } else if trace.is_waiting_call && run_delay(self.pid, *tid) > previous_delay {
                 recording.wake_ups += 1;
             } else {
                 recording.in_calls.add(trace.addresses);
@@ -189,17 +189,17 @@ impl Recorded {
 fn list_threads(pid: u32, recordings: &mut BTreeMap<u32, Recording>) -> Result<(), Error> {
     let is_first = recordings.is_empty();
     for tid in thread_ids(pid)? {
-        let Some((cpu_ns, ticks)) = cpu_ns(pid, tid).zip(ticks(pid, tid)) else {
+        let Some((cpu_time, ticks)) = cpu_time(pid, tid).zip(ticks(pid, tid)) else {
             continue;
         };
         let recording = recordings.entry(tid).or_insert_with(|| Recording {
             stat: File::open(format!("/proc/{pid}/task/{tid}/stat")).ok(),
             // All time of a thread that has started during the recording belongs to the profile.
-            cpu_ns_at_start: if is_first { cpu_ns } else { 0 },
+            cpu_time_at_start: if is_first { cpu_time } else { Duration::ZERO },
             ticks_at_start: if is_first { ticks } else { Ticks::default() },
             ..Recording::default()
         });
-        recording.cpu_ns_last = cpu_ns;
+        recording.cpu_time_last = cpu_time;
         recording.ticks_last = ticks;
         recording.is_running();
     }
@@ -276,7 +276,8 @@ impl Recording {
     /// A thread that waits for a CPU in a call such as `read` may have slept or worked there. So the calls get at
     /// most the share that the kernel has counted as its own time.
     fn divide_cpu_time(&self) -> [(&Samples, u64); 2] {
-        let cpu_ns = self.cpu_ns_last.saturating_sub(self.cpu_ns_at_start);
+        let cpu_time = self.cpu_time_last.saturating_sub(self.cpu_time_at_start);
+        let cpu_ns = u64::try_from(cpu_time.as_nanos()).unwrap_or(u64::MAX);
         let call_samples = self.in_calls.count();
         let all_samples = call_samples + self.in_own_code.count();
         let by_samples = (cpu_ns * call_samples).checked_div(all_samples);
@@ -321,7 +322,7 @@ mod tests {
             (0, 0, 5, 5, [1000, 0]),
         ] {
             let recording = Recording {
-                cpu_ns_last: 1000,
+                cpu_time_last: Duration::from_micros(1),
                 ticks_last: Ticks { user, kernel },
                 in_own_code: Samples([(vec![1], own_samples)].into()),
                 in_calls: Samples([(vec![2], call_samples)].into()),

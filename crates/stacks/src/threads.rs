@@ -1,6 +1,7 @@
 //! Lists the threads of a process, with their statistics from `/proc`.
 
 use std::fs;
+use std::time::Duration;
 
 use processes::Stat;
 use serde::{Deserialize, Serialize};
@@ -85,7 +86,7 @@ fn read(pid: u32, tid: u32) -> Option<Thread> {
         state: state_in_words(state).to_owned(),
         waits_for: waits_for(state, wchan.as_deref()).map(str::to_owned),
         wchan,
-        cpu_ms: cpu_ns(pid, tid)? / 1_000_000,
+        cpu_ms: cpu_time(pid, tid)?.as_millis().try_into().ok()?,
         voluntary_switches: count("voluntary_ctxt_switches:").unwrap_or(0),
         involuntary_switches: count("nonvoluntary_ctxt_switches:").unwrap_or(0),
     })
@@ -102,26 +103,28 @@ pub(crate) fn stat(pid: u32, tid: u32) -> Option<Stat> {
     Stat::read(format!("/proc/{pid}/task/{tid}/stat"))
 }
 
-/// CPU time of a thread since its start, in nanoseconds.
-pub(crate) fn cpu_ns(pid: u32, tid: u32) -> Option<u64> {
+/// CPU time of a thread since its start.
+pub(crate) fn cpu_time(pid: u32, tid: u32) -> Option<Duration> {
     let schedstat = read_file(pid, tid, "schedstat").unwrap_or_default();
     let exact = schedstat.split(' ').next().and_then(|it| it.parse().ok());
     if let Some(nanoseconds @ 1..) = exact {
-        return Some(nanoseconds);
+        return Some(Duration::from_nanos(nanoseconds));
     }
 
     // Kernels without scheduler statistics only count clock ticks.
     let Ticks { user, kernel } = ticks(pid, tid)?;
-    Some((user + kernel) * (1_000_000_000 / rustix::param::clock_ticks_per_second().max(1)))
+    let tick_ns = 1_000_000_000 / rustix::param::clock_ticks_per_second().max(1);
+    Some(Duration::from_nanos((user + kernel) * tick_ns))
 }
 
-/// How long a thread has waited for a CPU since its start, in nanoseconds. A wait counts when it has ended.
-pub(crate) fn run_delay_ns(pid: u32, tid: u32) -> Option<u64> {
+/// How long a thread has waited for a CPU since its start. A wait counts when it has ended.
+pub(crate) fn run_delay(pid: u32, tid: u32) -> Option<Duration> {
     read_file(pid, tid, "schedstat")?
         .split(' ')
         .nth(1)?
         .parse()
         .ok()
+        .map(Duration::from_nanos)
 }
 
 /// CPU time of a thread in clock ticks, by where the thread has spent it.

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use http_server::escape_html;
 use http_server::page::BASE_STYLE;
 use stacks::Profile;
 
 /// Functions with less than this part of the CPU time are left out, because they would be thinner than a pixel.
-const SMALLEST_PART: u64 = 2000;
+const SMALLEST_PART: u32 = 2000;
 /// Number of colours in `flame_graph.css`.
 const COLOURS: usize = 6;
 
@@ -16,7 +17,7 @@ const COLOURS: usize = 6;
 #[derive(Default)]
 struct Node<'p> {
     /// CPU time in this function and in those that it calls.
-    cpu_ns: u64,
+    cpu_time: Duration,
     callees: BTreeMap<&'p str, Node<'p>>,
 }
 
@@ -24,31 +25,32 @@ struct Node<'p> {
 struct Graph {
     markup: String,
     boxes: u64,
-    total_ns: u64,
+    total_time: Duration,
 }
 
 /// The whole page.
 pub(super) fn page(image: &str, profile: &Profile) -> String {
     let mut root = Node::default();
     for stack in &profile.stacks {
+        let cpu_time = Duration::from_nanos(stack.cpu_ns);
         let mut node = &mut root;
-        node.cpu_ns += stack.cpu_ns;
+        node.cpu_time += cpu_time;
         for name in [&stack.thread].into_iter().chain(stack.frames.iter().rev()) {
             node = node.callees.entry(name).or_default();
-            node.cpu_ns += stack.cpu_ns;
+            node.cpu_time += cpu_time;
         }
     }
     let mut graph = Graph {
         markup: String::new(),
         boxes: 0,
-        total_ns: root.cpu_ns,
+        total_time: root.cpu_time,
     };
-    graph.add("all threads", &root, root.cpu_ns);
+    graph.add("all threads", &root, root.cpu_time);
 
     let samples: u64 = profile.stacks.iter().map(|stack| stack.samples).sum();
     let summary = format!(
         "{:.2} s of CPU time in {:.1} s, from {samples} samples. Recorded at {}.",
-        root.cpu_ns as f64 / 1e9,
+        root.cpu_time.as_secs_f64(),
         profile.duration.as_secs_f64(),
         telemetry::rfc3339(profile.started)
     );
@@ -64,10 +66,13 @@ pub(super) fn page(image: &str, profile: &Profile) -> String {
 }
 
 impl Graph {
-    fn add(&mut self, name: &str, node: &Node<'_>, caller_ns: u64) {
-        let percent = |whole_ns: u64| 100.0 * node.cpu_ns.max(1) as f64 / whole_ns.max(1) as f64;
-        let width = percent(caller_ns);
-        let share = percent(self.total_ns);
+    fn add(&mut self, name: &str, node: &Node<'_>, caller_time: Duration) {
+        // An empty profile must not cause a division by zero.
+        let shortest = Duration::from_nanos(1);
+        let cpu_time = node.cpu_time.max(shortest);
+        let percent = |whole: Duration| 100.0 * cpu_time.div_duration_f64(whole.max(shortest));
+        let width = percent(caller_time);
+        let share = percent(self.total_time);
         // The functions of one crate have one colour.
         let crate_name = name
             .trim_start_matches('<')
@@ -85,8 +90,8 @@ impl Graph {
             r##"<div id="f{id}" style="width:{width:.3}%"><a href="#f{id}" class="c{colour}" title="{name}: {share:.1} %">{name}</a>"##
         );
         for (name, callee) in &node.callees {
-            if callee.cpu_ns > self.total_ns / SMALLEST_PART {
-                self.add(name, callee, node.cpu_ns);
+            if callee.cpu_time > self.total_time / SMALLEST_PART {
+                self.add(name, callee, node.cpu_time);
             }
         }
         self.markup.push_str("</div>");
@@ -95,7 +100,7 @@ impl Graph {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, UNIX_EPOCH};
+    use std::time::UNIX_EPOCH;
 
     use stacks::Stack;
 

@@ -203,12 +203,9 @@ impl Transaction<'_> {
             };
             let earlier_failures = (item.failures + item.crashes).saturating_sub(1);
             let earlier_failures = u32::try_from(earlier_failures).unwrap_or(u32::MAX);
-            let pause = policy.pause_us(earlier_failures) / 1000;
-            // Items that failed at the same time are not all repeated at the same time.
-            let spread = hash(&format!("{}{}", item.id, item.epoch)) % (pause / 5 * 2 + 1);
             let pause = match verdict {
                 Verdict::Postponed => POSTPONED,
-                _ => Duration::from_millis(pause - pause / 5 + spread),
+                _ => with_jitter(policy.pause(earlier_failures), &item),
             };
             item.due_at = self.now + after.unwrap_or(pause);
         }
@@ -265,4 +262,11 @@ pub(super) fn below(id: &str, way: &str) -> String {
         true => format!("~{:016x}>{way}", hash(id)),
         false => format!("{id}>{way}"),
     }
+}
+
+/// Changes a pause by up to a fifth, so that items that failed at the same time are not all retried at the same time.
+fn with_jitter(pause: Duration, item: &Item) -> Duration {
+    let fifth_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX) / 5;
+    let jitter_ms = hash(&format!("{}{}", item.id, item.epoch)) % (2 * fifth_ms + 1);
+    pause.saturating_sub(Duration::from_millis(fifth_ms)) + Duration::from_millis(jitter_ms)
 }
