@@ -7,6 +7,7 @@ use std::thread::JoinHandle;
 use nix::sys::ptrace;
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
+use processes::Stat;
 
 use crate::Child;
 
@@ -116,8 +117,8 @@ impl Thread {
     /// Whether the thread waits for an event, instead of running or waiting for a CPU.
     #[must_use]
     pub fn is_sleeping(&self) -> bool {
-        std::fs::read_to_string(format!("/proc/{}/status", self.id))
-            .is_ok_and(|status| status.contains("State:\tS"))
+        Stat::read(format!("/proc/{0}/task/{0}/stat", self.id))
+            .is_some_and(|stat| stat.state == 'S')
     }
 }
 

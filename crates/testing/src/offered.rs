@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
+use anyhow::bail;
 use serde_json::Value;
 
 use crate::child;
@@ -204,25 +205,23 @@ impl Offered {
 }
 
 /// Compares a stored list with that of today's program.
-fn check(stored: &BTreeSet<String>, today: &BTreeSet<String>) -> Result<(), String> {
+fn check(stored: &BTreeSet<String>, today: &BTreeSet<String>) -> anyhow::Result<()> {
     if stored.is_empty() {
-        return Err("the list is missing or empty; `cargo xtask offered` writes it".to_owned());
+        bail!("the list is missing or empty; `cargo xtask offered` writes it");
     }
 
     let missing: Vec<&String> = stored.difference(today).collect();
     if !missing.is_empty() {
-        return Err(format!(
+        bail!(
             "users may rely on what released versions offered, and these are missing: {missing:#?}"
-        ));
+        );
     }
 
     // Some members are only in some responses, such as the error of a health check.
     let mut new: Vec<&String> = today.difference(stored).collect();
     new.retain(|line| !line.starts_with(JSON));
     if !new.is_empty() {
-        return Err(format!(
-            "the list lacks new lines; `cargo xtask offered` adds them: {new:#?}"
-        ));
+        bail!("the list lacks new lines; `cargo xtask offered` adds them: {new:#?}");
     }
     Ok(())
 }
@@ -273,9 +272,9 @@ mod tests {
             (&["flag --a", "json / gone"], "json / gone"),
             (&["json / b"], "the list lacks new lines"),
         ] {
-            let difference = check(&list(stored), &today).unwrap_err();
+            let difference = check(&list(stored), &today).unwrap_err().to_string();
             assert!(difference.contains(error), "{stored:?}: {difference}");
         }
-        assert_eq!(check(&list(&["flag --a"]), &today), Ok(()));
+        check(&list(&["flag --a"]), &today).unwrap();
     }
 }

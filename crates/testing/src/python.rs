@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use anyhow::anyhow;
+
 use crate::skip;
 
 /// Package with Prometheus' client library for Python, whose parser of `OpenMetrics` is strict.
@@ -53,7 +55,7 @@ pub fn programs(package: &str) -> Option<PathBuf> {
 ///
 /// # Panics
 /// The cache directory cannot be written.
-pub fn install(package: &str) -> Result<PathBuf, String> {
+pub fn install(package: &str) -> anyhow::Result<PathBuf> {
     let name = package.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
     // To give each environment a `pip` of its own would take longer than to install most packages.
     let installer = once("pip", |environment| {
@@ -80,8 +82,8 @@ pub fn install(package: &str) -> Result<PathBuf, String> {
 /// Lets `create` make the environment of this name, unless that was done before. Returns its directory.
 fn once(
     name: &str,
-    create: impl FnOnce(&Path) -> Result<Output, String>,
-) -> Result<PathBuf, String> {
+    create: impl FnOnce(&Path) -> anyhow::Result<Output>,
+) -> anyhow::Result<PathBuf> {
     let root = crate::cache_dir().join("python");
     fs::create_dir_all(&root).unwrap();
     // Tests in other processes may need the same environment at this moment.
@@ -104,14 +106,14 @@ fn once(
 ///
 /// # Errors
 /// The command cannot be started or fails. The message has everything that it printed.
-pub fn checked(command: &mut Command) -> Result<Output, String> {
+pub fn checked(command: &mut Command) -> anyhow::Result<Output> {
     let output = command
         .output()
-        .map_err(|error| format!("cannot start {command:?}: {error}"))?;
+        .map_err(|error| anyhow!("cannot start {command:?}: {error}"))?;
     if output.status.success() {
         return Ok(output);
     }
     let printed = [output.stdout, output.stderr].concat();
     let printed = String::from_utf8_lossy(&printed);
-    Err(format!("{command:?} failed: {printed}"))
+    Err(anyhow!("{command:?} failed: {printed}"))
 }

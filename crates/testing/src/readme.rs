@@ -5,6 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
+use anyhow::bail;
+
 use crate::child;
 
 /// Printed after each example, to know which output belongs to which one.
@@ -121,7 +123,7 @@ impl Example {
     ///
     /// # Panics
     /// `sh` cannot be started.
-    pub fn run(&self, program: &str, dir: &Path) -> Result<(), String> {
+    pub fn run(&self, program: &str, dir: &Path) -> anyhow::Result<()> {
         run_in_one_shell(std::slice::from_ref(self), program, dir)
     }
 }
@@ -134,7 +136,7 @@ impl Example {
 ///
 /// # Panics
 /// `sh` cannot be started.
-pub fn run_in_one_shell(examples: &[Example], program: &str, dir: &Path) -> Result<(), String> {
+pub fn run_in_one_shell(examples: &[Example], program: &str, dir: &Path) -> anyhow::Result<()> {
     let mut path = Path::new(program).parent().unwrap().as_os_str().to_owned();
     path.push(":");
     path.push(std::env::var_os("PATH").unwrap_or_default());
@@ -169,10 +171,10 @@ pub fn run_in_one_shell(examples: &[Example], program: &str, dir: &Path) -> Resu
                     Some(_) => "the output differs".to_owned(),
                     None => output.status.to_string(),
                 };
-                return Err(format!(
+                bail!(
                     "{page}:{line}: {result}\n--- commands\n{commands}\n\
                      --- expected\n{expected}\n--- printed\n{printed}"
-                ));
+                );
             }
         }
     }
@@ -325,9 +327,9 @@ not an output
             example.run("/bin/echo", dir.path())
         };
 
-        assert_eq!(run("echo one two three", "one ... three\n"), Ok(()));
-        assert_eq!(run("echo error >&2", "error\n"), Ok(()));
-        assert_eq!(run("printf 'a: b\\r\\n'", "a: b\n"), Ok(()));
+        run("echo one two three", "one ... three\n").unwrap();
+        run("echo error >&2", "error\n").unwrap();
+        run("printf 'a: b\\r\\n'", "a: b\n").unwrap();
         assert!(run("echo one", "two\n").is_err());
         assert!(run("echo one; false", "one\n").is_err());
     }
@@ -345,10 +347,10 @@ not an output
 
         let first = example(3, "NAME=one; printf two", "two\n");
         let second = example(9, "echo $NAME", "one\n");
-        assert_eq!(run(&[first.clone(), second]), Ok(()));
+        run(&[first.clone(), second]).unwrap();
 
         let failing = example(9, "echo $NAME; false", "one\n");
-        let error = run(&[first, failing]).unwrap_err();
+        let error = run(&[first, failing]).unwrap_err().to_string();
         assert!(error.starts_with("a.md:9: exit status: 1"), "{error}");
     }
 }

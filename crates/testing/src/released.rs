@@ -51,7 +51,7 @@ macro_rules! released {
 ///
 /// # Panics
 /// The sample cannot be read, or a tool is missing that `cargo xtask setup` installs.
-pub fn open(program: &Path, sample: &Path) -> Result<(), String> {
+pub fn open(program: &Path, sample: &Path) -> anyhow::Result<()> {
     let session = Session::new(program);
     let archive = sample.join("state.tar.gz");
     let unpacked = Command::new("tar")

@@ -21,6 +21,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{self, Command, Stdio};
 
+use anyhow::bail;
 use tempfile::TempDir;
 
 use crate::{child, free_ports, wait};
@@ -164,13 +165,13 @@ impl Session {
     ///
     /// # Panics
     /// The transcript cannot be read.
-    pub fn follow(self, transcript: &Path) -> Result<(), String> {
+    pub fn follow(self, transcript: &Path) -> anyhow::Result<()> {
         let text = fs::read_to_string(transcript)
             .unwrap_or_else(|error| panic!("{}: {error}", transcript.display()));
         for step in steps(&text) {
             let printed = self.run(&step.command, transcript.parent().unwrap());
             if printed.lines != step.expected {
-                return Err(self.failure(transcript, &step, &printed));
+                bail!(self.failure(transcript, &step, &printed));
             }
         }
         Ok(())
@@ -281,7 +282,7 @@ impl Drop for ProcessGroup {
 mod tests {
     use super::*;
 
-    fn follow(transcript: &str) -> Result<(), String> {
+    fn follow(transcript: &str) -> anyhow::Result<()> {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, transcript).unwrap();
         Session::new(Path::new("/usr/bin/true")).follow(file.path())
@@ -292,12 +293,14 @@ mod tests {
         let transcript = "# A comment.\n$ cat > functions.sh <<END\n> greet() { echo hello; }\n> END\n\
              $ greet; echo $((P + 1 > 1))\nhello\n1\n\
              $ sleep 1000 & echo $! >pid\n$ kill -0 $(cat pid) && echo runs\nruns\n";
-        assert_eq!(follow(transcript), Ok(()));
+        follow(transcript).unwrap();
     }
 
     #[test]
     fn a_failure_shows_the_command_both_outputs_and_the_logs() {
-        let failure = follow("$ echo started >0.log\n$ echo old; echo why >&2\nnew\n").unwrap_err();
+        let failure = follow("$ echo started >0.log\n$ echo old; echo why >&2\nnew\n")
+            .unwrap_err()
+            .to_string();
         for part in [
             "$ echo old; echo why >&2\n",
             "expected:\n    new\n",
@@ -313,10 +316,7 @@ mod tests {
     fn background_processes_are_killed_at_the_end() {
         let pid_file = tempfile::NamedTempFile::new().unwrap();
         let pid_path = pid_file.path().display();
-        assert_eq!(
-            follow(&format!("$ sleep 1000 & echo $! >{pid_path}\n")),
-            Ok(())
-        );
+        follow(&format!("$ sleep 1000 & echo $! >{pid_path}\n")).unwrap();
 
         let pid = fs::read_to_string(&pid_file).unwrap();
         let program = PathBuf::from(format!("/proc/{}/exe", pid.trim()));

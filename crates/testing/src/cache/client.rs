@@ -4,6 +4,8 @@ mod requests;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use anyhow::anyhow;
+
 use super::replies::{Check, ExpectedReply, KeyState, check};
 use super::{Setting, Tally};
 
@@ -61,14 +63,14 @@ impl Client {
     ///
     /// # Errors
     /// The bytes are not a possible reply to the next request.
-    pub fn take(&mut self, bytes: &[u8]) -> Result<(), String> {
+    pub fn take(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
         self.got.extend_from_slice(bytes);
         let mut at = 0;
         while at < self.got.len() {
             let rest = &self.got[at..];
             let wrong = |why: &str| {
                 let shown = rest[..rest.len().min(200)].escape_ascii();
-                Err(format!("client {}: {why}, got {shown}", self.name))
+                Err(anyhow!("client {}: {why}, got {shown}", self.name))
             };
             let Some(want) = self.wants.front() else {
                 return wrong("a reply without a request");

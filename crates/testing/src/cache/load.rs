@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::Relaxed};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use parking_lot::Mutex;
 
 use super::{Client, Setting, Tally};
@@ -20,7 +21,7 @@ const HANG_UP_ONE_IN: usize = 256;
 
 /// Running clients. Each has its own thread and its own connection.
 pub struct Load {
-    clients: Vec<JoinHandle<Result<(), String>>>,
+    clients: Vec<JoinHandle<anyhow::Result<()>>>,
     shared: Arc<Shared>,
 }
 
@@ -49,7 +50,7 @@ impl Load {
             std::thread::spawn(move || {
                 shared
                     .run_connection(client, port, rng, pause)
-                    .map_err(|it| format!("client {name}: {it}"))
+                    .map_err(|it| anyhow!("client {name}: {it}"))
             })
         });
         let load = Self {
@@ -94,6 +95,7 @@ impl Load {
         self.clients
             .into_iter()
             .filter_map(|client| client.join().unwrap().err())
+            .map(|error| error.to_string())
             .collect()
     }
 
@@ -119,8 +121,8 @@ impl Shared {
         port: u16,
         mut rng: Rng,
         pause: Duration,
-    ) -> Result<(), String> {
-        let open = || connect(port).map_err(|error| format!("connect: {error}"));
+    ) -> anyhow::Result<()> {
+        let open = || connect(port).map_err(|error| anyhow!("connect: {error}"));
         let mut stream = open()?;
         let mut replies = 0;
         while !self.stop.load(Relaxed) {
@@ -150,7 +152,7 @@ impl Shared {
         if replies > 0 {
             Ok(())
         } else {
-            Err("there was no correct reply at all".to_owned())
+            Err(anyhow!("there was no correct reply at all"))
         }
     }
 }
@@ -165,7 +167,7 @@ fn connect(port: u16) -> io::Result<TcpStream> {
 
 /// Sends the requests of a client and waits for all replies. Returns whether the connection is still
 /// open.
-fn exchange(client: &mut Client, stream: &mut TcpStream) -> Result<bool, String> {
+fn exchange(client: &mut Client, stream: &mut TcpStream) -> anyhow::Result<bool> {
     let written = stream.write_all(&client.outbox);
     client.sent = client.outbox.len();
     let mut chunk = [0; 65_536];
@@ -177,7 +179,7 @@ fn exchange(client: &mut Client, stream: &mut TcpStream) -> Result<bool, String>
                 continue;
             }
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                return Err(format!("no reply; expected {:?}", client.wants.front()));
+                bail!("no reply; expected {:?}", client.wants.front());
             }
             Err(error) => error.to_string(),
         };
@@ -187,12 +189,9 @@ fn exchange(client: &mut Client, stream: &mut TcpStream) -> Result<bool, String>
             client.tally.cut_off += 1;
             return Ok(false);
         }
-        return Err(format!(
-            "{why} before a reply; expected {:?}",
-            client.wants.front()
-        ));
+        bail!("{why} before a reply; expected {:?}", client.wants.front());
     }
     written
         .map(|()| true)
-        .map_err(|error| format!("only a part of the requests could be sent: {error}"))
+        .map_err(|error| anyhow!("only a part of the requests could be sent: {error}"))
 }

@@ -1,5 +1,7 @@
 //! Checks whether a reply is possible for a request.
 
+use anyhow::{Context, anyhow, bail};
+
 use super::Setting;
 
 /// Messages of the errors that a request may get.
@@ -118,12 +120,12 @@ pub(super) fn check(want: &ExpectedReply, got: &[u8], setting: &Setting) -> Chec
         ExpectedReply::Meta { known, quiet } => meta(known, *quiet, got, setting),
         // An empty reply has arrived. The bytes belong to the next one.
         ExpectedReply::Silence => Ok(Some(0)),
-        ExpectedReply::Text { .. } | ExpectedReply::Hello(_) => Err("another text".to_owned()),
+        ExpectedReply::Text { .. } | ExpectedReply::Hello(_) => Err(anyhow!("another text")),
     };
     match checked {
         Ok(Some(length)) => Check::Good(length),
         Ok(None) => Check::More,
-        Err(why) => Check::Bad(why),
+        Err(error) => Check::Bad(error.to_string()),
     }
 }
 
@@ -179,12 +181,12 @@ fn begins_with(parts: [&str; 3], mut got: &[u8]) -> Option<bool> {
 impl KeyState {
     /// Checks whether a reply may have this value; `None` is a missing value. `forgets` also permits
     /// missing and older values.
-    fn allows(&self, stored: Option<&[u8]>, forgets: bool) -> Result<(), String> {
+    fn allows(&self, stored: Option<&[u8]>, forgets: bool) -> anyhow::Result<()> {
         let Some(stored) = stored else {
             if self.deleted || forgets {
                 return Ok(());
             }
-            return Err(format!("{} has lost version {}", self.key, self.newest));
+            bail!("{} has lost version {}", self.key, self.newest);
         };
         let mut parts = stored.splitn(4, |&byte| byte == b':');
         let mut part = || std::str::from_utf8(parts.next().unwrap_or_default()).unwrap_or("");
@@ -192,13 +194,13 @@ impl KeyState {
         let version = part();
         let length = part();
         if found_base != base(&self.key) {
-            return Err(format!("{} has the value of {found_base}", self.key));
+            bail!("{} has the value of {found_base}", self.key);
         }
-        let version: u32 = version.parse().map_err(|_| "no version")?;
+        let version: u32 = version.parse().ok().context("no version")?;
         // A larger length belongs to another value. Building a value of that size could take long.
         let length = length.parse().ok().filter(|length| *length <= stored.len());
-        if value(found_base, version, length.ok_or("no length")?) != stored {
-            return Err(format!("the value of {} is damaged", self.key));
+        if value(found_base, version, length.context("no length")?) != stored {
+            bail!("the value of {} is damaged", self.key);
         }
         let is_allowed = if forgets {
             version <= self.newest
@@ -208,24 +210,24 @@ impl KeyState {
         if is_allowed {
             Ok(())
         } else {
-            Err(format!("{} has version {version}", self.key))
+            Err(anyhow!("{} has version {version}", self.key))
         }
     }
 }
 
 /// The length of a correct reply; `None` if more bytes must arrive first. The error describes the mismatch.
-type Checked = Result<Option<usize>, String>;
+type Checked = anyhow::Result<Option<usize>>;
 
 /// Reads a value of this length that begins at `from`. Returns the value and the position after it, or
 /// `None` if it has not arrived completely.
-fn body<'g>(got: &'g [u8], from: usize, length: &str) -> Result<Option<(&'g [u8], usize)>, String> {
-    let length: usize = length.parse().map_err(|_| "no length")?;
+fn body<'g>(got: &'g [u8], from: usize, length: &str) -> anyhow::Result<Option<(&'g [u8], usize)>> {
+    let length: usize = length.parse().ok().context("no length")?;
     let Some(body) = got.get(from..from + length + 2) else {
         return Ok(None);
     };
     let body = body
         .strip_suffix(b"\r\n")
-        .ok_or("a value without its end")?;
+        .context("a value without its end")?;
     Ok(Some((body, from + length + 2)))
 }
 
@@ -247,14 +249,14 @@ fn bulk(known: &KeyState, got: &[u8], setting: &Setting) -> Checked {
     if head == "$-1" && !setting.simulated {
         return known.allows(None, setting.forgets).map(|()| Some(next));
     }
-    let length = head.strip_prefix('$').ok_or("no bulk string")?;
+    let length = head.strip_prefix('$').context("no bulk string")?;
     let Some((body, end)) = body(got, next, length)? else {
         return Ok(None);
     };
     let stored = if setting.simulated {
         let rest = body.strip_prefix(known.key.as_bytes());
         let stored = rest.and_then(|rest| rest.strip_prefix(b"="));
-        Some(stored.ok_or("the value of another request")?).filter(|stored| *stored != b"-")
+        Some(stored.context("the value of another request")?).filter(|stored| *stored != b"-")
     } else {
         Some(body)
     };
@@ -267,7 +269,7 @@ fn array(known: &[KeyState], got: &[u8], setting: &Setting) -> Checked {
         return Ok(None);
     };
     if head != format!("*{}", known.len()) {
-        return Err("no array of that length".to_owned());
+        bail!("no array of that length");
     }
     for known in known {
         let Some(length) = bulk(known, &got[at..], setting)? else {
@@ -294,13 +296,13 @@ fn values(known: &[KeyState], got: &[u8], setting: &Setting) -> Checked {
         }
         let words: Vec<&str> = head.split(' ').collect();
         let ["VALUE", key, "0", length] = words[..] else {
-            return Err("no VALUE".to_owned());
+            bail!("no VALUE");
         };
         let Some((body, end)) = body(got, at + next, length)? else {
             return Ok(None);
         };
         loop {
-            let next = known.next().ok_or("the value of another request")?;
+            let next = known.next().context("the value of another request")?;
             if next.key == key {
                 next.allows(Some(body), setting.forgets)?;
                 break;
@@ -329,6 +331,6 @@ fn meta(known: &KeyState, quiet: bool, got: &[u8], setting: &Setting) -> Checked
         ["EN"] if !quiet => known.allows(None, setting.forgets).map(|()| Some(next)),
         // A missing value has no reply. These bytes are the reply to the next request.
         _ if quiet => known.allows(None, setting.forgets).map(|()| Some(0)),
-        _ => Err("not the meta reply to this request".to_owned()),
+        _ => Err(anyhow!("not the meta reply to this request")),
     }
 }

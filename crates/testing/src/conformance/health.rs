@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use anyhow::{anyhow, bail};
+
 use super::{Instance, Subject};
 use crate::freeze::{Frozen, Thread, main_thread, threads};
 use crate::{Child, child, http, wait};
@@ -86,6 +88,7 @@ pub fn blocked_thread(subject: &Subject) {
         tests
             .into_iter()
             .filter_map(|test| test.join().unwrap().err())
+            .map(|error| error.to_string())
             .collect::<Vec<_>>()
     });
     assert!(wrong.is_empty(), "of {names:?}:\n{}", wrong.join("\n"));
@@ -128,7 +131,7 @@ pub fn blocked_log_thread(subject: &Subject) {
 }
 
 /// Stops one thread and checks what the health checks say.
-fn test_blocked_thread(subject: &Subject, name: &str) -> Result<(), String> {
+fn test_blocked_thread(subject: &Subject, name: &str) -> anyhow::Result<()> {
     let instance = subject.instance();
     let mut command = instance.command();
     command.env("TEST_LIVE_STALL", format!("{}s", SHORT_STALL.as_secs()));
@@ -146,7 +149,7 @@ fn test_blocked_thread(subject: &Subject, name: &str) -> Result<(), String> {
         livez.status == 503 && livez.text().contains(name)
     });
     if !is_noticed {
-        return Err(format!("/livez did not notice that {name} is blocked"));
+        bail!("/livez did not notice that {name} is blocked");
     }
 
     let readyz = instance.status("/readyz");
@@ -154,7 +157,7 @@ fn test_blocked_thread(subject: &Subject, name: &str) -> Result<(), String> {
     let dump = instance.threads();
     let blocked = dump.iter().find(|thread| thread["state"] == "stopped");
     if !blocked.is_some_and(|thread| thread["frames"].to_string().contains("::")) {
-        return Err(format!("the dump has no stack of {name}: {blocked:#?}"));
+        bail!("the dump has no stack of {name}: {blocked:#?}");
     }
     drop(frozen);
     wait::until("the process is healthy again", || {
@@ -164,7 +167,7 @@ fn test_blocked_thread(subject: &Subject, name: &str) -> Result<(), String> {
     if readyz == Some(503) && health_check == Some(1) {
         Ok(())
     } else {
-        Err(format!(
+        Err(anyhow!(
             "{name} is blocked: readyz {readyz:?}, healthcheck {health_check:?}"
         ))
     }

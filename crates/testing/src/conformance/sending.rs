@@ -5,6 +5,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
+use anyhow::Context;
 use netlink_packet_core::{NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload};
 use netlink_packet_sock_diag::SockDiagMessage;
 use netlink_packet_sock_diag::constants::{AF_INET, IPPROTO_TCP, TCP_LISTEN};
@@ -192,16 +193,16 @@ fn stop(child: &Child) {
 }
 
 /// Counts the responses in these bytes. Fails if one of them is incomplete.
-fn complete_responses(mut bytes: &[u8]) -> Result<u64, String> {
+fn complete_responses(mut bytes: &[u8]) -> anyhow::Result<u64> {
     let mut count = 0;
     while !bytes.is_empty() {
         let cut = || format!("{} bytes are left after {count} responses", bytes.len());
         let end = bytes.windows(4).position(|four| four == b"\r\n\r\n");
-        let (head, rest) = bytes.split_at(end.ok_or_else(cut)? + 4);
+        let (head, rest) = bytes.split_at(end.with_context(cut)? + 4);
         let head = String::from_utf8_lossy(head);
         let length = header(&head, "content-length").and_then(|length| length.parse().ok());
-        let length: usize = length.ok_or_else(|| format!("no length in {head}"))?;
-        bytes = rest.get(length..).ok_or_else(cut)?;
+        let length: usize = length.with_context(|| format!("no length in {head}"))?;
+        bytes = rest.get(length..).with_context(cut)?;
         count += 1;
     }
     Ok(count)
@@ -252,7 +253,7 @@ impl SlowReader {
     fn measure(&mut self, request: &str) -> u64 {
         self.stream.write_all(request.as_bytes()).unwrap();
         let mut response = Vec::new();
-        while complete_responses(&response) != Ok(1) {
+        while complete_responses(&response).ok() != Some(1) {
             let mut byte = [0];
             self.stream.read_exact(&mut byte).unwrap();
             response.extend(byte);

@@ -10,7 +10,7 @@ const BINARY: &str = env!("CARGO_BIN_EXE_leader-elector");
 
 /// Runs an example after replacing texts of its commands. The manual uses fixed ports, which other
 /// programs on this machine may use as well.
-fn run(example: &Example, replacements: &[(&str, String)]) -> Result<(), String> {
+fn run(example: &Example, replacements: &[(&str, String)]) -> anyhow::Result<()> {
     let mut example = example.clone();
     example.replace(replacements);
     let directory = tempfile::tempdir().unwrap();
