@@ -8,7 +8,7 @@
 # The included component leader-exec runs a program such as cron only in the pod that leads.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
-components: [../leader-exec, ../internal/open-cronjobs]
+components: [../internal/include-exec, ../internal/open-cronjobs]
 transformers: [../internal/close-cronjobs]
 resources: [account.yaml, role.yaml]
 configurations: [names.yaml]
@@ -47,9 +47,23 @@ patches:
       kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/leader-elector in (enabled,explicit)
       annotationSelector: container-patterns/leader-elector-config
-  # The build fails for a labelled workload of a kind that the patches do not fit.
+  # The patches do not fit these kinds, so the build fails unless the user has written a sidecar into the pod.
   - patch: |
-      - {op: remove, path: "/leader-elector does not support this kind of workload; copy its container from `helm template`, see helm.md"}
+      - {op: copy, from: /spec, path: /pod}
+    target:
+      kind: Pod
+      labelSelector: container-patterns/leader-elector in (enabled,explicit)
+  - patch: |
+      - {op: copy, from: /spec/template/spec, path: /pod}
+    target:
+      kind: ReplicationController|Rollout|DeploymentConfig
+      labelSelector: container-patterns/leader-elector in (enabled,explicit)
+  - patch: |
+      - {op: move, from: /pod, path: &error "/leader-elector does not support this kind of workload; copy its container from `helm template`, see helm.md"}
+      - op: test
+        path: "/leader-elector does not support this kind of workload; copy its container from `helm template`, see helm.md/initContainers/0/restartPolicy"
+        value: Always
+      - {op: remove, path: *error}
     target:
       kind: Pod|ReplicationController|Rollout|DeploymentConfig
       labelSelector: container-patterns/leader-elector in (enabled,explicit)

@@ -60,9 +60,23 @@ patches:
       kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/log-sidecar in (enabled,explicit)
       annotationSelector: container-patterns/log-sidecar-config
-  # The build fails for a labelled workload of a kind that the patches do not fit.
+  # The patches do not fit these kinds, so the build fails unless the user has written a sidecar into the pod.
   - patch: |
-      - {op: remove, path: "/log-sidecar does not support this kind of workload; copy its container from `helm template`, see helm.md"}
+      - {op: copy, from: /spec, path: /pod}
+    target:
+      kind: Pod
+      labelSelector: container-patterns/log-sidecar in (enabled,explicit)
+  - patch: |
+      - {op: copy, from: /spec/template/spec, path: /pod}
+    target:
+      kind: ReplicationController|Rollout|DeploymentConfig
+      labelSelector: container-patterns/log-sidecar in (enabled,explicit)
+  - patch: |
+      - {op: move, from: /pod, path: &error "/log-sidecar does not support this kind of workload; copy its container from `helm template`, see helm.md"}
+      - op: test
+        path: "/log-sidecar does not support this kind of workload; copy its container from `helm template`, see helm.md/initContainers/0/restartPolicy"
+        value: Always
+      - {op: remove, path: *error}
     target:
       kind: Pod|ReplicationController|Rollout|DeploymentConfig
       labelSelector: container-patterns/log-sidecar in (enabled,explicit)

@@ -5,13 +5,24 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
   - patch: |
+      - {op: add, path: /metadata/annotations/container-patterns~1exec, value: unknown}
+    target:
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/leader-exec=enabled
+      annotationSelector: "!container-patterns/exec-skip"
+  - patch: |
+      - {op: add, path: /metadata/annotations/container-patterns~1exec, value: unknown}
+    target:
+      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
+      labelSelector: container-patterns/leader-exec notin (enabled,explicit)
+      annotationSelector: container-patterns/exec-added-by
+  - patch: |
       - {op: add, path: /spec/template/spec/ephemeralContainers, value: [{exec: missing}]}
       - op: copy
         from: /spec/template/spec/containers/0/command/0
         path: /spec/template/spec/ephemeralContainers/0/name
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
-      labelSelector: container-patterns/leader-exec=enabled
+      annotationSelector: container-patterns/exec
   # This entry joins the one above, or else pushes it to index 1.
   - patch: |
       apiVersion: apps/v1
@@ -22,8 +33,7 @@ patches:
           spec:
             ephemeralContainers: [{name: /leader-exec/leader-elector}]
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
-      labelSelector: container-patterns/leader-exec=enabled
+      annotationSelector: container-patterns/exec
   - patch: |
       - {op: add, path: /spec/template/spec/ephemeralContainers/-, value: {exec: present}}
       - op: copy
@@ -31,5 +41,4 @@ patches:
         path: /metadata/annotations/container-patterns~1exec
       - {op: remove, path: /spec/template/spec/ephemeralContainers}
     target:
-      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
-      labelSelector: container-patterns/leader-exec=enabled
+      annotationSelector: container-patterns/exec

@@ -1,10 +1,12 @@
 //! Applies the kustomize components to a user's workloads, and checks the resulting manifests.
 
+mod compatibility;
 mod exec;
 mod isolation;
 mod workloads;
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use serde_json::{Value, json};
 
@@ -57,14 +59,18 @@ fn kustomization(components: &[&str]) -> Value {
 
 fn try_beside_patterns(kustomization: &Value, workloads: &[Value]) -> Result<Vec<Value>, String> {
     let dir = tempfile::tempdir().expect("a directory");
-    let dir = dir.path();
+    write_beside_patterns(dir.path(), kustomization, workloads);
+    try_build(dir.path())
+}
+
+fn write_beside_patterns(dir: &Path, kustomization: &Value, workloads: &[Value]) {
+    std::fs::create_dir_all(dir).expect("a directory");
     let documents: Vec<String> = workloads.iter().map(Value::to_string).collect();
     // Without the first line, kustomize would take the file for one JSON document.
     let documents = format!("---\n{}", documents.join("\n---\n"));
     std::os::unix::fs::symlink(root(), dir.join("patterns")).expect("a link");
     std::fs::write(dir.join("workloads.yaml"), documents).expect("a file");
     std::fs::write(dir.join("kustomization.yaml"), kustomization.to_string()).expect("a file");
-    try_build(dir)
 }
 
 fn bare_pod() -> Value {

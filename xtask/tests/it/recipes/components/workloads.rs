@@ -81,10 +81,11 @@ fn a_component_that_cannot_apply_fails_the_build() {
     let rollout = workload("Rollout", "app", &SIDECARS, &bare_pod());
     for (component, workload, message) in [
         (
-            "leader-exec",
+            "leader-elector",
             exec(two_commands()),
-            "cannot choose among several containers",
+            "in the first container and in no other",
         ),
+        ("leader-elector", exec(bare_pod()), "needs a command"),
         ("leader-exec", exec(bare_pod()), "command"),
         (
             "log-sidecar",

@@ -1,0 +1,166 @@
+//! Kustomizations that were correct with the commits 224771a and 5078ef14 keep their meaning.
+
+use super::*;
+
+const LABEL: &str = "container-patterns/leader-exec";
+const LABEL_PATH: &str = "/metadata/labels/container-patterns~1leader-exec";
+const WRAPPED: [&str; 5] = ["/leader-exec/leader-elector", "exec", "--", "cron", "-f"];
+
+fn singleton(name: &str, containers: &[&Value]) -> Value {
+    let pod = json!({"initContainers": [{"name": "migrate"}], "containers": containers});
+    workload("Deployment", name, &["leader-elector", "leader-exec"], &pod)
+}
+
+fn cron() -> Value {
+    json!({"name": "app", "command": ["cron", "-f"]})
+}
+
+/// A JSON patch of one operation for the pod of the workload `name`.
+fn pod_patch(name: &str, operation: &str, path: &str, value: &Value) -> Value {
+    let path = format!("/spec/template/spec/{path}");
+    let patch = json!([{"op": operation, "path": path, "value": value}]);
+    json!({"patch": patch.to_string(), "target": {"name": name}})
+}
+
+fn label_patch(name: &str, value: &str) -> Value {
+    let patch = json!([{"op": "add", "path": LABEL_PATH, "value": value}]);
+    json!({"patch": patch.to_string(), "target": {"name": name}})
+}
+
+/// Builds a base with the first component and the patches, below an overlay with the second component.
+fn patch_between(
+    [first, second]: [&str; 2],
+    workloads: &[Value],
+    patches: &[Value],
+) -> Result<Vec<Value>, String> {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut base = kustomization(&[first]);
+    base["patches"] = json!(patches);
+    write_beside_patterns(&dir.path().join("base"), &base, workloads);
+
+    let mut overlay = kustomization(&[second]);
+    overlay["resources"] = json!(["base"]);
+    write_beside_patterns(dir.path(), &overlay, &[]);
+    try_build(dir.path())
+}
+
+#[test]
+fn a_workload_can_change_between_the_elector_and_leader_exec() {
+    if !has_kubectl() {
+        return;
+    }
+    let command = &cron()["command"];
+    let without_flag = json!({"name": "app", "command": ["cron"]});
+    let mut mislabelled = singleton("relabelled", &[&cron()]);
+    mislabelled["metadata"]["labels"][LABEL] = json!("undecided");
+    let workloads = [
+        singleton("set", &[&json!({"name": "app"})]),
+        singleton("replaced", &[&without_flag]),
+        singleton("appended", &[&without_flag]),
+        singleton("inserted", &[&json!({"name": "proxy"})]),
+        singleton("indexed", &[&cron()]),
+        singleton("disabled", &[&cron()]),
+        mislabelled,
+    ];
+    let patches = [
+        pod_patch("set|replaced", "add", "containers/0/command", command),
+        pod_patch("appended", "add", "containers/0/command/-", &json!("-f")),
+        pod_patch("inserted", "add", "containers/0", &cron()),
+        pod_patch("indexed", "add", "initContainers/1/image", &json!("own")),
+        label_patch("disabled", "disabled"),
+        label_patch("relabelled", "enabled"),
+    ];
+
+    let objects = patch_between(["leader-elector", "leader-exec"], &workloads, &patches).unwrap();
+    let built = |name| find(&objects, "Deployment", name);
+    for name in ["set", "replaced", "appended", "inserted", "relabelled"] {
+        assert_eq!(
+            container(built(name), "app")["command"],
+            json!(WRAPPED),
+            "{name}"
+        );
+        assert_eq!(built(name)["metadata"].get("annotations"), None, "{name}");
+    }
+    assert_eq!(
+        container(built("inserted"), "proxy"),
+        json!({"name": "proxy"})
+    );
+    assert_eq!(container(built("indexed"), "migrate")["image"], "own");
+    assert_eq!(container(built("disabled"), "app")["command"], *command);
+}
+
+#[test]
+fn a_patch_that_collides_with_the_exec_of_the_elector_fails_the_build() {
+    if !has_kubectl() {
+        return;
+    }
+    let proxy = json!({"name": "proxy", "command": ["proxy"]});
+    for (patch, message) in [
+        (
+            pod_patch("app", "replace", "containers/0/command/1", &json!("-n")),
+            "patch the whole command",
+        ),
+        (
+            pod_patch("app", "add", "containers/0", &proxy),
+            "cannot choose among several containers",
+        ),
+    ] {
+        let workloads = [singleton("app", &[&cron()])];
+        let errors = patch_between(["leader-elector", "leader-exec"], &workloads, &[patch])
+            .expect_err(message);
+        assert!(errors.contains(message), "{errors}");
+    }
+}
+
+#[test]
+fn the_elector_keeps_the_patches_of_an_earlier_leader_exec() {
+    if !has_kubectl() {
+        return;
+    }
+    let workloads = [singleton("app", &[&cron()])];
+    let patch = pod_patch("app", "replace", "initContainers/0/image", &json!("own"));
+
+    let objects = patch_between(["leader-exec", "leader-elector"], &workloads, &[patch]).unwrap();
+    let app = find(&objects, "Deployment", "app");
+    assert_eq!(container(app, "leader-exec")["image"], "own");
+}
+
+#[test]
+fn a_listed_leader_exec_wraps_the_first_of_several_commands() {
+    if !has_kubectl() {
+        return;
+    }
+    let proxy = json!({"name": "proxy", "command": ["proxy"]});
+    let kustomization = kustomization(&["leader-elector", "leader-exec"]);
+
+    let objects = build_beside_patterns(&kustomization, &[singleton("app", &[&cron(), &proxy])]);
+    let app = find(&objects, "Deployment", "app");
+    assert_eq!(container(app, "app")["command"], json!(WRAPPED));
+    assert_eq!(container(app, "proxy"), proxy);
+}
+
+#[test]
+fn labels_that_are_off_or_describe_pasted_containers_change_nothing() {
+    if !has_kubectl() {
+        return;
+    }
+    let mut off = workload("Deployment", "app", &[], &bare_pod());
+    off["metadata"]["labels"][LABEL] = json!("off");
+    let mut off_in_template = workload("Job", "app", &[], &bare_pod());
+    off_in_template["spec"]["template"]["metadata"]["labels"][LABEL] = json!("disabled");
+
+    let components = [&SIDECARS[..], &["leader-exec"]].concat();
+    let pasted = json!({
+        "initContainers": SIDECARS.map(|name| json!({"name": name, "restartPolicy": "Always"})),
+        "containers": [{"name": "app", "command": WRAPPED}],
+    });
+    let rollout = workload("Rollout", "app", &components, &pasted);
+    let pod =
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": rollout["metadata"], "spec": pasted});
+
+    let workloads = [off, off_in_template, rollout, pod];
+    let objects = build_beside_patterns(&kustomization(&components), &workloads);
+    for workload in &workloads {
+        assert!(objects.contains(workload), "{workload}");
+    }
+}
