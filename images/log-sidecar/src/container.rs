@@ -8,6 +8,7 @@ use std::borrow::Cow;
 
 use clap::ValueEnum;
 use jiff::Timestamp;
+use memchr::memrchr;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -61,6 +62,16 @@ pub(crate) fn time(line: &[u8]) -> Option<Timestamp> {
     Entry::parse_cri(line)?;
     let first_field = line.split(|byte| *byte == b' ').next()?;
     std::str::from_utf8(first_field).ok()?.parse().ok()
+}
+
+/// The offset from which to search for a line's time: that of the last member in an entry of `json-file`, or else 0.
+pub(crate) fn time_offset(line: &[u8]) -> usize {
+    if !line.starts_with(br#"{"log":""#) {
+        return 0;
+    }
+    memrchr(b',', line)
+        .filter(|comma| line[*comma..].starts_with(br#","time":""#))
+        .unwrap_or_default()
 }
 
 /// Whether a line is an entry of `json-file` that lacks its end, as after a crash. The time is in that end.

@@ -4,6 +4,7 @@ mod json;
 mod moment;
 mod partitions;
 mod position;
+mod spans;
 mod stamp;
 
 use std::io::{self, BufRead, BufReader, Read};
@@ -20,6 +21,7 @@ use json::JsonTime;
 pub(crate) use moment::TimeArg;
 pub(crate) use partitions::PartitionTimes;
 use position::Position;
+pub(crate) use spans::{span_reader, whole_seconds};
 use stamp::{Context, Format, Stamp, from_epoch, latest, stamps};
 
 /// Number of bytes at the start of a line that are searched for a timestamp of any format.

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use super::tailer::Tailer;
 use crate::config::DateFrom;
 use crate::cpu_priority;
-use crate::times::PartitionTimes;
+use crate::times::{PartitionTimes, span_reader};
 
 impl Tailer {
     /// Starts new upload threads with another priority, if the backlog has become too long or is short again.
@@ -78,6 +78,7 @@ impl Tailer {
             compression: self.config.compression,
             layout: self.config.layout,
             timestamps: has_line_dates.then_some(&partition_times as &dyn Timestamps),
+            span_reader: Some(span_reader),
             encoder: Encoder::new(&self.config.redaction, self.config.policy.raw, &pace),
             wait: &wait,
         };

@@ -41,8 +41,8 @@ pub(super) struct Request<'a> {
     pub(super) lines_before: usize,
     /// Number of lines that are printed after a match.
     pub(super) lines_after: usize,
-    /// Whether timestamps may go back by any amount within a file.
-    pub(super) is_unordered: bool,
+    /// Whether timestamps are assumed to go back by at most a day within a file.
+    pub(super) is_ordered: bool,
 }
 
 // === impl Request ===
@@ -78,7 +78,7 @@ impl<'a> Request<'a> {
             is_multiline: false,
             lines_before: 0,
             lines_after: 0,
-            is_unordered: args.unordered,
+            is_ordered: args.ordered,
         };
         if request.since > request.until {
             let message = format!(

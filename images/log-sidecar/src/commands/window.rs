@@ -1,8 +1,11 @@
 //! Decides which objects must be downloaded for the lines between `--since` and `--until`.
 //!
-//! An object that was uploaded before the window has no line of it. A later upload proves nothing, because it may be
-//! a backlog. Nor does the date in a key, because `date-from` may have changed. So both count only if the lines of a
-//! sample from the same file confirm them.
+//! An object is skipped only with proof: it was uploaded before the window, or the labels around it record other
+//! times. A later upload proves nothing, because it may be a backlog. Nor does the date in a key, because `date-from`
+//! may have changed. Both count only with `--ordered`.
+
+mod labels;
+mod ordered;
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -19,16 +22,16 @@ use super::keys::KeyPattern;
 use super::read::{Part, names, objects, report_missing, stored};
 use super::request::Request;
 use super::{StoreCommand, print_note};
-use crate::config::DateFrom;
 use crate::times::{LineTimes, TimeFormat};
+use labels::Times;
 
 /// Tolerated skew between the clocks of an application and a store. Stores also truncate times to whole
 /// seconds.
 const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_mins(5);
 /// How much two time zones differ at most.
 const ZONE_DIFFERENCE_MAX: SignedDuration = SignedDuration::from_hours(26);
-/// How far timestamps may go back within a file, as with slow requests or writers in several time zones.
-const DISORDER_MAX: SignedDuration = SignedDuration::from_hours(24);
+/// Number of objects from which `--ordered` is worth a note.
+const MANY_OBJECTS: usize = 100;
 /// Number of files that are sampled at the same time. Each sample is a whole object in memory.
 const CONCURRENT_FILES: usize = 4;
 
@@ -77,7 +80,7 @@ impl StoreCommand<'_> {
         };
         let files = by_file(saved);
         let mut choices = stream::iter(&files)
-            .map(|generations| planner.choose(objects(generations).collect()))
+            .map(|generations| planner.choose(generations))
             .buffered(CONCURRENT_FILES)
             .boxed_local();
 
@@ -95,10 +98,10 @@ impl StoreCommand<'_> {
                 });
             }
         }
-        if later_objects > 0 {
+        if later_objects >= MANY_OBJECTS {
             print_note(&format!(
-                "skipped {later_objects} objects whose logs were more than a day past --until; if timestamps go back \
-                 further than that, add --unordered"
+                "downloading {later_objects} objects that were uploaded long after --until; if timestamps never go \
+                 back by more than a day, --ordered is faster"
             ));
         }
 
@@ -134,8 +137,9 @@ impl<'s> Plan<'s> {
 // === impl Planner ===
 
 impl Planner<'_> {
-    /// Returns the objects of a file that may have wanted lines, and the number of those that follow the window.
-    async fn choose<'s>(&self, mut objects: Vec<&'s Object>) -> Result<(Vec<&'s Object>, usize)> {
+    /// Returns the objects of a file that may have wanted lines, and the number of those that `--ordered` might skip.
+    async fn choose<'s>(&self, generations: &[&'s Saved]) -> Result<(Vec<&'s Object>, usize)> {
+        let mut objects: Vec<_> = objects(generations).collect();
         match self.request.times {
             None => return Ok((objects, 0)),
             Some(TimeFormat::Upload) => {
@@ -145,15 +149,64 @@ impl Planner<'_> {
             Some(_) => {}
         }
 
+        let count = objects.len();
         self.skip_earlier_uploads(&mut objects).await?;
-        if self.request.is_unordered {
+        // Labels record the times that `auto` reads.
+        if self.request.times == Some(TimeFormat::Auto) {
+            let times = self.classify(generations, count - objects.len()).await;
+            objects = self.near_window(&objects, &times).await?;
+        }
+        if self.request.is_ordered {
+            self.skip_earlier_days(&mut objects).await?;
+            self.skip_later_lines(&mut objects).await?;
             return Ok((objects, 0));
         }
-        self.skip_earlier_days(&mut objects).await?;
-        let count = objects.len();
-        self.skip_later_lines(&mut objects).await?;
-        let later_count = count - objects.len();
+
+        let horizon = shifted(self.request.until, 2 * ZONE_DIFFERENCE_MAX);
+        let later_count = objects.len() - first_uploaded_since(&objects, horizon);
         Ok((objects, later_count))
+    }
+
+    /// Classifies the objects of a file, except the first `skipped` ones.
+    async fn classify(&self, generations: &[&Saved], mut skipped: usize) -> Vec<Times> {
+        let mut times = Vec::new();
+        for saved in generations {
+            let first = skipped.min(saved.objects.len());
+            skipped -= first;
+            times.extend(labels::classify(&self.command.store, self.request, saved, first).await);
+        }
+        times
+    }
+
+    /// Keeps the objects that may have a timestamp in the window, and those that were uploaded in it. Lines without a
+    /// timestamp take that of an earlier line, so the neighbours up to the next timestamp are kept too.
+    async fn near_window<'s>(
+        &self,
+        objects: &[&'s Object],
+        times: &[Times],
+    ) -> Result<Vec<&'s Object>> {
+        let mut is_kept = vec![false; objects.len()];
+        let mut indexes: Vec<_> = (0..objects.len()).collect();
+        for _direction in 0..2 {
+            let mut is_neighbour = false;
+            for &index in &indexes {
+                if times[index] == Times::Near || self.is_uploaded_in_window(objects[index]) {
+                    is_kept[index] = true;
+                    is_neighbour = true;
+                } else if is_neighbour {
+                    // Even without timestamps, a line may begin in one object and end in the next.
+                    is_kept[index] = true;
+                    is_neighbour = times[index] == Times::Outside
+                        && self.sample(objects[index]).await?.is_none();
+                }
+            }
+            indexes.reverse();
+        }
+        Ok(objects
+            .iter()
+            .zip(is_kept)
+            .filter_map(|(object, is_kept)| is_kept.then_some(*object))
+            .collect())
     }
 
     async fn skip_earlier_uploads(&self, objects: &mut Vec<&Object>) -> Result<()> {
@@ -173,79 +226,6 @@ impl Planner<'_> {
         }
         objects.drain(..first);
         Ok(())
-    }
-
-    /// Skips a backlog whose keys name days before the window.
-    async fn skip_earlier_days(&self, objects: &mut Vec<&Object>) -> Result<()> {
-        // The keys may have been made in another time zone than that of the request.
-        let earliest = shifted(self.request.since, -ZONE_DIFFERENCE_MAX);
-        let is_earlier = |object: &&&Object| {
-            let day_end = self.keys.day_end(&object.listed.key);
-            // Lines without a timestamp are chosen by their upload.
-            day_end.is_some_and(|end| end <= earliest) && !self.is_uploaded_in_window(object)
-        };
-        let count = objects.iter().take_while(is_earlier).count();
-
-        // The sample stays, because the first lines of the next object may belong to its last line.
-        if count > 1
-            && let Some(sample) = self.sample(objects[count - 1]).await?
-            && *sample.span.end() < self.request.since
-        {
-            objects.drain(..count - 1);
-        }
-        Ok(())
-    }
-
-    /// Skips the rest of a file from where its lines, its keys and its uploads are all well past the window.
-    async fn skip_later_lines(&self, objects: &mut Vec<&Object>) -> Result<()> {
-        let horizon = shifted(self.request.until, DISORDER_MAX);
-        let Some(index) = self.find_current_object(objects, horizon).await? else {
-            return Ok(());
-        };
-
-        // With `date-from: lines`, an old line has an old key wherever it is in its file.
-        let has_line_dates = self.command.config.date_from == DateFrom::Lines;
-        if !has_line_dates && let Some(last) = objects.last() {
-            let sample = self.sample(last).await?;
-            if sample.is_some_and(|sample| *sample.span.start() < horizon) {
-                return Ok(());
-            }
-        }
-
-        // Objects that were uploaded together may be an import, whose lines can have any order.
-        let batch_end = shifted(stored(objects[index]), CLOCK_SKEW_MAX);
-        let mut rest = objects.split_off(index + 1);
-        rest.retain(|object| {
-            self.filed(object) < horizon || !has_line_dates && stored(object) <= batch_end
-        });
-        objects.append(&mut rest);
-        Ok(())
-    }
-
-    /// Finds an object whose lines are all past `horizon`, and are as recent as its key or its upload says. The steps
-    /// double, so a long backlog costs few samples.
-    async fn find_current_object(
-        &self,
-        objects: &[&Object],
-        horizon: Timestamp,
-    ) -> Result<Option<usize>> {
-        let mut index = objects
-            .iter()
-            .position(|object| self.filed(object) >= horizon)
-            .unwrap_or(objects.len());
-        let mut step = 1;
-        while index + 1 < objects.len() {
-            if let Some(sample) = self.sample(objects[index]).await? {
-                let earliest = *sample.span.start();
-                let delay = self.filed(objects[index]).duration_since(earliest);
-                if earliest >= horizon && delay.abs() <= ZONE_DIFFERENCE_MAX {
-                    return Ok(Some(index));
-                }
-            }
-            index += step;
-            step *= 2;
-        }
-        Ok(None)
     }
 
     /// Whether a generation lacks objects, and all of them came before the window, as after expiry.
@@ -279,12 +259,6 @@ impl Planner<'_> {
         }
         let sample = self.sample(object).await?;
         Ok(sample.is_some_and(|sample| *sample.span.start() < since))
-    }
-
-    /// The time under which an object was saved: its upload, or the end of its key's day if that is earlier.
-    fn filed(&self, object: &Object) -> Timestamp {
-        let day_end = self.keys.day_end(&object.listed.key);
-        stored(object).min(day_end.unwrap_or(Timestamp::MAX))
     }
 
     fn is_uploaded_in_window(&self, object: &Object) -> bool {

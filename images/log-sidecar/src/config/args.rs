@@ -118,9 +118,9 @@ pub(crate) struct TimeArgs {
     /// [default: system zone; UTC with --times rfc3339]
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true, value_parser = times::parse_zone)]
     pub(crate) zone: Option<TimeZone>,
-    /// Also search logs whose timestamps go back by more than a day; downloads everything uploaded after --since
+    /// Download less where objects record no times, by assuming that timestamps never go back by more than a day
     #[arg(long, num_args = 0)]
-    pub(crate) unordered: bool,
+    pub(crate) ordered: bool,
 }
 
 /// Arguments of `ls`.

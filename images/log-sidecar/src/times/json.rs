@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use jiff::Timestamp;
+use memchr::memrchr;
 use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::Value;
@@ -51,6 +52,21 @@ pub(super) fn time(line: &[u8]) -> serde_json::Result<Option<JsonTime>> {
     let time = deserializer.deserialize_map(TimeVisitor)?;
     deserializer.end()?;
     Ok(time)
+}
+
+/// Whether the beginning of a line ends with the name of a top-level member that no later member can outrank.
+pub(super) fn ends_with_usual_name(beginning: &[u8]) -> bool {
+    let beginning = beginning.strip_suffix(b"\"").unwrap_or(beginning);
+    let Some(beginning) = beginning.trim_ascii_end().strip_suffix(b"\":") else {
+        return false;
+    };
+    let has_name = NAMES.iter().any(|name| {
+        matches!(
+            beginning.strip_suffix(name.as_bytes()),
+            Some([.., b'{' | b',' | b' ', b'"'])
+        )
+    });
+    has_name && memrchr(b'{', beginning) == Some(0)
 }
 
 fn read(value: &Value) -> Option<JsonTime> {

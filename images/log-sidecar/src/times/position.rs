@@ -4,6 +4,7 @@
 
 use std::sync::LazyLock;
 
+use memchr::memchr;
 use regex::bytes::Regex;
 
 use super::stamp::{Format, Stamp};
@@ -83,6 +84,19 @@ pub(super) fn of(stamp: &Stamp, line: &[u8]) -> Option<Position> {
 
     let is_before_message = !SENTENCE.is_match(before) && has_text(&line[stamp.end..]);
     is_before_message.then_some(Position::Possible)
+}
+
+/// A quick test for the commonest cases in which [`of`] gives [`Position::Usual`], by the text `before` a timestamp.
+pub(super) fn is_plainly_usual(before: &[u8], is_common_format: bool) -> bool {
+    if matches!(before, b"" | b"[") {
+        return true;
+    }
+    if is_common_format && before.ends_with(b" [") {
+        return memchr(b'"', before).is_none();
+    }
+    let before = before.strip_suffix(b"\"").unwrap_or(before);
+    let name = before.rsplit(|byte| *byte == b' ').next();
+    matches!(name, Some(b"ts=" | b"time=")) && memchr(b'"', before).is_none()
 }
 
 /// The position of a timestamp that [`of`] rejects, if it says when the event of the line happened.

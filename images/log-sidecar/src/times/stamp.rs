@@ -115,6 +115,8 @@ pub(crate) struct Stamp {
     pub(super) start: usize,
     /// Offset after the timestamp's last byte.
     pub(super) end: usize,
+    /// Offset after the minute; `None` for a time since the epoch.
+    pub(super) minute_end: Option<usize>,
     pub(super) format: Format,
     time: Written,
 }
@@ -184,6 +186,7 @@ fn read(found: &Captures<'_>) -> Option<Stamp> {
     Some(Stamp {
         start: whole.start(),
         end: whole.end(),
+        minute_end: found.name("minute").map(|minute| minute.end()),
         format,
         time,
     })

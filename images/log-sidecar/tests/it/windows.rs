@@ -61,7 +61,7 @@ fn archive(text: &str, has_dates: bool, first_upload: i64) -> (Rig, Arc<Mutex<Bu
         let text = String::from_utf8(zstd::decode_all(&object[..]).unwrap_or_default()).unwrap();
         uploaded = text
             .lines()
-            .map(|line| line[..20].parse().unwrap())
+            .filter_map(|line| line.get(..20)?.parse().ok())
             .fold(uploaded, Timestamp::max);
         bucket.objects.insert(key, (object, uploaded));
     }
@@ -133,22 +133,74 @@ fn window(rig: &Rig, command: &[&str], since: i64) -> String {
     printed(rig, &[command, &limits].concat())
 }
 
+/// Asserts that at most a tenth of the objects were read since the last call.
+#[track_caller]
+fn assert_few_downloads(bucket: &Mutex<Bucket>) {
+    let mut bucket = bucket.lock();
+    let total = bucket
+        .objects
+        .keys()
+        .filter(|key| !key.ends_with("seal"))
+        .count();
+    let downloads = std::mem::take(&mut bucket.downloads);
+    println!("downloaded {downloads} of {total}");
+    assert!(downloads * 10 <= total);
+}
+
+/// Hides the timelines, as if an older version had saved the objects.
+fn forget_timelines(bucket: &Mutex<Bucket>) {
+    for (object, _) in bucket.lock().objects.values_mut() {
+        let name = memchr::memmem::rfind(object, b"timeline").unwrap();
+        object[name] = b'_';
+    }
+}
+
 #[test]
 fn ten_minutes_of_thirty_days_download_at_most_a_tenth() {
     for has_dates in [true, false] {
         let (rig, bucket) = archive(&log(0..30 * DAY), has_dates, 0);
-        for since in [DAY + 600, 15 * DAY - 10, 29 * DAY] {
-            assert_eq!(window(&rig, &["cat"], since), log(since..since + 10));
-            let mut bucket = bucket.lock();
-            let total = bucket
-                .objects
-                .keys()
-                .filter(|key| !key.ends_with("seal"))
-                .count();
-            let downloads = std::mem::take(&mut bucket.downloads);
-            println!("downloaded {downloads} of {total}");
-            assert!(downloads * 10 <= total);
-        }
+        let search = |command: &[&str]| {
+            for since in [DAY + 600, 15 * DAY - 10, 29 * DAY] {
+                assert_eq!(window(&rig, command, since), log(since..since + 10));
+                assert_few_downloads(&bucket);
+            }
+        };
+        search(&["cat"]);
+        forget_timelines(&bucket);
+        search(&["cat", "--ordered"]);
+    }
+}
+
+#[test]
+fn skipping_objects_changes_no_output() {
+    let trace = |lines| "\tat org.example.Main.main(Main.java:1)\n".repeat(lines);
+    let two_clocks: String = (0..12)
+        .map(|minute| log(700..701) + &log(4 * DAY + minute..4 * DAY + minute + 1))
+        .collect();
+    let text = [
+        log(0..610),
+        trace(90),
+        log(610..3 * DAY),
+        log(605..606),
+        trace(30),
+        log(3 * DAY..4 * DAY),
+        two_clocks,
+        format!("{} {}\n", at(801), "long".repeat(900)),
+        log(4 * DAY..5 * DAY),
+        log(DAY..DAY + 300),
+        log(5 * DAY..6 * DAY),
+    ]
+    .concat();
+    for (has_dates, first_upload) in [(false, 0), (true, 0), (false, 7 * DAY)] {
+        let (rig, bucket) = archive(&text, has_dates, first_upload);
+        let search =
+            || [600, 610, 700, 800, DAY + 100, 3 * DAY].map(|since| window(&rig, &["cat"], since));
+        let found = search();
+        assert!(found[0].contains(&log(605..606)));
+        assert_eq!(found[2], log(700..701).repeat(13));
+
+        forget_timelines(&bucket);
+        assert_eq!(found, search(), "{has_dates} {first_upload}");
     }
 }
 
@@ -169,7 +221,9 @@ fn an_old_line_among_later_ones_is_found() {
         (false, 0, 4 * DAY, &["cat"]),
         (false, 4 * DAY, 4 * DAY - 300, &["cat"]),
         (true, 0, 3 * DAY, &["cat"]),
-        (false, 0, 3 * DAY, &["cat", "--unordered"]),
+        (false, 0, 3 * DAY, &["cat"]),
+        (false, 0, 3 * DAY, &["cat", "--times", "rfc3339"]),
+        (false, 0, DAY - 10, &["cat", "--ordered"]),
     ] {
         let text = log(0..written) + &log(5..6) + &log(written..4 * DAY);
         let (rig, _) = archive(&text, has_dates, first_upload);

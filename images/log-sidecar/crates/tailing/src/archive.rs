@@ -188,6 +188,7 @@ fn so_far(label: Label, start: u64, bytes: u64) -> Seal {
         objects: label.number + 1,
         stored: label.stored + bytes,
         chain: label.chain,
+        timeline: label.timeline,
         modified_at: label.modified_at,
         gaps: Vec::new(),
     }

@@ -18,6 +18,7 @@ use timestamps::{WallMs, WallNs};
 use crate::digest::Digest;
 use crate::disk::{Inode, Window};
 use crate::prefix::{Fingerprint, Prefix};
+use crate::timeline::Timeline;
 
 /// Recorded instead of the modification time if a file may differ from the saved content. No file has this
 /// time, so the next look at the file compares the content.
@@ -126,6 +127,9 @@ pub struct Generation {
     pub stored: u64,
     /// Digest of the lines in all objects of the generation, see [`Digest::chained`].
     pub chain: Digest,
+    /// The timestamps of the same lines. Older versions did not record them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<Timeline>,
     /// The object that is being uploaded. After a crash, it may be in the store.
     pub intent: Option<Box<Intent>>,
     /// Bytes that were lost at the end of the generation.
@@ -304,6 +308,7 @@ impl Generation {
             objects: 0,
             stored: 0,
             chain: Digest::default(),
+            timeline: None,
             intent: None,
             gaps: Vec::new(),
             phase: Phase::Open,

@@ -6,10 +6,10 @@
 //!
 //! Reading order: [`disk`] and [`store`] (the traits for files and objects), [`digest`] and [`prefix`] (hashes of
 //! content), [`generation`] (the content of a file until it is rotated), [`tail`] (rotation), [`object`] and
-//! [`seal`] (the format of objects), [`period`] (directories by the time of the lines), [`save`] (the upload protocol),
-//! [`journal`] (the state that survives a crash), [`archive`] (listing what is saved) and [`recovery`] (restoring a
-//! lost journal). Files, requests, threads and clocks belong to the caller, so a simulation can play any order of
-//! events.
+//! [`seal`] (the format of objects), [`period`] and [`timeline`] (the times of the lines), [`save`] (the upload
+//! protocol), [`journal`] (the state that survives a crash), [`archive`] (listing what is saved) and [`recovery`]
+//! (restoring a lost journal). Files, requests, threads and clocks belong to the caller, so a simulation can play any
+//! order of events.
 
 pub mod disk;
 pub mod store;
@@ -24,6 +24,7 @@ pub mod object;
 pub mod period;
 pub mod save;
 pub mod seal;
+pub mod timeline;
 
 pub mod archive;
 pub mod recovery;

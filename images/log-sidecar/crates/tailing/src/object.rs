@@ -15,6 +15,7 @@ use crate::digest::{Digest, Sha256};
 use crate::disk::{File, Source};
 use crate::generation::{Compression, Gap, Origin};
 use crate::prefix::Prefix;
+use crate::timeline::Timeline;
 
 /// How many bytes of a file are read, redacted and compressed at a time.
 pub const PIECE_BYTES: usize = 256 * 1024;
@@ -50,6 +51,9 @@ pub struct Label {
     pub sha256: Digest,
     /// Digest of all lines of the generation up to here, see [`Digest::chained`].
     pub chain: Digest,
+    /// The timestamps of the same lines. Older versions did not record them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<Timeline>,
     /// Time when the object was made.
     #[serde(rename = "saved_ms")]
     pub saved_at: WallMs,
@@ -81,6 +85,9 @@ pub struct Seal {
     pub stored: u64,
     /// Digest of all lines of the generation, see [`Digest::chained`].
     pub chain: Digest,
+    /// The timestamps of the same lines. Older versions did not record them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<Timeline>,
     /// Time of the last write to the log file.
     #[serde(rename = "modified_ns")]
     pub modified_at: WallNs,
@@ -221,11 +228,13 @@ impl<'a> Encoder<'a> {
             Some(_) => self.redaction,
             None => &no_rules,
         };
-        self.compress(redaction, source, range, None, before).ok()
+        self.compress(redaction, source, range, None, before, &mut |_| ())
+            .ok()
     }
 
     /// Reads lines, replaces secrets and compresses the result. Without `compression`, only the digest is
-    /// computed. `before` is the fingerprint of the file's content before the range, if it is known.
+    /// computed. `before` is the fingerprint of the file's content before the range, if it is known. `inspect` gets the
+    /// lines after redaction.
     ///
     /// # Errors
     /// The file cannot be read, or is shorter than the range.
@@ -236,6 +245,7 @@ impl<'a> Encoder<'a> {
         range: Range,
         compression: Option<Compression>,
         before: Option<Prefix>,
+        inspect: &mut dyn FnMut(&[u8]),
     ) -> io::Result<Content> {
         let mut original = before.filter(|prefix| prefix.end == range.from && prefix.is_resumed());
         let mut output = Output::new(compression)?;
@@ -273,6 +283,7 @@ impl<'a> Encoder<'a> {
                 original.update(&piece[..length]);
             }
             let text = redaction.apply(&piece[..length], &mut context);
+            inspect(&text);
             hash.update(&text);
             output.write(&text)?;
             split = piece[length - 1] != b'\n';

@@ -356,6 +356,7 @@ fn generation(found: &Found, file: &Source<impl File>, common: Common) -> Option
         objects: seal.objects,
         stored: seal.stored,
         chain: seal.chain,
+        timeline: seal.timeline,
         intent: None,
         gaps: seal.gaps,
         phase: if sealed { Phase::Sealed } else { Phase::Open },

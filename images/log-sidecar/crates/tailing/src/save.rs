@@ -20,6 +20,7 @@ use crate::period::{self, Period, Run, Timestamps, Unsaved};
 use crate::prefix::Prefix;
 use crate::seal::{self, Layout};
 use crate::store::{Failure, Store, Stored};
+use crate::timeline::{self, NewSpanReader, Span, Timeline};
 
 /// If at most this many bytes are saved, they are compared with the file before each upload. So a small file
 /// that was rewritten is noticed at once, even if its new content is longer.
@@ -84,6 +85,8 @@ pub struct Saver<'a, S> {
     pub layout: Layout,
     /// If set, the times in the lines choose the directory, and not the time of the upload.
     pub timestamps: Option<&'a dyn Timestamps>,
+    /// Finds the times of the lines for the labels. Without it, they are unknown.
+    pub span_reader: Option<NewSpanReader>,
     /// Reads, redacts and compresses lines.
     pub encoder: Encoder<'a>,
     /// Called after each failed request, with the number of earlier failures. The callback waits, and returns
@@ -102,6 +105,8 @@ enum Abandoned {
 /// Lines that were read for an upload.
 struct Lines {
     content: Content,
+    /// `None` if no line has a timestamp.
+    span: Option<Span>,
     /// The windows at the beginning of the file and at the end of the lines.
     windows: Option<(Window, Window)>,
 }
@@ -250,6 +255,12 @@ impl<S: Store> Saver<'_, S> {
     ) -> Option<Lines> {
         let saved_content = part.generation.content.clone();
         let redaction = self.encoder.redaction;
+        // A line that two objects share counts for the second one.
+        let mut span_reader = self.span_reader.and_then(|new| {
+            let mut reader = new(part.modified_at);
+            reader.read(&timeline::begun_line(&part.source, range.from)?);
+            Some(reader)
+        });
         let content = self
             .encoder
             .compress(
@@ -258,12 +269,18 @@ impl<S: Store> Saver<'_, S> {
                 range,
                 Some(compression),
                 saved_content,
+                &mut |text| {
+                    if let Some(reader) = &mut span_reader {
+                        reader.read(text);
+                    }
+                },
             )
             .ok()?;
         let head = window(part, content.end.min(WINDOW_BYTES));
         let tail = window(part, content.end);
         is_as_seen(part).then_some(Lines {
             content,
+            span: span_reader.map_or(Some(Span::UNKNOWN), |reader| reader.finish()),
             windows: head.zip(tail),
         })
     }
@@ -276,7 +293,11 @@ impl<S: Store> Saver<'_, S> {
         compression: Compression,
         read_at: WallMs,
     ) -> Upload {
-        let Lines { content, windows } = lines;
+        let Lines {
+            content,
+            span,
+            windows,
+        } = lines;
         let mut generation = part.generation.clone();
         if let Some((head, tail)) = windows {
             generation.head = head;
@@ -299,6 +320,7 @@ impl<S: Store> Saver<'_, S> {
             chain: generation
                 .chain
                 .chained(content.sha256, generation.saved, content.end),
+            timeline: Timeline::extended(generation.timeline, generation.objects, span),
             saved_at: read_at,
             modified_at: part.modified_at,
             split: content.split,
@@ -435,6 +457,7 @@ impl<S: Store> Saver<'_, S> {
             objects: generation.objects,
             stored: generation.stored,
             chain: generation.chain,
+            timeline: generation.timeline,
             modified_at: part.modified_at,
             gaps: generation.gaps.clone(),
         };
@@ -532,6 +555,7 @@ fn acknowledged(generation: Generation, label: &Label, bytes: u64) -> Outcome {
         objects: label.number + 1,
         stored: label.stored + bytes,
         chain: label.chain,
+        timeline: label.timeline,
         intent: None,
         ..generation
     }))

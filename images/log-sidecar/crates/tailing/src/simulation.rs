@@ -183,6 +183,7 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
         !world.has_crashed()
     };
     let mut saver = Saver {
+        span_reader: None,
         store: &store,
         journal: &journal,
         compression: Compression::Zstd,

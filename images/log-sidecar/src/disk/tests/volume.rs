@@ -178,6 +178,7 @@ impl Volume {
         let now = self.now();
         let redaction = Redaction::default();
         let mut saver = Saver {
+            span_reader: Some(crate::times::span_reader),
             store: &self.store,
             journal: &process.journal,
             compression: Compression::Zstd,

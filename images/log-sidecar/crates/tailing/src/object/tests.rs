@@ -24,6 +24,7 @@ fn label() -> Label {
         end: 8,
         sha256: Digest([9; 32]),
         chain: Digest([10; 32]),
+        timeline: None,
         saved_at: WallMs::new(11),
         modified_at: WallNs::new(12),
         split: false,

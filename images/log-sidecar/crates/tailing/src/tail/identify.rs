@@ -464,6 +464,7 @@ impl<D: Disk> Tail<D> {
             objects: 0,
             stored: 0,
             chain: Default::default(),
+            timeline: None,
             intent: None,
             gaps: Vec::new(),
             phase: Phase::Open,

@@ -258,6 +258,7 @@ fn upload<D: Disk>(tail: &mut Tail<D>, store: &Objects, now: Now) {
     let compression = Compression::Zstd;
     let wait = |_, _: &Failure| false;
     let mut saver = Saver {
+        span_reader: None,
         store,
         journal: &journal,
         compression,

@@ -1,0 +1,177 @@
+//! Finds the span of the timestamps in an object that is being saved.
+//!
+//! The span contains every time that `cat --times auto` can read in a line. Parsing a line costs several times as much
+//! as saving it, so a line is only parsed if it may name a minute that no earlier line has named.
+
+mod candidate;
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use memchr::memchr_iter;
+use tailing::timeline::{Span, SpanReader, WallSeconds};
+use timestamps::WallNs;
+
+use super::stamp::stamps;
+use super::{JOURNAL_ENTRY, LineTimes, TimeFormat, json, position};
+use crate::container;
+use candidate::{Candidate, Minute};
+
+/// How much two timestamps differ at most if one [`Minute`] matches both.
+const PRECISION: Duration = Duration::from_secs(101);
+/// Number of minutes that are remembered. Several writers, or slow requests, mix their lines.
+const MINUTES_MAX: usize = 4;
+/// Lines of an object that may be parsed without finding a later minute. After that, its span is unknown.
+const PARSED_LINES_MIN: usize = 1000;
+/// One more line may be parsed for this many bytes, which limits the parser's share of the CPU time.
+const BYTES_PER_PARSED_LINE: usize = 8192;
+/// Longest line that is joined from its parts.
+const LINE_BYTES_MAX: usize = 1024 * 1024;
+
+struct Reader {
+    times: LineTimes,
+    span: Option<Span>,
+    /// Minutes that `span` contains, the most recent one first.
+    minutes: VecDeque<Minute>,
+    /// The beginning of a line whose end is in the next piece.
+    line: Vec<u8>,
+    read_bytes: usize,
+    parsed_lines: usize,
+}
+
+/// Returns a reader for one object of a file that was last written to at `modified_at`.
+pub(crate) fn span_reader(modified_at: WallNs) -> Box<dyn SpanReader> {
+    let mut times = LineTimes::new(TimeFormat::Auto, TimeZone::UTC);
+    times.written =
+        Timestamp::from_nanosecond(modified_at.ticks().into()).unwrap_or(Timestamp::MAX);
+    Box::new(Reader {
+        times,
+        span: None,
+        minutes: VecDeque::new(),
+        line: Vec::new(),
+        read_bytes: 0,
+        parsed_lines: 0,
+    })
+}
+
+/// A time as spans have it. Times before 1970 count as its beginning.
+pub(crate) fn whole_seconds(time: Timestamp) -> WallSeconds {
+    WallSeconds::new(u64::try_from(time.as_second()).unwrap_or_default())
+}
+
+// === impl Reader ===
+
+impl Reader {
+    fn has_given_up(&self) -> bool {
+        self.parsed_lines > PARSED_LINES_MIN + self.read_bytes / BYTES_PER_PARSED_LINE
+            || self.line.len() > LINE_BYTES_MAX
+    }
+
+    fn take_line(&mut self, line: &[u8]) {
+        if !self.is_covered(line) {
+            self.parse(line);
+        }
+    }
+
+    /// Whether the line has no timestamp, or one of a known minute.
+    fn is_covered(&self, line: &[u8]) -> bool {
+        if line.starts_with(JOURNAL_ENTRY) {
+            return false;
+        }
+        let is_json = line.starts_with(b"{");
+        let mut offset = container::time_offset(line);
+        while let Some(candidate) = Candidate::find(line, offset) {
+            let Some(stamp) = self
+                .minutes
+                .iter()
+                .find_map(|minute| minute.at(line, candidate))
+            else {
+                return false;
+            };
+            let before = &line[..stamp.start];
+            let is_own = if is_json {
+                json::ends_with_usual_name(before)
+            } else {
+                position::is_plainly_usual(before, candidate.is_after_year(line))
+            };
+            if is_own {
+                return true;
+            }
+            offset = stamp.end;
+        }
+        // JSON may spell a time with escapes or an exponent.
+        !is_json || offset > 0
+    }
+
+    fn parse(&mut self, line: &[u8]) {
+        // A reader may begin at any object, so earlier lines must not rule out a timestamp.
+        self.times.begin_file();
+        let Some(time) = self.times.own_time(line) else {
+            self.parsed_lines += 1;
+            return;
+        };
+        let seconds = whole_seconds(time);
+        let own = Span {
+            earliest: seconds - PRECISION,
+            latest: seconds + PRECISION,
+            lacks_zone: self.times.lacks_zone(),
+        };
+        let span = self.span.unwrap_or(own);
+        self.parsed_lines += usize::from(own.latest <= span.latest);
+        self.span = Some(span.union(own));
+
+        if let Some(minute) = self.minute_of(line, time)
+            && !self.minutes.contains(&minute)
+        {
+            self.minutes.truncate(MINUTES_MAX - 1);
+            self.minutes.push_front(minute);
+        }
+    }
+
+    /// Finds how a line spells its own time.
+    fn minute_of(&mut self, line: &[u8], time: Timestamp) -> Option<Minute> {
+        let has_zone = !self.times.lacks_zone();
+        let line = &line[container::time_offset(line)..];
+        Minute::of_epoch(line, time).or_else(|| {
+            let stamp = stamps(line).find(|stamp| {
+                stamp.has_zone() == has_zone && self.times.resolve(stamp) == Some(time)
+            })?;
+            Minute::of_clock(line, &stamp)
+        })
+    }
+}
+
+impl SpanReader for Reader {
+    fn read(&mut self, text: &[u8]) {
+        if self.has_given_up() {
+            return;
+        }
+        self.read_bytes += text.len();
+        let mut start = 0;
+        for end in memchr_iter(b'\n', text) {
+            if self.line.is_empty() {
+                self.take_line(&text[start..=end]);
+            } else {
+                let mut line = std::mem::take(&mut self.line);
+                line.extend_from_slice(&text[..=end]);
+                self.take_line(&line);
+            }
+            start = end + 1;
+        }
+        self.line.extend_from_slice(&text[start..]);
+    }
+
+    fn finish(mut self: Box<Self>) -> Option<Span> {
+        if self.has_given_up() {
+            return Some(Span::UNKNOWN);
+        }
+        let line = std::mem::take(&mut self.line);
+        self.take_line(&line);
+        self.span
+    }
+}
+
+#[cfg(test)]
+mod tests;
