@@ -70,7 +70,9 @@ type Recent = BTreeMap<Vec<u8>, Vec<u8>>;
 pub(crate) struct Writing<'txn> {
     table: Table<'txn, &'static [u8], &'static [u8]>,
     recent: &'txn mut Recent,
-    changes: Changes,
+    /// The entry for the log. `None` once it does not fit: the transaction then ends with a commit of the database.
+    changes: Option<Changes>,
+    log_free_bytes: usize,
 }
 
 /// Whether an error means that the disk or a quota is full, which may be temporary.
@@ -209,12 +211,13 @@ impl Disk {
         )?;
 
         let (result, changes) = files.change(change)?;
-        // Without changes, there is no need to wait for the disk.
-        if !changes.is_empty() {
-            let fits = files.log.append(changes)?;
-            if !fits {
-                files = files.commit()?;
-            }
+        let is_stored = match changes {
+            // Without changes, there is no need to wait for the disk.
+            Some(changes) => changes.is_empty() || files.log.append(changes)?,
+            None => false,
+        };
+        if !is_stored {
+            files = files.commit()?;
         }
         self.open = Some(files);
         Ok(result)
@@ -267,11 +270,12 @@ impl OpenFiles {
     fn change<T>(
         &mut self,
         change: impl FnOnce(&mut Writing<'_>) -> Result<T>,
-    ) -> Result<(T, Changes)> {
+    ) -> Result<(T, Option<Changes>)> {
         let mut records = Writing {
             table: self.transaction.open_table(RECORDS)?,
             recent: &mut self.recent,
-            changes: Changes::new(),
+            changes: Some(Changes::new()),
+            log_free_bytes: self.log.free_bytes(),
         };
         let result = change(&mut records)?;
         Ok((result, records.changes))
@@ -348,6 +352,20 @@ fn open_file(path: &Path) -> io::Result<File> {
 
 // === impl Writing ===
 
+impl Writing<'_> {
+    /// Adds a change to the entry for the log, unless the log is full.
+    fn log(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
+        let bytes = key.len() + value.map_or(0, <[u8]>::len);
+        match &mut self.changes {
+            Some(changes) if changes.bytes() + bytes <= self.log_free_bytes => {
+                changes.push(key, value)?
+            }
+            _ => self.changes = None,
+        }
+        Ok(())
+    }
+}
+
 impl Records for Writing<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
         if let Some(value) = self.recent.get(key) {
@@ -357,14 +375,22 @@ impl Records for Writing<'_> {
     }
 
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
-        self.recent.insert(key.to_vec(), value.to_vec());
-        self.changes.push(key, Some(value))
+        self.log(key, Some(value))?;
+        if self.changes.is_some() {
+            self.recent.insert(key.to_vec(), value.to_vec());
+            return Ok(());
+        }
+
+        // To replace a large value in one step, the database would hold both versions in memory.
+        self.remove(key)?;
+        self.table.insert(key, value)?;
+        Ok(())
     }
 
     fn remove(&mut self, key: &[u8]) -> Result<()> {
         self.recent.remove(key);
         self.table.remove(key)?;
-        self.changes.push(key, None)
+        self.log(key, None)
     }
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Record>> {

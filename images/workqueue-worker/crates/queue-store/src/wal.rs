@@ -52,6 +52,11 @@ impl Changes {
         Ok(())
     }
 
+    /// Size of the entry in the log.
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.len()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.len() == HEADER_BYTES
     }
@@ -124,9 +129,14 @@ impl Wal {
         Ok(is_known)
     }
 
+    /// Size of the largest entry that still fits.
+    pub(crate) fn free_bytes(&self) -> usize {
+        self.bytes_max.saturating_sub(self.end)
+    }
+
     /// Writes changes, and waits until they are on the disk. Returns false if the log is full.
     pub(crate) fn append(&mut self, changes: Changes) -> Result<bool> {
-        let fits = self.end + changes.0.len() <= self.bytes_max;
+        let fits = changes.bytes() <= self.free_bytes();
         if fits {
             self.write(changes)?;
         }
