@@ -206,7 +206,7 @@ impl Each {
         let submitted = self.without_fingerprint(planned);
         Item {
             id: submitted.id,
-            files: submitted.files,
+            files: submitted.files.into(),
             meta: submitted.meta,
             ..Item::default()
         }

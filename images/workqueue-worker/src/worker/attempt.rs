@@ -298,8 +298,8 @@ impl Attempt<'_> {
     /// Default name of the output: the name of the input. If inputs were gathered, also if there is only one
     /// of them, the name of the submitted file.
     fn named(&self) -> &str {
-        match self.item.files.as_slice() {
-            [file] if self.item.parts.is_empty() => &file.name,
+        match self.item.files.only() {
+            Some(file) if self.item.parts.is_empty() => &file.name,
             _ => &self.item.name,
         }
     }
@@ -315,17 +315,16 @@ impl Attempt<'_> {
     fn prepare(&self, is_running: bool) -> Result<(Task, Value)> {
         let [input_dir, output_dir, temporary_dir] = DIRS.map(|name| self.dir.path().join(name));
         self.dir
-            .write_item(&serde_json::to_vec(self.item)?)
+            .write_item(&self.item.to_json()?)
             .context("writing item.json, the description of the item, failed")?;
 
-        let inputs = self.prepare_inputs(&input_dir)?;
-        let first_input = inputs.first().cloned().unwrap_or_default();
+        let first_input = self.prepare_inputs(&input_dir)?;
         let text = self.input_text(&first_input)?;
         let output = within(&output_dir, self.named())?;
         let item_paths = ItemPaths {
             item: self.item,
             input: &first_input,
-            input_dir: match (inputs.len(), first_input.parent()) {
+            input_dir: match (self.item.files.len(), first_input.parent()) {
                 (1, Some(parent)) => parent,
                 _ => &input_dir,
             },
@@ -354,10 +353,10 @@ impl Attempt<'_> {
         Ok((task, description))
     }
 
-    /// Brings all input files to this machine, and returns their paths.
-    fn prepare_inputs(&self, dir: &Path) -> Result<Vec<PathBuf>> {
+    /// Brings all input files to this machine, and returns the path of the first one.
+    fn prepare_inputs(&self, dir: &Path) -> Result<PathBuf> {
         let files = &self.item.files;
-        let mut inputs = Vec::with_capacity(files.len());
+        let mut first_input = None;
         for (index, file) in files.iter().enumerate() {
             // A join or `reduce` needs a directory with exactly its own inputs.
             if self.run.replace
@@ -366,8 +365,7 @@ impl Attempt<'_> {
                 && let Content::Path(original) = &file.content
             {
                 // The command reads the file in its own place, as that of `run --each` always does.
-                inputs.push(self.original_path(file, original));
-                continue;
+                return Ok(self.original_path(&file, original));
             }
             let name = if files.len() == 1 {
                 file.name.clone()
@@ -375,10 +373,10 @@ impl Attempt<'_> {
                 numbered(&file.name, index + 1, files.len())
             };
             let path = within(dir, &name)?;
-            self.write_input(file, &path)?;
-            inputs.push(path);
+            self.write_input(&file, &path)?;
+            first_input.get_or_insert(path);
         }
-        Ok(inputs)
+        Ok(first_input.unwrap_or_default())
     }
 
     fn write_input(&self, file: &File, path: &Path) -> Result<()> {
@@ -432,7 +430,7 @@ impl Attempt<'_> {
         if !self.gets_text() {
             return Ok(None);
         }
-        if let [file] = self.item.files.as_slice()
+        if let Some(file) = self.item.files.only()
             && let Content::Text(text) = &file.content
         {
             return Ok(Some(text.clone()));

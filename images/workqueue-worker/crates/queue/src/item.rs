@@ -6,6 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
+use crate::list::{Element, List};
+
 /// Metadata of an item or a file: names with any JSON values.
 pub type Meta = serde_json::Map<String, serde_json::Value>;
 
@@ -25,6 +27,8 @@ pub struct File {
     #[serde(default, skip_serializing_if = "Meta::is_empty")]
     pub meta: Meta,
 }
+
+impl Element for File {}
 
 /// Where the content of a file is.
 #[derive(Clone, Debug, Deserialize, JsonSchema, PartialEq, Serialize)]
@@ -80,7 +84,8 @@ pub struct Item {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
     /// Input files.
-    pub files: Vec<File>,
+    #[schemars(with = "Vec<File>")]
+    pub files: List<File>,
     /// Metadata of the item.
     #[serde(default, skip_serializing_if = "Meta::is_empty")]
     pub meta: Meta,
@@ -129,8 +134,9 @@ pub struct Item {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub place: String,
     /// For an item that a `join` or `reduce` has collected: where its input files came from.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub parts: Vec<Part>,
+    #[serde(default, skip_serializing_if = "List::is_empty")]
+    #[schemars(with = "Vec<Part>")]
+    pub parts: List<Part>,
     /// Names of `split` stages that had no route for a file of this item, one for each such file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unrouted: Vec<String>,
@@ -193,6 +199,19 @@ pub struct Item {
 }
 
 impl Item {
+    /// The item as it is stored.
+    ///
+    /// # Errors
+    /// The item cannot be written as JSON.
+    pub fn to_json(&self) -> serde_json::Result<Vec<u8>> {
+        const USUAL_BYTES: usize = 512;
+        // The buffer of a large item would be copied several times while it grows.
+        let packed_bytes = self.files.packed_bytes() + self.parts.packed_bytes();
+        let mut json = Vec::with_capacity(USUAL_BYTES + packed_bytes + packed_bytes / 32);
+        serde_json::to_writer(&mut json, self)?;
+        Ok(json)
+    }
+
     /// Names of all submissions to which the item belongs, beginning with the earliest.
     pub(crate) fn runs(&self) -> impl Iterator<Item = &String> {
         self.shared_with.iter().chain([&self.run])
@@ -279,6 +298,8 @@ pub struct Part {
     /// Number of files. They stand together in the files of the item.
     pub files: usize,
 }
+
+impl Element for Part {}
 
 /// A failed attempt.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
@@ -394,11 +415,11 @@ pub(crate) struct Group {
     /// Whether all parts were passed on.
     pub fired: bool,
     /// Parts that were passed on without a command. Otherwise the item of the command has them.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub passed: Vec<Part>,
+    #[serde(default, skip_serializing_if = "List::is_empty")]
+    pub passed: List<Part>,
     /// Files of the parts in `passed`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub passed_files: Vec<File>,
+    #[serde(default, skip_serializing_if = "List::is_empty")]
+    pub passed_files: List<File>,
 }
 
 // === impl State ===

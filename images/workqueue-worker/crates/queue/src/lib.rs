@@ -11,6 +11,7 @@
 pub mod pipeline;
 
 mod item;
+mod list;
 mod machine;
 pub mod notify;
 pub mod records;
@@ -21,6 +22,7 @@ pub mod name;
 pub use item::{
     Content, Epoch, Failure, File, Item, Meta, Origin, Part, Run, ShapeId, State, Usage, Verdict,
 };
+pub use list::{Element, List};
 pub use machine::{
     Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected, Counters,
     Events, Held, IDS_MAX, IMPORT_UNFINISHED, Known, KnownItem, Leftover, Leftovers, NamedRun,

@@ -613,7 +613,7 @@ impl Transaction<'_> {
                 ..item.clone()
             };
         }
-        write(self.records, &key::item(&item.id), item)
+        self.records.put(&key::item(&item.id), &item.to_json()?)
     }
 
     /// A number that is higher than all earlier ones.
@@ -696,6 +696,6 @@ impl Transaction<'_> {
         self.stage_record(stage).add(item);
         self.records
             .put(&key::index(number, item), item.id.as_bytes())?;
-        write(self.records, &key::item(&item.id), item)
+        self.records.put(&key::item(&item.id), &item.to_json()?)
     }
 }

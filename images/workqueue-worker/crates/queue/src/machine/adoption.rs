@@ -41,7 +41,7 @@ impl Transaction<'_> {
                 self.leave_runs(item, |name| name != like.run)?;
             }
         }
-        for Contribution { stage, part, files } in parts.remove(&root.id).unwrap_or_default() {
+        for Contribution { stage, part, files } in parts.take(&root.id)? {
             let item = Item {
                 id: part.id,
                 place: part.place,
@@ -161,16 +161,17 @@ impl Transaction<'_> {
 
     /// The parts of these groups, without the results of intermediate steps. `None` if some have expired.
     pub(super) fn parts_by_root(&self, groups: &[GroupId]) -> Result<Option<PartsByRoot>> {
-        let mut by_root = PartsByRoot::new();
+        let mut by_root = PartsByRoot::default();
         for group_id in groups {
-            let Some(mut contributions) = self.parts_of_group(group_id)? else {
-                return Ok(None);
-            };
             let round_prefix = self.round_prefix(group_id);
-            contributions.retain(|it| !it.part.id.starts_with(&round_prefix));
-            for contribution in contributions {
-                let root = contribution.part.root.clone();
-                by_root.entry(root).or_default().push(contribution);
+            let is_complete = self.each_part_of_group(group_id, |contribution| {
+                if contribution.part.id.starts_with(&round_prefix) {
+                    return Ok(());
+                }
+                by_root.add(contribution)
+            })?;
+            if !is_complete {
+                return Ok(None);
             }
         }
         Ok(Some(by_root))
@@ -182,12 +183,26 @@ impl Transaction<'_> {
 
     /// All parts that a group has received: those that wait, those of its rounds, and those of its result.
     pub(super) fn parts_of_group(&self, id: &GroupId) -> Result<Option<Vec<Contribution>>> {
+        let mut contributions = Vec::new();
+        let is_complete = self.each_part_of_group(id, |contribution| {
+            contributions.push(contribution);
+            Ok(())
+        })?;
+        Ok(is_complete.then_some(contributions))
+    }
+
+    /// Calls `look` with each part that a group has received. Returns `false` if some have expired.
+    fn each_part_of_group(
+        &self,
+        id: &GroupId,
+        mut look: impl FnMut(Contribution) -> Result<()>,
+    ) -> Result<bool> {
         let stage = id.stage;
         let group: Group = read(self.records, &id.key)?.unwrap_or_default();
         let mut lists = Vec::new();
         if group.fired {
             let Some(passed) = self.passed(id, &group)? else {
-                return Ok(None);
+                return Ok(false);
             };
             lists.push(passed);
         }
@@ -199,17 +214,11 @@ impl Transaction<'_> {
                 lists.push(Passed::from(step));
             }
         }
-        for (part, files, _) in self.waiting_parts(id)? {
-            let parts = vec![part];
-            lists.push(Passed { parts, files });
-        }
+        lists.push(self.read_parts(id, &self.waiting_parts(id)?)?);
 
         let round_prefix = self.round_prefix(id);
-        let mut contributions = Vec::new();
         for list in lists {
-            let mut files = list.files.into_iter();
-            for part in list.parts {
-                let files = files.by_ref().take(part.files).collect();
+            for (part, files) in list.iter() {
                 let round = part
                     .id
                     .strip_prefix(&round_prefix)
@@ -217,12 +226,16 @@ impl Transaction<'_> {
                 if round.is_some_and(|it| (1..=group.rounds).contains(&it))
                     && !rounds.contains(&part.id)
                 {
-                    return Ok(None);
+                    return Ok(false);
                 }
-                contributions.push(Contribution { stage, part, files });
+                look(Contribution {
+                    stage,
+                    part,
+                    files: files.into(),
+                })?;
             }
         }
-        Ok(Some(contributions))
+        Ok(true)
     }
 }
 

@@ -6,23 +6,28 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::report::below;
 use super::{File, Item, Part, Transaction, key};
+use crate::list::List;
 
 /// Size from which the record of a `reduce` is cached. It is small in tests, so that they reach it.
 const LARGE_BYTES: usize = if cfg!(test) { 1024 } else { 256 * 1024 };
 
 /// The parts of a submission's `reduce` stages, by the id of their submitted item.
-pub(super) type PartsByRoot = BTreeMap<String, Vec<Contribution>>;
+///
+/// A submission may have very many inputs, so the contributions of each are kept as JSON.
+#[derive(Default)]
+pub(super) struct PartsByRoot(BTreeMap<Box<str>, Vec<u8>>);
 
 /// Files that a stage has received.
-#[derive(Clone)]
+#[derive(Deserialize, Serialize)]
 pub(super) struct Contribution {
     pub(super) stage: usize,
     pub(super) part: Part,
-    pub(super) files: Vec<File>,
+    pub(super) files: List<File>,
 }
 
 /// Everything in the cache can be read again from the records. Each `gc` empties it.
@@ -39,6 +44,34 @@ pub(super) struct ReduceCache {
 pub(super) struct PartCache {
     pub(super) by_run: BTreeMap<String, Option<PartsByRoot>>,
     pub(super) by_stage: BTreeMap<(usize, String), Option<PartsByRoot>>,
+}
+
+// === impl PartsByRoot ===
+
+impl PartsByRoot {
+    pub(super) fn add(&mut self, mut contribution: Contribution) -> Result<()> {
+        let root = std::mem::take(&mut contribution.part.root);
+        let json = serde_json::to_vec(&contribution)?;
+        self.0.entry(root.into()).or_default().extend(json);
+        Ok(())
+    }
+
+    pub(super) fn get(&self, root: &str) -> Result<Vec<Contribution>> {
+        let json = self.0.get(root).map_or(&[][..], Vec::as_slice);
+        let mut contributions = Vec::new();
+        for contribution in serde_json::Deserializer::from_slice(json).into_iter() {
+            let mut contribution: Contribution = contribution?;
+            contribution.part.root = root.into();
+            contributions.push(contribution);
+        }
+        Ok(contributions)
+    }
+
+    pub(super) fn take(&mut self, root: &str) -> Result<Vec<Contribution>> {
+        let contributions = self.get(root)?;
+        self.0.remove(root);
+        Ok(contributions)
+    }
 }
 
 // === impl ReduceCache ===

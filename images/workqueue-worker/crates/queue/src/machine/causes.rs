@@ -203,7 +203,7 @@ pub(super) fn cause_of(item: &Item) -> String {
 /// Replaces the names of the item's files, and absolute paths, by `…`.
 fn without_names(text: &str, item: &Item) -> String {
     let mut text = text.to_owned();
-    for file in &item.files {
+    for file in item.files.iter() {
         let file_name = file.name.rsplit('/').next().unwrap_or_default();
         let stem = file_name
             .rsplit_once('.')

@@ -140,26 +140,26 @@ impl Transaction<'_> {
         let mut keys = BTreeSet::new();
         self.each(b'i', |_, _, value| {
             let item: Item = serde_json::from_slice(value)?;
-            keys.extend(blob_keys(item.files));
+            keys.extend(blob_keys(item.files.values()));
             keys.extend(blob_keys(item.outputs));
             keys.extend(item.logs);
             Ok(())
         })?;
         self.each(b'p', |_, _, value| {
-            keys.extend(blob_keys(serde_json::from_slice(value)?));
+            keys.extend(blob_keys(serde_json::from_slice::<Vec<File>>(value)?));
             Ok(())
         })?;
         // A rerun returns these files to their join, also after their own items have expired.
         self.each(b'g', |_, _, value| {
             let group: Group = serde_json::from_slice(value)?;
-            keys.extend(blob_keys(group.passed_files));
+            keys.extend(blob_keys(group.passed_files.values()));
             Ok(())
         })?;
         Ok(keys)
     }
 }
 
-fn blob_keys(files: Vec<File>) -> impl Iterator<Item = String> {
+fn blob_keys(files: impl IntoIterator<Item = File>) -> impl Iterator<Item = String> {
     files.into_iter().filter_map(|file| match file.content {
         Content::Blob(key) => Some(key),
         _ => None,

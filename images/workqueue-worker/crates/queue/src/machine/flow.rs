@@ -35,7 +35,7 @@ fn fresh(submitted: Submitted, run: &str, now: WallMs) -> Item {
         run: run.to_owned(),
         root: submitted.id,
         name: name.unwrap_or_default(),
-        files: submitted.files,
+        files: submitted.files.into(),
         meta: submitted.meta,
         priority: submitted.priority,
         due_at: in_ms(submitted.delay_ms),
@@ -299,7 +299,7 @@ impl Transaction<'_> {
         let pipeline = self.queue.pipeline.clone();
         let takers: Vec<usize> = pipeline.takers(stage, port).collect();
         if takers.is_empty() {
-            let outputs = item.files.clone();
+            let outputs = item.files.values().collect();
             return self.insert_ended(stage, Item { outputs, ..item }, State::Done);
         }
         for (position, &taker) in takers.iter().enumerate() {

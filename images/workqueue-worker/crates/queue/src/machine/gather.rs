@@ -6,10 +6,12 @@
 use anyhow::Result;
 use timestamps::WallMs;
 
+use super::key::PartKey;
 use super::order::{byte_place, sort_by_name};
 use super::report::{below, following};
 use super::{Failure, File, Item, Part, State, Transaction, Verdict, key, read, write};
 use crate::item::Group;
+use crate::list::List;
 use crate::pipeline::{Kind, OnDead, Order, Scope};
 
 /// Identifies the group of one stage for one submitted item or submission.
@@ -23,9 +25,6 @@ pub(super) struct GroupId {
     pub(super) on_dead: OnDead,
 }
 
-/// A part that waits in a group, with its files and the key of its record.
-type WaitingPart = (Part, Vec<File>, Vec<u8>);
-
 /// How an item leaves a group.
 #[derive(Clone, Copy, Eq, PartialEq)]
 pub(super) enum Departure {
@@ -37,8 +36,8 @@ pub(super) enum Departure {
 /// Parts of a group that were passed on, with their files.
 #[derive(Default)]
 pub(super) struct Passed {
-    pub(super) parts: Vec<Part>,
-    pub(super) files: Vec<File>,
+    pub(super) parts: List<Part>,
+    pub(super) files: List<File>,
 }
 
 impl Transaction<'_> {
@@ -292,39 +291,49 @@ impl Transaction<'_> {
         self.pass_on(id.stage, None, item)
     }
 
-    /// The parts that wait in a group, in the order of their keys.
-    pub(super) fn waiting_parts(&self, id: &GroupId) -> Result<Vec<WaitingPart>> {
-        let [from, to] = key::parts(self.number(id.stage), &id.scope);
+    /// The keys of the parts that wait in a group, in their order.
+    pub(super) fn waiting_parts(&self, id: &GroupId) -> Result<Vec<PartKey>> {
         let mut found = Vec::new();
-        for (key, files) in self.records.scan(&from, &to, usize::MAX)? {
-            let files: Vec<File> = serde_json::from_slice(&files)?;
-            let part = key::read_part(&key, &id.scope, files.len());
-            found.push((part, files, key));
-        }
+        self.each_between(key::parts(self.number(id.stage), &id.scope), |key, _| {
+            found.push(PartKey::read(key, &id.scope));
+            Ok(())
+        })?;
         Ok(found)
+    }
+
+    /// Reads waiting parts with their files.
+    pub(super) fn read_parts(&self, id: &GroupId, keys: &[PartKey]) -> Result<Passed> {
+        let mut passed = Passed::default();
+        for key in keys {
+            let files: Vec<File> =
+                read(self.records, &key.in_stage(self.number(id.stage)))?.unwrap_or_default();
+            passed.parts.push(key.to_part(files.len()));
+            passed.files.extend(files);
+        }
+        Ok(passed)
     }
 
     /// Takes parts out of a group in their order, at most `limit` of them.
     fn take_parts(&mut self, id: &GroupId, limit: Option<u64>) -> Result<Passed> {
         let mut found = self.waiting_parts(id)?;
         // Parts with the same root are sorted by their place, and the roots by their names.
-        found.sort_by(|(one, ..), (other, ..)| {
-            (&one.root, &one.place, &one.id).cmp(&(&other.root, &other.place, &other.id))
-        });
+        found.sort_by(|one, other| one.fields().cmp(&other.fields()));
         match self.queue.pipeline.stages[id.stage].order {
-            Order::Natural => sort_by_name(&mut found, |(part, ..)| name_of_root(&part.root)),
-            Order::Bytes => found.sort_by_cached_key(|(part, ..)| {
-                let name = name_of_root(&part.root).to_owned();
-                (name, part.root.clone(), byte_place(&part.place))
+            Order::Natural => sort_by_name(&mut found, |key| name_of_root(key.root())),
+            Order::Bytes => found.sort_by_cached_key(|key| {
+                let [root, place, _] = key.fields();
+                (
+                    name_of_root(root).to_owned(),
+                    root.to_owned(),
+                    byte_place(place),
+                )
             }),
         }
         found.truncate(limit.map_or(usize::MAX, |limit| limit as usize));
 
-        let mut taken = Passed::default();
-        for (part, files, key) in found {
-            self.records.remove(&key)?;
-            taken.parts.push(part);
-            taken.files.extend(files);
+        let taken = self.read_parts(id, &found)?;
+        for key in found {
+            self.records.remove(&key.in_stage(self.number(id.stage)))?;
         }
         Ok(taken)
     }
@@ -340,11 +349,22 @@ pub(super) fn name_of_root(root: &str) -> &str {
 }
 
 /// The place of an item that was collected from these parts: that of the first one.
-fn place_of(parts: &[Part]) -> String {
+fn place_of(parts: &List<Part>) -> String {
     parts.first().map_or("", |part| &part.place).to_owned()
 }
 
 // === impl Passed ===
+
+impl Passed {
+    /// Each part with its own files.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Part, Vec<File>)> {
+        let mut files = self.files.values();
+        self.parts.values().map(move |part| {
+            let own = files.by_ref().take(part.files).collect();
+            (part, own)
+        })
+    }
+}
 
 impl From<Item> for Passed {
     fn from(Item { parts, files, .. }: Item) -> Self {

@@ -202,24 +202,55 @@ fn part_of(stage: StageNumber, scope: &str, [id, place, root]: [&String; 3]) -> 
     begin(b'p', stage, rest.as_bytes())
 }
 
-/// Parses the origin of a part's files from its key.
-pub(super) fn read_part(key: &[u8], scope: &str, files: usize) -> Part {
-    // The key begins with its kind, the stage, the scope and a separator.
-    let start = 1 + 2 + scope.len() + 1;
-    let text = String::from_utf8_lossy(key.get(start..).unwrap_or_default());
-    let mut fields = text.split('\0').map(str::to_owned);
-    let id = fields.next().unwrap_or_default();
-    let place = fields.next().unwrap_or_default();
-    let root = match fields.next() {
-        Some(root) if root.is_empty() => scope.to_owned(),
-        Some(root) => root,
-        None => id.split('>').next().unwrap_or_default().to_owned(),
-    };
-    Part {
-        root,
-        id,
-        place,
-        files,
+/// The key of a part without its kind and its stage. It says where the files of the part came from.
+pub(super) struct PartKey {
+    text: Box<str>,
+    scope_bytes: usize,
+}
+
+impl PartKey {
+    pub(super) fn read(key: &[u8], scope: &str) -> Self {
+        Self {
+            text: String::from_utf8_lossy(key.get(3..).unwrap_or_default()).into(),
+            scope_bytes: scope.len(),
+        }
+    }
+
+    pub(super) fn in_stage(&self, stage: StageNumber) -> Vec<u8> {
+        begin(b'p', stage, self.text.as_bytes())
+    }
+
+    /// The root, the place and the id of the part.
+    pub(super) fn fields(&self) -> [&str; 3] {
+        let (scope, rest) = self
+            .text
+            .split_at_checked(self.scope_bytes)
+            .unwrap_or_default();
+        let mut fields = rest.split('\0').skip(1);
+        let id = fields.next().unwrap_or_default();
+        let place = fields.next().unwrap_or_default();
+        let root = match fields.next() {
+            Some("") => scope,
+            Some(root) => root,
+            None => id.split('>').next().unwrap_or_default(),
+        };
+        [root, place, id]
+    }
+
+    pub(super) fn root(&self) -> &str {
+        let [root, ..] = self.fields();
+        root
+    }
+
+    /// The part, which has this number of files.
+    pub(super) fn to_part(&self, files: usize) -> Part {
+        let [root, place, id] = self.fields();
+        Part {
+            id: id.into(),
+            root: root.into(),
+            place: place.into(),
+            files,
+        }
     }
 }
 

@@ -74,7 +74,7 @@ impl Transaction<'_> {
         }
         if item.partial {
             let part = Item {
-                files,
+                files: files.into(),
                 id: item.id.clone(),
                 partial: false,
                 ..following(&item)
@@ -127,7 +127,7 @@ impl Transaction<'_> {
                 let mut next = following(item);
                 next.meta.extend(file.meta.clone());
                 let name = file.name.clone();
-                next.files = vec![file];
+                next.files = vec![file].into();
                 for &taker in &takers {
                     let to = &pipeline.stages[taker].name;
                     let way = match (&port, is_alone) {

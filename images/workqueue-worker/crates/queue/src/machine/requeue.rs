@@ -9,13 +9,12 @@ use anyhow::Result;
 use timestamps::WallMs;
 
 use super::gather::{GroupId, Passed};
-use super::key::StageNumber;
+use super::key::{PartKey, StageNumber};
 use super::order::place_below;
 use super::report::{below, following};
-use super::{
-    Again, Changed, Choice, File, Item, Part, Reply, State, Transaction, key, read, write,
-};
+use super::{Again, Changed, Choice, Item, Part, Reply, State, Transaction, key, read, write};
 use crate::item::Group;
+use crate::list::List;
 use crate::pipeline::{Kind, OnDead};
 
 /// Items whose results are taken back.
@@ -345,8 +344,8 @@ impl Transaction<'_> {
             self.change_group(id, |group| {
                 group.fired = false;
                 group.parts = 0;
-                group.passed.clear();
-                group.passed_files.clear();
+                group.passed = List::default();
+                group.passed_files = List::default();
             })?;
         }
 
@@ -360,7 +359,7 @@ impl Transaction<'_> {
             let Some(step) = self.item(&self.round_id(id, round))? else {
                 continue;
             };
-            if step.id != item.id && step.parts.iter().any(|part| withdrawn.has(part)) {
+            if step.id != item.id && step.parts.iter().any(|part| withdrawn.has(&part)) {
                 withdrawn.add(&step);
                 self.remove(&step.id)?;
                 self.put_back(id, Passed::from(step), withdrawn)?;
@@ -381,9 +380,8 @@ impl Transaction<'_> {
 
         for (root, prefix) in &withdrawn.origins {
             let [from, to] = key::parts_below(self.number(id.stage), &id.scope, prefix);
-            for (key, files) in self.records.scan(&from, &to, usize::MAX)? {
-                let part = key::read_part(&key, &id.scope, files.len());
-                if part.root == *root {
+            for (key, _) in self.records.scan(&from, &to, usize::MAX)? {
+                if PartKey::read(&key, &id.scope).root() == root.as_str() {
                     self.records.remove(&key)?;
                     self.change_group(id, |group| group.parts -= 1)?;
                 }
@@ -394,9 +392,7 @@ impl Transaction<'_> {
 
     /// Lets parts wait in their group again, without those that are made again.
     fn put_back(&mut self, id: &GroupId, passed: Passed, withdrawn: &Withdrawn) -> Result<()> {
-        let mut files = passed.files.into_iter();
-        for part in passed.parts {
-            let own: Vec<File> = files.by_ref().take(part.files).collect();
+        for (part, own) in passed.iter() {
             if withdrawn.has(&part) {
                 continue;
             }

@@ -144,10 +144,7 @@ impl Transaction<'_> {
                     }
                 };
                 let parts = parts.as_ref().filter(|_| has_run);
-                received.add(
-                    stage,
-                    parts.map(|it| it.get(&root.id).cloned().unwrap_or_default()),
-                );
+                received.add(stage, parts.map(|it| it.get(&root.id)).transpose()?);
             }
         }
         Ok(received)

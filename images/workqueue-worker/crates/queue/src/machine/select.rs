@@ -8,7 +8,8 @@ use super::causes::cause_of;
 use super::message::unknown_stage_message;
 use super::report::whole;
 use super::{
-    Changed, Choice, Content, Item, NamedRun, Page, Pause, Reply, RunList, State, Transaction, key,
+    Changed, Choice, Content, File, Item, NamedRun, Page, Pause, Reply, RunList, State,
+    Transaction, key,
 };
 use crate::pipeline::OnDead;
 use crate::records::key_after;
@@ -17,6 +18,8 @@ use crate::records::key_after;
 const LOOKED_AT_MAX: usize = 5_000;
 /// The same for a request with a `limit`. Pages in a browser send many of these.
 const LOOKED_AT_WITH_LIMIT_MAX: usize = 200;
+/// Records that are in memory at once while a range of keys is read.
+const PAGE_RECORDS: usize = 500;
 
 // === impl Choice ===
 
@@ -251,15 +254,23 @@ impl Transaction<'_> {
         kind: u8,
         mut look: impl FnMut(&Self, &[u8], &[u8]) -> Result<()>,
     ) -> Result<()> {
-        let [mut from, to] = key::all(kind);
+        self.each_between(key::all(kind), |key, value| look(self, key, value))
+    }
+
+    /// Calls `look` with the key and the value of each record in a range of keys.
+    pub(super) fn each_between(
+        &self,
+        [mut from, to]: [Vec<u8>; 2],
+        mut look: impl FnMut(&[u8], &[u8]) -> Result<()>,
+    ) -> Result<()> {
         loop {
-            let some = self.records.scan(&from, &to, LOOKED_AT_MAX)?;
+            let some = self.records.scan(&from, &to, PAGE_RECORDS)?;
             let Some((last, _)) = some.last() else {
                 return Ok(());
             };
             from = key_after(last);
             for (key, value) in &some {
-                look(self, key, value)?;
+                look(key, value)?;
             }
         }
     }
@@ -270,9 +281,13 @@ fn shorten(item: &mut Item) {
     for attempt in &mut item.attempts {
         attempt.log.clear();
     }
-    for file in item.files.iter_mut().chain(&mut item.outputs) {
-        if let Content::Text(text) = &mut file.content {
-            text.clear();
-        }
+    item.files = item.files.values().map(without_text).collect();
+    item.outputs = item.outputs.drain(..).map(without_text).collect();
+}
+
+fn without_text(mut file: File) -> File {
+    if let Content::Text(text) = &mut file.content {
+        text.clear();
     }
+    file
 }

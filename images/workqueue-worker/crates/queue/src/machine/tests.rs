@@ -307,8 +307,9 @@ fn a_join_waits_for_all_parts_and_runs_once() {
             let last = bench.claim(9).remove(0);
             assert!(bench.done(&last, &["c"]));
             let joined = bench.claim(9).remove(0);
-            let names: Vec<_> = joined.files.iter().map(|file| file.name.as_str()).collect();
-            assert_eq!((joined.id.as_str(), names), ("x>join", vec!["a", "b", "c"]));
+            let names: Vec<_> = joined.files.values().map(|file| file.name).collect();
+            assert_eq!(joined.id, "x>join");
+            assert_eq!(names, ["a", "b", "c"]);
         }
         bench.agrees();
     }

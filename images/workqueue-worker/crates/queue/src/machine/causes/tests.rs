@@ -7,7 +7,7 @@ use super::*;
 /// An item whose last attempt failed.
 fn failed_item(file_name: &str, cause: &str, log: &str) -> Item {
     Item {
-        files: vec![file(file_name)],
+        files: vec![file(file_name)].into(),
         attempts: vec![failure(cause, log)],
         ..Item::default()
     }

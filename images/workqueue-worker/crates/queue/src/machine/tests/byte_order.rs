@@ -40,11 +40,11 @@ fn each_join_gets_the_same_parts_in_its_own_order() {
     let root = bench.claim(1).remove(0);
     assert!(bench.done(&root, &BY_BYTES));
     for part in bench.claim(99) {
-        let names = ["9", "10"].map(|page| format!("{} {page}", part.files[0].name));
+        let names = ["9", "10"].map(|page| format!("{} {page}", part.input_name()));
         assert!(bench.done(&part, &[&names[0], &names[1]]));
     }
     for page in bench.claim(99) {
-        assert!(bench.done(&page, &[&page.files[0].name]));
+        assert!(bench.done(&page, &[page.input_name()]));
     }
 
     let expected = |parts: [&str; 5], pages: [&str; 2]| {
@@ -65,7 +65,7 @@ fn reduce_sorts_submitted_files_in_its_order() {
     ]);
     bench.submit(&BY_NUMBERS);
     for item in bench.claim(99) {
-        assert!(bench.done(&item, &[&item.files[0].name]));
+        assert!(bench.done(&item, &[item.input_name()]));
     }
     assert_eq!(collected(&mut bench), [BY_BYTES, BY_NUMBERS]);
 }

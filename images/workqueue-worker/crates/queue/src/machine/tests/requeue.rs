@@ -70,7 +70,7 @@ impl World {
             };
             return (0..2 + number % 11).map(name).collect();
         }
-        let names: Vec<&str> = item.files.iter().map(|file| file.name.as_str()).collect();
+        let names: Vec<String> = item.files.values().map(|file| file.name).collect();
         vec![format!("({})", names.join("+"))]
     }
 
@@ -209,7 +209,7 @@ fn a_join_that_went_on_without_a_dead_item_waits_when_that_is_tried_again() {
         assert_eq!(again.len(), 1, "{on_dead:?}");
         assert!(bench.done(&again[0], &["a"]));
         let joined = bench.claim(9).remove(0);
-        let names: Vec<&str> = joined.files.iter().map(|file| file.name.as_str()).collect();
+        let names: Vec<String> = joined.files.values().map(|file| file.name).collect();
         assert_eq!(names, ["a", "b"]);
         assert!(bench.done(&joined, &["all"]));
         assert_eq!(bench.agrees(), 4);
@@ -234,7 +234,7 @@ fn a_part_is_made_again_for_a_join_of_an_earlier_version() {
                 return joined;
             }
             for item in items {
-                let names: Vec<&str> = item.files.iter().map(|file| file.name.as_str()).collect();
+                let names: Vec<String> = item.files.values().map(|file| file.name).collect();
                 let outputs = match item.stage.as_str() {
                     "split" => ["1", "2"].map(|part| format!("{part}{version}")).to_vec(),
                     _ => vec![names.join("+")],
@@ -252,7 +252,7 @@ fn a_part_is_made_again_for_a_join_of_an_earlier_version() {
     // Earlier versions have not stored the parts of a join.
     let mut result = bench.item("x>join").unwrap();
     assert_eq!(result.parts.len(), 2);
-    result.parts.clear();
+    result.parts = crate::List::default();
     write(&mut bench.records, &key::item("x>join"), &result).unwrap();
 
     let parts: Vec<String> = bench.states().into_keys().collect();

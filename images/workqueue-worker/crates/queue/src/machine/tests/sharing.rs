@@ -51,11 +51,8 @@ fn submit(bench: &mut Bench, run: &str, ids: &[&str]) {
 
 /// The ids of the inputs whose pages a step of the `reduce` has received.
 fn pages(item: &Item) -> String {
-    let mut ids: Vec<&str> = item
-        .files
-        .iter()
-        .flat_map(|it| it.name.split('+'))
-        .collect();
+    let files = Vec::from_iter(item.files.values());
+    let mut ids: Vec<&str> = files.iter().flat_map(|it| it.name.split('+')).collect();
     ids.sort_unstable();
     ids.join("+")
 }
