@@ -7,6 +7,7 @@ mod descriptors;
 mod local;
 mod log;
 pub(crate) mod memory;
+mod oom;
 pub(crate) mod persistent;
 pub(crate) mod push;
 mod record;
@@ -16,7 +17,7 @@ mod spool;
 pub(crate) mod supervisor;
 
 use std::ffi::OsString;
-use std::io::{self, ErrorKind, PipeReader, Read, Write};
+use std::io::{self, PipeReader, Write};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -26,6 +27,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use queue::Verdict;
+use rustix::buffer::spare_capacity;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::io::{Errno, retry_on_intr};
 use tokio::sync::Notify;
@@ -303,7 +305,7 @@ impl Task {
         stop: &Stop,
         record: &mut Record,
     ) -> io::Result<Option<Ended>> {
-        let mut buffer = vec![0; READ_BYTES];
+        let mut buffer = Vec::with_capacity(READ_BYTES);
         let mut deadline = self.timeout.map(|timeout| Instant::now() + timeout);
         let mut reason = None;
         let mut has_ended = false;
@@ -344,11 +346,12 @@ impl Task {
             }
 
             for at in (0..pipes.len()).rev().filter(|at| is_ready[*at]) {
-                match pipes[at].reader.read(&mut buffer) {
+                buffer.clear();
+                match rustix::io::read(&pipes[at].reader, spare_capacity(&mut buffer)) {
                     Ok(0) => drop(pipes.remove(at)),
                     Ok(length) => record.push(pipes[at].stream, &buffer[..length])?,
-                    Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                    Err(error) => return Err(error),
+                    Err(Errno::INTR) => {}
+                    Err(error) => return Err(error.into()),
                 }
             }
         }

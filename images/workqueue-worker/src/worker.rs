@@ -626,7 +626,7 @@ impl Worker {
                 waiting: &work.item,
             });
             // Without this file, the item comes back after a crash when its lease expires.
-            let _ = dir.write_item(&description.unwrap_or_default());
+            let _ = dir.write_item(description.unwrap_or_default());
         });
         let is_too_late = has_waited && (self.usable_slots() == 0 || self.state.lock().is_paused);
         (!is_too_late && !work.stop.is_requested()).then_some(slot)

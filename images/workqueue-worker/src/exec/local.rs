@@ -12,14 +12,14 @@ use std::process::{Child, ExitStatus, Stdio};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use processes::{descendants, oom_kills, own_binary};
+use processes::{descendants, own_binary};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::memory::{MeasuredItem, Measurement};
 use super::supervisor::{self, SupervisorEvent};
-use super::{Ended, NotStarted, Spawn, own_variables, spawn_request, timespec};
+use super::{Ended, NotStarted, Spawn, oom, own_variables, spawn_request, timespec};
 use crate::IMAGE;
 
 /// How long a supervisor may take to end the processes of its command, before it is killed itself.
@@ -64,7 +64,7 @@ impl Local {
         let (events, event_writer) = io::pipe().map_err(start_error)?;
         let [stdin, stdout, stderr] = stdio.each_ref().map(AsFd::as_fd);
         let files = [stdin, stdout, stderr, event_writer.as_fd()];
-        let oom_kills = oom_kills().unwrap_or(0);
+        let oom_kills = oom::kills().unwrap_or(0);
         let supervisor = SupervisorProcess::give(spawn, &files).map_err(start_error)?;
 
         Ok(Self {
@@ -143,7 +143,7 @@ impl Local {
 
     fn ended_with(&self, code: u8) -> Ended {
         match code {
-            supervisor::KILLED if oom_kills().unwrap_or(0) > self.oom_kills => Ended::OutOfMemory,
+            supervisor::KILLED if oom::kills().unwrap_or(0) > self.oom_kills => Ended::OutOfMemory,
             code => Ended::Exit(code),
         }
     }

@@ -315,7 +315,7 @@ impl Attempt<'_> {
     fn prepare(&self, is_running: bool) -> Result<(Task, Value)> {
         let [input_dir, output_dir, temporary_dir] = DIRS.map(|name| self.dir.path().join(name));
         self.dir
-            .write_item(&self.item.to_json()?)
+            .write_item(self.item.to_json()?)
             .context("writing item.json, the description of the item, failed")?;
 
         let first_input = self.prepare_inputs(&input_dir)?;

@@ -14,9 +14,8 @@ use super::{DIRS, ITEM};
 
 /// Longest time in which two changes of a directory may get the same time stamp.
 const TIME_STAMP_MAX: Duration = Duration::from_secs(1);
-
-/// When the directory of an attempt and each of [`DIRS`] changed last, in seconds and nanoseconds.
-type ChangeTimes = [(i64, u32); 1 + DIRS.len()];
+/// Most spaces that are appended to `item.json` to cover its previous content.
+const PADDING_BYTES_MAX: u64 = 256;
 
 /// The directory in which a thread runs one command after the other.
 pub(crate) struct AttemptDir {
@@ -25,12 +24,21 @@ pub(crate) struct AttemptDir {
     directory: File,
     /// The open `item.json`. It is opened again when files were created or removed.
     item_file: OnceCell<File>,
-    /// When the directories changed last. `None` if one of them is missing.
-    times: Option<ChangeTimes>,
-    /// When these times were first seen.
-    times_since: Instant,
-    /// The directories are empty as long as their times stay the same.
-    is_proven_empty: bool,
+    top: WatchedDir,
+    subdirectories: [WatchedDir; DIRS.len()],
+}
+
+/// Knows whether a directory has got files. Reading its change time is much faster than reading the directory, and most
+/// commands write to one directory at most.
+struct WatchedDir {
+    /// Path from the directory of the attempt.
+    name: &'static str,
+    /// The change time in seconds and nanoseconds. `None` if the directory is missing, or the system lacks `statx`.
+    time: Option<(i64, u32)>,
+    /// When this time was first seen.
+    time_since: Instant,
+    /// The directory is clear as long as its time stays the same.
+    is_proven_clear: bool,
 }
 
 // === impl AttemptDir ===
@@ -46,9 +54,8 @@ impl AttemptDir {
             directory,
             path,
             item_file: OnceCell::new(),
-            times: None,
-            times_since: Instant::now(),
-            is_proven_empty: false,
+            top: WatchedDir::new("."),
+            subdirectories: DIRS.map(WatchedDir::new),
         };
         dir.clear()?;
         Ok(dir)
@@ -59,49 +66,34 @@ impl AttemptDir {
     }
 
     /// Prepares the directory for the next attempt. All files of the last one are removed, except for `item.json`.
-    ///
-    /// Commands that handle one item after the other often write no files. Then the change times of the directories
-    /// stay the same, and reading these times is much faster than reading the directories.
     pub(crate) fn clear(&mut self) -> io::Result<()> {
-        let times = self.change_times().ok();
-        // Without `statx`, the times are never known, and the directories are read after each attempt.
-        if times.is_none() || times != self.times {
-            self.item_file = OnceCell::new();
-            self.times = times;
-            self.times_since = Instant::now();
-            self.is_proven_empty = false;
-        }
-        if self.is_proven_empty {
-            return Ok(());
-        }
-
-        // Two changes within a moment can get the same time stamp. So equal times prove that the directories are still
-        // empty only if the directories were read some time after their last change.
-        let is_late_check = times.is_some() && self.times_since.elapsed() > TIME_STAMP_MAX;
-        clear(&self.path)?;
-        self.is_proven_empty = is_late_check;
-        Ok(())
-    }
-
-    /// When the directory and its [`DIRS`] changed last. Each file that is created or removed there changes a time.
-    fn change_times(&self) -> io::Result<ChangeTimes> {
-        let time = |name: &str, flags| {
-            let metadata = statx(&self.directory, name, flags, StatxFlags::CTIME)?;
-            let changed = metadata.stx_ctime;
-            io::Result::Ok((changed.tv_sec, changed.tv_nsec))
-        };
         let [input, output, temporary] = DIRS;
-        Ok([
-            time("", AtFlags::EMPTY_PATH)?,
-            time(input, AtFlags::SYMLINK_NOFOLLOW)?,
-            time(output, AtFlags::SYMLINK_NOFOLLOW)?,
-            time(temporary, AtFlags::SYMLINK_NOFOLLOW)?,
-        ])
+        if !self.top.is_unchanged(&self.directory) {
+            // A subdirectory may have been replaced by another one with the same time.
+            for subdirectory in &mut self.subdirectories {
+                subdirectory.is_proven_clear = false;
+            }
+            self.item_file = OnceCell::new();
+            if !self
+                .top
+                .has_only(&self.directory, &[input, output, temporary, ITEM])
+            {
+                return clear(&self.path);
+            }
+        }
+        for subdirectory in &mut self.subdirectories {
+            if !subdirectory.is_unchanged(&self.directory)
+                && !subdirectory.has_only(&self.directory, &[])
+            {
+                return clear(&self.path);
+            }
+        }
+        Ok(())
     }
 
     /// Writes `item.json` over the old content. This is faster than a new file, because the disk space stays the
     /// same.
-    pub(crate) fn write_item(&self, content: &[u8]) -> io::Result<()> {
+    pub(crate) fn write_item(&self, mut content: Vec<u8>) -> io::Result<()> {
         let file = match self.item_file.get() {
             Some(file) => file,
             None => {
@@ -111,12 +103,18 @@ impl AttemptDir {
                 self.item_file.get_or_init(|| file)
             }
         };
-        file.write_all_at(content, 0)?;
         let length = content.len() as u64;
-        if file.metadata()?.len() > length {
-            file.set_len(length)?;
+        match file.metadata()?.len().saturating_sub(length) {
+            // JSON may end with spaces, and writing them is faster than shortening the file.
+            excess @ ..=PADDING_BYTES_MAX => {
+                content.resize(content.len() + excess as usize, b' ');
+                file.write_all_at(&content, 0)
+            }
+            _ => {
+                file.write_all_at(&content, 0)?;
+                file.set_len(length)
+            }
         }
-        Ok(())
     }
 }
 
@@ -132,11 +130,50 @@ impl Drop for AttemptDir {
     }
 }
 
+// === impl WatchedDir ===
+
+impl WatchedDir {
+    fn new(name: &'static str) -> Self {
+        Self {
+            name,
+            time: None,
+            time_since: Instant::now(),
+            is_proven_clear: false,
+        }
+    }
+
+    /// Whether no file was created or removed since the directory was proven to be clear.
+    fn is_unchanged(&mut self, parent: &File) -> bool {
+        let time = statx(
+            parent,
+            self.name,
+            AtFlags::SYMLINK_NOFOLLOW,
+            StatxFlags::CTIME,
+        )
+        .ok()
+        .map(|metadata| (metadata.stx_ctime.tv_sec, metadata.stx_ctime.tv_nsec));
+        if time != self.time {
+            *self = Self {
+                time,
+                ..Self::new(self.name)
+            };
+        }
+        self.is_proven_clear
+    }
+
+    /// Reads the directory, and returns whether it has only entries with these names.
+    fn has_only(&mut self, parent: &File, names: &[&str]) -> bool {
+        // Two changes within a moment can get the same time stamp. So an equal time proves that the directory is still
+        // clear only if the directory was read some time after its last change.
+        let is_late_check = self.time.is_some() && self.time_since.elapsed() > TIME_STAMP_MAX;
+        let is_clear = has_only(parent, self.name, names).unwrap_or(false);
+        self.is_proven_clear = is_clear && is_late_check;
+        is_clear
+    }
+}
+
 /// Removes everything from a directory except for `item.json`, and creates the directories that are missing.
 fn clear(dir: &Path) -> io::Result<()> {
-    if is_clear(dir)? {
-        return Ok(());
-    }
     let mut missing = DIRS.to_vec();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
@@ -157,20 +194,10 @@ fn clear(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether a directory has the empty directories of an attempt and nothing else but `item.json`.
-fn is_clear(dir: &Path) -> io::Result<bool> {
-    let [input, output, temporary] = DIRS;
-    if !has_only(dir, &[input, output, temporary, ITEM])? {
-        return Ok(false);
-    }
-    let is_empty = |name| has_only(&dir.join(name), &[]).unwrap_or(false);
-    Ok(DIRS.into_iter().all(is_empty))
-}
-
 /// Whether a directory has only entries with these names. `fs::read_dir` would take twice as long.
-fn has_only(dir: &Path, names: &[&str]) -> io::Result<bool> {
+fn has_only(parent: &File, name: &str, names: &[&str]) -> io::Result<bool> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let dir = rustix::fs::open(dir, flags, rustix::fs::Mode::empty())?;
+    let dir = rustix::fs::openat(parent, name, flags, rustix::fs::Mode::empty())?;
     let mut buffer = [MaybeUninit::uninit(); 512];
     let mut entries = RawDir::new(dir, &mut buffer);
     while let Some(entry) = entries.next() {
@@ -194,4 +221,42 @@ pub(crate) fn remove(entry: &fs::DirEntry) -> io::Result<()> {
         remove(&inner?)?;
     }
     fs::remove_dir(entry.path())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_removed_from_a_directory_that_was_proven_to_be_clear() {
+        let parent = tempfile::tempdir().unwrap();
+        let names = [".", "in", "out", "tmp"];
+        let mut dirs = names
+            .map(|name| AttemptDir::create(parent.path().join(format!("for-{name}"))).unwrap());
+        testing::wait::until("no directory is read any more", || {
+            dirs.iter_mut().for_each(|dir| dir.clear().unwrap());
+            dirs.iter()
+                .flat_map(|dir| dir.subdirectories.iter().chain([&dir.top]))
+                .all(|watched| watched.is_proven_clear)
+        });
+
+        for (dir, name) in dirs.iter_mut().zip(names) {
+            let file = dir.path().join(name).join("left");
+            fs::write(&file, "x").unwrap();
+            dir.clear().unwrap();
+            assert!(!file.exists(), "{name}");
+        }
+    }
+
+    #[test]
+    fn the_description_of_an_item_replaces_one_of_any_length() {
+        let parent = tempfile::tempdir().unwrap();
+        let dir = AttemptDir::create(parent.path().join("attempt")).unwrap();
+        for length in [1000, 990, 10, 20] {
+            let description = "1".repeat(length);
+            dir.write_item(description.clone().into()).unwrap();
+            let written = fs::read_to_string(dir.path().join(ITEM)).unwrap();
+            assert_eq!(written.trim_end(), description);
+        }
+    }
 }

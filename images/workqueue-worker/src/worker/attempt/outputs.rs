@@ -78,8 +78,10 @@ pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Resu
         }
         attempt.source.reserve(attempt.item, &outputs)?;
         ensure_lease(attempt, planned, Some(to))?;
-        fs::create_dir_all(to)
-            .with_context(|| format!("creating the directory {} failed", to.display()))?;
+        if !to.is_dir() {
+            fs::create_dir_all(to)
+                .with_context(|| format!("creating the directory {} failed", to.display()))?;
+        }
     }
     let bucket = publish_to_bucket(attempt, &dir, &paths)?;
     let mut files = Vec::new();
