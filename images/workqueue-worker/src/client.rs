@@ -26,7 +26,7 @@ pub(crate) use self::failover::may_be_repeated;
 use self::limits::{ClaimTimeouts, ResponseLimits};
 use self::routes::{Route, Routes};
 use crate::protocol::calls::{BUCKETS, INCLUDE_HEADER, QUEUE_HEADER, USAGE, pairs, sent};
-use crate::protocol::later_member::LaterMember;
+use crate::protocol::refusal::RefusalKind;
 use crate::protocol::reply::{ReplyReceiver, ReplyTo, UNAVAILABLE, Unavailable, typed};
 use crate::protocol::source::Source;
 use crate::protocol::tokens::Tokens;
@@ -171,7 +171,9 @@ impl Client {
         *self.last_failure.lock() = reply.as_ref().err().map(ToString::to_string);
         match (reply?, without_usage) {
             // The queue was replaced by an earlier version while the command was running.
-            (Reply::Refused(reason), Some(request)) if LaterMember::Usage.has_caused(&reason) => {
+            (Reply::Refused(reason), Some(request))
+                if RefusalKind::of(&reason) == RefusalKind::UnknownUsage =>
+            {
                 self.call_any(request).await
             }
             (reply, _) => Ok(reply),

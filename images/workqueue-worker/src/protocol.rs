@@ -1,8 +1,8 @@
 //! The requests, replies and tokens that the server, the workers and the client commands share.
 
 pub(crate) mod calls;
-pub(crate) mod later_member;
 pub(crate) mod outcome;
+pub(crate) mod refusal;
 pub(crate) mod reply;
 pub(crate) mod source;
 pub(crate) mod tokens;

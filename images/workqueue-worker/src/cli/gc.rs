@@ -2,13 +2,13 @@
 
 use anyhow::{Result, bail};
 use queue::{Collected, Leftover, ask};
-use reqwest::StatusCode;
 use serde_json::json;
 
 use super::QueueCommand;
 use crate::config::GcArgs;
 use crate::print;
 use crate::print::count;
+use crate::protocol::refusal::RefusalKind;
 use crate::protocol::reply::AskError;
 
 impl QueueCommand {
@@ -35,7 +35,7 @@ impl QueueCommand {
 
     async fn list_leftovers(&self) -> Result<u8> {
         let leftovers = match self.client.ask(ask::Leftovers).await {
-            Err(AskError::Refused(reason)) if reason == StatusCode::METHOD_NOT_ALLOWED.as_str() => {
+            Err(AskError::Refused(refusal)) if refusal.kind == RefusalKind::UnknownMethod => {
                 bail!(
                     "the queue runs an earlier version, which cannot list what `gc` would remove; \
                  nothing was removed"

@@ -131,7 +131,7 @@ impl Scaler {
         {
             reply = status
                 .scale(&self.query)
-                .map_err(|error| AskError::Refused(error.to_string()));
+                .map_err(|error| AskError::Refused(error.to_string().into()));
         }
         match reply {
             Ok(scale) => Ok(scale.desired),

@@ -18,7 +18,7 @@ use super::inputs::{Input, Origin};
 use super::versions::{KnownRun, Versioning};
 use crate::inputs::rows::check_columns;
 use crate::print::{count, explain};
-use crate::protocol::later_member::LaterMember;
+use crate::protocol::refusal::RefusalKind;
 use crate::protocol::reply::{AskError, unless_refused};
 use crate::worker::attempt::INLINE_BYTES_MAX;
 
@@ -357,7 +357,7 @@ impl Submitter<'_> {
 
         let request = ask::Submit(submission.clone());
         match self.queue.ask_with_retries(&request).await {
-            Err(AskError::Refused(reason)) if LaterMember::Remember.has_caused(&reason) => {}
+            Err(AskError::Refused(refusal)) if refusal.kind == RefusalKind::UnknownRemember => {}
             reply => return Ok(reply?),
         }
         EXPLAINED.call_once(|| {

@@ -8,6 +8,8 @@ use queue::ask::{Ask, FromReply};
 use queue::{Reply, Request};
 use tokio::sync::oneshot;
 
+use super::refusal::Refusal;
+
 /// Beginning of the message of [`Unavailable`].
 pub(crate) const UNAVAILABLE: &str = "the queue is not available: ";
 
@@ -28,7 +30,7 @@ pub(crate) struct Pending<A> {
 #[derive(Debug)]
 pub(crate) enum AskError {
     /// The queue has refused the request, for this reason.
-    Refused(String),
+    Refused(Refusal),
     /// A server has sent a reply that does not belong to the request.
     Unexpected,
     Unavailable(Unavailable),
@@ -44,7 +46,7 @@ pub(crate) struct Unavailable(pub String);
 /// Gives a reply the type that belongs to its request.
 pub(crate) fn typed<A: Ask>(reply: Reply) -> ReplyTo<A> {
     match reply {
-        Reply::Refused(reason) => Err(AskError::Refused(reason)),
+        Reply::Refused(reason) => Err(AskError::Refused(reason.into())),
         reply => A::Reply::from_reply(reply).ok_or(AskError::Unexpected),
     }
 }
@@ -81,7 +83,7 @@ impl<A: Ask> Pending<A> {
 impl fmt::Display for AskError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Refused(reason) => formatter.write_str(reason),
+            Self::Refused(refusal) => refusal.fmt(formatter),
             Self::Unexpected => formatter.write_str(
                 "the queue sent an unexpected response; check that it has the same version as this client",
             ),

@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use anyhow::{Context, Error, Result};
+use anyhow::{Context, Error, Result, bail};
 use clap::builder::{PathBufValueParser, TypedValueParser, ValueParser};
 use futures_util::TryStreamExt;
 use management::secret::redact_one;
@@ -41,10 +41,10 @@ pub(crate) fn local_path() -> ValueParser {
     ValueParser::new(PathBufValueParser::new().try_map(refuse_url))
 }
 
-fn refuse_url(path: PathBuf) -> Result<PathBuf, &'static str> {
+fn refuse_url(path: PathBuf) -> Result<PathBuf> {
     if path.to_str().is_some_and(is_url) {
-        return Err(
-            "expected a local path, not a URL; for buckets, use `submit s3://…` and a stage with `publish: s3://…`",
+        bail!(
+            "expected a local path, not a URL; for buckets, use `submit s3://…` and a stage with `publish: s3://…`"
         );
     }
     Ok(path)

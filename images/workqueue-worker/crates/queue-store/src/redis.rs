@@ -16,6 +16,7 @@ mod keys;
 mod membership;
 mod ownership;
 mod recent;
+mod refusal;
 mod repair;
 mod requirements;
 mod script_call;

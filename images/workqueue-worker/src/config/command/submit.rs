@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::{Context, Result};
 use queue::notify::Target;
 
 use super::output::OutputArgs;
@@ -66,10 +67,10 @@ pub(crate) struct InputArgs {
     pub(crate) rows: RowArgs,
 }
 
-fn name_and_value(text: &str) -> Result<(String, String), &'static str> {
+fn name_and_value(text: &str) -> Result<(String, String)> {
     let (name, value) = text
         .split_once('=')
         .filter(|(name, _)| !name.is_empty())
-        .ok_or("expected NAME=VALUE, such as size=small")?;
+        .context("expected NAME=VALUE, such as size=small")?;
     Ok((name.to_owned(), value.to_owned()))
 }

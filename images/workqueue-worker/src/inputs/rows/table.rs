@@ -10,11 +10,11 @@ use super::cells::{Cells, Dialect, Quoting};
 const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 
 /// Reads the value of `--delimiter`.
-pub(super) fn parse_delimiter(text: &str) -> Result<u8, &'static str> {
+pub(super) fn parse_delimiter(text: &str) -> Result<u8> {
     match text.as_bytes() {
         b"tab" | b"\\t" => Ok(b'\t'),
         [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
-        _ => Err("expected one character, such as ';', or `tab`"),
+        _ => bail!("expected one character, such as ';', or `tab`"),
     }
 }
 

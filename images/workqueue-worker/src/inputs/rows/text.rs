@@ -1,6 +1,6 @@
 //! Turns the bytes of a list or table into text, however an editor or a spreadsheet has saved it.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use encoding_rs::{Encoding, UTF_8};
 
 /// The first bytes of files that are given by mistake, and what to do.
@@ -24,9 +24,9 @@ const OTHER_FORMATS: [(&[u8], &str); 4] = [
 ];
 
 /// Reads the value of `--encoding`.
-pub(super) fn parse_encoding(name: &str) -> Result<&'static Encoding, &'static str> {
+pub(super) fn parse_encoding(name: &str) -> Result<&'static Encoding> {
     Encoding::for_label_no_replacement(name.as_bytes())
-        .ok_or("expected an encoding such as windows-1252, shift_jis or utf-16le")
+        .context("expected an encoding such as windows-1252, shift_jis or utf-16le")
 }
 
 /// Returns the text without a byte order mark and without NUL characters. Each line ends with `\n`.

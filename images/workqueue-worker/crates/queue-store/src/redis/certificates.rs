@@ -1,12 +1,14 @@
 //! Opens TLS connections to Redis servers, each with the present content of the files with certificates.
 
+use std::error::Error;
 use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use redis::RedisError;
 use rustls::pki_types::ServerName;
-use rustls::{CertificateError, ClientConfig};
+use rustls::{AlertDescription, CertificateError, ClientConfig};
 use settings::{ConfigError, Location};
 use tls::{ClientFiles, FileError, Role};
 
@@ -35,6 +37,34 @@ pub(super) struct Connector {
     /// Why the files could not be used for the last connection.
     file_error: Option<String>,
 }
+
+/// A failure of the TLS handshake that a flag can fix.
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Rejection {
+    UnknownIssuer,
+    OtherName,
+    NoClientCertificate,
+}
+
+// === impl Rejection ===
+
+impl Rejection {
+    fn of(error: &io::Error) -> Option<Self> {
+        use CertificateError::{NotValidForName, NotValidForNameContext, UnknownIssuer};
+        use rustls::Error::{AlertReceived, InvalidCertificate};
+
+        match error.get_ref()?.downcast_ref()? {
+            InvalidCertificate(UnknownIssuer) => Some(Self::UnknownIssuer),
+            InvalidCertificate(NotValidForName | NotValidForNameContext { .. }) => {
+                Some(Self::OtherName)
+            }
+            AlertReceived(AlertDescription::CertificateRequired) => Some(Self::NoClientCertificate),
+            _ => None,
+        }
+    }
+}
+
+// === impl Connector ===
 
 impl Connector {
     /// # Errors
@@ -107,26 +137,28 @@ fn server_name(host: &str) -> io::Result<ServerName<'static>> {
 }
 
 fn is_for_other_name(error: &io::Error) -> bool {
-    matches!(
-        error.get_ref().and_then(|cause| cause.downcast_ref()),
-        Some(rustls::Error::InvalidCertificate(
-            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. }
-        ))
-    )
+    Rejection::of(error) == Some(Rejection::OtherName)
 }
 
 /// Writes an error of TLS in words, with the flag that helps. Other errors stay as they are.
-pub(super) fn explain(error: String) -> String {
-    let remedy = if error.contains("UnknownIssuer") {
-        "; put its authority, or its self-signed certificate, into --redis-ca-file"
-    } else if error.contains("not valid for name") {
-        "; set --redis-server-name to a name that the certificate has"
-    } else if error.contains("CertificateRequired") {
-        "; set --redis-cert-file and --redis-key-file"
-    } else {
-        ""
+pub(super) fn explain(error: &RedisError) -> String {
+    let remedy = match io_cause(error).and_then(Rejection::of) {
+        Some(Rejection::UnknownIssuer) => {
+            "; put its authority, or its self-signed certificate, into --redis-ca-file"
+        }
+        Some(Rejection::OtherName) => {
+            "; set --redis-server-name to a name that the certificate has"
+        }
+        Some(Rejection::NoClientCertificate) => "; set --redis-cert-file and --redis-key-file",
+        None => "",
     };
-    tls::describe_error(error) + remedy
+    tls::describe_error(error.to_string()) + remedy
+}
+
+fn io_cause(error: &RedisError) -> Option<&io::Error> {
+    // The crate `redis` returns the `Arc` around the cause, not the cause itself.
+    let shared: &Arc<dyn Error + Send + Sync> = error.source()?.downcast_ref()?;
+    shared.downcast_ref()
 }
 
 /// Reads all files again, including the system's CA bundle.

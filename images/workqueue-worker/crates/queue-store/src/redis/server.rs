@@ -12,6 +12,7 @@ use settings::{ConfigError, read_text};
 
 use super::certificates::{Connector, TlsSettings, explain};
 use super::connection::{Connection, RESPONSE_TIMEOUT};
+use super::refusal::Refusal;
 use super::requirements::{Info, UnsuitableServer};
 use super::url::Kind;
 use super::{Durability, RedisConfig, TemporaryError, keys, store_flag_error};
@@ -125,7 +126,7 @@ impl Server {
             self.last_interruption = Some(Instant::now());
             let can_repeat = self.redirect(&error);
             if !can_repeat {
-                let error = explain(error.to_string());
+                let error = explain(&error);
                 let url = &self.config.url;
                 bail!("the Redis server {url} returned an error: {error}");
             }
@@ -137,7 +138,7 @@ impl Server {
                 let reason = if error.is_timeout() {
                     "it does not respond in time".to_owned()
                 } else {
-                    explain(error.to_string())
+                    explain(&error)
                 };
                 let url = &self.config.url;
                 let message = format!("the Redis server {url} cannot be used: {reason}");
@@ -188,13 +189,11 @@ impl Server {
                 self.next_host += 1;
                 true
             }
-            // The server is running a slow script, has fewer replicas than `min-replicas-to-write`, or has too many
-            // clients.
             _ => {
+                let refusal = Refusal::of(error);
                 // While a password is changed, another node or Sentinel may accept the one that this process has.
-                self.next_host += usize::from(error.code() == Some("WRONGPASS"));
-                matches!(error.code(), Some("BUSY" | "NOREPLICAS"))
-                    || error.to_string().contains("max number of clients")
+                self.next_host += usize::from(refusal == Refusal::WrongPassword);
+                refusal == Refusal::Temporary
             }
         }
     }
@@ -281,7 +280,7 @@ impl Server {
         let mut sentinel = self.connect_to(&self.host().clone())?;
         // A Sentinel without a password refuses a login.
         let primary: Option<(String, u16)> = match command.query(&mut sentinel) {
-            Err(error) if matches!(error.code(), Some("NOAUTH" | "NOPERM")) => {
+            Err(error) if Refusal::of(&error) == Refusal::NeedsAuthentication => {
                 self.log_in_to_sentinel(&mut sentinel)?;
                 command.query(&mut sentinel)?
             }
@@ -304,7 +303,7 @@ impl Server {
                 .arg(self.password()?.unwrap_or_default()),
         };
         match login.exec(sentinel) {
-            Err(error) if error.code() == Some("WRONGPASS") => {
+            Err(error) if Refusal::of(&error) == Refusal::WrongPassword => {
                 // While the password is changed, another Sentinel may accept it.
                 self.next_host += 1;
                 let reason = "Sentinel authentication failed; check --redis-sentinel-password-file and \
